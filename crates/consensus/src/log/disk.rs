@@ -14,8 +14,10 @@
 
 mod cache;
 mod ended;
+mod error;
 mod files;
 mod identity;
+mod observer;
 mod raft;
 mod reader;
 mod record;
@@ -38,14 +40,20 @@ use state::{bounds::BATCH_BYTES_MAX, ids::Position};
 use storage::fs::Disk;
 use tokio::sync::oneshot;
 
-pub use self::identity::Identity;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::record::fuzz::LOG_RECORD;
+pub use self::{
+    error::Error,
+    identity::Identity,
+    observer::Observer,
+    segment::{SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN},
+};
 use self::{
     files::Files,
     reader::Reader,
     record::State,
     recovery::Recovered,
+    segment::FIRST_SEGMENT,
     shared::{Live, Shared, run_thread},
     witness::Witness,
     writer::Writer,
@@ -55,101 +63,15 @@ use crate::env::{Body, Env, Join};
 
 /// The default size of a segment, in bytes.
 pub const SEGMENT_BYTES_DEFAULT: u64 = 16 << 20;
-/// The smallest size of a segment, in bytes.
-pub const SEGMENT_BYTES_MIN: u64 = 64 << 10;
-/// The greatest size of a segment, in bytes.
-pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// The default bound on the entries kept in memory, in bytes.
 pub const CACHE_BYTES_DEFAULT: usize = 64 << 20;
 /// The default of [`Setup::tail_bytes`].
 pub const TAIL_BYTES_DEFAULT: u64 = 64 << 20;
 
-const FIRST_SEGMENT: u64 = 1;
 /// On a full disk this fraction of a segment is kept for vital entries.
 const KEPT_FOR_VITAL: u64 = 8;
 /// And this fraction for votes alone.
 const KEPT_FOR_VOTES: u64 = 16;
-
-/// Why a log cannot be opened.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// The operating system failed a file operation.
-    #[error("cannot {what} {path}: {source}")]
-    Io {
-        /// What was being done, as a phrase that reads before the path.
-        what: &'static str,
-        /// The file or directory.
-        path: PathBuf,
-        /// The operating system's own error.
-        source: io::Error,
-    },
-    /// What was durable is damaged. The node must not vote or serve with it; it can be rebuilt from its peers.
-    #[error("the log is damaged: {path} at offset {offset}: {detail}")]
-    Corrupt {
-        /// The damaged segment.
-        path: PathBuf,
-        /// Where in it, in bytes.
-        offset: u64,
-        /// What was found.
-        detail: String,
-    },
-    /// A segment between others is gone. As bad as [`Error::Corrupt`].
-    #[error("the log is damaged: {path} is missing")]
-    Missing {
-        /// The missing segment.
-        path: PathBuf,
-    },
-    /// A file of another log lies in the directory.
-    #[error("{path} does not belong here: {reason}")]
-    Foreign {
-        /// The file.
-        path: PathBuf,
-        /// What it says it is.
-        reason: String,
-    },
-    /// A later version of this program has written the log.
-    #[error("{path} has format version {version}, which this version cannot read")]
-    Version {
-        /// The segment.
-        path: PathBuf,
-        /// Its format version.
-        version: u32,
-    },
-    /// A later version of this program has written a record of the log.
-    #[error("{path} holds a record of format version {version} at offset {offset}, which this version cannot read")]
-    RecordVersion {
-        /// The segment.
-        path: PathBuf,
-        /// Where in it, in bytes.
-        offset: u64,
-        /// The record's format version.
-        version: u8,
-    },
-    /// The size of a segment is not a multiple of 4096 within the bounds.
-    #[error("a log segment cannot have {0} bytes: choose a multiple of 4096 from 65536 to 1073741824")]
-    SegmentBytes(u64),
-}
-
-impl Error {
-    fn io(what: &'static str, path: &Path, source: io::Error) -> Self {
-        Self::Io { what, path: path.to_owned(), source }
-    }
-
-    fn corrupt(path: &Path, offset: u64, detail: String) -> Self {
-        Self::Corrupt { path: path.to_owned(), offset, detail }
-    }
-}
-
-/// Is told of every sync, for the metrics. Called on the sync thread: it must be quick.
-pub trait Observer: Send + Sync + fmt::Debug + 'static {
-    /// A batch of `records` and `bytes` (padding included) is durable; writing and syncing it took `took`.
-    fn synced(&self, took: Duration, bytes: usize, records: usize);
-}
-
-/// Observes nothing.
-impl Observer for () {
-    fn synced(&self, _: Duration, _: usize, _: usize) {}
-}
 
 /// Where a log lives, and how large it may be.
 #[derive(Clone, Debug)]

@@ -24,10 +24,10 @@ use state::ids::Position;
 use storage::fs::{Disk, is_full, sync_found};
 
 use super::{
-    Error, FIRST_SEGMENT, SEGMENT_BYTES_MAX,
+    error::Error,
     identity::{Identity, Life},
     record::{self, Malformed, Place, Record, SYNCED_FRAME_BYTES, State},
-    segment::{self, HEADER_BYTES, Header, Name, PAGE_BYTES, Segment},
+    segment::{self, FIRST_SEGMENT, HEADER_BYTES, Header, Name, PAGE_BYTES, SEGMENT_BYTES_MAX, Segment},
     slot::{EntryPlace, Location, Slot},
     witness,
 };

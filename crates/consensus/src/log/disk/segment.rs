@@ -11,10 +11,14 @@ use std::{
 
 use storage::fs::{Disk, File, UNSYNCED_BYTES_MAX};
 
-use super::{
-    SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,
-    identity::{Identity, Life},
-};
+use super::identity::{Identity, Life};
+
+/// The smallest size of a segment, in bytes.
+pub const SEGMENT_BYTES_MIN: u64 = 64 << 10;
+/// The greatest size of a segment, in bytes.
+pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
+/// The number of a new log's first segment.
+pub(super) const FIRST_SEGMENT: u64 = 1;
 
 /// What the header takes at the start of a segment.
 pub(super) const HEADER_BYTES: usize = 128;

@@ -16,7 +16,7 @@ use std::{
 
 use storage::fs::{self, Disk, File};
 
-use super::{Error, identity::Identity, record::Place};
+use super::{error::Error, identity::Identity, record::Place};
 
 const NAME: &str = "witness";
 const MAGIC: [u8; 8] = *b"INSIDWIT";

@@ -21,9 +21,9 @@ use storage::fs::is_full;
 use tokio::sync::oneshot;
 
 use super::{
-    Observer,
     ended::again,
     identity::Identity,
+    observer::Observer,
     record::{self, Place, SEALED_FRAME_BYTES, State},
     segment::{Header, PAGE_BYTES, Segment},
     shared::{Live, Op, PoisonOnPanic, Queue, Shared},

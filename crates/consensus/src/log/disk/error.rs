@@ -1,0 +1,76 @@
+//! Why a log cannot be opened.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+/// Why a log cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The operating system failed a file operation.
+    #[error("cannot {what} {path}: {source}")]
+    Io {
+        /// What was being done, as a phrase that reads before the path.
+        what: &'static str,
+        /// The file or directory.
+        path: PathBuf,
+        /// The operating system's own error.
+        source: io::Error,
+    },
+    /// What was durable is damaged. The node must not vote or serve with it; it can be rebuilt from its peers.
+    #[error("the log is damaged: {path} at offset {offset}: {detail}")]
+    Corrupt {
+        /// The damaged segment.
+        path: PathBuf,
+        /// Where in it, in bytes.
+        offset: u64,
+        /// What was found.
+        detail: String,
+    },
+    /// A segment between others is gone. As bad as [`Error::Corrupt`].
+    #[error("the log is damaged: {path} is missing")]
+    Missing {
+        /// The missing segment.
+        path: PathBuf,
+    },
+    /// A file of another log lies in the directory.
+    #[error("{path} does not belong here: {reason}")]
+    Foreign {
+        /// The file.
+        path: PathBuf,
+        /// What it says it is.
+        reason: String,
+    },
+    /// A later version of this program has written the log.
+    #[error("{path} has format version {version}, which this version cannot read")]
+    Version {
+        /// The segment.
+        path: PathBuf,
+        /// Its format version.
+        version: u32,
+    },
+    /// A later version of this program has written a record of the log.
+    #[error("{path} holds a record of format version {version} at offset {offset}, which this version cannot read")]
+    RecordVersion {
+        /// The segment.
+        path: PathBuf,
+        /// Where in it, in bytes.
+        offset: u64,
+        /// The record's format version.
+        version: u8,
+    },
+    /// The size of a segment is not a multiple of 4096 within the bounds.
+    #[error("a log segment cannot have {0} bytes: choose a multiple of 4096 from 65536 to 1073741824")]
+    SegmentBytes(u64),
+}
+
+impl Error {
+    pub(super) fn io(what: &'static str, path: &Path, source: io::Error) -> Self {
+        Self::Io { what, path: path.to_owned(), source }
+    }
+
+    pub(super) fn corrupt(path: &Path, offset: u64, detail: String) -> Self {
+        Self::Corrupt { path: path.to_owned(), offset, detail }
+    }
+}
