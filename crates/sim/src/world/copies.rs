@@ -66,6 +66,8 @@ impl World {
 
     pub(super) fn remove_copies(&mut self) {
         self.trial = None;
+        // They would start the next trial's copies before their originals are back.
+        self.ends.retain(|_, end| !matches!(end, End::StartCopy(_)));
         for mut host in self.copies.hosts.drain(..) {
             host.end(&self.net, None);
             self.net.unname(host.address());
