@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    answer::answer,
     request::{object, present},
     response,
 };
@@ -63,22 +64,6 @@ pub struct MaxLimits {
     /// What becomes of writes to the Cache when it is full.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache_when_full: Option<CacheWhenFull>,
-}
-
-macro_rules! answer {
-    ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-        #[non_exhaustive]
-        pub struct $name { $($(#[$field_doc])* pub $field: $type,)* }
-
-        impl $name {
-            /// An answer.
-            #[must_use]
-            #[allow(clippy::too_many_arguments, reason = "they are the fields of the answer")]
-            pub fn new($($field: $type),*) -> Self { Self { $($field),* } }
-        }
-    };
 }
 
 answer! {

@@ -34,6 +34,10 @@ pub const LIMITS: &str = "/limits";
 pub const PING: &str = "/ping";
 /// Makes an alias.
 pub const ALIAS_SET: &str = "/alias/set";
+/// Makes an alias with fewer rights.
+pub const ALIAS_GRANT: &str = "/alias/grant";
+/// What the caller and its aliases may do.
+pub const RIGHTS: &str = "/rights";
 /// Ends an alias.
 pub const ALIAS_DELETE: &str = "/alias/delete";
 /// The caller's aliases.
@@ -43,6 +47,12 @@ pub const ALIAS_LIST: &str = "/alias/list";
 pub const ADMIN_CREATE: &str = "/admin/api/create";
 /// Deletes an API key and its data.
 pub const ADMIN_DELETE: &str = "/admin/api/delete";
+/// Gives an API key a new secret.
+pub const ADMIN_ROTATE: &str = "/admin/api/rotate";
+/// Changes a key's rights.
+pub const ADMIN_RIGHTS_SET: &str = "/admin/rights/set";
+/// What a key and its aliases may do.
+pub const ADMIN_RIGHTS_GET: &str = "/admin/rights/get";
 /// Changes a key's limits.
 pub const ADMIN_LIMITS_SET: &str = "/admin/limits/set";
 /// A key's usage and limits.
@@ -57,6 +67,15 @@ pub const ADMIN_ENTITY_BY_ALIAS: &str = "/admin/insight/entity_by_alias";
 pub const ADMIN_OPS: &str = "/admin/metrics/ops";
 /// The whole Value Store as one stream.
 pub const ADMIN_BACKUP: &str = "/admin/backup";
+/// Has the node read its settings and certificates again.
+pub const ADMIN_RELOAD: &str = "/admin/reload";
+
+/// Makes an operator's key.
+pub const OPERATORS_CREATE: &str = "/admin/operators/create";
+/// Ends an operator's key.
+pub const OPERATORS_DELETE: &str = "/admin/operators/delete";
+/// All operators.
+pub const OPERATORS_LIST: &str = "/admin/operators/list";
 
 /// Every node of the cluster, in both groups.
 pub const CLUSTER_STATUS: &str = "/admin/cluster/status";

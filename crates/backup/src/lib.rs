@@ -1,7 +1,7 @@
 //! A backup of the Value Store: one compressed, checksummed stream of bytes.
 //!
 //! It is a Zstandard frame, so that `zstd -t` takes it for one. Inside are:
-//! 1. the line `InsiDB backup 1`, which says what it is and in which format;
+//! 1. the line `InsiDB backup 2`, which says what it is and in which format;
 //! 2. a line of JSON, the [`Head`];
 //! 3. the whole state, as nodes send it to each other (`state::snapshot`): keys and values, API keys, limits, aliases.
 //!
@@ -19,8 +19,10 @@ pub use self::{
     write::Writer,
 };
 
-/// The first line.
-const TITLE: &str = "InsiDB backup 1";
+/// The first line. A program that knows only format 1 would ignore the rights of API keys, so it must refuse the file.
+const TITLE: &str = "InsiDB backup 2";
+/// The first line while the cluster can hold no rights, so that such a program restores what was saved during an upgrade.
+const TITLE_WITHOUT_RIGHTS: &str = "InsiDB backup 1";
 
 /// Where a backup comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

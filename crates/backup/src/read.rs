@@ -2,14 +2,10 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
-use state::{
-    applied::Totals,
-    ids::{ApiKeyId, Keyspace},
-    snapshot,
-};
+use state::{ids::ApiKeyId, snapshot};
 use zstd::Decoder;
 
-use crate::{Head, TITLE};
+use crate::{Head, TITLE, TITLE_WITHOUT_RIGHTS};
 
 /// What is read at once.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -56,7 +52,7 @@ impl<R: Read> Backup<R> {
         let decoder = Decoder::new(counted).map_err(Error::Source)?;
         let mut pieces = Pieces(BufReader::with_capacity(PIECE_BYTES, decoder));
         let title = pieces.line()?;
-        if title != TITLE {
+        if title != TITLE && title != TITLE_WITHOUT_RIGHTS {
             let is_later = title.strip_prefix("InsiDB backup ").is_some_and(|version| version.parse::<u32>().is_ok());
             return Err(if is_later { Error::Later(title) } else { Error::Foreign });
         }
@@ -157,10 +153,10 @@ pub fn visit_entries(
 ///
 /// # Errors
 /// When anything of it is missing or damaged.
-pub fn check(source: impl Read) -> Result<(Head, Totals), Error> {
+pub fn check(source: impl Read) -> Result<(Head, snapshot::Contents), Error> {
     let Backup { head, mut pieces } = Backup::open(source)?;
-    match snapshot::check(Keyspace::Values, &mut pieces) {
-        Ok(applied) => Ok((head, applied.totals)),
+    match snapshot::contents(&mut pieces) {
+        Ok(contents) => Ok((head, contents)),
         Err(snapshot::Error::Source(error)) if pieces.source_error().is_some() => Err(Error::Source(error)),
         Err(error) => Err(pieces.damaged(&error)),
     }

@@ -38,7 +38,11 @@ fn filled() -> Machine {
 }
 
 fn backup_of(machine: &Machine) -> Vec<u8> {
-    Writer::new(&head(), machine.reader().export()).unwrap().collect::<io::Result<Vec<_>>>().unwrap().concat()
+    Writer::new(&head(), state::applied::FEATURE_LEVEL, machine.reader().export())
+        .unwrap()
+        .collect::<io::Result<Vec<_>>>()
+        .unwrap()
+        .concat()
 }
 
 #[test]
@@ -46,8 +50,8 @@ fn what_is_read_is_what_was_written() {
     let machine = filled();
     let file = backup_of(&machine);
     assert!(file.len() < 100_000, "it is compressed: {} bytes", file.len());
-    let (found, totals) = check(&file[..]).unwrap();
-    assert_eq!((found, totals), (head(), machine.applied().totals));
+    let (found, contents) = check(&file[..]).unwrap();
+    assert_eq!((found, contents.totals), (head(), machine.applied().totals));
     let mut again = empty();
     let Backup { mut pieces, .. } = Backup::open(&file[..]).unwrap();
     again.install(&mut pieces).unwrap();
@@ -76,6 +80,6 @@ fn other_files_are_named_as_such() {
     for other in [&b""[..], b"key,value\n", b"\x1f\x8b\x08", &zstd::encode_all(&b"text\nmore"[..], 1).unwrap()] {
         assert!(matches!(check(other), Err(Error::Foreign)), "{other:?}: {:?}", check(other));
     }
-    let later = zstd::encode_all(&b"InsiDB backup 2\n"[..], 1).unwrap();
+    let later = zstd::encode_all(&b"InsiDB backup 3\n"[..], 1).unwrap();
     assert!(matches!(check(&later[..]), Err(Error::Later(_))));
 }

@@ -5,9 +5,10 @@ use std::{
     mem,
 };
 
+use state::applied::FEATURE_LEVEL_ACCESS;
 use zstd::Encoder;
 
-use crate::{Head, TITLE};
+use crate::{Head, TITLE, TITLE_WITHOUT_RIGHTS};
 
 /// The quickest: a backup takes a processor from those who are served meanwhile.
 const LEVEL: i32 = 1;
@@ -24,14 +25,15 @@ where
     I: Iterator<Item = Result<Vec<u8>, E>>,
     E: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    /// `frames` is what `state::query::Reader::export` yields.
+    /// `frames` is what `state::query::Reader::export` yields of a state at `feature_level`.
     ///
     /// # Errors
     /// When there is no memory for the compression.
-    pub fn new(head: &Head, frames: I) -> io::Result<Self> {
+    pub fn new(head: &Head, feature_level: u32, frames: I) -> io::Result<Self> {
         let mut encoder = Encoder::new(Vec::new(), LEVEL)?;
         encoder.include_checksum(true)?;
-        writeln!(encoder, "{TITLE}")?;
+        let title = if feature_level < FEATURE_LEVEL_ACCESS { TITLE_WITHOUT_RIGHTS } else { TITLE };
+        writeln!(encoder, "{title}")?;
         serde_json::to_writer(&mut encoder, head)?;
         encoder.write_all(b"\n")?;
         Ok(Self { frames, encoder: Some(encoder) })

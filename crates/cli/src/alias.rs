@@ -4,12 +4,13 @@ use clap::Subcommand;
 use insidb_client::response;
 
 use crate::failure::{Exit, Failure};
+use crate::rights::{self, Restriction};
 use crate::session::Session;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Make an alias, and print it this once
-    Create,
+    Create(Restriction),
 
     /// Delete an alias; it ends at once
     Delete {
@@ -20,14 +21,21 @@ pub(crate) enum Command {
 
     /// List the ids of all aliases, one a line
     List,
+
+    /// Show what the API key in use and its aliases may do
+    Rights,
 }
 
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
     let client = session.settings.client(&mut session.stdin)?;
     let Session { stdin, out, .. } = session;
     match command {
-        Command::Create => {
-            let alias = client.create_alias().await?;
+        Command::Rights => rights::print(&client.rights().await?, out)?,
+        Command::Create(restriction) => {
+            let alias = match restriction.rights(out)? {
+                Some(rights) => client.grant_alias(&rights).await?.alias,
+                None => client.create_alias().await?,
+            };
             if out.json {
                 out.json(&response::Alias { alias })?;
             } else {

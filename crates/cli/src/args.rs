@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args as ClapArgs, Parser, Subcommand};
 
 use crate::failure::Failure;
-use crate::{alias, backup, bench, cluster, completions, keys, limits, lock, login, ping, store};
+use crate::{alias, backup, bench, cluster, completions, keys, limits, lock, login, operators, ping, store};
 
 const NOTES: &str = "\
 A key, value or name may begin with a dash. One that reads as an option goes behind `--`: insic set -- k --json
@@ -79,7 +79,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "URL", value_delimiter = ',')]
     pub(crate) url: Vec<String>,
 
-    /// The URL of a node's private listener, for `keys`, `limits` and `cluster`; several as with --url
+    /// The URL of a node's private listener, for operators' commands; several as with --url
     /// [env: INSIDB_ADMIN_URL]
     #[arg(long, global = true, value_name = "URL", value_delimiter = ',')]
     pub(crate) admin_url: Vec<String>,
@@ -123,11 +123,18 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Alias(alias::Command),
 
-    /// Look at the cluster's nodes, and change them; needs the root key and --admin-url
+    /// Look at the cluster's nodes, and change them; needs an operator's key and --admin-url
     #[command(subcommand)]
     Cluster(cluster::Command),
 
     Backup(backup::Command),
+
+    /// Manage the keys of those who run the cluster
+    #[command(subcommand)]
+    Operators(operators::Command),
+
+    /// Have one node, the first at --admin-url that answers, read its settings and certificates again
+    Reload,
 
     /// Run a command while holding a lock, which no other client of the cluster holds meanwhile
     Lock(lock::Command),

@@ -3,11 +3,12 @@
 use std::{
     fs::{self, File},
     io::{self, BufReader, IsTerminal, Read, Write, stdin, stdout},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
 use clap::{Args, Subcommand};
-use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget};
+use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use insidb_client::Backup;
 use serde::Serialize;
 
@@ -18,7 +19,7 @@ use crate::session::Session;
 const ABOUT: &str = "\
 Save the whole Value Store in a file: keys and values, API keys, limits and aliases, as of one moment
 
-Any node makes it while it serves. Needs the root key and --admin-url. `insid restore` makes the first node of a new
+Any node makes it while it serves. Needs an admin's key and --admin-url. `insid restore` makes the first node of a new
 cluster from the file. The Cache is not in it.";
 
 #[derive(Args)]
@@ -79,9 +80,10 @@ async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
     };
     // It has its name once it is whole.
     let partial = partial(path);
-    let mut file = File::create(&partial).map_err(cannot_write)?;
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial).map_err(cannot_write)?;
     let saved = match save(&mut backup, &mut file, session.out.json).await {
-        Ok(bytes) => file.sync_all().and_then(|()| fs::rename(&partial, path)).map_err(cannot_write).map(|()| bytes),
+        Ok(bytes) => publish(&file, &partial, path).map_err(cannot_write).map(|()| bytes),
         Err(Failure::Output(error)) => Err(cannot_write(error)),
         Err(failure) => Err(failure),
     };
@@ -101,6 +103,14 @@ struct Saved {
     bytes: u64,
 }
 
+/// Gives a whole file its name, durably.
+fn publish(file: &File, partial: &Path, path: &Path) -> io::Result<()> {
+    file.sync_all()?;
+    fs::rename(partial, path)?;
+    let path = std::path::absolute(path)?;
+    File::open(path.parent().unwrap_or(&path))?.sync_all()
+}
+
 fn partial(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(".part");
@@ -110,7 +120,7 @@ fn partial(file: &Path) -> PathBuf {
 /// Writes all pieces, and returns how many bytes they were.
 async fn save(backup: &mut Backup, to: &mut impl Write, is_quiet: bool) -> Result<u64, Failure> {
     let target = if is_quiet { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
-    let bar = ProgressBar::with_draw_target(None, target);
+    let bar = ProgressBar::with_draw_target(None, target).with_style(ProgressStyle::default_spinner());
     let mut bytes = 0;
     while let Some(piece) = backup.piece().await? {
         to.write_all(&piece)?;
@@ -132,6 +142,9 @@ struct Contents {
     keys: u64,
     bytes: u64,
     api_keys: u64,
+    expiring_keys: u64,
+    /// Of the keys that never expire.
+    data_hash: String,
 }
 
 fn open(file: &Path) -> Result<Box<dyn Read>, Failure> {
@@ -166,20 +179,22 @@ fn extract(file: &Path, whose: &str, session: &mut Session) -> Result<Exit, Fail
 }
 
 fn check(file: &Path, session: &mut Session) -> Result<Exit, Failure> {
-    let (head, totals) = ::backup::check(open(file)?).map_err(|error| unusable(file, &error))?;
+    let (head, found) = ::backup::check(open(file)?).map_err(|error| unusable(file, &error))?;
     let contents = Contents {
         created: head.created,
         cluster_id: head.cluster_id,
         version: head.version,
-        keys: totals.keys,
-        bytes: totals.bytes,
-        api_keys: totals.entities,
+        keys: found.totals.keys,
+        bytes: found.totals.bytes,
+        api_keys: found.totals.entities,
+        expiring_keys: found.expiring_keys,
+        data_hash: found.data_hash.to_string(),
     };
     if session.out.json {
         session.out.json(&contents)?;
         return Ok(Exit::Done);
     }
-    let Contents { created, cluster_id, version, keys, bytes, api_keys } = &contents;
+    let Contents { created, cluster_id, version, keys, bytes, api_keys, .. } = &contents;
     session.out.line(&format!("{} is whole: {keys} keys, {bytes} bytes, {api_keys} API keys", file.display()))?;
     session.out.line(&format!("made at {created} from cluster {cluster_id} by version {version}"))?;
     Ok(Exit::Done)

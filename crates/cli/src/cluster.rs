@@ -1,7 +1,12 @@
 //! `insic cluster`: the nodes, and changes of them.
 
+use std::time::Duration;
+
 use clap::Subcommand;
+use indicatif::HumanBytes;
+use insidb_client::operating::ClusterStatus;
 use insidb_client::response::{Cluster, ClusterMember, Role};
+use text::duration;
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -32,7 +37,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let admin = session.settings.client(&mut session.stdin)?.admin();
     let out = &mut session.out;
     match command {
-        Command::Status => print(&admin.cluster().await?, out)?,
+        Command::Status => print(&admin.cluster_status().await?, out)?,
         Command::Add { address } => {
             admin.add_node(address).await?;
             out.ok()?;
@@ -66,10 +71,11 @@ fn whole(cluster: &Cluster, beginning: &str) -> Result<String, Failure> {
     }
 }
 
-fn print(cluster: &Cluster, out: &mut Output) -> std::io::Result<()> {
+fn print(status: &ClusterStatus, out: &mut Output) -> std::io::Result<()> {
     if out.json {
-        return out.json(cluster);
+        return out.json(status);
     }
+    let cluster = &status.cluster;
     let mut rows = Vec::new();
     for node in &cluster.nodes {
         rows.push(row(&node.node, &node.address, "values", &node.values, node.reachable));
@@ -79,12 +85,28 @@ fn print(cluster: &Cluster, out: &mut Output) -> std::io::Result<()> {
         }
     }
     out.table(["NODE", "ADDRESS", "GROUP", "ROLE", "TERM", "LAST", "APPLIED", "LAG", "HEARD"], rows)?;
+    if let Some(line) = last_backup(status) {
+        out.line(&line)?;
+    }
+    for node in cluster.nodes.iter().filter(|node| status.outdated_nodes.contains(&node.node)) {
+        let version = node.version.as_deref().unwrap_or("unknown");
+        out.remark(&format!("node {} still runs the old program, version {version}", node.node))?;
+    }
     let caches = cluster.nodes.iter().filter_map(|node| Some((node.cache.as_ref()?, node.reachable)));
     let groups = [
         lacks_majority("values", cluster.nodes.iter().map(|node| (&node.values, node.reachable))),
         lacks_majority("cache", caches),
     ];
     groups.into_iter().flatten().try_for_each(|remark| out.remark(&remark))
+}
+
+/// Nothing, where the cluster has never had a schedule.
+fn last_backup(status: &ClusterStatus) -> Option<String> {
+    let Some(last) = &status.last_backup else {
+        return status.backup_every_ms.map(|_| "last backup: none yet".to_owned());
+    };
+    let age = duration::show(Duration::from_millis(last.age_ms));
+    Some(format!("last backup: {age} ago, {}, by node {}", HumanBytes(last.bytes), last.node))
 }
 
 /// What to say of a group too few of whose voters answer: whoever led it may still call itself so.

@@ -5,8 +5,8 @@ use std::path::Path;
 use clap::Args;
 use insidb_client::{Entry, Keyspace, Store, request};
 use serde::Serialize;
+use text::duration;
 
-use crate::duration;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 

@@ -1,12 +1,16 @@
 //! `insic keys`: API keys, for operators.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
-use insidb_client::{ApiKey, Client, response};
+use insidb_client::{ApiKey, Client, access, response};
+use text::duration;
 
 use crate::args::is_secret;
 use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
 use crate::output::Output;
+use crate::rights::{self, Restriction};
 use crate::session::Session;
 use crate::size;
 
@@ -24,6 +28,29 @@ pub(crate) enum Command {
 
     /// Delete an API key, its aliases and all its data
     Delete(Which),
+
+    /// Give an API key a new secret, and print it this once; its data stays
+    Rotate {
+        #[command(flatten)]
+        which: Which,
+        /// How long the present secret goes on working; 0s ends it at once
+        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::parse)]
+        grace: Duration,
+        /// Delete its aliases too: whoever had a leaked key may have made some
+        #[arg(long)]
+        delete_aliases: bool,
+    },
+
+    /// Show what an API key and its aliases may do; with options, replace the key's rights
+    Rights {
+        #[command(flatten)]
+        which: Which,
+        #[command(flatten)]
+        restriction: Restriction,
+        /// It may read and write all keys again
+        #[arg(long, conflicts_with_all = ["read_only", "read", "write"])]
+        all: bool,
+    },
 
     /// List all API keys
     List,
@@ -73,6 +100,16 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             client.admin().delete_key(which.resolve(stdin)?).await?;
             out.ok()?;
         }
+        Command::Rotate { which, grace, delete_aliases } => {
+            print_rotated(&client.admin().rotate_key(which.resolve(stdin)?, grace, delete_aliases).await?, out)?;
+        }
+        Command::Rights { which, restriction, all } => {
+            let key = which.resolve(stdin)?;
+            if let Some(rights) = restriction.rights(out)?.or(all.then(access::Rights::all)) {
+                client.admin().set_rights(key.clone(), rights).await?;
+            }
+            rights::print(&client.admin().rights(key).await?, out)?;
+        }
         Command::List => print_list(&all(&client).await?, out)?,
         Command::Show(Show { alias: Some(alias), .. }) => {
             let entity = client.admin().entity_by_alias(stdin.secret(alias)?).await?;
@@ -107,6 +144,19 @@ fn print_created(created: &response::CreatedKey, out: &mut Output) -> Result<(),
     out.line(&format!("uuid  {}", created.key_uuid))?;
     out.line(&format!("key   {}", created.key))?;
     out.remark("The key is shown this once: keep it now.")?;
+    Ok(())
+}
+
+fn print_rotated(rotated: &access::Rotated, out: &mut Output) -> Result<(), Failure> {
+    if out.json {
+        return Ok(out.json(rotated)?);
+    }
+    out.line(&rotated.key)?;
+    let former = rotated.former_expires_at.as_ref().map_or("has ended".to_owned(), |at| format!("works until {at}"));
+    out.remark(&format!("The key is shown this once: keep it now. The former one {former}."))?;
+    if !rotated.aliases.is_empty() {
+        out.remark(&format!("These aliases stay valid: {}", rotated.aliases.join(", ")))?;
+    }
     Ok(())
 }
 

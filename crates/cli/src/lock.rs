@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use insidb_client::Lock;
+use text::duration;
 use tokio::process::{Child, Command as Process};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
-use crate::duration;
 use crate::failure::{Exit, Failure};
 use crate::session::Session;
 

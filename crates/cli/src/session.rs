@@ -5,7 +5,7 @@ use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
 use crate::output::Output;
 use crate::settings::Settings;
-use crate::{alias, backup, bench, cluster, completions, keys, limits, lock, login, ping, store};
+use crate::{alias, backup, bench, cluster, completions, keys, limits, lock, login, operators, ping, reload, store};
 
 /// Where a command reads, where it prints, and how it reaches the service.
 pub(crate) struct Session {
@@ -35,6 +35,8 @@ async fn dispatch(command: Command, session: &mut Session) -> Result<Exit, Failu
         Command::Alias(command) => alias::run(command, session).await,
         Command::Cluster(command) => cluster::run(command, session).await,
         Command::Backup(command) => backup::run(command, session).await,
+        Command::Operators(command) => operators::run(command, session).await,
+        Command::Reload => reload::run(session).await,
         Command::Bench(command) => bench::run(*command, session).await,
         Command::Lock(command) => lock::run(command, session).await,
         Command::Ping(command) => ping::run(command, session).await,

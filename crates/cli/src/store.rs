@@ -6,11 +6,12 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use insidb_client::{Answer, Keyspace, Store, WriteOptions};
 use serde::Serialize;
+use text::duration;
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::session::Session;
-use crate::{duration, entries, transfer, writes};
+use crate::{entries, transfer, writes};
 
 /// What both stores do.
 #[derive(Subcommand)]

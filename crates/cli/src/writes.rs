@@ -8,8 +8,8 @@ use std::time::Duration;
 use clap::Args;
 use insidb_client::{BatchWrite, Keyspace, Store, WriteOptions};
 use serde::Serialize;
+use text::duration;
 
-use crate::duration;
 use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
 use crate::output::Output;

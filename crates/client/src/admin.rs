@@ -1,6 +1,8 @@
-//! What operators do, on the private listener, with the root key.
+//! What operators do, on the private listener, with the root key or an operator's.
 
-use api::{account, path, request, response};
+use std::time::Duration;
+
+use api::{access, account, operating, path, request, response};
 use reqwest::Method;
 
 use crate::backup::Backup;
@@ -49,6 +51,22 @@ impl Admin {
     pub async fn cluster(&self) -> Result<response::Cluster, Error> {
         let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::CLUSTER_STATUS);
         self.client.read_json(&call).await
+    }
+
+    /// As [`Admin::cluster`], with the last scheduled backup and the nodes that run an old program.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn cluster_status(&self) -> Result<operating::ClusterStatus, Error> {
+        self.client.read_json(&Call::new(Listener::Private, Effect::Read, Method::GET, path::CLUSTER_STATUS)).await
+    }
+
+    /// Has the node that answers read its settings and certificates again.
+    ///
+    /// # Errors
+    /// `invalid_parameter` with the reason when a file is wrong, and then nothing has changed; see [`Error`].
+    pub async fn reload(&self) -> Result<operating::Reloaded, Error> {
+        self.client.read_json(&call(Effect::Write, path::ADMIN_RELOAD)).await
     }
 
     /// A backup of the whole Value Store, with API keys, limits and aliases, as of one moment.
@@ -107,6 +125,77 @@ impl Admin {
     /// `api_key_not_found`; see [`Error`].
     pub async fn delete_key(&self, key: ApiKey) -> Result<(), Error> {
         self.client.send(&call(Effect::Write, path::ADMIN_DELETE).json(&key.which())).await.map(drop)
+    }
+
+    /// Gives an API key a new secret, which is answered this once. The present one stays valid for `grace`. Data, limits
+    /// and rights stay, and so do the aliases unless `delete_aliases` is set.
+    ///
+    /// # Errors
+    /// `api_key_not_found`; see [`Error`].
+    pub async fn rotate_key(
+        &self,
+        key: ApiKey,
+        grace: Duration,
+        delete_aliases: bool,
+    ) -> Result<access::Rotated, Error> {
+        let mut body = access::Rotate::default();
+        (body.key, body.key_uuid) = key.parts();
+        body.grace_ms = Some(u64::try_from(grace.as_millis()).unwrap_or(u64::MAX));
+        body.delete_aliases = delete_aliases;
+        self.client.read_json(&call(Effect::Write, path::ADMIN_ROTATE).json(&body)).await
+    }
+
+    /// Says which keys an API key may read and write. Its aliases may do no more.
+    ///
+    /// # Errors
+    /// `api_key_not_found`; see [`Error`].
+    pub async fn set_rights(&self, key: ApiKey, rights: access::Rights) -> Result<(), Error> {
+        let mut body = access::SetRights::default();
+        (body.key, body.key_uuid) = key.parts();
+        body.rights = rights;
+        self.client.send(&call(Effect::Write, path::ADMIN_RIGHTS_SET).json(&body)).await.map(drop)
+    }
+
+    /// What an API key and its aliases may do.
+    ///
+    /// # Errors
+    /// `api_key_not_found`; see [`Error`].
+    pub async fn rights(&self, key: ApiKey) -> Result<access::KeyRights, Error> {
+        self.client.read_json(&call(Effect::Read, path::ADMIN_RIGHTS_GET).json(&key.which())).await
+    }
+
+    /// Makes an operator's key, whose text is answered this once. Needs the root key.
+    ///
+    /// # Errors
+    /// `invalid_parameter` when the name is taken, or `expires_at` is no RFC 3339 time in the future; see [`Error`].
+    pub async fn create_operator(
+        &self,
+        name: impl Into<String>,
+        role: access::Role,
+        expires_at: Option<String>,
+    ) -> Result<access::CreatedOperator, Error> {
+        let mut body = access::CreateOperator::default();
+        (body.name, body.role, body.expires_at) = (name.into(), role, expires_at);
+        self.client.read_json(&call(Effect::Write, path::OPERATORS_CREATE).json(&body)).await
+    }
+
+    /// Ends an operator's key. Needs the root key.
+    ///
+    /// # Errors
+    /// `api_key_not_found`; see [`Error`].
+    pub async fn delete_operator(&self, name: impl Into<String>) -> Result<(), Error> {
+        let mut body = access::WhichOperator::default();
+        body.name = name.into();
+        self.client.send(&call(Effect::Write, path::OPERATORS_DELETE).json(&body)).await.map(drop)
+    }
+
+    /// All operators, in the order of their names.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn operators(&self) -> Result<Vec<access::Operator>, Error> {
+        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::OPERATORS_LIST);
+        Ok(self.client.read_json::<access::Operators>(&call).await?.operators)
     }
 
     /// Changes an API key's limits; what `limits` leaves out stays.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::{account, path, request, response};
+use api::{access, account, path, request, response};
 use reqwest::{Method, header::HeaderMap};
 use serde::de::DeserializeOwned;
 
@@ -44,7 +44,7 @@ impl Client {
         Store::new(self.clone())
     }
 
-    /// What operators do. Needs the root key, and the URL of a private listener.
+    /// What operators do. Needs the root key or an operator's, and the URL of a private listener.
     #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
@@ -81,6 +81,22 @@ impl Client {
     pub async fn create_alias(&self) -> Result<String, Error> {
         let call = Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_SET);
         Ok(self.read_json::<response::Alias>(&call).await?.alias)
+    }
+
+    /// Makes an alias that may do only what `rights` allow.
+    ///
+    /// # Errors
+    /// As [`Client::create_alias`].
+    pub async fn grant_alias(&self, rights: &access::Rights) -> Result<access::GrantedAlias, Error> {
+        self.read_json(&Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_GRANT).json(rights)).await
+    }
+
+    /// What the caller and its aliases may do.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn rights(&self) -> Result<access::KeyRights, Error> {
+        self.read_json(&Call::new(Listener::Public, Effect::Read, Method::GET, path::RIGHTS)).await
     }
 
     /// Ends an alias, named by its text or its public id.

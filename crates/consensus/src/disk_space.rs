@@ -41,7 +41,9 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         | Command::Execute(_)
         | Command::Sighted(_)
         | Command::Evict(_)
-        | Command::Pipeline(_) => false,
+        | Command::Pipeline(_)
+        | Command::Guarded(_)
+        | Command::NoteBackup(_) => false,
     }
 }
 

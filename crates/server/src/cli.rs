@@ -32,6 +32,8 @@ pub(crate) enum Command {
     Restore(Restore),
     /// Print the root key, which follows from the instance secret
     RootKey(RootKey),
+    /// Ask the node on this machine whether it is ready, and exit with 0 or 1: for containers' health checks
+    Health(Health),
 }
 
 /// `insid dev`.
@@ -132,6 +134,17 @@ pub(crate) struct RootKey {
     /// The configuration file (TOML), which names the secret's file; the environment's secret wins over it
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
+}
+
+/// `insid health`.
+#[derive(Debug, Args)]
+pub(crate) struct Health {
+    /// The node's configuration file (TOML)
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: PathBuf,
+    /// Ask only whether its process answers
+    #[arg(long)]
+    pub(crate) live: bool,
 }
 
 /// `insid restore`.

@@ -10,6 +10,7 @@ mod certificates;
 mod check_config;
 mod dev;
 mod dev_cluster;
+mod health;
 mod init;
 mod recover;
 mod restore;
@@ -19,6 +20,7 @@ mod shell;
 
 pub(crate) use check_config::check_config;
 pub(crate) use dev::dev;
+pub(crate) use health::health;
 pub(crate) use init::init;
 pub(crate) use recover::recover;
 pub(crate) use restore::restore;
@@ -28,6 +30,7 @@ pub(crate) use run::run;
 use crate::{
     config::ConfigError,
     files::{self, create_private_dir},
+    server::attention::NeedsAttention,
 };
 
 /// What a new API key of `insid dev` may do in a second, where nothing else is set: enough to try an import.
@@ -38,7 +41,7 @@ const NEW_API_KEY_RATE_PER_SECOND: u64 = 1_000;
 pub(crate) enum Failure {
     /// Bad usage or configuration: exit code 2.
     Usage(String),
-    /// Anything else: exit code 1.
+    /// Anything else: exit code 1, or `attention_exit_code`.
     Other(anyhow::Error),
 }
 
@@ -88,7 +91,7 @@ impl Failure {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => 2,
-            Self::Other(_) => 1,
+            Self::Other(error) => error.downcast_ref().map_or(1, |end: &NeedsAttention| end.exit_code),
         }
     }
 

@@ -6,7 +6,7 @@
 //! 3. [`mod@check`] checks ranges and what must fit together. Every error names the setting and the place where it was
 //!    set.
 
-use std::{fmt, net::SocketAddr, path::PathBuf};
+use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 
 use ipnet::IpNet;
 use state::bounds::{self, defaults};
@@ -19,7 +19,7 @@ mod setting;
 
 pub(crate) use environment::{ENVIRONMENT_PREFIX, Environment};
 use setting::Setting;
-pub(crate) use setting::{ADDRESS, Bytes, LogFormat, OnFollowerWrite, Raw, address};
+pub(crate) use setting::{ADDRESS, Bytes, LogFormat, OnFollowerWrite, Raw, TimeOfDay, address};
 
 macro_rules! settings {
     ($($(#[doc = $doc:expr])* $name:ident: $type:ty = $default:expr;)*) => {
@@ -43,6 +43,11 @@ macro_rules! settings {
                     $(stringify!($name) => Some(setting::parse(raw).map(|value| self.$name = value)),)*
                     _ => None,
                 }
+            }
+
+            /// The names of the settings in which the two differ.
+            pub(crate) fn differences(&self, other: &Self) -> Vec<&'static str> {
+                [$((self.$name != other.$name).then_some(stringify!($name)),)*].into_iter().flatten().collect()
             }
 
             /// The settings as a TOML file, each below its description.
@@ -79,6 +84,8 @@ settings! {
     /// File that holds the instance secret, from which the root key is derived. The environment variable
     /// INSIDB_INSTANCE_SECRET wins over it.
     instance_secret_file: Option<PathBuf> = None;
+    /// File that holds the former instance secret, while the nodes change to a new one. Its root key stays valid too.
+    instance_secret_previous_file: Option<PathBuf> = None;
 
     /// Where the other nodes of the cluster are taken. Empty: a single node, which takes none.
     peer_address: Option<SocketAddr> = None;
@@ -86,8 +93,11 @@ settings! {
     peer_advertise: String = String::new();
     /// Peer addresses of the cluster that this node belongs to or joins, as in ["node1:8082", "node2:8082"]. With an
     /// empty list a node without a data directory founds a cluster of its own; otherwise it never does, unless `insid
-    /// init` gave its directory the permission to, once.
+    /// init` gave its directory the permission to, once, or `founder` names it.
     join: Vec<String> = Vec::new();
+    /// For nodes that share one configuration: the address in `join` of the node that founds the cluster. It does so only
+    /// when all the others answer that they have no data directory either, so the setting may stay.
+    founder: String = String::new();
     /// Id of the cluster that this node joins, where `insid recover` made it: the command prints this line. Such a cluster
     /// has a peers' token of its own. Empty: the cluster that answers at `join`.
     cluster_id: Option<Uuid> = None;
@@ -140,6 +150,25 @@ settings! {
 
     /// A backup must be taken within this time: see `insic backup`.
     backup_time_max_ms: u64 = 14_400_000;
+    /// Time between the backups that the cluster makes by itself, as in "6h" or "1d". Empty: it makes none. Give all nodes the
+    /// same. The settings that begin with backup_ may also stand without that word in a table [backup] at the file's end.
+    backup_every: Option<Duration> = None;
+    /// Time of day, in UTC, from which backup_every counts.
+    backup_at: TimeOfDay = TimeOfDay::default();
+    /// How many of these backups are kept. Older ones are deleted once a new one is whole.
+    backup_keep: usize = 7;
+    /// Directory that they go to, on the node that leads. Set this or backup_bucket.
+    backup_directory: Option<PathBuf> = None;
+    /// S3-compatible bucket that they go to, as in "s3://name/folder".
+    backup_bucket: String = String::new();
+    /// URL of the bucket's service, as in "https://s3.example:9000". Empty: Amazon S3.
+    backup_endpoint: String = String::new();
+    /// The bucket's region.
+    backup_region: String = "us-east-1".to_owned();
+    /// File that sets aws_access_key_id and aws_secret_access_key, as for the AWS tools. It is read for each backup.
+    backup_credentials_file: Option<PathBuf> = None;
+    /// PEM file of the authorities that vouch for the bucket's service. Empty: the system's.
+    backup_ca_file: Option<PathBuf> = None;
 
     /// A request's head must arrive within this time from its first byte.
     header_timeout_ms: u64 = 10_000;
@@ -157,6 +186,10 @@ settings! {
     tls_handshake_timeout_ms: u64 = 10_000;
     /// What is in flight at a shutdown has this long to finish.
     shutdown_timeout_ms: u64 = 10_000;
+    /// At a stop, /readyz fails for this long while the node still serves, so that load balancers turn to other nodes.
+    drain_ms: u64 = 0;
+    /// Exit code of the ends that no restart mends: removed, a copy, damaged, a failed sync or checkpoint.
+    attention_exit_code: u32 = 1;
 
     /// Data operations per second of a new API key. This and the two quotas below are those of the node that makes the
     /// key: give all nodes the same. `insic limits set` changes them for one key.
@@ -200,6 +233,13 @@ impl fmt::Display for ConfigError {
 }
 
 impl std::error::Error for ConfigError {}
+
+impl ConfigError {
+    /// A fault of a file that a setting names.
+    pub(crate) fn of_file(error: &anyhow::Error) -> Self {
+        Self { place: String::new(), message: format!("{error:#}") }
+    }
+}
 
 /// Flags of the command line: each with the setting that it sets, and its value where it was given.
 pub(crate) type Flags<'a> = [(&'a str, &'a str, Option<String>)];

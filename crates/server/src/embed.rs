@@ -29,9 +29,11 @@ use crate::{
         runtimes::Runtimes,
     },
     peer::Network,
+    reload::Reloader,
     secret::InstanceSecret,
     server,
     telemetry::Metrics,
+    tls::certificates::Certificates,
 };
 
 /// What surrounds a node.
@@ -132,7 +134,8 @@ impl Embedded {
         // As small as the settings say, so that even a short run, which writes little, has many segments.
         options.log_segment_bytes = config.log_segment_bytes.0;
         let node = Node::start(options).await?;
-        let app: Arc<App> = Arc::new(server::options::app(&config, &node, &secret, env, metrics));
+        let reloader = Arc::new(Reloader::new(&config, None, Certificates::default(), None));
+        let app: Arc<App> = Arc::new(server::options::app(&config, &node, &secret, env, metrics, reloader));
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
         let telling = Task(tokio::spawn(async move { app.service.tell_sightings().await }).abort_handle());

@@ -13,6 +13,7 @@
 //! from delaying the other connections of its thread.
 
 mod app;
+mod audit;
 mod call;
 pub(crate) mod caller;
 mod connection;
@@ -28,6 +29,6 @@ pub(crate) mod response;
 pub(crate) mod routes;
 
 pub(crate) use self::{
-    app::{App, Backups, Bounds},
+    app::{App, Bounds},
     call::{Call, KnownCall},
 };

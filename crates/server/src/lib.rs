@@ -8,10 +8,12 @@
 //!    leases, health.
 //! 6. `peer` carries the messages among the nodes. `rate_limit` shares each scope's limit out among them.
 //! 7. `telemetry` has the log and the metrics.
+//! 8. `backups` makes backups, also on a schedule. `reload` puts new settings and certificates in force.
 
 // Whole nodes are tested from outside, in `tests`. Without them the unit tests are built much sooner.
 #![cfg_attr(test, allow(dead_code, unused_imports, reason = "the unit tests do without the program and whole nodes"))]
 
+mod backups;
 mod cli;
 mod commands;
 mod config;
@@ -27,6 +29,7 @@ pub mod peer;
 mod program;
 mod rate_limit;
 mod redis;
+mod reload;
 mod secret;
 mod server;
 mod service;

@@ -16,7 +16,9 @@ use tokio::{
     task::{AbortHandle, JoinSet},
     time::{sleep, timeout},
 };
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::server::TlsStream;
+
+use crate::tls::acceptor::Acceptor;
 
 /// The most connections past the bound at a time. A new one evicts the oldest.
 const SURPLUS_MAX: usize = 64;
@@ -71,7 +73,7 @@ pub(crate) struct Options {
     /// The times that a connection's stream keeps.
     pub(crate) times: Times,
     /// TLS, when there is a certificate.
-    pub(crate) tls: Option<TlsAcceptor>,
+    pub(crate) tls: Option<Acceptor>,
     /// The longest handshake.
     pub(crate) tls_handshake_time_max: Duration,
     /// What is in flight at a shutdown has this long.
@@ -191,7 +193,7 @@ async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection
     }
 }
 
-async fn shake_hands(tls: &TlsAcceptor, socket: TcpStream, time_max: Duration) -> Option<TlsStream<TcpStream>> {
+async fn shake_hands(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Option<TlsStream<TcpStream>> {
     match timeout(time_max, tls.accept(socket)).await {
         Ok(Ok(stream)) => return Some(stream),
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),

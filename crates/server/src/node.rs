@@ -18,6 +18,7 @@ pub(crate) mod members;
 pub(crate) mod options;
 mod peer_probe;
 pub(crate) mod peer_service;
+mod program;
 mod rate_shares;
 pub(crate) mod recover;
 pub(crate) mod restore;

@@ -33,6 +33,8 @@ pub(crate) struct InstanceSecret {
     /// Whether it was saved as UTF-8 with a byte-order mark. Earlier versions took the mark for a part of the secret,
     /// and what they derived from it stays valid.
     is_marked: bool,
+    /// The secret that this one replaces, while the nodes change to it.
+    previous: Option<Box<Self>>,
 }
 
 impl std::fmt::Debug for InstanceSecret {
@@ -52,7 +54,7 @@ impl InstanceSecret {
         if text.is_empty() {
             return Err(ConfigError { place: place.to_owned(), message: "the instance secret is empty".to_owned() });
         }
-        Ok(Self { text: text.to_owned(), is_marked: unmarked.is_some() })
+        Ok(Self { text: text.to_owned(), is_marked: unmarked.is_some(), previous: None })
     }
 
     /// The secret that the environment gives; it wins over every file.
@@ -92,10 +94,18 @@ impl InstanceSecret {
         Ok(secret)
     }
 
+    /// The same, with the secret in this file as the one that it replaces.
+    ///
+    /// # Errors
+    /// As [`InstanceSecret::read`].
+    pub(crate) fn with_previous(self, path: Option<&Path>) -> Result<Self, ConfigError> {
+        Ok(Self { previous: path.map(Self::read).transpose()?.map(Box::new), ..self })
+    }
+
     /// A secret at random.
     pub(crate) fn make(env: &dyn Env) -> Self {
         let random: [u8; SECRET_RANDOM_BYTES] = random_bytes(env);
-        Self { text: URL_SAFE_NO_PAD.encode(random), is_marked: false }
+        Self { text: URL_SAFE_NO_PAD.encode(random), is_marked: false, previous: None }
     }
 
     /// Writes the secret into its file in the directory, for this user alone.
@@ -114,7 +124,8 @@ impl InstanceSecret {
     /// Every root key that is valid, [`InstanceSecret::root_key`] first.
     pub(crate) fn root_keys(&self) -> Vec<String> {
         let marked = self.is_marked.then(|| root_key(&self.marked()));
-        [self.root_key()].into_iter().chain(marked).collect()
+        let previous = self.previous.iter().flat_map(|previous| previous.root_keys());
+        [self.root_key()].into_iter().chain(marked).chain(previous).collect()
     }
 
     /// The token by which the cluster's nodes know one another. It is derived under another label than the root key, so
@@ -123,6 +134,14 @@ impl InstanceSecret {
     /// A recovered cluster has the secret of the cluster that it was made from, which may still run. So its token is
     /// derived from its id too, and the nodes of the two clusters do not talk to each other.
     pub(crate) fn peer_token(&self, cluster_id: Option<Uuid>) -> Token {
+        let own = self.own_token(cluster_id);
+        match &self.previous {
+            Some(previous) => previous.own_token(cluster_id).changing_to(own),
+            None => own,
+        }
+    }
+
+    fn own_token(&self, cluster_id: Option<Uuid>) -> Token {
         if let Some(id) = cluster_id.filter(is_recovered) {
             let digest = Sha256::new_with_prefix(b"insidb peer token v2\0").chain_update(id.as_bytes());
             return Token::new(&digest.chain_update(self.text.as_bytes()).finalize());

@@ -4,20 +4,27 @@
 //!    So neither Raft's tasks nor an operator's requests ever wait for those of tenants.
 //! 2. The listeners are bound before the node starts, so that a taken port is known at once. From then on requests are
 //!    answered, with 503 until the node serves. Then `addresses.json` is written, and the node is announced.
-//! 3. After a signal nothing new is accepted, and requests in flight are finished. Then the node stops, with a last
-//!    checkpoint. A second signal ends the process at once. A fault of the node ends it with an error that says what
-//!    and where.
+//! 3. After a signal `/readyz` fails for `drain_ms`. Then nothing new is accepted, requests in flight are finished, and
+//!    the node stops with a last checkpoint. A second signal ends the process at once. A fault of the node ends it with
+//!    an error that says what and where.
 
 pub(crate) mod addresses;
+pub(crate) mod attention;
 mod first_start;
+pub(crate) mod notify;
 mod open_files;
 pub(crate) mod options;
 mod periodic;
 pub(crate) mod signals;
 
-use std::{fs, io::Write, sync::Arc};
+use std::{
+    fs,
+    io::Write,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow};
 use consensus::env::{Env, System};
 use tokio::{
     net::TcpListener,
@@ -28,20 +35,24 @@ use tokio::{
 pub(crate) use self::first_start::create_data_dir;
 use self::{
     addresses::{ADDRESSES_FILE, ListenAddresses, bind, note_addresses},
+    attention::needs_attention,
     first_start::create_joining_data_dir,
+    notify::ServiceManager,
     options::{app, listen_options, node_options, processors, public_url},
     periodic::keep_house,
-    signals::{Signals, end_of_stdin},
+    signals::{Signals, end_of_stdin, hangups},
 };
 use crate::{
+    backups::Schedule,
     config::Config,
     http::{dispatch::Router, routes::Listener},
     listen::{self, Threads},
     node::{self, Node, data_dir::DataDir, options::PeerSide, shutdown_reason::End},
     peer::{Grpc, names::Names},
     redis::Redis,
+    reload::{self, Reloader},
     secret::InstanceSecret,
-    telemetry::{self, Metrics},
+    telemetry::{self, LogFilter, Metrics},
     tls::certificates::Certificates,
 };
 
@@ -57,6 +68,12 @@ const OPERATOR_THREADS: usize = 1;
 pub(crate) struct Start {
     /// Its settings, checked.
     pub(crate) config: Config,
+    /// Where a reload reads them again.
+    pub(crate) source: Option<reload::Source>,
+    /// Its scheduled backups.
+    pub(crate) schedule: Option<Schedule>,
+    /// Who is told of its start and its stop.
+    pub(crate) manager: ServiceManager,
     /// What the root key and the nodes' token follow from.
     pub(crate) secret: InstanceSecret,
     /// The certificates that the settings name.
@@ -76,7 +93,7 @@ pub(crate) type Announce = Box<dyn FnOnce(&ListenAddresses) -> String>;
 pub(crate) fn run(start: Start) -> anyhow::Result<()> {
     let filter = telemetry::parse_filter(&start.config.log_level).map_err(anyhow::Error::msg)?;
     let env: Arc<dyn Env> = Arc::new(System::new());
-    let log = telemetry::start_logging(filter, start.config.log_format, &*env)?;
+    let (log, log_filter) = telemetry::start_logging(filter, start.config.log_format, &*env)?;
     let values = runtime("insid-values", GROUP_THREADS)?;
     let cache = runtime("insid-cache", GROUP_THREADS)?;
     let peers = runtime("insid-peers", PEER_THREADS)?;
@@ -88,7 +105,7 @@ pub(crate) fn run(start: Start) -> anyhow::Result<()> {
     let requests_on = Threads::new(requests.iter().map(handle));
     let runtimes = Runtimes { node: of_node, requests: requests_on, operators: handle(&operators) };
     let [first, ..] = &*requests else { unreachable!("there is one thread at least") };
-    let ended = first.block_on(serve(start, runtimes, env, metrics));
+    let ended = first.block_on(serve(start, runtimes, env, metrics, log_filter));
     // What still blocks a thread, a read of a slow disk say, must not hold up the end.
     for runtime in requests.into_iter().chain([operators, values, cache, peers]) {
         runtime.shutdown_background();
@@ -112,13 +129,27 @@ struct Runtimes {
     operators: Handle,
 }
 
-async fn serve(start: Start, runtimes: Runtimes, env: Arc<dyn Env>, metrics: Metrics) -> anyhow::Result<()> {
+async fn serve(
+    start: Start,
+    runtimes: Runtimes,
+    env: Arc<dyn Env>,
+    metrics: Metrics,
+    log_filter: LogFilter,
+) -> anyhow::Result<()> {
     let Runtimes { node: of_node, requests, operators } = runtimes;
-    let Start { config, secret, certificates, announce, stops_with_stdin, needs_resp } = start;
+    let Start { config, source, schedule, manager, secret, certificates, announce, stops_with_stdin, needs_resp } =
+        start;
     let stdin = if stops_with_stdin { Some(end_of_stdin(&*env)?) } else { None };
     let mut signals = Signals::new(stdin)?;
-    let token = secret.peer_token(DataDir::cluster_id(&config.data_dir)?.or(config.cluster_id));
+    let reloader = Arc::new(Reloader::new(&config, source, certificates.clone(), Some(log_filter)));
+    operators.spawn(reloader.clone().follow_signal(hangups()?, env.clone()));
+    if certificates.is_any() {
+        operators.spawn(reloader.clone().follow_files(env.clone()));
+    }
+    let attention = |reason| needs_attention(&config, reason);
+    let token = secret.peer_token(DataDir::cluster_id(&config.data_dir).map_err(attention)?.or(config.cluster_id));
     if !DataDir::exists(&config.data_dir) {
+        manager.started("looking for its cluster");
         tokio::select! {
             made = create_joining_data_dir(&config, &token, certificates.peers.clone(), &*env) => made?,
             () = signals.next() => return Ok(()),
@@ -164,10 +195,10 @@ async fn serve(start: Start, runtimes: Runtimes, env: Arc<dyn Env>, metrics: Met
     };
     let options = node_options(&config, env.clone(), &metrics, of_node, side, public_url(&config, addresses.public));
     let node = tokio::select! {
-        node = Node::start(options) => node?,
+        node = Node::start(options) => node.map_err(attention)?,
         () = signals.next() => return Ok(()),
     };
-    let app = Arc::new(app(&config, &node, &secret, env.clone(), metrics));
+    let app = Arc::new(app(&config, &node, &secret, env.clone(), metrics, reloader));
 
     let (stop, stopping) = watch::channel(false);
     let public = tokio::spawn(listen::serve(
@@ -192,11 +223,16 @@ async fn serve(start: Start, runtimes: Runtimes, env: Arc<dyn Env>, metrics: Met
         stopping,
         Threads::new([operators.clone()]),
     ));
-    let housekeeping = tokio::spawn(keep_house(app));
+    let housekeeping = tokio::spawn(keep_house(app.clone()));
+    if let Some(schedule) = schedule {
+        operators.spawn(schedule.run(app.backups.clone(), node.values().clone()));
+    }
+    manager.started("waiting for its cluster");
     let ready = async {
         node.await_serving().await?;
         note_addresses(&config.data_dir, &addresses)?;
         tracing::info!(public = %addresses.public, private = %addresses.private, version = env!("CARGO_PKG_VERSION"), "listening");
+        manager.started("serving");
         if let Some(announce) = announce {
             // Where nobody reads standard output, the node serves all the same.
             drop(std::io::stdout().write_all(announce(&addresses).as_bytes()));
@@ -218,23 +254,29 @@ async fn serve(start: Start, runtimes: Runtimes, env: Arc<dyn Env>, metrics: Met
         None => {}
         Some(End::Fault(fault)) => {
             tracing::error!(fault, "the node has stopped on a fault");
-            bail!("the node has stopped on a fault: {fault}");
+            return Err(attention(anyhow!("the node has stopped on a fault: {fault}")));
         }
         Some(End::Removed) => {
             tracing::warn!("this node was removed from the cluster: it ends");
             stop.send_replace(true);
             drop(tokio::join!(public, private, resp));
-            bail!("{}", End::Removed);
+            return Err(attention(anyhow!("{}", End::Removed)));
         }
     }
     tracing::info!("stopping");
+    manager.stopping();
+    app.is_draining.store(true, Ordering::Relaxed);
+    tokio::select! {
+        () = tokio::time::sleep(Duration::from_millis(config.drain_ms)) => {}
+        end = node.end() => return Err(attention(anyhow!("{end}"))),
+    }
     node.hand_over().await;
     stop.send_replace(true);
     drop(tokio::join!(public, private, resp));
     housekeeping.abort();
     // Whoever looks for a node there finds none.
     drop(fs::remove_file(config.data_dir.join(ADDRESSES_FILE)));
-    node.shutdown().await?;
+    node.shutdown().await.map_err(attention)?;
     tracing::info!("stopped");
     Ok(())
 }

@@ -53,6 +53,8 @@ pub(crate) enum Error {
     ApiKeyGone,
     /// Nothing was done: the caller's keys or limits were changed while the request was on its way.
     Fenced,
+    /// Nothing was done: the caller's rights do not cover a key.
+    NotPermitted,
     /// bump: the increment is not an integer.
     NotAnInteger,
     /// Nothing was done: the node has no lease, or no leader is known.
@@ -167,6 +169,11 @@ impl Service {
             Keyspace::Cache => Ok(Store::Cache(self, self.cache().ok_or(Error::NoLeader)?)),
         }
     }
+}
+
+/// Refuses what the caller's rights do not allow.
+pub(crate) fn permit(is_allowed: bool) -> Result<(), Error> {
+    if is_allowed { Ok(()) } else { Err(Error::NotPermitted) }
 }
 
 fn unexpected(done: &Done) -> Error {

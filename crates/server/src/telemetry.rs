@@ -8,29 +8,40 @@ use std::{
 
 use anyhow::Context;
 use consensus::env::Env;
-use tracing_subscriber::{EnvFilter, fmt, layer::SubscriberExt, util::SubscriberInitExt};
+use tracing_subscriber::{EnvFilter, Registry, fmt, layer::SubscriberExt, reload, util::SubscriberInitExt};
 
 use crate::config::LogFormat;
 
 mod log_buffer;
 mod log_filter;
 mod metrics;
+mod process;
+mod upkeep;
 
 pub(crate) use log_buffer::LogBuffer;
-pub(crate) use log_filter::parse as parse_filter;
-pub(crate) use metrics::{BackupMetrics, Metrics};
+pub(crate) use log_filter::{AUDIT, parse as parse_filter};
+pub(crate) use metrics::Metrics;
+pub(crate) use upkeep::{BackupMetrics, Upkeep};
+
+/// Changes which events are logged.
+pub(crate) type LogFilter = reload::Handle<EnvFilter, Registry>;
 
 /// Begins to log to standard error, until the buffer is ended.
 ///
 /// # Errors
 /// When there is no thread for it.
-pub(crate) fn start_logging(filter: EnvFilter, format: LogFormat, env: &dyn Env) -> anyhow::Result<LogBuffer> {
+pub(crate) fn start_logging(
+    filter: EnvFilter,
+    format: LogFormat,
+    env: &dyn Env,
+) -> anyhow::Result<(LogBuffer, LogFilter)> {
     let buffer = LogBuffer::start(env, stderr()).context("cannot start the thread of the log")?;
     let for_people = match format {
         LogFormat::Auto => stderr().is_terminal(),
         LogFormat::Text => true,
         LogFormat::Json => false,
     };
+    let (filter, handle) = reload::Layer::new(filter);
     let registry = tracing_subscriber::registry().with(filter);
     if for_people {
         registry.with(fmt::layer().with_ansi(stderr().is_terminal()).with_writer(buffer.clone())).init();
@@ -38,7 +49,7 @@ pub(crate) fn start_logging(filter: EnvFilter, format: LogFormat, env: &dyn Env)
         registry.with(fmt::layer().json().flatten_event(true).with_writer(buffer.clone())).init();
     }
     report_panics();
-    Ok(buffer)
+    Ok((buffer, handle))
 }
 
 /// A panic is an event of the log like any other: a bare line on standard error is lost where a machine reads the log.

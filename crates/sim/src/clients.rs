@@ -22,6 +22,7 @@ use crate::{
 
 mod again;
 mod expiries;
+mod rotation;
 
 const MS_NS: u64 = 1_000_000;
 /// A client gives a request up after this. Longer than a node takes to answer: what comes later comes from a broken link.
@@ -115,6 +116,8 @@ enum Pending {
     Limits { tenant: usize, quota: (u64, u64) },
     /// A tenant's end.
     Deletion { tenant: usize },
+    /// A step of a key's rotation.
+    Rotation(rotation::Step),
     /// An operator's, whose answer somebody waits for.
     Waited,
 }
@@ -406,6 +409,7 @@ impl Clients {
                     self.check_twins(tenant, &found);
                 }
             }
+            Pending::Rotation(step) => self.continue_rotation(now, step, answer),
             Pending::Ignored => {}
             Pending::Limits { tenant, quota } => self.tenants[tenant].quota_changed(now, quota, answer.as_ref()),
             Pending::Deletion { tenant } => {

@@ -59,6 +59,8 @@ pub enum Fault {
     MoveNodes,
     /// Names do not resolve, or take seconds to; and a node dies meanwhile, often the leader.
     LoseNames,
+    /// An API key gets a new secret.
+    RotateKey,
 }
 
 /// Every fault, and how often it is drawn.
@@ -88,6 +90,7 @@ const FAULTS: &[(Fault, u64)] = &[
     (Fault::Suspend, 8),
     (Fault::LoseNames, 3),
     (Fault::FailSync, 4),
+    (Fault::RotateKey, 5),
 ];
 
 /// Faults to come.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     bounds::defaults,
     ids::{ApiKeyId, ScopeId},
+    rights::Rights,
 };
 
 /// An entity key's limits.
@@ -79,6 +80,8 @@ pub struct Entity {
     pub created_at_unix_ms: u64,
     /// The public ids of its aliases, oldest first; at most [`crate::bounds::ALIASES_MAX`].
     pub aliases: Vec<ApiKeyId>,
+    /// What it may do.
+    pub rights: Rights,
 }
 
 /// Who a presented API key is: the answer of [`crate::query::Reader::caller`].
@@ -90,4 +93,38 @@ pub struct Caller {
     pub is_alias: bool,
     /// The entity that owns the scope, the limits and the rate budget.
     pub entity: Entity,
+    /// What it may do. An alias may do no more than its entity.
+    pub rights: Rights,
+    /// If a rotation has replaced the presented secret: when it ends, in milliseconds since the Unix epoch.
+    pub grace_until_unix_ms: Option<u64>,
+}
+
+impl Caller {
+    /// Whether the key, or the presented secret, has ended at this time.
+    pub fn has_expired(&self, now_unix_ms: impl Fn() -> u64) -> bool {
+        let has_come = |at_unix_ms: u64| at_unix_ms <= now_unix_ms();
+        self.entity.expires_at_unix_ms.is_some_and(has_come) || self.grace_until_unix_ms.is_some_and(has_come)
+    }
+}
+
+/// A person or a program that runs the cluster, with a key of its own. It has no data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operator {
+    /// Its public id.
+    pub id: ApiKeyId,
+    /// Its name, which no other operator has.
+    pub name: String,
+    /// What it may do.
+    pub role: Role,
+    /// When its key stops being valid, in milliseconds since the Unix epoch.
+    pub expires_at_unix_ms: Option<u64>,
+}
+
+/// What an operator may do. Each role includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Role {
+    /// Looks at the cluster, its API keys and their usage.
+    Observer,
+    /// Changes them too, and takes backups.
+    Admin,
 }

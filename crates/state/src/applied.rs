@@ -15,8 +15,10 @@ pub const FEATURE_LEVEL_EXPIRY: u32 = 2;
 pub const FEATURE_LEVEL_ONCE: u32 = 3;
 /// What the commands of Redis need: writes on their own in one command, sums below zero, and conditions on an expiry.
 pub const FEATURE_LEVEL_REDIS: u32 = 4;
+/// Rights, rotated keys, operators, notes of backups, and writes that depend on which keys there are.
+pub const FEATURE_LEVEL_ACCESS: u32 = 5;
 /// What this release knows.
-pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_REDIS;
+pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_ACCESS;
 
 /// How far a state machine has come, kept in the engine beside the data and changed with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

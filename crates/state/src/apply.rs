@@ -16,6 +16,7 @@ mod execute;
 mod expire;
 mod fence;
 mod level;
+mod operators;
 mod overdue;
 mod precheck;
 mod recover;
@@ -288,7 +289,12 @@ impl<'a, E: Engine> Applying<'a, E> {
             | Command::Admitted(_)
             | Command::Transaction(_)
             | Command::Execute(_)
+            | Command::Guarded(_)
             | Command::Pipeline(_) => Err(Rejection::WrongGroup.into()),
+            Command::NoteBackup(_) if keyspace != Keyspace::Values => Err(Rejection::WrongGroup.into()),
+            Command::NoteBackup(last) => {
+                rows.store(&layout::LAST_BACKUP_KEY, last).map(|()| Done::Accepted).map_err(Stop::from)
+            }
             Command::Sighted(sighted) => evict::sight_all(rows, keyspace, sighted),
             Command::Evict(evict) => evict::apply(rows, keyspace, self.next.time_unix_ms, evict),
             Command::Fence(fence) => fence::apply(rows, keyspace, *fence),

@@ -6,6 +6,12 @@ pub const VALUE_BYTES_MAX_DEFAULT: usize = 1_048_576;
 pub const VALUE_BYTES_MAX_LIMIT: usize = 16 * 1_048_576;
 /// Aliases of one entity key.
 pub const ALIASES_MAX: usize = 16;
+/// Operators of a cluster.
+pub const OPERATORS_MAX: usize = 256;
+/// Prefixes that an API key's rights name for reading, and for writing.
+pub const RIGHTS_PREFIXES_MAX: usize = 32;
+/// Bytes of one such prefix.
+pub const RIGHTS_PREFIX_BYTES_MAX: usize = 256;
 /// Keys of one page of iterate.
 pub const PAGE_KEYS_MAX: u32 = 1_000;
 /// Keys of one page of iterate when the request does not say.
@@ -32,6 +38,10 @@ pub const EXPIRE_BYTES_MAX: u64 = 4 * 1_048_576;
 pub const EVICT_KEYS_MAX: u32 = 512;
 /// Keys that such a step looks at.
 pub const EVICT_LOOKS_MAX: u32 = 4_096;
+/// Rows that a guarded write lists again. It decides what the write does, as [`PURGE_BYTES_MAX`] does, and so does the next.
+pub const LISTING_ROWS_MAX: usize = 10_000;
+/// Bytes of these rows.
+pub const LISTING_BYTES_MAX: usize = 4 * 1_048_576;
 /// How long the answer to a request is kept for those who send it again, in milliseconds.
 pub const REQUEST_KEPT_MS: u64 = 600_000;
 /// How many of the scope's writes later the answer is forgotten at the latest.

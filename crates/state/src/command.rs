@@ -6,12 +6,18 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::{
-    api_keys::{Limits, LimitsPatch, WhenFull},
-    applied::{FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_REDIS},
-    ids::{ApiKeyHash, ApiKeyId, NodeId, Position, RequestId, ScopeId, Slot},
-    kv::{Key, Value},
+pub use self::{
+    admin::{Admin, KeyRef},
+    write::{Condition, Expiry, Write},
 };
+use crate::{
+    ids::{ApiKeyId, NodeId, Position, RequestId, ScopeId, Slot},
+    kv::Key,
+    listing::Listing,
+};
+
+mod admin;
+mod write;
 
 /// One log entry's payload: the commands that were proposed together, applied one after another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +59,10 @@ pub enum Command {
     Evict(Evict),
     /// A tenant's writes, each of which is done or refused on its own.
     Pipeline(Box<Pipeline>),
+    /// A tenant's writes that depend on which keys there are.
+    Guarded(Box<Guarded>),
+    /// Notes that a scheduled backup was stored (`values` group only).
+    NoteBackup(LastBackup),
 }
 
 /// A tenant's write: all of `writes` or, when one is refused, none. Each write sees what those before it did, its quota
@@ -137,6 +147,26 @@ pub struct Pipeline {
     pub makes_room: bool,
 }
 
+/// A tenant's writes that are refused unless the scope still has the keys that their proposer listed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Guarded {
+    /// The writes.
+    pub execute: Execute,
+    /// What the proposer saw.
+    pub listing: Listing,
+}
+
+/// The cluster's newest scheduled backup. The next leader goes by it, so that a cluster makes each backup once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastBackup {
+    /// The moment that it shows, by the wall clock of its node, in milliseconds since the Unix epoch.
+    pub created_unix_ms: u64,
+    /// Its size.
+    pub bytes: u64,
+    /// The node that made it.
+    pub node: NodeId,
+}
+
 /// A request that is carried out once. Sent again, it gets the first answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Once {
@@ -182,216 +212,6 @@ pub struct Fence {
     pub scope: ScopeId,
     /// The index of the `values` group's log up to which a node must have applied.
     pub control_index: u64,
-}
-
-/// One write to one key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Write {
-    /// Sets the key when the condition holds.
-    Put {
-        /// The key.
-        key: Key,
-        /// Its new value.
-        value: Value,
-        /// When to.
-        condition: Condition,
-    },
-    /// Removes the key when the condition holds. An absent key is no refusal by itself, and then nothing is written;
-    /// but a condition that asks for a value or a revision does not hold of it.
-    Delete {
-        /// The key.
-        key: Key,
-        /// When to.
-        condition: Condition,
-    },
-    /// Adds to the integer at the key. A result below 0 is stored as 0 (`docs/api.md` section 1).
-    Bump {
-        /// The key.
-        key: Key,
-        /// What to add.
-        delta: i64,
-    },
-    /// As [`Write::Put`], with an expiry. [`Write::Put`] makes a key that never expires.
-    PutExpiring {
-        /// The key.
-        key: Key,
-        /// Its new value.
-        value: Value,
-        /// When to.
-        condition: Condition,
-        /// When the key expires.
-        expiry: Expiry,
-    },
-    /// As [`Write::Bump`], under a condition. Either keeps the expiry of a key that exists.
-    BumpIf {
-        /// The key.
-        key: Key,
-        /// What to add.
-        delta: i64,
-        /// When to.
-        condition: Condition,
-        /// How long a key lives that this makes, in milliseconds.
-        ttl_ms: Option<u64>,
-    },
-    /// Gives a key another expiry, or none. Its value and revision stay.
-    Touch {
-        /// The key.
-        key: Key,
-        /// When to.
-        condition: Condition,
-        /// How long the key lives from now on, in milliseconds.
-        ttl_ms: Option<u64>,
-    },
-    /// Holds its condition, and changes nothing.
-    Check {
-        /// The key.
-        key: Key,
-        /// What must hold.
-        condition: Condition,
-    },
-    /// Removes the key when it was last written at this revision or before. Anything else is no refusal.
-    DeleteUpTo {
-        /// The key.
-        key: Key,
-        /// The revision.
-        revision: u64,
-    },
-    /// Adds to the integer at the key, below zero too. Unlike [`Write::Bump`], it takes no `+1` or `01` for an integer. A key
-    /// that exists keeps its expiry.
-    Add {
-        /// The key.
-        key: Key,
-        /// What to add.
-        delta: i64,
-    },
-}
-
-/// When a key expires that is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Expiry {
-    /// So many milliseconds after the write.
-    After(u64),
-    /// When it would have expired without the write, if ever.
-    Kept,
-}
-
-impl Write {
-    /// The key that it is about.
-    pub fn key(&self) -> &Key {
-        match self {
-            Self::Put { key, .. }
-            | Self::Delete { key, .. }
-            | Self::Bump { key, .. }
-            | Self::PutExpiring { key, .. }
-            | Self::BumpIf { key, .. }
-            | Self::Touch { key, .. }
-            | Self::Check { key, .. }
-            | Self::DeleteUpTo { key, .. }
-            | Self::Add { key, .. } => key,
-        }
-    }
-
-    /// The feature level that the cluster must have for it.
-    pub fn feature_level(&self) -> u32 {
-        let own = match self {
-            Self::Put { .. } | Self::Delete { .. } | Self::Bump { .. } => FEATURE_LEVEL_FIRST,
-            Self::PutExpiring { .. }
-            | Self::BumpIf { .. }
-            | Self::Touch { .. }
-            | Self::Check { .. }
-            | Self::DeleteUpTo { .. } => FEATURE_LEVEL_EXPIRY,
-            Self::Add { .. } => FEATURE_LEVEL_REDIS,
-        };
-        own.max(self.condition().map_or(FEATURE_LEVEL_FIRST, Condition::feature_level))
-    }
-
-    /// What must hold for it, where it can be refused for that.
-    fn condition(&self) -> Option<&Condition> {
-        match self {
-            Self::Put { condition, .. }
-            | Self::Delete { condition, .. }
-            | Self::PutExpiring { condition, .. }
-            | Self::BumpIf { condition, .. }
-            | Self::Touch { condition, .. }
-            | Self::Check { condition, .. } => Some(condition).filter(|condition| **condition != Condition::Always),
-            Self::Bump { .. } | Self::DeleteUpTo { .. } | Self::Add { .. } => None,
-        }
-    }
-}
-
-/// What must hold for a write to happen: set, set-if-absent and compare-and-swap are one write with a condition.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Condition {
-    /// Nothing.
-    Always,
-    /// The key does not exist.
-    Absent,
-    /// The key exists and holds this value.
-    ValueIs(Value),
-    /// The key exists and was last written at this revision. No client can ask for it: see [`Condition::RevisionAmong`].
-    RevisionIs(u64),
-    /// The key was last written at one of these revisions; 0: it does not exist.
-    RevisionAmong(Vec<u64>),
-    /// The key was last written at none of these revisions; 0: it exists.
-    RevisionNotAmong(Vec<u64>),
-    /// The key is as it was: last written at this revision, or absent where that is 0, and with the same expiry.
-    Unchanged {
-        /// The revision.
-        revision: u64,
-        /// When it expires, by the time of the state.
-        expires_at_ms: Option<u64>,
-    },
-}
-
-/// Which API key an admin command means. Where an entity key is meant, an alias is not found.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KeyRef {
-    /// The one whose secret hashes to this.
-    Hash(ApiKeyHash),
-    /// The one with this public id.
-    Id(ApiKeyId),
-}
-
-/// A change of keys, aliases or limits. All randomness in it (ids, secrets' hashes) is the proposer's.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Admin {
-    /// Makes an API key with a scope of its own.
-    CreateKey {
-        /// Its public id, never used before.
-        id: ApiKeyId,
-        /// Its scope, never used before.
-        scope: ScopeId,
-        /// What its secret hashes to.
-        hash: ApiKeyHash,
-        /// Its name; need not be unique.
-        name: String,
-        /// Its limits.
-        limits: Limits,
-        /// When it stops being valid, in milliseconds since the Unix epoch.
-        expires_at_unix_ms: Option<u64>,
-    },
-    /// Ends an API key with all its aliases at once, and marks its scope for removal.
-    DeleteKey(KeyRef),
-    /// Changes the limits that the patch names.
-    SetLimits(KeyRef, LimitsPatch),
-    /// Makes an alias of an entity key.
-    CreateAlias {
-        /// The entity key.
-        owner: ApiKeyId,
-        /// The alias's public id, never used before.
-        id: ApiKeyId,
-        /// What its secret hashes to.
-        hash: ApiKeyHash,
-    },
-    /// Ends an alias, when it is one of the owner's.
-    DeleteAlias {
-        /// The entity key that asks.
-        owner: ApiKeyId,
-        /// The alias.
-        alias: KeyRef,
-    },
-    /// As [`Admin::SetLimits`], and says what becomes of writes to the Cache that find the key's quota used up.
-    SetCachePolicy(KeyRef, LimitsPatch, WhenFull),
 }
 
 /// The removal of a deleted scope. The `values` group does `Purge` until it answers done; the `cache` group does
@@ -470,7 +290,9 @@ impl Command {
             | Self::Execute(_)
             | Self::Sighted(_)
             | Self::Evict(_)
-            | Self::Pipeline(_) => false,
+            | Self::Pipeline(_)
+            | Self::Guarded(_)
+            | Self::NoteBackup(_) => false,
         }
     }
 
@@ -482,6 +304,7 @@ impl Command {
             }
             Self::Execute(execute) => Some(execute.data.scope),
             Self::Pipeline(pipeline) => Some(pipeline.data.scope),
+            Self::Guarded(guarded) => Some(guarded.execute.data.scope),
             Self::Admin(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
@@ -489,7 +312,8 @@ impl Command {
             | Self::RaiseLevel(_)
             | Self::Expire(_)
             | Self::Sighted(_)
-            | Self::Evict(_) => None,
+            | Self::Evict(_)
+            | Self::NoteBackup(_) => None,
         }
     }
 
@@ -510,8 +334,12 @@ impl Command {
             Self::Sighted(Sighted { keys, .. }) | Self::Evict(Evict { spared: keys, .. }) => {
                 OVERHEAD_BYTES + keys.iter().map(|key| key.as_bytes().len()).sum::<usize>()
             }
-            Self::Admin(Admin::CreateKey { name, .. }) => OVERHEAD_BYTES + name.len(),
-            Self::Admin(_)
+            Self::Guarded(guarded) => {
+                let writes = &guarded.execute.data.writes;
+                OVERHEAD_BYTES + guarded.listing.weight_bytes() + writes.iter().map(Write::weight_bytes).sum::<usize>()
+            }
+            Self::Admin(admin) => OVERHEAD_BYTES + admin.weight_bytes(),
+            Self::NoteBackup(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
             | Self::Fence(_)
@@ -527,41 +355,6 @@ impl Data {
         match &*self.writes {
             [write] => write.condition().map(|condition| (write.key(), condition)),
             _ => None,
-        }
-    }
-}
-
-impl Write {
-    /// The bytes of its key, its value and its condition.
-    pub fn weight_bytes(&self) -> usize {
-        let value_bytes = match self {
-            Self::Put { value, .. } | Self::PutExpiring { value, .. } => value.as_bytes().len(),
-            Self::Delete { .. }
-            | Self::Bump { .. }
-            | Self::BumpIf { .. }
-            | Self::Touch { .. }
-            | Self::Check { .. }
-            | Self::DeleteUpTo { .. }
-            | Self::Add { .. } => 0,
-        };
-        self.key().as_bytes().len() + value_bytes + self.condition().map_or(0, Condition::weight_bytes)
-    }
-}
-
-impl Condition {
-    fn feature_level(&self) -> u32 {
-        match self {
-            Self::Always | Self::Absent | Self::ValueIs(_) | Self::RevisionIs(_) => FEATURE_LEVEL_FIRST,
-            Self::RevisionAmong(_) | Self::RevisionNotAmong(_) => FEATURE_LEVEL_EXPIRY,
-            Self::Unchanged { .. } => FEATURE_LEVEL_REDIS,
-        }
-    }
-
-    fn weight_bytes(&self) -> usize {
-        match self {
-            Self::ValueIs(value) => value.as_bytes().len(),
-            Self::RevisionAmong(revisions) | Self::RevisionNotAmong(revisions) => size_of_val(&**revisions),
-            Self::Always | Self::Absent | Self::RevisionIs(_) | Self::Unchanged { .. } => 0,
         }
     }
 }

@@ -23,14 +23,19 @@
 //! | `10`, `11` | scope, client's key | a value of the Value Store, of the Cache |
 //! | `12` | scope | [`RequestCursor`] |
 //! | `13` | entity key's id | [`CachePolicy`] |
+//! | `14` | entity key's or alias's id | [`Rights`](crate::rights::Rights), unless it has all |
+//! | `15` | entity key's id | [`FormerSecret`] |
+//! | `16` | SHA-256 of an operator's key | [`Operator`] |
+//! | `17` | | [`LastBackup`](crate::command::LastBackup) |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The value
 //! of a record is a version byte, then postcard. The value of a client's value is described at [`encode_value`].
 
-use storage::{KeyRange, Read};
+use storage::{Bytes, KeyRange, Read};
 
 pub(crate) use self::records::*;
 use crate::{
+    api_keys::Operator,
     ids::{ApiKeyHash, ApiKeyId, Keyspace, RequestId, ScopeId, Slot},
     outcome::Fault,
 };
@@ -57,6 +62,10 @@ const TAG_VALUES: u8 = 0x10;
 const TAG_CACHE: u8 = 0x11;
 const TAG_REQUEST_CURSOR: u8 = 0x12;
 const TAG_CACHE_POLICY: u8 = 0x13;
+const TAG_RIGHTS: u8 = 0x14;
+const TAG_FORMER_SECRET: u8 = 0x15;
+const TAG_OPERATOR: u8 = 0x16;
+const TAG_LAST_BACKUP: u8 = 0x17;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -69,6 +78,10 @@ pub(crate) const APPLIED_KEY: [u8; 1] = [TAG_APPLIED];
 pub(crate) const REGISTRY_KEY: [u8; 1] = [TAG_REGISTRY];
 /// The row about the start of the Cache's generation.
 pub(crate) const CACHE_START_KEY: [u8; 1] = [TAG_CACHE_START];
+/// The row about the last scheduled backup.
+pub(crate) const LAST_BACKUP_KEY: [u8; 1] = [TAG_LAST_BACKUP];
+/// What the keys of all operators begin with.
+const OPERATOR_PREFIX: [u8; 1] = [TAG_OPERATOR];
 /// What the keys of all accounts begin with.
 pub(crate) const ACCOUNT_PREFIX: [u8; 1] = [TAG_ACCOUNT];
 /// What the keys of all entities begin with.
@@ -121,7 +134,22 @@ pub(crate) fn fence_key(scope: ScopeId) -> IdKey {
 
 /// The key of a credential.
 pub(crate) fn credential_key(hash: &ApiKeyHash) -> [u8; 33] {
-    let mut key = [TAG_CREDENTIAL; 33];
+    hash_key(TAG_CREDENTIAL, hash)
+}
+
+/// The key of an operator.
+pub(crate) fn operator_key(hash: &ApiKeyHash) -> [u8; 33] {
+    hash_key(TAG_OPERATOR, hash)
+}
+
+/// All operators, each with the key of its row.
+pub(crate) fn operators(read: &impl Read) -> Result<Vec<(Bytes, Operator)>, Fault> {
+    let rows = read.scan(KeyRange::prefix(&OPERATOR_PREFIX));
+    rows.map(|row| row.map_err(Fault::from).and_then(|(key, row)| Ok((key, decode(&row)?)))).collect()
+}
+
+fn hash_key(tag: u8, hash: &ApiKeyHash) -> [u8; 33] {
+    let mut key = [tag; 33];
     key[1..].copy_from_slice(&hash.0);
     key
 }
@@ -260,6 +288,16 @@ pub(crate) fn request_cursor_key(scope: ScopeId) -> IdKey {
 /// The key of an entity's [`CachePolicy`].
 pub(crate) fn cache_policy_key(id: ApiKeyId) -> IdKey {
     id_key(TAG_CACHE_POLICY, id.0.as_bytes())
+}
+
+/// The key of an entity's or an alias's rights.
+pub(crate) fn rights_key(id: ApiKeyId) -> IdKey {
+    id_key(TAG_RIGHTS, id.0.as_bytes())
+}
+
+/// The key of an entity's [`FormerSecret`].
+pub(crate) fn former_secret_key(id: ApiKeyId) -> IdKey {
+    id_key(TAG_FORMER_SECRET, id.0.as_bytes())
 }
 
 fn id_key(tag: u8, id: &[u8; 16]) -> IdKey {

@@ -200,6 +200,12 @@ pub enum Rejection {
     /// Another request was sent under the same name.
     #[error("another request has the same name")]
     RequestReused,
+    /// Another operator has the name.
+    #[error("the name is in use")]
+    NameInUse,
+    /// The cluster has as many operators as it may have.
+    #[error("too many operators")]
+    TooManyOperators,
 }
 
 /// A failure to apply. The state is not known to be right any more: the node stops.

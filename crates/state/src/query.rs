@@ -9,18 +9,19 @@ use storage::{Bytes, KeyRange, View};
 
 pub use crate::usage::Usage;
 use crate::{
-    api_keys::{Caller, Entity},
     applied::{Applied, Totals},
     apply,
     bounds::{DELETIONS_PAGE_MAX, EXPIRIES_PAGE_MAX},
-    command::{Command, KeyRef},
-    ids::{ApiKeyHash, ApiKeyId, Keyspace, ScopeId, Slot},
+    command::{Command, LastBackup},
+    ids::{Keyspace, ScopeId, Slot},
     kv::{Key, Page, PageStart},
-    layout::{self, AliasRow, CachePolicy, CacheStart, Credential, EntityRow, StoredValue},
+    layout::{self, CacheStart, StoredValue},
     outcome::{Fault, Outcome},
     registry::RegistryState,
     usage::Account,
 };
+
+mod api_keys;
 
 /// A stored value as a get answers it. Holds the stored row itself: no copy is made.
 #[derive(Clone, Debug)]
@@ -205,60 +206,9 @@ impl<V: View> Reader<V> {
         Ok(self.account(scope)?.map_or_else(Usage::default, |account| account.usage))
     }
 
-    /// Whose secret hashes to `hash`: an entity key or an alias. Expired ones are found too.
-    pub fn caller(&self, hash: &ApiKeyHash) -> Result<Option<Caller>, Fault> {
-        let Some(Credential { id, alias_of }) = self.load(&layout::credential_key(hash))? else { return Ok(None) };
-        let entity = self.entity_by_id(alias_of.unwrap_or(id))?;
-        Ok(entity.map(|entity| Caller { id, is_alias: alias_of.is_some(), entity }))
-    }
-
-    /// An entity key. An alias is not found here.
-    pub fn entity(&self, key: &KeyRef) -> Result<Option<Entity>, Fault> {
-        match key {
-            KeyRef::Id(id) => self.entity_by_id(*id),
-            KeyRef::Hash(hash) => Ok(self.caller(hash)?.filter(|caller| !caller.is_alias).map(|caller| caller.entity)),
-        }
-    }
-
-    /// The entity key that an alias belongs to. An entity key is not found here.
-    pub fn entity_by_alias(&self, alias: &KeyRef) -> Result<Option<Entity>, Fault> {
-        match alias {
-            KeyRef::Id(id) => match self.load::<AliasRow>(&layout::alias_key(*id))? {
-                Some(AliasRow { owner, .. }) => self.entity_by_id(owner),
-                None => Ok(None),
-            },
-            KeyRef::Hash(hash) => Ok(self.caller(hash)?.filter(|caller| caller.is_alias).map(|caller| caller.entity)),
-        }
-    }
-
-    /// Entity keys in the order of their ids, behind the first `offset`, at most `limit`. Costs more the more
-    /// are before.
-    pub fn entities(&self, offset: u64, limit: u32) -> Result<Vec<Entity>, Fault> {
-        let keys = self.view.keys(KeyRange::prefix(&layout::ENTITY_PREFIX), offset);
-        keys.take(limit as usize)
-            .map(|key| {
-                let key = key?;
-                let row = self
-                    .load(&key)?
-                    .ok_or_else(|| layout::damaged("an API key's row", "a scan finds it, and a look-up does not"))?;
-                self.entity_of(ApiKeyId(layout::row_id(&key)?), row)
-            })
-            .collect()
-    }
-
-    /// The ids of the entity keys with this name, in their order, at most `limit`. Reads the rows of all entity keys.
-    pub fn entities_named(&self, name: &str, limit: usize) -> Result<Vec<ApiKeyId>, Fault> {
-        let mut found = Vec::new();
-        for row in self.view.scan(KeyRange::prefix(&layout::ENTITY_PREFIX)) {
-            let (key, row) = row?;
-            if layout::decode::<EntityRow>(&row)?.name == name {
-                found.push(ApiKeyId(layout::row_id(&key)?));
-            }
-            if found.len() >= limit {
-                break;
-            }
-        }
-        Ok(found)
+    /// The cluster's newest scheduled backup.
+    pub fn last_backup(&self) -> Result<Option<LastBackup>, Fault> {
+        self.load(&layout::LAST_BACKUP_KEY)
     }
 
     /// The scopes whose removal is not finished (`values`) or that were closed in this generation (`cache`), in the
@@ -295,21 +245,6 @@ impl<V: View> Reader<V> {
 
     fn account(&self, scope: ScopeId) -> Result<Option<Account>, Fault> {
         self.load(&layout::account_key(scope))
-    }
-
-    fn entity_by_id(&self, id: ApiKeyId) -> Result<Option<Entity>, Fault> {
-        let row: Option<EntityRow> = self.load(&layout::entity_key(id))?;
-        row.map(|row| self.entity_of(id, row)).transpose()
-    }
-
-    /// Brings an entity together with its limits, which lie in its scope's account.
-    fn entity_of(&self, id: ApiKeyId, row: EntityRow) -> Result<Entity, Fault> {
-        let EntityRow { scope, hash: _, name, expires_at_unix_ms, created_at_unix_ms, aliases } = row;
-        let limits = self.account(scope)?.and_then(|account| account.limits);
-        let limits = limits.ok_or(Fault::Unbalanced { scope })?;
-        let policy: Option<CachePolicy> = self.load(&layout::cache_policy_key(id))?;
-        let cache_when_full = policy.map(|policy| policy.when_full).unwrap_or_default();
-        Ok(Entity { id, scope, name, limits, cache_when_full, expires_at_unix_ms, created_at_unix_ms, aliases })
     }
 }
 

@@ -10,6 +10,7 @@
 //! A frame is its body's length (u32, little-endian), its kind (1 byte), its body, and the XXH3 of all of that, seeded
 //! with the frame's number, so that a frame missing or in a wrong place is noticed where it happens.
 
+mod contents;
 mod entries;
 mod export;
 #[cfg(any(test, feature = "testing"))]
@@ -21,6 +22,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::import::Import;
 pub use self::{
+    contents::{Contents, contents},
     entries::{Entry, visit_entries},
     export::Export,
 };

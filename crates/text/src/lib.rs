@@ -1,4 +1,5 @@
 //! Text as people save and type it, for `insid` and `insic` alike.
 
+pub mod duration;
 pub mod file;
 pub mod size;

@@ -48,10 +48,12 @@ impl MemoryLimit {
             | Command::Transaction(Transaction { data, .. }) => data,
             Command::Execute(execute) => &execute.data,
             Command::Pipeline(pipeline) => &pipeline.data,
+            Command::Guarded(guarded) => &guarded.execute.data,
             Command::Admin(_)
             | Command::Cleanup(_)
             | Command::Registry(_)
             | Command::Fence(_)
+            | Command::NoteBackup(_)
             | Command::RaiseLevel(_)
             | Command::Expire(_)
             | Command::Sighted(_)

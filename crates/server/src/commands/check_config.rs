@@ -5,6 +5,7 @@ use std::io::Write;
 use anyhow::Context;
 
 use crate::{
+    backups::Schedule,
     cli::CheckConfig,
     commands::{Failure, run::effective},
     config::{Config, ConfigError, Environment},
@@ -29,6 +30,8 @@ fn check_files(config: &Config, environment: &Environment) -> Result<(), ConfigE
     if let (None, Some(path)) = (InstanceSecret::of_environment(environment)?, &config.instance_secret_file) {
         InstanceSecret::read(path)?;
     }
+    config.instance_secret_previous_file.as_deref().map(InstanceSecret::read).transpose()?;
+    Schedule::of(config)?;
     if config.data_dir.exists() && !config.data_dir.is_dir() {
         let message = format!("`data_dir`: {} is no directory", config.data_dir.display());
         return Err(ConfigError { place: String::new(), message });

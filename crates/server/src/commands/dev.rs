@@ -12,12 +12,13 @@ use super::{
     shell::quoted,
 };
 use crate::{
+    backups::Schedule,
     cli::Dev,
     config::{Config, Environment},
     files::write_durably,
     node::data_dir::DataDir,
     secret::{self, InstanceSecret},
-    server::{self, Start, addresses::ListenAddresses},
+    server::{self, Start, addresses::ListenAddresses, notify::ServiceManager},
     tls::certificates::Certificates,
 };
 
@@ -43,6 +44,7 @@ pub(crate) fn dev(arguments: &Dev, environment: &Environment) -> Result<(), Fail
     let dir = &config.data_dir;
     dev_cluster::refuse_cluster(dir)?;
     let certificates = Certificates::read(&config)?;
+    let schedule = Schedule::of(&config)?;
     let given = InstanceSecret::of_environment(environment)?;
     prepare_data_dir(dir)?;
 
@@ -54,6 +56,7 @@ pub(crate) fn dev(arguments: &Dev, environment: &Environment) -> Result<(), Fail
         Some(secret) => secret,
         None => InstanceSecret::read_or_make(dir, &env)?,
     };
+    let secret = secret.with_previous(config.instance_secret_previous_file.as_deref())?;
     let root_key = secret.root_key();
     write_durably(dir, secret::ROOT_KEY_FILE, root_key.as_bytes())?;
     let key_path = dir.join(secret::ROOT_KEY_FILE);
@@ -61,6 +64,9 @@ pub(crate) fn dev(arguments: &Dev, environment: &Environment) -> Result<(), Fail
     let announce = move |addresses: &ListenAddresses| announcement(addresses, &key_path.to_string_lossy());
     server::run(Start {
         config,
+        source: None,
+        schedule,
+        manager: ServiceManager(environment.notify_socket()),
         secret,
         certificates,
         announce: Some(Box::new(announce)),

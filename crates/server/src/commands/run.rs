@@ -5,12 +5,13 @@ use std::path::Path;
 use consensus::env::System;
 
 use crate::{
+    backups::Schedule,
     cli::Run,
     commands::{Failure, prepare_data_dir},
-    config::{Config, Environment, Flags, file},
+    config::{Config, ConfigError, Environment, Flags, file},
     node::data_dir::DataDir,
     secret::{self, InstanceSecret},
-    server::{self, Start},
+    server::{self, Start, attention::needs_attention, notify::ServiceManager},
     tls::certificates::Certificates,
 };
 
@@ -24,6 +25,8 @@ pub(crate) fn run(arguments: &Run, environment: &Environment) -> Result<(), Fail
     ];
     let config = effective(&arguments.config, environment, &flags)?;
     let secret = instance_secret(&config, &arguments.config, environment)?;
+    let secret = secret.with_previous(config.instance_secret_previous_file.as_deref())?;
+    let schedule = Schedule::of(&config)?;
     let certificates = Certificates::read(&config)?;
     refuse_left_behind(&config.data_dir, &arguments.config)?;
     refuse_other_cluster(&config)?;
@@ -33,10 +36,15 @@ pub(crate) fn run(arguments: &Run, environment: &Environment) -> Result<(), Fail
     }
     // A node that has others to join founds nothing: it asks them which cluster theirs is.
     if !DataDir::exists(&config.data_dir) && config.join.is_empty() {
-        server::create_data_dir(&config.data_dir, &System::new())?;
+        server::create_data_dir(&config.data_dir, &System::new()).map_err(|reason| needs_attention(&config, reason))?;
     }
+    let manager = ServiceManager(environment.notify_socket());
+    let (path, environment) = (arguments.config.clone(), environment.clone());
     server::run(Start {
         config,
+        source: Some(Box::new(move || effective(&path, &environment, &flags))),
+        schedule,
+        manager,
         secret,
         certificates,
         announce: None,
@@ -66,7 +74,7 @@ fn refuse_left_behind(data_dir: &Path, config: &Path) -> Result<(), Failure> {
 /// id is not founded anew.
 fn refuse_other_cluster(config: &Config) -> Result<(), Failure> {
     let Some(named) = config.cluster_id else { return Ok(()) };
-    match DataDir::cluster_id(&config.data_dir)? {
+    match DataDir::cluster_id(&config.data_dir).map_err(|reason| needs_attention(config, reason))? {
         Some(own) if own != named => Err(Failure::Usage(format!(
             "`cluster_id` is {named}, but {} belongs to cluster {own}: write that id, or start with an empty directory",
             config.data_dir.display()
@@ -80,7 +88,7 @@ fn refuse_other_cluster(config: &Config) -> Result<(), Failure> {
 }
 
 /// The settings of a file with the environment and the flags over it.
-pub(crate) fn effective(path: &Path, environment: &Environment, flags: &Flags<'_>) -> Result<Config, Failure> {
+pub(crate) fn effective(path: &Path, environment: &Environment, flags: &Flags<'_>) -> Result<Config, ConfigError> {
     let mut config = file::read(path)?;
     config.lay_environment(environment)?;
     config.lay_flags(flags)?;

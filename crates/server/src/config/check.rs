@@ -24,6 +24,13 @@ impl Config {
         self.check_certificates()?;
         self.check_listeners()?;
         self.check_peers()?;
+        self.check_backups()?;
+        if !matches!(self.attention_exit_code, 1 | 3..=125) {
+            return fault(
+                "attention_exit_code",
+                "it must be 1, or 3 to 125: 0 is success, and 2 a wrong configuration",
+            );
+        }
         telemetry::parse_filter(&self.log_level).map(drop).map_err(|error| ("log_level", error))
     }
 
@@ -57,6 +64,7 @@ impl Config {
 
     fn check_times(&self) -> Result<(), Fault> {
         check_range("checkpoint_interval_ms", self.checkpoint_interval_ms, 100, 86_400_000)?;
+        check_range("drain_ms", self.drain_ms, 0, 600_000)?;
         check_range("cache_reset_after_ms", self.cache_reset_after_ms, 1_000, 600_000)?;
         for (name, value) in [
             ("header_timeout_ms", self.header_timeout_ms),
@@ -88,6 +96,28 @@ impl Config {
             return fault("peer_tls_certificate", text);
         }
         Ok(())
+    }
+
+    fn check_backups(&self) -> Result<(), Fault> {
+        check_range("backup_keep", self.backup_keep as u64, 1, 100_000)?;
+        let has_bucket = !self.backup_bucket.is_empty();
+        match (self.backup_every, self.backup_directory.is_some(), has_bucket) {
+            (None, false, false) => Ok(()),
+            (None, ..) => fault("backup_every", "backups have a place but no schedule: set it, as in \"1d\""),
+            (Some(_), false, false) => fault("backup_every", "backups need `backup_directory` or `backup_bucket`"),
+            (Some(_), true, true) => fault("backup_bucket", "set this or `backup_directory`, not both"),
+            (Some(every), ..) if !(1..=365 * 86_400).contains(&every.as_secs()) => {
+                fault("backup_every", "it must be from 1s to 365d")
+            }
+            (Some(_), _, true) if self.backup_credentials_file.is_none() => {
+                fault("backup_bucket", "it needs `backup_credentials_file`: credentials come from nowhere else")
+            }
+            (Some(_), _, true) if !self.backup_endpoint.is_empty() && !is_base_url(&self.backup_endpoint) => fault(
+                "backup_endpoint",
+                "it must be http:// or https:// with a host, as in \"https://s3.example:9000\"",
+            ),
+            (Some(_), ..) => Ok(()),
+        }
     }
 
     fn check_listeners(&self) -> Result<(), Fault> {
@@ -122,6 +152,9 @@ impl Config {
     fn check_peers(&self) -> Result<(), Fault> {
         if let Some(wrong) = self.join.iter().find(|peer| !is_peer(peer)) {
             return Err(("join", format!("`{wrong}` is no peer address: write host:port, as in \"db1.example:8082\"")));
+        }
+        if !self.founder.is_empty() && !self.join.contains(&self.founder) {
+            return fault("founder", "it must be one of the addresses in `join`");
         }
         let is_nowhere = self.peer_advertise.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
         if !self.peer_advertise.is_empty() && (is_nowhere || !is_peer(&self.peer_advertise)) {

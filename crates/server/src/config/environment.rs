@@ -10,6 +10,9 @@ pub(crate) const ENVIRONMENT_PREFIX: &str = "INSIDB_";
 /// The variable that wins over `log_level`.
 const RUST_LOG: &str = "RUST_LOG";
 
+/// The variable by which a service manager asks to be told of the start.
+const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
+
 /// The environment, read once.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Environment(Vec<(String, String)>);
@@ -25,7 +28,8 @@ impl Environment {
 
     pub(super) fn new(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Result<Self, ConfigError> {
         let named = variables.into_iter().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
-        let own = named.filter(|(name, _)| name.starts_with(ENVIRONMENT_PREFIX) || name == RUST_LOG);
+        let own =
+            named.filter(|(name, _)| name.starts_with(ENVIRONMENT_PREFIX) || name == RUST_LOG || name == NOTIFY_SOCKET);
         let texts = own.map(|(name, value)| match value.into_string() {
             Ok(value) => Ok((name, value)),
             Err(_) => Err(ConfigError { place: name, message: "its value is not UTF-8 text".to_owned() }),
@@ -36,6 +40,11 @@ impl Environment {
     /// A variable's value.
     pub(crate) fn get(&self, variable: &str) -> Option<&str> {
         self.0.iter().find(|(found, _)| found == variable).map(|(_, value)| value.as_str())
+    }
+
+    /// The service manager's socket.
+    pub(crate) fn notify_socket(&self) -> Option<String> {
+        self.get(NOTIFY_SOCKET).filter(|socket| !socket.is_empty()).map(str::to_owned)
     }
 
     /// The variables that may be meant for a setting: each with the setting's name, and its value.

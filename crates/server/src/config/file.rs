@@ -9,6 +9,9 @@ use toml::de::DeTable;
 
 use super::{Config, ConfigError, Raw};
 
+/// The only table. `keep` in it is the setting `backup_keep`, and wins over that.
+const BACKUP: &str = "backup";
+
 /// Reads and checks a file.
 ///
 /// # Errors
@@ -38,11 +41,21 @@ pub(crate) fn parse(text: &str, place: &str, directory: &Path) -> Result<Config,
     let table = DeTable::parse(text)
         .map_err(|error| ConfigError { place: at(error.span()), message: error.message().to_owned() })?;
     let mut config = Config::default();
-    for (name, value) in table.get_ref() {
-        config.lay(name.get_ref(), &Raw::Toml(value.get_ref(), directory), || at(Some(name.span())))?;
+    let backup = table.get_ref().get(BACKUP).and_then(|backup| backup.get_ref().as_table());
+    let plain = table.get_ref().iter().filter(|(key, _)| backup.is_none() || key.get_ref() != BACKUP);
+    let mut settings: Vec<_> = plain.map(|(key, value)| (key.get_ref().to_string(), key.span(), value)).collect();
+    for (key, value) in backup.into_iter().flatten() {
+        if Config::NAMES.contains(&key.get_ref().as_ref()) {
+            let message = format!("`{key}` stands in the table [{BACKUP}]: move it above that line");
+            return Err(ConfigError { place: at(Some(key.span())), message });
+        }
+        settings.push((format!("{BACKUP}_{key}"), key.span(), value));
+    }
+    for (name, span, value) in &settings {
+        config.lay(name, &Raw::Toml(value.get_ref(), directory), || at(Some(span.clone())))?;
     }
     config.check().map_err(|(name, fault)| {
-        let span = table.get_ref().iter().find(|(found, _)| found.get_ref() == name).map(|(found, _)| found.span());
+        let span = settings.iter().rfind(|(found, ..)| found == name).map(|(_, span, _)| span.clone());
         ConfigError { place: at(span), message: format!("`{name}`: {fault}") }
     })?;
     Ok(config)

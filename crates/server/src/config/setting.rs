@@ -3,6 +3,7 @@
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use ipnet::IpNet;
@@ -195,6 +196,38 @@ impl Setting for Option<Uuid> {
 
     fn to_toml(&self) -> String {
         quoted(&self.map_or_else(String::new, |id| id.to_string()))
+    }
+}
+
+impl Setting for Option<Duration> {
+    const EXPECTED: &'static str = "a time with its unit, as in \"30m\", \"6h\" or \"1d\", or empty";
+
+    fn from_text(text: &str) -> Option<Self> {
+        if text.is_empty() { Some(None) } else { text::duration::parse(text).ok().map(Some) }
+    }
+
+    fn to_toml(&self) -> String {
+        let Some(time) = *self else { return quoted("") };
+        let short = text::duration::show(time);
+        quoted(&if text::duration::parse(&short) == Ok(time) { short } else { format!("{}ms", time.as_millis()) })
+    }
+}
+
+/// Minutes since midnight.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TimeOfDay(pub(crate) u64);
+
+impl Setting for TimeOfDay {
+    const EXPECTED: &'static str = "a time of day in quotes, from \"00:00\" to \"23:59\"";
+
+    fn from_text(text: &str) -> Option<Self> {
+        let (hours, minutes) = text.split_once(':')?;
+        let (hours, minutes): (u64, u64) = (hours.parse().ok()?, minutes.parse().ok()?);
+        (hours < 24 && minutes < 60).then(|| Self(hours * 60 + minutes))
+    }
+
+    fn to_toml(&self) -> String {
+        format!("\"{:02}:{:02}\"", self.0 / 60, self.0 % 60)
     }
 }
 

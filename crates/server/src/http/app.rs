@@ -1,21 +1,25 @@
 //! What all requests share: the service, the callers, and the bounds and pools of the node.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use consensus::env::Env;
 use state::api_keys::Limits;
 use tokio::sync::Semaphore;
-use uuid::Uuid;
 
 use crate::{
+    backups::Backups,
     http::{
         caller::{address::AddressRules, authentication::Callers},
         in_flight::Pool,
         long_texts::LongTexts,
         request::{body::BodyBounds, id::RequestIds},
     },
+    reload::Reloader,
     service::Service,
-    telemetry::{BackupMetrics, Metrics},
+    telemetry::Metrics,
 };
 
 /// What every request shares.
@@ -42,8 +46,14 @@ pub(crate) struct App {
     pub(crate) long_texts: LongTexts,
     /// The threads that pages of keys may hold.
     pub(crate) scans: Arc<Semaphore>,
-    /// What a backup may take.
+    /// Makes backups.
     pub(crate) backups: Arc<Backups>,
+    /// The time between scheduled backups, in milliseconds.
+    pub(crate) backup_every_ms: Option<u64>,
+    /// Puts new settings and certificates in force.
+    pub(crate) reloader: Arc<Reloader>,
+    /// Whether the node is about to stop.
+    pub(crate) is_draining: AtomicBool,
     /// Places for tenants' requests.
     pub(crate) places: Arc<Pool>,
     /// Places for operators' requests. They have their own, so that an operator can end an overload while it lasts.
@@ -57,17 +67,6 @@ impl App {
     pub(crate) fn requests_in_flight(&self) -> usize {
         self.places.taken() + self.operator_places.taken()
     }
-}
-
-/// What a backup may take. While it is read, the store keeps what is replaced meanwhile.
-pub(crate) struct Backups {
-    /// There is one at a time.
-    pub(crate) turn: Arc<Semaphore>,
-    pub(crate) time_max: Duration,
-    /// Whose disk needs room.
-    pub(crate) data_dir: PathBuf,
-    pub(crate) cluster_id: Uuid,
-    pub(crate) counted: BackupMetrics,
 }
 
 /// The bounds of one request, and of all together.

@@ -4,11 +4,15 @@ use std::{borrow::Cow, sync::Arc};
 
 use axum::http::{HeaderMap, Uri};
 use serde::de::DeserializeOwned;
-use state::kv::{Key, Value};
+use state::{
+    command::Admin,
+    kv::{Key, Value},
+};
 use tokio::time::Instant;
 
 use super::app::App;
 use crate::http::{
+    audit::Audit,
     caller::authentication::KnownCaller,
     error::Error,
     in_flight::ScopeInFlight,
@@ -17,6 +21,7 @@ use crate::http::{
         query::Query,
     },
 };
+use crate::service::permit;
 
 /// One request, past the layers: what its handler works with.
 pub(crate) struct Call<'a> {
@@ -28,6 +33,8 @@ pub(crate) struct Call<'a> {
     pub(crate) headers: &'a HeaderMap,
     /// The body, unread.
     pub(crate) payload: &'a mut Payload,
+    /// What the audit log will say of it, on the routes that it covers.
+    pub(crate) audit: Option<&'a mut Audit>,
 }
 
 impl<'a> Call<'a> {
@@ -121,6 +128,27 @@ impl KnownCall<'_> {
     /// On whose account the request's parts of what all share are; the root key has none.
     pub(crate) fn scope_in_flight(&self) -> Option<Arc<ScopeInFlight>> {
         self.known.scope_in_flight().cloned()
+    }
+
+    /// Refuses a key, or a prefix of keys, that the caller may not read.
+    ///
+    /// # Errors
+    /// 403.
+    pub(crate) fn permit_read(&self, key: &[u8]) -> Result<(), Error> {
+        Ok(permit(self.known.caller.rights.may_read(key))?)
+    }
+
+    /// Changes keys, aliases, limits or operators if the caller is still valid, and tells the audit log what it is about.
+    ///
+    /// # Errors
+    /// As [`KnownCall::renew_caller`], and refusals of the state.
+    pub(crate) async fn administer(&mut self, admin: Admin) -> Result<(), Error> {
+        let service = &self.call.app.service;
+        if let Some(audit) = &mut self.call.audit {
+            audit.note_admin(&admin, &service.values().local());
+        }
+        self.renew_caller()?;
+        Ok(service.administer(admin, self.call.deadline()).await?)
     }
 
     /// Checks the caller again once the body has arrived. Meanwhile its API key may have been deleted, or its limits

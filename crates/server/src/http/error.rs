@@ -80,6 +80,8 @@ pub(crate) enum Error {
     AddressRateLimited(rate_limit::Limited),
     /// The node has as much in hand as it may have; nothing was proposed.
     Overloaded,
+    /// To a probe: the node is about to stop.
+    Draining,
     /// A handler panicked: a bug.
     Panicked,
     /// What was asked for is too much for one answer.
@@ -211,6 +213,7 @@ impl Error {
             | Self::BodyTimeout
             | Self::EncodedBody
             | Self::Overloaded
+            | Self::Draining
             | Self::Panicked
             | Self::AnswerTooLarge
             | Self::PreconditionFailed

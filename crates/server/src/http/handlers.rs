@@ -14,6 +14,10 @@ pub(crate) mod iterate;
 pub(crate) mod kv;
 pub(crate) mod many;
 pub(crate) mod monitoring;
+pub(crate) mod operators;
+pub(crate) mod reload;
+pub(crate) mod rights;
+mod timestamp;
 pub(crate) mod write;
 
 use axum::response::Response;
@@ -55,6 +59,15 @@ pub(crate) async fn operate(operation: Operation, call: KnownCall<'_>) -> Result
         Operation::AdminEntity => Box::pin(api_keys::admin_entity(call)),
         Operation::AdminEntities => Box::pin(api_keys::admin_entities(call)),
         Operation::AdminEntityByAlias => Box::pin(api_keys::admin_entity_by_alias(call)),
+        Operation::AliasGrant => Box::pin(account::alias_grant(call)),
+        Operation::Rights => return rights::own(&call),
+        Operation::AdminRightsSet => Box::pin(rights::admin_set(call)),
+        Operation::AdminRightsGet => Box::pin(rights::admin_get(call)),
+        Operation::AdminRotate => Box::pin(api_keys::admin_rotate(call)),
+        Operation::OperatorsCreate => Box::pin(operators::create(call)),
+        Operation::OperatorsDelete => Box::pin(operators::delete(call)),
+        Operation::OperatorsList => Box::pin(operators::list(call)),
+        Operation::Reload => Box::pin(reload::reload(call)),
         Operation::Backup => Box::pin(backup::backup(call)),
         Operation::ClusterStatus => Box::pin(cluster::status(call)),
         Operation::ClusterAdd => Box::pin(cluster::add(call)),

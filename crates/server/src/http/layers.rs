@@ -2,7 +2,7 @@
 //!
 //! 1. It gets an id and a place among the requests in flight (503). Operators have places of their own, and monitors
 //!    need none.
-//! 2. Its client's address is checked: is it permitted (403), and within its rate (429)?
+//! 2. Its client's address is checked: is it permitted (403), and within its rate (429)? The public probes answer everybody.
 //! 3. The routing table must have its path (404) and its method (405, or 501 for a method that HTTP does not have).
 //! 4. Its caller is checked: the API key (401, 403), what the caller's scope has in flight already (503), and its rate
 //!    limit (429). Up to here no byte of the body is read, and no store is asked.
@@ -13,14 +13,14 @@
 
 mod request_log;
 
-use std::{net::IpAddr, panic::AssertUnwindSafe, sync::Arc, time::Instant};
+use std::{net::IpAddr, panic::AssertUnwindSafe, time::Instant};
 
 use api::header;
 use axum::{
     body::Body,
     extract::Request,
     http::{
-        HeaderMap, HeaderName, HeaderValue, Method,
+        HeaderName, HeaderValue, Method,
         header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, LOCATION},
         request::Parts,
     },
@@ -28,20 +28,21 @@ use axum::{
 };
 use futures_util::FutureExt;
 use hyper::body::Body as _;
-use state::ids::ApiKeyId;
+use state::api_keys::Role;
 
 use crate::{
     env::boottime_ns,
     http::{
         App, Call, KnownCall,
-        caller::authentication::KnownCaller,
+        audit::Audit,
+        caller::authentication::Kind,
         error::{ConnectionRefusal, Error},
         handlers::{monitoring, operate},
         in_flight::Reservation,
         layers::request_log::RequestEvent,
         path::Path,
         request::{body::Payload, id::RequestId},
-        routes::{Class, Permission, Route, standard_method},
+        routes::{Class, Permission, standard_method},
     },
     service,
 };
@@ -58,13 +59,13 @@ pub(crate) type Admission = Result<IpAddr, ConnectionRefusal>;
 pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission, request: Request<Body>) -> Response {
     let start = Instant::now();
     let (parts, body) = request.into_parts();
-    let id = app.request_ids.next();
+    let id = app.request_ids.of(&parts.headers);
     let mut payload = Payload::new(&parts.headers, body, &app.body_bytes);
     let class = path.map_or(Class::System, Path::class);
-    let mut event = RequestEvent::begin(app, id, path, &parts, start);
+    let mut event = RequestEvent::begin(app, &id, path, &parts, start);
 
     let answered = match admission {
-        Ok(peer) => guard(walk(app, path, peer, &parts, &mut payload, &mut event.caller)).await,
+        Ok(peer) => guard(walk(app, path, peer, &parts, &mut payload, &mut event)).await,
         Err(refusal) => Err(Error::Connection(refusal)),
     };
     let mut response = answered.unwrap_or_else(|error| refuse(&error, &parts));
@@ -74,7 +75,7 @@ pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission,
     if let Some(fields) = payload.ignored_fields() {
         response.headers_mut().insert(IGNORED_FIELDS.clone(), fields.clone());
     }
-    finish(app, class, id, &parts.method, &mut response);
+    finish(app, class, &id, &parts.method, &mut response);
     event.record(&payload, &response);
     response
 }
@@ -92,10 +93,14 @@ async fn walk(
     peer: IpAddr,
     parts: &Parts,
     payload: &mut Payload,
-    caller: &mut Option<ApiKeyId>,
+    event: &mut RequestEvent<'_>,
 ) -> Result<Response, Error> {
     // An overloaded node is alive, and its metrics are never wanted more.
     let mut place = match path {
+        Some(path) if path.is_probe() && !path.is_private() => {
+            let row = path.row(&parts.method).ok_or_else(|| no_row(Some(path), &parts.method))?;
+            return Ok(Box::pin(monitoring::serve_publicly(app, row.operation)).await);
+        }
         Some(path) if path.is_probe() => None,
         Some(path) if path.is_private() => Some(Reservation::new(&app.operator_places, None)),
         Some(_) | None => Some(Reservation::new(&app.places, None)),
@@ -108,22 +113,26 @@ async fn walk(
     let class = path.map_or(Class::System, Path::class);
     app.addresses.take(client, class)?;
     let row = path.and_then(|path| path.row(&parts.method)).ok_or_else(|| no_row(path, &parts.method))?;
-    let known = identify(app, row, &parts.headers)?;
-    let call = Call { app, uri: &parts.uri, headers: &parts.headers, payload };
-    match known {
-        None => Box::pin(monitoring::serve(app, row.operation)).await,
-        Some(known) => {
-            *caller = Some(known.caller.id);
-            if let (Some(place), Some(scope_in_flight)) = (&mut place, known.scope_in_flight()) {
-                place.charge_to(scope_in_flight.clone())?;
-                call.payload.charge_to(scope_in_flight.clone())?;
-            }
-            if row.class != Class::System {
-                known.take_token(boottime_ns(&*app.env))?;
-            }
-            operate(row.operation, KnownCall { call, known }).await
-        }
+    if row.permission == Permission::Open {
+        return Box::pin(monitoring::serve(app, row.operation)).await;
     }
+    event.audit = Audit::begin(row, client);
+    let known = if row.is_served_anytime() {
+        app.callers.authenticate_anytime(&parts.headers, &app.service)?
+    } else {
+        app.callers.authenticate(&parts.headers, &app.service)?
+    };
+    event.note_caller(&known);
+    authorize(row.permission, known.kind)?;
+    if let (Some(place), Some(scope_in_flight)) = (&mut place, known.scope_in_flight()) {
+        place.charge_to(scope_in_flight.clone())?;
+        payload.charge_to(scope_in_flight.clone())?;
+    }
+    if row.class != Class::System {
+        known.take_token(boottime_ns(&*app.env))?;
+    }
+    let call = Call { app, uri: &parts.uri, headers: &parts.headers, payload, audit: event.audit.as_deref_mut() };
+    operate(row.operation, KnownCall { call, known }).await
 }
 
 /// Why the table has nothing for a request.
@@ -134,16 +143,20 @@ fn no_row(path: Option<&Path>, method: &Method) -> Error {
     path.map_or(Error::RouteNotFound, |path| Error::MethodNotAllowed(path.allow()))
 }
 
-/// Who calls, when the row wants to know.
-fn identify(app: &App, row: &Route, headers: &HeaderMap) -> Result<Option<Arc<KnownCaller>>, Error> {
-    match row.permission {
-        Permission::Open => Ok(None),
-        Permission::AnyKey => app.callers.authenticate(headers, &app.service).map(Some),
-        Permission::RootAnytime if app.callers.presents_root(headers)? => Ok(Some(app.callers.root())),
-        Permission::Root | Permission::RootAnytime => match app.callers.authenticate(headers, &app.service)? {
-            known if known.is_root() => Ok(Some(known)),
-            _ => Err(Error::Unauthorized("This route takes the root key alone")),
-        },
+/// Whether a caller of this kind may use a row.
+fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
+    match (permission, kind) {
+        (Permission::Open | Permission::AnyKey, _)
+        | (_, Kind::Root)
+        | (Permission::Tenant, Kind::Tenant)
+        | (Permission::Observer, Kind::Operator(_))
+        | (Permission::Admin, Kind::Operator(Role::Admin)) => Ok(()),
+        (Permission::Tenant, Kind::Operator(_)) => Err(Error::Forbidden("An operator's key has no data")),
+        (Permission::Admin, Kind::Operator(Role::Observer)) => Err(Error::Forbidden("An observer may only look")),
+        (Permission::Root, Kind::Operator(_)) => Err(Error::Forbidden("This route takes the root key alone")),
+        (Permission::Observer | Permission::Admin | Permission::Root, Kind::Tenant) => {
+            Err(Error::Unauthorized("This route takes the root key or an operator's"))
+        }
     }
 }
 
@@ -165,8 +178,8 @@ fn refuse(error: &Error, parts: &Parts) -> Response {
 
 /// Adds what every answer has. No cache on the way may keep an answer, since it belongs to one caller and one moment, unless it
 /// says that the cache must ask anew.
-fn finish(app: &App, class: Class, id: RequestId, method: &Method, response: &mut Response) {
-    response.headers_mut().insert(REQUEST_ID.clone(), id.into());
+fn finish(app: &App, class: Class, id: &RequestId, method: &Method, response: &mut Response) {
+    response.headers_mut().insert(REQUEST_ID.clone(), id.header());
     response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     if class == Class::Cache
         && !response.headers().contains_key(header::CACHE_GENERATION)
@@ -186,6 +199,7 @@ fn finish(app: &App, class: Class, id: RequestId, method: &Method, response: &mu
 #[allow(clippy::unwrap_used)]
 mod tests {
     use api::code::{Code, Reason};
+    use axum::http::HeaderMap;
 
     use super::*;
 

@@ -54,11 +54,14 @@ pub(crate) enum Permission {
     Open,
     /// Every valid key.
     AnyKey,
-    /// The root key alone; any other is answered like an unknown one.
+    /// The keys that have data: those of tenants, and the root key.
+    Tenant,
+    /// Every operator, and the root key. Here and below, a tenant's key is answered like an unknown one.
+    Observer,
+    /// Operators with the role of an admin, and the root key.
+    Admin,
+    /// The root key alone.
     Root,
-    /// The root key alone, and also on a node without a lease, which cannot tell whether any other key is valid. For
-    /// questions about the state of the cluster, which are asked most when it does not serve.
-    RootAnytime,
 }
 
 /// What the keys of an iterate look like, and what it takes.
@@ -98,10 +101,15 @@ pub(crate) enum Operation {
     Limits,
     Ping,
     AliasCreate,
+    AliasGrant,
     AliasDelete,
     AliasList,
+    Rights,
     AdminCreate,
     AdminDelete,
+    AdminRotate,
+    AdminRightsSet,
+    AdminRightsGet,
     AdminLimitsSet,
     AdminLimitsGet,
     AdminEntity,
@@ -109,6 +117,10 @@ pub(crate) enum Operation {
     AdminEntityByAlias,
     AdminOps,
     Backup,
+    Reload,
+    OperatorsCreate,
+    OperatorsDelete,
+    OperatorsList,
     ClusterStatus,
     ClusterAdd,
     ClusterRemove,
@@ -156,6 +168,11 @@ impl Route {
     /// Whether the row serves a request with this method.
     pub(crate) fn serves(&self, method: &Method) -> bool {
         self.method == *method || (*method == Method::HEAD && self.has_head())
+    }
+
+    /// Whether a node without a lease serves it. Operators need these most when the cluster does not serve.
+    pub(crate) fn is_served_anytime(&self) -> bool {
+        matches!(self.operation, Operation::ClusterStatus | Operation::Reload)
     }
 
     /// HEAD is GET without the body. A GET that creates something has none, since the body alone shows what was created, and a
@@ -207,8 +224,13 @@ fn system() -> Vec<Row> {
         (Method::POST, path::ALIAS_SET, Operation::AliasCreate),
         (Method::POST, path::ALIAS_DELETE, Operation::AliasDelete),
         (Method::GET, path::ALIAS_LIST, Operation::AliasList),
+        (Method::POST, path::ALIAS_GRANT, Operation::AliasGrant),
+        (Method::GET, path::RIGHTS, Operation::Rights),
         (Method::POST, path::ADMIN_CREATE, Operation::AdminCreate),
         (Method::POST, path::ADMIN_DELETE, Operation::AdminDelete),
+        (Method::POST, path::ADMIN_ROTATE, Operation::AdminRotate),
+        (Method::POST, path::ADMIN_RIGHTS_SET, Operation::AdminRightsSet),
+        (Method::POST, path::ADMIN_RIGHTS_GET, Operation::AdminRightsGet),
         (Method::POST, path::ADMIN_LIMITS_SET, Operation::AdminLimitsSet),
         (Method::POST, path::ADMIN_LIMITS_GET, Operation::AdminLimitsGet),
         (Method::POST, path::ADMIN_ENTITY, Operation::AdminEntity),
@@ -216,6 +238,10 @@ fn system() -> Vec<Row> {
         (Method::POST, path::ADMIN_ENTITY_BY_ALIAS, Operation::AdminEntityByAlias),
         (Method::GET, path::ADMIN_OPS, Operation::AdminOps),
         (Method::GET, path::ADMIN_BACKUP, Operation::Backup),
+        (Method::POST, path::ADMIN_RELOAD, Operation::Reload),
+        (Method::POST, path::OPERATORS_CREATE, Operation::OperatorsCreate),
+        (Method::POST, path::OPERATORS_DELETE, Operation::OperatorsDelete),
+        (Method::GET, path::OPERATORS_LIST, Operation::OperatorsList),
         (Method::GET, path::CLUSTER_STATUS, Operation::ClusterStatus),
         (Method::POST, path::CLUSTER_ADD, Operation::ClusterAdd),
         (Method::POST, path::CLUSTER_REMOVE, Operation::ClusterRemove),
@@ -253,8 +279,15 @@ fn existing_clients() -> Vec<Row> {
 /// The probes are at the root, where monitoring tools expect them, and also below the base path like everything else.
 fn probes() -> impl Iterator<Item = Route> {
     ["", path::BASE].into_iter().flat_map(|base| {
-        [(path::LIVEZ, Operation::Live), (path::READYZ, Operation::Ready), (path::METRICS, Operation::Metrics)]
-            .map(|(path, operation)| row(Method::GET, base, path, operation))
+        let private = |path, operation| row(Method::GET, base, path, operation);
+        let public = |path, operation| Route { listener: Listener::Public, ..private(path, operation) };
+        [
+            private(path::LIVEZ, Operation::Live),
+            private(path::READYZ, Operation::Ready),
+            private(path::METRICS, Operation::Metrics),
+            public(path::LIVEZ, Operation::Live),
+            public(path::READYZ, Operation::Ready),
+        ]
     })
 }
 
@@ -279,26 +312,35 @@ fn attributes(operation: Operation) -> (Listener, Class, Permission) {
         | Operation::DeleteRaw(keyspace)
         | Operation::Clear(keyspace)
         | Operation::Iterate(keyspace, _)
-        | Operation::IterateByBody(keyspace, _) => (Listener::Public, class(keyspace), Permission::AnyKey),
-        Operation::Bump => (Listener::Public, Class::Values, Permission::AnyKey),
+        | Operation::IterateByBody(keyspace, _) => (Listener::Public, class(keyspace), Permission::Tenant),
+        Operation::Bump => (Listener::Public, Class::Values, Permission::Tenant),
+        Operation::Ping => (Listener::Public, Class::System, Permission::AnyKey),
         Operation::Limits
-        | Operation::Ping
+        | Operation::Rights
         | Operation::AliasCreate
+        | Operation::AliasGrant
         | Operation::AliasDelete
-        | Operation::AliasList => (Listener::Public, Class::System, Permission::AnyKey),
-        Operation::AdminCreate
-        | Operation::AdminDelete
-        | Operation::AdminLimitsSet
-        | Operation::AdminLimitsGet
+        | Operation::AliasList => (Listener::Public, Class::System, Permission::Tenant),
+        Operation::AdminLimitsGet
+        | Operation::AdminRightsGet
         | Operation::AdminEntity
         | Operation::AdminEntities
         | Operation::AdminEntityByAlias
         | Operation::AdminOps
+        | Operation::OperatorsList
+        | Operation::ClusterStatus => (Listener::Private, Class::System, Permission::Observer),
+        Operation::AdminCreate
+        | Operation::AdminDelete
+        | Operation::AdminRotate
+        | Operation::AdminRightsSet
+        | Operation::AdminLimitsSet
         | Operation::Backup
+        | Operation::Reload
         | Operation::ClusterAdd
         | Operation::ClusterRemove
-        | Operation::ClusterTransfer => (Listener::Private, Class::System, Permission::Root),
-        Operation::ClusterStatus => (Listener::Private, Class::System, Permission::RootAnytime),
+        | Operation::ClusterTransfer => (Listener::Private, Class::System, Permission::Admin),
+        // Otherwise an admin could outlive its expiry, or act under another name.
+        Operation::OperatorsCreate | Operation::OperatorsDelete => (Listener::Private, Class::System, Permission::Root),
         Operation::Live | Operation::Ready | Operation::Metrics => (Listener::Private, Class::System, Permission::Open),
     }
 }
@@ -328,10 +370,13 @@ mod tests {
     }
 
     #[test]
-    fn every_admin_row_is_private_and_for_root_alone() {
+    fn every_admin_row_is_private_and_for_operators_alone() {
         for route in routes().iter().filter(|route| route.path.contains("/admin/")) {
             assert_eq!(route.listener, Listener::Private, "{route:?}");
-            assert!(matches!(route.permission, Permission::Root | Permission::RootAnytime), "{route:?}");
+            assert!(
+                matches!(route.permission, Permission::Observer | Permission::Admin | Permission::Root),
+                "{route:?}"
+            );
         }
     }
 

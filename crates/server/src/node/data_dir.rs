@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! DIR/lock         held by the running process
-//! DIR/node.json    format version, cluster id, node id, a checksum of them: written once, when the directory is made
+//! DIR/node.json    format version, cluster id, node id, a checksum of them
 //! DIR/bootstrap    exists until the first start has founded the cluster
 //! DIR/joining      of a node that founds nothing: exists until its first start, which asks to be taken in
 //! DIR/starts.json  how often the directory was started, and as what: tells it from its copies
@@ -12,6 +12,7 @@
 //! ```
 
 pub(crate) mod damage;
+pub(crate) mod format;
 pub(crate) mod handover;
 pub(crate) mod identity;
 pub(crate) mod starts;
@@ -27,7 +28,8 @@ use uuid::Uuid;
 
 use self::{
     damage::REBUILD,
-    identity::{FORMAT, IDENTITY, Identity, sync_identity},
+    format::Format,
+    identity::{FORMAT, FORMAT_DURING_UPGRADE, IDENTITY, Identity, sync_identity},
 };
 use crate::{
     files::{create_private_dir, lock, sync_dir, write_durably},
@@ -111,8 +113,8 @@ impl DataDir {
         let lock = lock(path)?;
         sync_identity(path)?;
         let mut identity = Identity::read(path, REBUILD)?;
-        if identity.format < FORMAT {
-            identity.format = FORMAT;
+        if identity.format < FORMAT_DURING_UPGRADE {
+            identity.format = FORMAT_DURING_UPGRADE;
             identity.write(path)?;
         }
         Ok(Self { path: path.to_owned(), identity, _lock: lock })
@@ -120,6 +122,10 @@ impl DataDir {
 
     pub(crate) fn identity(&self) -> Identity {
         self.identity
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        Format { dir: self.path.clone(), identity: self.identity.into() }
     }
 
     /// Notes a start under this tag, durably: before the process says anything to a peer.
@@ -217,9 +223,9 @@ mod tests {
     fn a_later_format_is_refused_with_both_numbers() {
         let dir = tempfile::tempdir().unwrap();
         fresh(dir.path()).unwrap();
-        std::fs::write(dir.path().join(IDENTITY), br#"{"format":8,"something":"new"}"#).unwrap();
+        std::fs::write(dir.path().join(IDENTITY), br#"{"format":10,"something":"new"}"#).unwrap();
         let refusal = DataDir::open(dir.path()).unwrap_err().to_string();
-        assert!(refusal.contains("has format 8; this program reads formats 2 to 7"), "{refusal}");
+        assert!(refusal.contains("has format 10; this program reads formats 2 to 9"), "{refusal}");
     }
 
     #[test]
@@ -229,10 +235,12 @@ mod tests {
         let former = Identity { format: 2, cluster_id: Uuid::from_u128(1), node_id: NodeId(2) };
         former.write(dir.path()).unwrap();
         let identity = DataDir::open(dir.path()).unwrap().identity();
-        assert_eq!(identity, Identity { format: FORMAT, ..former });
+        assert_eq!(identity, Identity { format: FORMAT_DURING_UPGRADE, ..former });
         let json = std::fs::read(dir.path().join(IDENTITY)).unwrap();
-        assert_eq!(serde_json::from_slice::<FormatOnly>(&json).unwrap().format, FORMAT);
+        assert_eq!(serde_json::from_slice::<FormatOnly>(&json).unwrap().format, FORMAT_DURING_UPGRADE);
         assert_eq!(DataDir::open(dir.path()).unwrap().identity(), identity);
+        DataDir::open(dir.path()).unwrap().format().raise().unwrap();
+        assert_eq!(DataDir::open(dir.path()).unwrap().identity(), Identity { format: FORMAT, ..former });
     }
 
     #[test]

@@ -2,13 +2,16 @@
 //!
 //! During an upgrade, nodes of two releases run together. What the older one does not know is refused until then, with the
 //! name of the node that is in the way.
+//!
+//! Until then a node may also go back to the older release. So before the leader raises the level, every member *pins* it:
+//! it gives its data directory a format that the older release refuses.
 
 use std::{sync::Arc, time::Duration};
 
 use consensus::{Member, OnFollower};
 use futures_util::future::join_all;
 use state::{
-    applied::{FEATURE_LEVEL, FEATURE_LEVEL_FIRST},
+    applied::{FEATURE_LEVEL, FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST},
     command::{Command, RaiseLevel},
 };
 use tokio::time::{Instant, sleep};
@@ -29,6 +32,10 @@ pub(crate) async fn raise(peer_service: Arc<PeerService>) {
         let is_leader = peer_service.values.status().is_leader;
         let has_asked = is_leader && peer_service.raise_level().await.is_err();
         sleep(if has_asked { PAUSE } else { LOOK }).await;
+    }
+    // A node that joined later was not asked.
+    while peer_service.pin_level(FEATURE_LEVEL).is_err() {
+        sleep(PAUSE).await;
     }
 }
 
@@ -54,6 +61,7 @@ impl PeerService {
         for level in (applied.feature_level + 1..=FEATURE_LEVEL).rev() {
             match self.find_laggard(level).await {
                 Ok(()) => {
+                    self.pin_everywhere(level).await?;
                     let raise = RaiseLevel { level, membership: membership.position };
                     // Where it is refused, the members have changed: the next look asks them anew.
                     let until = Instant::now() + STEP_WAIT_MAX;
@@ -64,6 +72,28 @@ impl PeerService {
             }
         }
         known_by_all
+    }
+
+    /// Sees to it that no release without the level opens this node's data directory.
+    pub(super) fn pin_level(&self, level: u32) -> Result<(), String> {
+        if level > FEATURE_LEVEL {
+            return Err(format!("this program does not know feature level {level}"));
+        }
+        self.format.raise().map_err(|error| format!("{error:#}"))
+    }
+
+    async fn pin_everywhere(&self, level: u32) -> Result<(), String> {
+        // Releases with an earlier level pin it when they open the directory.
+        if level < FEATURE_LEVEL_ACCESS {
+            return Ok(());
+        }
+        for member in self.values.members().members.iter().filter(|member| member.id.node != self.node) {
+            let told = self.peers.ask(&self.address_of(member), &Ask::PinLevel(level), STEP_WAIT_MAX).await;
+            if !matches!(told, Ok(Told::Done)) {
+                return Err(format!("Node {} has not pinned the level: {told:?}", member.id.node));
+            }
+        }
+        self.pin_level(level)
     }
 
     /// Looks for a member that may not know the level.

@@ -32,9 +32,11 @@ use uuid::Uuid;
 
 use super::{
     cache_group::{Cache, suspicion::SuspicionReports},
+    data_dir::format::Format,
     health::HealthReports,
     lease::{held::HeldLease, leadership::Leadership},
     members::handshake::Handshakes,
+    program,
     rate_shares::leader::ShareAllocator,
     timing::NODE_LEASE,
 };
@@ -56,6 +58,7 @@ pub(crate) struct PeerService {
     pub(super) lease: Arc<HeldLease>,
     pub(super) leadership: Leadership,
     pub(super) handshakes: Handshakes,
+    pub(super) format: Format,
     /// Held while a removal is under way. A removal first waits for its node's lease, and decides after that. Two at a
     /// time would each be decided as if the other were not there.
     pub(super) removal: Arc<tokio::sync::Mutex<()>>,
@@ -73,6 +76,7 @@ pub(super) struct Parts {
     /// A random number that names this process.
     pub(super) process: u64,
     pub(super) handshakes: Handshakes,
+    pub(super) format: Format,
     pub(super) cluster_id: Arc<OnceLock<Uuid>>,
     pub(super) address: String,
     pub(super) public_url: String,
@@ -85,7 +89,8 @@ pub(super) struct Parts {
 
 impl PeerService {
     pub(super) fn new(parts: Parts) -> Self {
-        let Parts { process, handshakes, cluster_id, address, public_url, env, values, cache, peers, lease } = parts;
+        let Parts { process, handshakes, format, cluster_id, address, public_url, env, values, cache, peers, lease } =
+            parts;
         let node = values.member().node;
         let leadership = Leadership::new(values.clone(), env);
         let (suspicions, health, shares) = (Mutex::default(), Arc::default(), ShareAllocator::default());
@@ -99,6 +104,7 @@ impl PeerService {
             lease,
             leadership,
             handshakes,
+            format,
             removal: Arc::default(),
             knows_time: watch::Sender::new(false),
             cluster_id,
@@ -209,6 +215,8 @@ impl PeerService {
             Ask::Process => Told::Process { node: self.node, process: self.process },
             Ask::Time => self.time(),
             Ask::FeatureLevel => Told::FeatureLevel(FEATURE_LEVEL),
+            Ask::PinLevel(level) => self.pin_level(level).map_or_else(Told::Refused, |()| Told::Done),
+            Ask::Program => Told::Program(program::own()),
             Ask::Shares(report) => self.shares.answer(&self.leadership, report).await.unwrap_or_else(|| self.leader()),
         }
     }
@@ -280,7 +288,7 @@ impl Inbound for PeerService {
     fn ask(&self, sender: Sender, ask: Ask) -> BoxFuture<'_, Result<Told, Refusal>> {
         async move {
             let is_for_all = match &ask {
-                Ask::Identify | Ask::Process | Ask::Handshake(_) | Ask::Status => true,
+                Ask::Identify | Ask::Process | Ask::Handshake(_) | Ask::Status | Ask::Program => true,
                 Ask::Join(newcomer) => !self.values.members().members.iter().any(|it| it.id.node == newcomer.node),
                 _ => false,
             };

@@ -82,6 +82,7 @@ impl Node {
         let lease = Arc::<HeldLease>::default();
         let peer_service = Arc::new(PeerService::new(Parts {
             process,
+            format: data_dir.format(),
             handshakes: Handshakes::new(fence, options.data_dir.clone()),
             cluster_id: cluster_id.clone(),
             address: options.peer.address.clone(),

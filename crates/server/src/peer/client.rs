@@ -16,7 +16,7 @@ use std::{
     error::Error as _,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     task::{Context, Poll},
     time::Duration,
 };
@@ -35,12 +35,13 @@ use tonic::{
 };
 
 use super::{
-    MESSAGE_BYTES_MAX, PeerOptions, REFUSED, WINDOW_BYTES, Way,
+    MESSAGE_BYTES_MAX, PeerOptions, PeerTls, REFUSED, WINDOW_BYTES, Way,
     generated::{Payload, peer_client::PeerClient},
     head::{self, Head},
     message::{Ask, Told},
     names::{Names, Resolver},
 };
+use crate::tls::identity::Identity;
 
 /// How long a connection may take to come about, once its address is known.
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
@@ -74,6 +75,8 @@ struct Lanes {
     address: String,
     /// Where the address led when they were made.
     sockets: Vec<SocketAddr>,
+    /// The certificates that they were made with.
+    identity: Option<Weak<Identity>>,
     small: PeerClient<Channel>,
     large: PeerClient<Channel>,
     streams: PeerClient<Channel>,
@@ -135,6 +138,7 @@ impl Channels {
         if let Some(lanes) = self.open_lanes(address) {
             return Ok(lanes);
         }
+        let identity = self.options.tls.as_ref().map(PeerTls::present);
         let endpoint = self.endpoint(address)?;
         let sockets = self.names.resolve(address).await.map_err(|error| WireError::Unreachable(error.to_string()))?;
         let now = Instant::now();
@@ -144,7 +148,15 @@ impl Channels {
             let client = || self.client(&endpoint, address);
             let used = Use { last: now, silent_since: None, is_doubted: false, refusals: Refusals::default() };
             let (small, large, streams) = (client(), client(), client());
-            Arc::new(Lanes { address: address.to_owned(), sockets, small, large, streams, used: Mutex::new(used) })
+            Arc::new(Lanes {
+                address: address.to_owned(),
+                sockets,
+                identity,
+                small,
+                large,
+                streams,
+                used: Mutex::new(used),
+            })
         });
         Ok(lanes.clone())
     }
@@ -159,6 +171,11 @@ impl Channels {
     fn open_lanes(&self, address: &str) -> Option<Arc<Lanes>> {
         let mut all = self.all();
         let lanes = all.get(address)?.clone();
+        if lanes.identity.as_ref().is_some_and(|identity| identity.strong_count() == 0) {
+            // They would reconnect with the replaced certificates. What is under way on them goes on.
+            all.remove(address);
+            return None;
+        }
         if lanes.used().is_doubted && self.names.leads_elsewhere(address, &lanes.sockets) {
             tracing::info!(address, "the peer's name leads elsewhere: connecting anew");
             all.remove(address);

@@ -14,6 +14,8 @@ use uuid::Uuid;
 pub(crate) const PROTOCOL: u32 = 2;
 
 const TOKEN: &str = "authorization";
+/// While the instance secret changes: the token of the new one.
+const NEXT_TOKEN: &str = "insidb-next-token";
 const VERSION: &str = "insidb-protocol";
 const HEAD: &str = "insidb-head-bin";
 /// Beside the head, whose encoding earlier releases know.
@@ -23,18 +25,26 @@ const PROCESS: &str = "insidb-process";
 #[derive(Clone)]
 pub struct Token {
     sent: String,
-    also_taken: Option<String>,
+    next: Option<String>,
+    also_taken: Vec<String>,
 }
 
 impl Token {
     /// A token from the bytes that were derived for it.
     pub fn new(bytes: &[u8]) -> Self {
-        Self { sent: format!("Bearer {}", URL_SAFE_NO_PAD.encode(bytes)), also_taken: None }
+        Self { sent: format!("Bearer {}", URL_SAFE_NO_PAD.encode(bytes)), next: None, also_taken: Vec::new() }
     }
 
     /// This token, with another that callers may send in its place.
-    pub(crate) fn or(self, other: Self) -> Self {
-        Self { also_taken: Some(other.sent), ..self }
+    pub(crate) fn or(mut self, other: Self) -> Self {
+        self.also_taken.push(other.sent);
+        self.also_taken.extend(other.also_taken);
+        self
+    }
+
+    /// Sends and takes both, so that the node talks to nodes that know either.
+    pub(crate) fn changing_to(self, next: Self) -> Self {
+        Self { next: Some(next.sent.clone()), ..self }.or(next)
     }
 
     /// What a caller sends.
@@ -44,7 +54,7 @@ impl Token {
 
     /// Whether a caller that sends this knows the token.
     pub(crate) fn takes(&self, given: &[u8]) -> bool {
-        let taken = [Some(&self.sent), self.also_taken.as_ref()].into_iter().flatten();
+        let taken = [&self.sent].into_iter().chain(&self.also_taken);
         taken.fold(Choice::from(0), |found, token| found | given.ct_eq(token.as_bytes())).into()
     }
 }
@@ -71,8 +81,11 @@ pub(crate) struct Head {
 
 /// Puts a head into a call's metadata.
 pub(crate) fn write(metadata: &mut MetadataMap, token: &Token, head: &Head) {
-    let token = MetadataValue::try_from(token.as_bytes()).expect("a token is letters and digits");
-    metadata.insert(TOKEN, token);
+    let value = |token: &[u8]| MetadataValue::try_from(token).expect("a token is letters and digits");
+    metadata.insert(TOKEN, value(token.as_bytes()));
+    if let Some(next) = &token.next {
+        metadata.insert(NEXT_TOKEN, value(next.as_bytes()));
+    }
     metadata.insert(VERSION, MetadataValue::from(PROTOCOL));
     if let Some(process) = head.process {
         metadata.insert(PROCESS, MetadataValue::from(process));
@@ -86,8 +99,8 @@ pub(crate) fn write(metadata: &mut MetadataMap, token: &Token, head: &Head) {
 /// # Errors
 /// A sentence for the logs of both nodes, when the sender is none of this cluster's.
 pub(crate) fn read(metadata: &MetadataMap, token: &Token, cluster_id: Option<Uuid>) -> Result<Head, String> {
-    let given = metadata.get(TOKEN).map_or(&[][..], |value| value.as_bytes());
-    if !token.takes(given) {
+    let mut given = [TOKEN, NEXT_TOKEN].into_iter().filter_map(|name| metadata.get(name));
+    if !given.any(|given| token.takes(given.as_bytes())) {
         let reason = "the cluster's token is wrong: all nodes need the same instance secret, and in a recovered cluster its \
                       `cluster_id`";
         return Err(reason.to_owned());

@@ -64,6 +64,10 @@ pub enum Ask {
     Time,
     /// Which feature level does your program know?
     FeatureLevel,
+    /// The level is about to be raised to this: see to it that no release which lacks it opens your data directory.
+    PinLevel(u32),
+    /// Which program do you run?
+    Program,
 }
 
 /// A node's answer.
@@ -115,6 +119,17 @@ pub enum Told {
     },
     /// To [`Ask::FeatureLevel`].
     FeatureLevel(u32),
+    /// To [`Ask::Program`].
+    Program(Program),
+}
+
+/// What a node runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Program {
+    /// The feature level that it knows, and then its version: major, minor, patch. A later release has a greater one.
+    pub release: (u32, [u32; 3]),
+    /// Whether its file was replaced since the start.
+    pub is_replaced: bool,
 }
 
 /// A process introduces itself to its node's peers (`node/members/handshake.rs`).

@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashMap,
+    future::ready,
     net::IpAddr,
     pin::Pin,
     sync::{Arc, Mutex, OnceLock, PoisonError},
@@ -17,7 +18,10 @@ use tonic::{
     Code, Request, Response, Status, Streaming,
     metadata::MetadataValue,
     service::interceptor::InterceptedService,
-    transport::{Server, server::TcpIncoming},
+    transport::{
+        Server,
+        server::{TcpIncoming, TlsConnectInfo},
+    },
 };
 use uuid::Uuid;
 
@@ -28,7 +32,7 @@ use super::{
         peer_server::{Peer, PeerServer},
     },
     head::{self, Head, Token},
-    incoming::{Guest, OnRefusal, bounded},
+    incoming::{CONNECTIONS_MAX, Guest, OnRefusal, bounded},
     message::Ask,
 };
 
@@ -48,7 +52,7 @@ const LOGGED_MAX: usize = 1_024;
 /// Serves the peers until `stopping` says true.
 ///
 /// # Errors
-/// When the certificates cannot be used, or the listener fails.
+/// When the listener fails.
 pub(super) async fn serve(
     listener: TcpListener,
     options: ServeOptions,
@@ -62,9 +66,6 @@ pub(super) async fn serve(
         .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE));
-    if let Some(tls) = &options.tls {
-        server = server.tls_config(tls.server()).context("the peers' certificates cannot be used")?;
-    }
     let doorman = Arc::new(Doorman { token: options.token, cluster_id: options.cluster_id, logged: Mutex::default() });
     let mut told = stopping.clone();
     let stopped: Stopped = async move { drop(told.wait_for(|stop| *stop).await) }.boxed().shared();
@@ -75,7 +76,21 @@ pub(super) async fn serve(
     let service = InterceptedService::new(peer, move |request| doorman.let_in(request));
     let on_refusal: OnRefusal = Arc::new(move |from, reason| porter.log(from, reason));
     let incoming = bounded(TcpIncoming::from(listener).with_nodelay(Some(true)), on_refusal);
-    let serving = server.add_service(service).serve_with_incoming_shutdown(incoming, stopped);
+    let router = server.add_service(service);
+    let serving = match options.tls {
+        None => router.serve_with_incoming_shutdown(incoming, stopped).boxed(),
+        // tonic's own TLS keeps its first certificate. A stranger's handshake ends with its place.
+        Some(tls) => {
+            let handshakes = incoming.map(move |placed| {
+                let handshake = placed.map(|placed| tls.0.accept(placed));
+                async move { handshake?.await }
+            });
+            let secured = handshakes.buffer_unordered(2 * CONNECTIONS_MAX).filter(|secured| {
+                ready(secured.as_ref().inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).is_ok())
+            });
+            router.serve_with_incoming_shutdown(secured, stopped).boxed()
+        }
+    };
     tokio::select! {
         served = serving => served.context("the peers' listener has failed"),
         () = async {
@@ -97,7 +112,9 @@ struct Doorman {
 
 impl Doorman {
     fn let_in(&self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let guest = request.extensions().get::<Guest>().expect("every connection that comes in is placed");
+        let secured = || request.extensions().get::<TlsConnectInfo<Guest>>().map(TlsConnectInfo::get_ref);
+        let guest =
+            request.extensions().get::<Guest>().or_else(secured).expect("every connection that comes in is placed");
         let read = head::read(request.metadata(), &self.token, self.cluster_id.get().copied());
         let crowded = || "it has too many connections, or all peers together have".to_owned();
         match read.and_then(|head| guest.prove().then_some(head).ok_or_else(crowded)) {

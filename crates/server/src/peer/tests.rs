@@ -426,11 +426,13 @@ fn certificates() -> (PeerTls, PeerTls) {
         let node_key = rcgen::KeyPair::generate().unwrap();
         let node = rcgen::CertificateParams::new(["127.0.0.1", "db1"].map(str::to_owned)).unwrap();
         let certificate = node.signed_by(&node_key, &issuer).unwrap();
-        PeerTls {
-            certificate: certificate.pem().into_bytes(),
-            key: node_key.serialize_pem().into_bytes(),
-            ca: ca_certificate.pem().into_bytes(),
-        }
+        let dir = tempfile::tempdir().unwrap();
+        let files = [("crt", certificate.pem()), ("key", node_key.serialize_pem()), ("ca", ca_certificate.pem())];
+        let [certificate, key, ca] = files.map(|(name, pem)| {
+            std::fs::write(dir.path().join(name), pem).unwrap();
+            dir.path().join(name)
+        });
+        PeerTls::read(&certificate, &key, &ca).unwrap()
     };
     (make(), make())
 }

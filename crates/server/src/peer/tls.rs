@@ -1,20 +1,21 @@
 //! Mutual TLS among the nodes.
 
-use std::{fmt, path::Path};
+use std::{
+    fmt,
+    path::Path,
+    sync::{Arc, Weak},
+};
 
-use anyhow::ensure;
-use rustls::RootCertStore;
-use tonic::transport::{Certificate, ClientTlsConfig, Identity, ServerTlsConfig};
+use tonic::transport::{self, Certificate, ClientTlsConfig};
 
-use crate::tls::{acceptor, pem};
+use crate::tls::{
+    acceptor::Acceptor,
+    identity::{Files, Identity},
+};
 
-/// The certificates of mutual TLS among the nodes, in PEM. Its `Debug` shows nothing.
+/// The certificates of mutual TLS among the nodes. Clones see a reload. Its `Debug` shows nothing.
 #[derive(Clone)]
-pub struct PeerTls {
-    pub(super) certificate: Vec<u8>,
-    pub(super) key: Vec<u8>,
-    pub(super) ca: Vec<u8>,
-}
+pub struct PeerTls(pub(crate) Acceptor);
 
 impl fmt::Debug for PeerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -28,23 +29,17 @@ impl PeerTls {
     /// # Errors
     /// When one cannot be read or holds no such thing, or certificate and key do not fit together.
     pub fn read(certificate: &Path, key: &Path, ca: &Path) -> anyhow::Result<Self> {
-        // What the peers' listener would refuse only once it is started.
-        acceptor::acceptor(certificate, key)?;
-        let authority = pem::read(ca)?;
-        let (added, _) = RootCertStore::empty().add_parsable_certificates(pem::certificates(&authority, ca)?);
-        ensure!(added > 0, "{} holds no authority's certificate that can be read", ca.display());
-        Ok(Self { certificate: pem::read(certificate)?, key: pem::read(key)?, ca: authority })
+        Identity::read(Files { certificate, key, ca: Some(ca) }).map(Acceptor::new).map(Self)
     }
 
-    pub(super) fn server(&self) -> ServerTlsConfig {
-        ServerTlsConfig::new().identity(self.identity()).client_ca_root(Certificate::from_pem(&self.ca))
+    /// The present certificates. They are gone once a reload has replaced them.
+    pub(super) fn present(&self) -> Weak<Identity> {
+        Arc::downgrade(&self.0.identity())
     }
 
     pub(super) fn client(&self) -> ClientTlsConfig {
-        ClientTlsConfig::new().identity(self.identity()).ca_certificate(Certificate::from_pem(&self.ca))
-    }
-
-    fn identity(&self) -> Identity {
-        Identity::from_pem(&self.certificate, &self.key)
+        let pems = &self.0.identity().pems;
+        let own = transport::Identity::from_pem(&pems.certificate, &pems.key);
+        ClientTlsConfig::new().identity(own).ca_certificate(Certificate::from_pem(&pems.ca))
     }
 }

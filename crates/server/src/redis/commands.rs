@@ -9,6 +9,7 @@ use state::{
     command::Write,
     ids::Keyspace,
     kv::{Key, Value},
+    rights::Rights,
 };
 
 use tokio::time::Instant;
@@ -211,13 +212,25 @@ impl Command {
         self.access == Access::Writes
     }
 
-    /// Whether it reads which keys there are, and not just those that it names.
-    pub(super) fn looks_at_all_keys(&self) -> bool {
-        self.access == Access::Reads && self.keys == table::NONE && !matches!(self.handler, Handler::Script(_))
+    /// Refuses it, before any of it is done, unless the rights cover the keys that it names. The transaction checks which
+    /// keys are listed or counted.
+    pub(super) fn check_rights(&self, args: Args<'_>, rights: &Rights) -> Result<(), Error> {
+        let is_allowed = match (rights, self.keys) {
+            (Rights::All, _) => true,
+            (_, table::NONE) => !self.writes() || rights.may_write(b""),
+            _ if self.name == "copy" => rights.may_read(args[1]) && rights.may_write(args[2]),
+            (_, (first, last, step)) => {
+                let last = usize::try_from(last).unwrap_or(args.len() - 1);
+                let mut keys = args[first.unsigned_abs().into()..=last].iter().step_by(step.unsigned_abs().into());
+                keys.all(|key| if self.writes() { rights.may_write(key) } else { rights.may_read(key) })
+            }
+        };
+        if is_allowed { Ok(()) } else { Err(Error::NOT_PERMITTED) }
     }
 
     /// Carries it out as one of several commands of a transaction.
     pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+        self.check_rights(args, call.transaction.rights())?;
         match self.handler {
             Handler::Run(run) | Handler::Write(_, run) | Handler::Scan(run) | Handler::Script(run) => run(call, args),
             Handler::Connection(_) => Err(Error::SYNTAX.into()),

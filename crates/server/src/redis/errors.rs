@@ -43,8 +43,7 @@ impl Error {
 
     pub(super) const NO_SCRIPT: Self = Self::Invalid("NOSCRIPT", Cow::Borrowed("No matching script. Please use EVAL."));
     pub(super) const READONLY_SCRIPT: Self = Self::text("Write commands are not allowed from read-only scripts.");
-    pub(super) const SCRIPT_OF_ALL_KEYS: Self =
-        Self::text("a script that uses KEYS, SCAN, DBSIZE or RANDOMKEY cannot write: read and write in two scripts");
+    pub(super) const NOT_PERMITTED: Self = Self::Invalid(NOPERM.0, Cow::Borrowed(NOPERM.1));
     pub(super) const SCRIPT_TOO_LONG: Self =
         Self::Stopped("the script took too long and was stopped; nothing was done");
     pub(super) const SCRIPT_TOO_LARGE: Self =
@@ -105,6 +104,7 @@ impl Error {
 }
 
 const MASTERDOWN: &str = "MASTERDOWN";
+const NOPERM: (&str, &str) = ("NOPERM", "the rights of this API key do not cover that key or pattern");
 
 fn describe_service(error: &service::Error) -> (&'static str, Cow<'static, str>) {
     let (code, text) = match error {
@@ -123,6 +123,7 @@ fn describe_service(error: &service::Error) -> (&'static str, Cow<'static, str>)
             return ("ERR", format!("{laggard}; nothing was done, try again when every node runs this release").into());
         }
         service::Error::Refused { rejection, .. } => return describe_rejection(rejection),
+        service::Error::NotPermitted => NOPERM,
         service::Error::KeyNotFound => ("ERR", "no such key"),
         service::Error::NotAnInteger => ("ERR", "value is not an integer or out of range"),
         service::Error::ApiKeyNotFound | service::Error::ClusterChangeRefused(_) | service::Error::Internal(_) => {

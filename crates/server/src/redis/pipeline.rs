@@ -112,6 +112,8 @@ impl<'a> Pipeline<'a> {
         let command = Command::find(args).inspect_err(|_| self.session.spoil_queue())?;
         if !command.is_open() {
             self.check_caller()?;
+            let rights = &self.session.caller.as_ref().ok_or(Error::NoAuth)?.caller.rights;
+            command.check_rights(args, rights).inspect_err(|_| self.session.spoil_queue())?;
         }
         if let Handler::Connection(special) = command.handler {
             self.settle().await;
@@ -227,6 +229,10 @@ impl<'a> Pipeline<'a> {
 
     /// Takes a place among the requests in flight, and a token of the rate limit. Waits for them for a moment.
     async fn admit(&mut self) -> Result<(), Error> {
+        if self.place.is_none() {
+            // Once for the commands that came together: a reload may have changed the permitted networks.
+            self.check_address()?;
+        }
         let mut admitted = self.try_admit();
         if admitted.is_err() {
             self.settle().await;

@@ -6,6 +6,7 @@ use state::{
     command::{Condition, Expiry, Write},
     ids::Keyspace,
     kv::{Key, Value},
+    listing::Listing,
     outcome::{Rejection, WriteOutcome},
     query::Stored,
 };
@@ -90,10 +91,12 @@ pub(super) struct Target<'a> {
 
 impl Target<'_> {
     /// Does all writes or none.
-    pub(super) async fn commit(&mut self, mut writes: Vec<Write>) -> Result<(), Error> {
+    pub(super) async fn commit(&mut self, mut writes: Vec<Write>, listing: Option<Listing>) -> Result<(), Error> {
         let deadline = self.deadline;
         let (store, request) = self.admit()?;
-        if writes.len() == 1 {
+        if let Some(listing) = listing {
+            store.transact_guarded(request, writes, listing, deadline).await.map_err(|(_, error)| error)?;
+        } else if writes.len() == 1 {
             // A single write whose condition does not hold is refused without a place in the log.
             store.write(request, writes.remove(0), deadline).await?;
         } else {

@@ -7,10 +7,13 @@
 use std::{collections::BTreeMap, mem, sync::Arc};
 
 use state::{
+    api_keys::Caller,
     command::{Condition, Write},
     ids::{Keyspace, ScopeId},
     kv::{Key, Page, PageStart, Value},
+    listing::{Listed, Listing, Range},
     query::Stored,
+    rights::Rights,
 };
 
 use super::{
@@ -65,10 +68,18 @@ struct Row {
 
 type Rows = BTreeMap<Key, Row>;
 
+/// What a transaction asks of its store.
+pub(super) struct Commit {
+    pub(super) keyspace: Keyspace,
+    pub(super) writes: Vec<Write>,
+    pub(super) listing: Option<Listing>,
+}
+
 /// What commands have read and written.
 pub(super) struct Transaction<'a> {
     views: &'a Views,
     scope: ScopeId,
+    rights: &'a Rights,
     /// The store that commands read and write now.
     pub(super) database: Keyspace,
     /// Whether reads are remembered. A command that only reads commits nothing, so it needs no conditions.
@@ -79,19 +90,24 @@ pub(super) struct Transaction<'a> {
     watched: Vec<Keyspace>,
     values: Rows,
     cache: Rows,
+    listed_values: Listed,
+    listed_cache: Listed,
 }
 
 impl<'a> Transaction<'a> {
-    pub(super) fn new(views: &'a Views, scope: ScopeId, database: Keyspace, remembers: bool) -> Self {
+    pub(super) fn new(views: &'a Views, caller: &'a Caller, database: Keyspace, remembers: bool) -> Self {
         Self {
             views,
-            scope,
+            scope: caller.entity.scope,
+            rights: &caller.rights,
             database,
             remembers,
             sightings: None,
             watched: Vec::new(),
             values: Rows::new(),
             cache: Rows::new(),
+            listed_values: Listed::default(),
+            listed_cache: Listed::default(),
         }
     }
 
@@ -113,9 +129,20 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Whether anything was written.
-    pub(super) fn is_changed(&self) -> bool {
-        [&self.values, &self.cache].into_iter().any(|rows| rows.values().any(|row| row.is_changed))
+    /// Which keys the caller may use.
+    pub(super) fn rights(&self) -> &'a Rights {
+        self.rights
+    }
+
+    fn permit_read(&self, key: &[u8]) -> Result<(), Error> {
+        if self.rights.may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
+    }
+
+    fn listed(&mut self) -> &mut Listed {
+        match self.database {
+            Keyspace::Values => &mut self.listed_values,
+            Keyspace::Cache => &mut self.listed_cache,
+        }
     }
 
     /// What time it is, in milliseconds.
@@ -125,6 +152,7 @@ impl<'a> Transaction<'a> {
 
     /// What is at the key.
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Stop> {
+        self.permit_read(key.as_bytes())?;
         if let Some(row) = self.rows().get(key) {
             return Ok(row.entry.clone());
         }
@@ -145,6 +173,7 @@ impl<'a> Transaction<'a> {
 
     /// What the view has at the key, for a watch.
     pub(super) fn see(&self, key: &Key) -> Result<Seen, Stop> {
+        self.permit_read(key.as_bytes())?;
         Ok(Seen::of(self.views.get(self.database, self.scope, key)?.as_ref()))
     }
 
@@ -208,10 +237,14 @@ impl<'a> Transaction<'a> {
 
     /// How many keys there are.
     pub(super) fn count(&mut self) -> Result<u64, Stop> {
+        self.permit_read(b"")?;
+        self.listed().note_count();
         let mut count = self.views.count(self.database, self.scope)?;
         for key in self.changed_keys() {
-            let existed = self.views.get(self.database, self.scope, &key)?.is_some();
-            let exists = self.get(&key)?.is_some();
+            // The count now depends on what a blind write has replaced.
+            let seen = self.see(&key)?;
+            let row = self.rows().get_mut(&key).expect("it was changed");
+            let (existed, exists) = (row.seen.get_or_insert(seen).existed(), row.entry.is_some());
             count = count.saturating_add(u64::from(exists)).saturating_sub(u64::from(existed));
         }
         Ok(count)
@@ -224,6 +257,7 @@ impl<'a> Transaction<'a> {
 
     /// The keys with this prefix behind `start`, after a look at no more than `keys_max`.
     pub(super) fn keys(&mut self, prefix: &[u8], start: PageStart, keys_max: u32) -> Result<KeyPage, Stop> {
+        self.permit_read(prefix)?;
         let after = if let PageStart::After(after) = &start { after.clone() } else { Vec::new() };
         let page = Page::unbounded(prefix, start, keys_max);
         let (mut keys, last) = self.views.keys(self.database, self.scope, &page)?;
@@ -240,12 +274,14 @@ impl<'a> Transaction<'a> {
                 (Ok(_), true) | (Err(_), false) => {}
             }
         }
+        self.listed().note_page(Range { prefix: prefix.to_vec(), after, last: last.clone() });
         Ok((keys, last))
     }
 
     /// The batch that carries out what was written, under the condition that what was read is unchanged; none if nothing
     /// was written. A transaction may read both stores, but they are two Raft groups, so it writes to one of them only.
-    pub(super) fn into_writes(mut self, bytes_max: usize) -> Result<Option<(Keyspace, Vec<Write>)>, Stop> {
+    /// With `guards_listed`, the keys that were listed or counted must be unchanged too.
+    pub(super) fn into_commit(mut self, bytes_max: usize, guards_listed: bool) -> Result<Option<Commit>, Stop> {
         let is_changed = |rows: &Rows| rows.values().any(|row| row.is_changed);
         let database = match (is_changed(&self.values), is_changed(&self.cache)) {
             (false, false) => return Ok(None),
@@ -267,7 +303,9 @@ impl<'a> Transaction<'a> {
         if writes.len() > 1 && bytes > bytes_max {
             return Err(Error::TOO_MUCH_AT_ONCE.into());
         }
-        Ok(Some((database, writes)))
+        let listed = Some(mem::take(self.listed())).filter(|listed| guards_listed && !listed.is_empty());
+        let listing = listed.map(|listed| self.views.listing(database, self.scope, listed)).transpose()?;
+        Ok(Some(Commit { keyspace: database, writes, listing }))
     }
 }
 

@@ -4,6 +4,7 @@ use state::{
     Fault,
     ids::{Keyspace, ScopeId, Slot},
     kv::{Invalid, Key, Page},
+    listing::{Listed, Listing},
     query::Stored,
 };
 use tokio::time::Instant;
@@ -137,6 +138,15 @@ impl Views {
             AnyReader::Cache(reader) => reader.usage(scope)?,
         };
         Ok(usage.keys)
+    }
+
+    /// What holds as long as the same keys would be listed.
+    pub(super) fn listing(&self, keyspace: Keyspace, scope: ScopeId, listed: Listed) -> Result<Listing, Stop> {
+        let View { reader, now_ms } = self.view(keyspace)?;
+        Ok(match reader {
+            AnyReader::Values(reader) => reader.listing(scope, listed, *now_ms)?,
+            AnyReader::Cache(reader) => reader.listing(scope, listed, *now_ms)?,
+        })
     }
 
     /// The keys of a page that have not expired, and the last one that was looked at if there may be more.

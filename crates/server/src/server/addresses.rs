@@ -3,7 +3,7 @@
 use std::{fs, io::ErrorKind, net::SocketAddr, path::Path};
 
 use anyhow::Context;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::{config::ConfigError, files};
@@ -16,7 +16,7 @@ const BACKLOG: u32 = 4_096;
 pub(crate) const ADDRESSES_FILE: &str = "addresses.json";
 
 /// The addresses in use.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ListenAddresses {
     /// The public listener's.
     pub(crate) public: SocketAddr,

@@ -2,13 +2,22 @@
 //! theirs is.
 
 use std::{
+    future::ready,
+    net::SocketAddr,
     path::Path,
     sync::{Arc, OnceLock},
 };
 
-use consensus::env::Env;
+use bytes::Bytes;
+use consensus::{
+    env::Env,
+    transport::wire::{Frames, Refusal, Route},
+};
+use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use state::ids::NodeId;
+use tokio::sync::watch;
 
+use super::{addresses::bind, attention::needs_attention};
 use crate::{
     config::Config,
     env::random_bytes,
@@ -16,7 +25,11 @@ use crate::{
         data_dir::{DataDir, Role},
         members::join::find_cluster,
     },
-    peer::{Grpc, Network as _, PeerOptions, PeerTls, Peers, head::Token},
+    peer::{
+        Grpc, Inbound, Network as _, PeerOptions, PeerTls, Peers, Sender, ServeOptions,
+        head::Token,
+        message::{Ask, Identity, Told},
+    },
 };
 
 /// Makes the data directory of the first node of a new cluster.
@@ -26,7 +39,7 @@ pub(crate) fn create_data_dir(path: &Path, env: &dyn Env) -> anyhow::Result<()> 
 }
 
 /// Makes the data directory of a node that joins a cluster. It asks the others which cluster that is, for as long as it
-/// takes.
+/// takes. The `founder` founds one if none of them has any.
 pub(crate) async fn create_joining_data_dir(
     config: &Config,
     token: &Token,
@@ -36,9 +49,63 @@ pub(crate) async fn create_joining_data_dir(
     let node = NodeId(env.random_u64());
     // The nodes of another cluster than the one that is named refuse to say theirs.
     let cluster_id = Arc::new(config.cluster_id.map_or_else(OnceLock::new, OnceLock::from));
-    let token = token.clone();
-    let peers = Grpc::new(None).way(PeerOptions { node, process: None, cluster_id, token, tls });
+    let serve = ServeOptions { token: token.clone(), cluster_id: cluster_id.clone(), tls: tls.clone() };
+    let peers = Grpc::new(None).way(PeerOptions { node, process: None, cluster_id, token: token.clone(), tls });
     let peers = Peers::new(peers, Arc::default());
-    let cluster_id = find_cluster(&peers, &config.join).await;
-    DataDir::create(&config.data_dir, cluster_id, node, Role::Joiner)
+    let found = match config.peer_address.filter(|_| !config.founder.is_empty() && config.cluster_id.is_none()) {
+        None => find_cluster(&peers, &config.join, false).await,
+        Some(bound) => {
+            let address =
+                if config.peer_advertise.is_empty() { bound.to_string() } else { config.peer_advertise.clone() };
+            let others: Vec<_> = config.join.iter().filter(|other| **other != address).cloned().collect();
+            let finding = find_cluster(&peers, &others, address == config.founder);
+            Unjoined(Identity { cluster_id: None, node, address }).answer_during(finding, bound, serve).await?
+        }
+    };
+    let made = match found {
+        Some(cluster_id) => DataDir::create(&config.data_dir, cluster_id, node, Role::Joiner),
+        None => create_data_dir(&config.data_dir, env),
+    };
+    made.map_err(|reason| needs_attention(config, reason))
+}
+
+/// A node without a data directory, as its peers see it. It says that it has no cluster, so that the founder can tell a new
+/// cluster from one whose nodes are down.
+struct Unjoined(Identity);
+
+impl Unjoined {
+    async fn answer_during<T>(
+        self,
+        work: impl Future<Output = T>,
+        address: SocketAddr,
+        options: ServeOptions,
+    ) -> anyhow::Result<T> {
+        let (stop, stopping) = watch::channel(false);
+        let serving = Grpc::new(Some(bind("peer_address", address)?)).serve(options, Arc::new(self), stopping);
+        let (served, done) = tokio::join!(serving, work.inspect(|_| stop.send_modify(|stop| *stop = true)));
+        served.map(|()| done)
+    }
+}
+
+impl Inbound for Unjoined {
+    fn group_call(&self, _: Sender, _: Route, _: Bytes) -> BoxFuture<'_, Result<Bytes, Refusal>> {
+        refuse()
+    }
+
+    fn group_stream(
+        &self,
+        _: Sender,
+        _: Route,
+        _: Frames,
+    ) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Refusal>> {
+        refuse()
+    }
+
+    fn ask(&self, _: Sender, ask: Ask) -> BoxFuture<'_, Result<Told, Refusal>> {
+        if matches!(ask, Ask::Identify) { ready(Ok(Told::Identity(self.0.clone()))).boxed() } else { refuse() }
+    }
+}
+
+fn refuse<T: Send + 'static>() -> BoxFuture<'static, Result<T, Refusal>> {
+    ready(Err(Refusal("this node has no data directory yet".to_owned()))).boxed()
 }

@@ -6,12 +6,12 @@ use consensus::{OnFollower, env::Env};
 use state::api_keys::Limits;
 use storage::fs::OsDisk;
 use tokio::sync::Semaphore;
-use tokio_rustls::TlsAcceptor;
 
 use crate::{
+    backups::Backups,
     config::{Config, OnFollowerWrite},
     http::{
-        App, Backups, Bounds,
+        App, Bounds,
         caller::{
             address::{AddressRates, AddressRules},
             authentication::Callers,
@@ -22,9 +22,11 @@ use crate::{
     },
     listen::{self, Times},
     node::{self, Node, options::PeerSide},
+    reload::Reloader,
     secret::InstanceSecret,
     service::{ClusterSide, Service},
     telemetry::Metrics,
+    tls::acceptor::Acceptor,
 };
 
 /// How many processors this process may use.
@@ -33,7 +35,7 @@ pub(crate) fn processors() -> usize {
 }
 
 /// How a listener treats its connections.
-pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Option<TlsAcceptor>) -> listen::Options {
+pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Option<Acceptor>) -> listen::Options {
     listen::Options {
         connections_max,
         times: Times {
@@ -48,7 +50,14 @@ pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Optio
 }
 
 /// What all requests share.
-pub(crate) fn app(config: &Config, node: &Node, secret: &InstanceSecret, env: Arc<dyn Env>, metrics: Metrics) -> App {
+pub(crate) fn app(
+    config: &Config,
+    node: &Node,
+    secret: &InstanceSecret,
+    env: Arc<dyn Env>,
+    metrics: Metrics,
+    reloader: Arc<Reloader>,
+) -> App {
     let rates = AddressRates {
         values: config.address_rate_values,
         cache: config.address_rate_cache,
@@ -69,6 +78,7 @@ pub(crate) fn app(config: &Config, node: &Node, secret: &InstanceSecret, env: Ar
         },
     };
     let backups = Arc::new(Backups {
+        env: env.clone(),
         turn: Arc::new(Semaphore::new(1)),
         time_max: Duration::from_millis(config.backup_time_max_ms),
         data_dir: config.data_dir.clone(),
@@ -79,7 +89,7 @@ pub(crate) fn app(config: &Config, node: &Node, secret: &InstanceSecret, env: Ar
         request_ids: RequestIds::new(&*env),
         service: Service::new(node.values().clone(), node.cache(), cluster),
         callers: Callers::new(env.clone(), &secret.root_keys(), node.rates()),
-        addresses: AddressRules::new(config.permitted_ips.clone(), config.trusted_proxies.clone(), rates),
+        addresses: AddressRules::new(reloader.networks(), rates),
         metrics,
         // Half of the processors: the others are for who waits for less.
         long_texts: LongTexts::new(env.clone(), processors() / 2),
@@ -102,6 +112,9 @@ pub(crate) fn app(config: &Config, node: &Node, secret: &InstanceSecret, env: Ar
         ),
         scans: Arc::new(Semaphore::new(config.scans_max)),
         backups,
+        backup_every_ms: config.backup_every.map(|every| every.as_millis() as u64),
+        reloader,
+        is_draining: false.into(),
         places: Pool::new(Resource::Places, config.requests_in_flight_max, 1),
         operator_places: Pool::new(Resource::Places, config.requests_in_flight_max, 1),
     }

@@ -12,7 +12,6 @@ use tokio::{
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
-    hangup: Signal,
     stdin: Option<oneshot::Receiver<()>>,
 }
 
@@ -20,12 +19,9 @@ impl Signals {
     /// Takes the signals from now on; `stdin` is told of the end of standard input.
     pub(crate) fn new(stdin: Option<oneshot::Receiver<()>>) -> anyhow::Result<Self> {
         let listen = |kind| signal(kind).context("cannot wait for signals");
-        Ok(Self {
-            terminate: listen(SignalKind::terminate())?,
-            interrupt: listen(SignalKind::interrupt())?,
-            hangup: listen(SignalKind::hangup())?,
-            stdin,
-        })
+        // Its handler stays, so that it no longer ends the process.
+        drop(hangups()?);
+        Ok(Self { terminate: listen(SignalKind::terminate())?, interrupt: listen(SignalKind::interrupt())?, stdin })
     }
 
     /// From now on the end of standard input asks for nothing.
@@ -35,7 +31,7 @@ impl Signals {
 
     /// Returns when an end is asked for, once for each time.
     pub(crate) async fn next(&mut self) {
-        let Self { terminate, interrupt, hangup, stdin } = self;
+        let Self { terminate, interrupt, stdin } = self;
         let ended = async {
             match stdin.as_mut() {
                 Some(ended) => {
@@ -45,19 +41,17 @@ impl Signals {
                 None => std::future::pending().await,
             }
         };
-        let hung_up = async {
-            while hangup.recv().await.is_some() {
-                tracing::info!("SIGHUP changes nothing: restart the node for new settings or certificates");
-            }
-            std::future::pending().await
-        };
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
             () = ended => *stdin = None,
-            () = hung_up => {}
         }
     }
+}
+
+/// The SIGHUPs from now on.
+pub(crate) fn hangups() -> anyhow::Result<Signal> {
+    signal(SignalKind::hangup()).context("cannot wait for signals")
 }
 
 /// Answers a receiver that is told when standard input ends. The thread that waits for it ends with the process.

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use state::{
     api_keys::LimitsPatch,
-    applied::FEATURE_LEVEL_ONCE,
     command::{Admin, Cleanup, Command, Fence, KeyRef},
     ids::{Keyspace, ScopeId},
     outcome::{Done, Outcome},
@@ -32,8 +31,8 @@ const FENCE_WAIT_MAX: Duration = Duration::from_secs(1);
 enum Takes {
     /// Nothing.
     Nothing,
-    /// Room, from the scope of this key.
-    Room(KeyRef),
+    /// Room, rights or a secret, from the scope of this key.
+    Part(KeyRef),
     /// An alias.
     Alias,
     /// The scope itself.
@@ -43,11 +42,17 @@ enum Takes {
 impl Takes {
     fn of(admin: &Admin) -> Self {
         match admin {
-            Admin::CreateKey { .. } | Admin::CreateAlias { .. } => Self::Nothing,
+            Admin::CreateKey { .. }
+            | Admin::CreateAlias { .. }
+            | Admin::GrantAlias { .. }
+            | Admin::CreateOperator(..)
+            | Admin::DeleteOperator(_) => Self::Nothing,
             Admin::SetLimits(_, LimitsPatch { bytes_in_memory: None, .. }) => Self::Nothing,
-            Admin::SetLimits(key, LimitsPatch { bytes_in_memory: Some(_), .. }) => Self::Room(key.clone()),
+            Admin::SetLimits(key, LimitsPatch { bytes_in_memory: Some(_), .. }) => Self::Part(key.clone()),
             // What may be evicted now may have to be refused then.
-            Admin::SetCachePolicy(key, ..) => Self::Room(key.clone()),
+            Admin::SetCachePolicy(key, ..) => Self::Part(key.clone()),
+            Admin::SetRights(key, _) => Self::Part(key.clone()),
+            Admin::RotateKey { hash, .. } => Self::Part(KeyRef::Hash(*hash)),
             Admin::DeleteAlias { .. } => Self::Alias,
             Admin::DeleteKey(_) => Self::Scope,
         }
@@ -57,9 +62,7 @@ impl Takes {
 impl Service {
     /// A change of keys, aliases or limits.
     pub(crate) async fn administer(&self, admin: Admin, deadline: Instant) -> Result<(), Error> {
-        if let Admin::SetCachePolicy(..) = admin {
-            self.await_level(FEATURE_LEVEL_ONCE, deadline).await?;
-        }
+        self.await_level(admin.feature_level(), deadline).await?;
         let takes = Takes::of(&admin);
         let done = match self.values().submit(Command::Admin(admin), deadline).await? {
             Outcome::Done(done @ (Done::Accepted | Done::KeyDeleted { .. })) => done,
@@ -86,7 +89,7 @@ impl Service {
         let fence = |scope: ScopeId| Command::Fence(Fence { scope, control_index });
         let told = match (takes, scope) {
             (Takes::Nothing, _) | (Takes::Alias | Takes::Scope, None) => None,
-            (Takes::Room(key), _) => self.scope_of(&key, deadline).await?.map(fence),
+            (Takes::Part(key), _) => self.scope_of(&key, deadline).await?.map(fence),
             (Takes::Alias, Some(scope)) => Some(fence(scope)),
             (Takes::Scope, Some(scope)) => Some(Command::Cleanup(Cleanup::CloseScope(scope))),
         };

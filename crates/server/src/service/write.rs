@@ -5,9 +5,12 @@ use std::sync::Arc;
 use consensus::OnFollower;
 use state::{
     api_keys::{Caller, WhenFull},
-    applied::{FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE, FEATURE_LEVEL_REDIS},
-    command::{Admitted, Command, Data, Evict, Execute, Once, Pipeline, Transaction, Write},
+    applied::{
+        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE, FEATURE_LEVEL_REDIS,
+    },
+    command::{Admitted, Command, Data, Evict, Execute, Guarded, Once, Pipeline, Transaction, Write},
     ids::{Keyspace, ScopeId},
+    listing::Listing,
     outcome::{
         DataOutcome, Done, Executed, Outcome, PipelineOutcome, Rejection, TransactionOutcome, TransactionRefusal,
         WriteOutcome,
@@ -15,7 +18,7 @@ use state::{
 };
 use tokio::time::Instant;
 
-use super::{Cache, Error, Service, unexpected};
+use super::{Cache, Error, Service, permit, unexpected};
 
 /// An accepted write.
 #[derive(Clone, Copy, Debug)]
@@ -70,8 +73,10 @@ pub(crate) enum Store<'a> {
 impl Store<'_> {
     /// One tenant's write.
     pub(crate) async fn write(self, request: Request<'_>, write: Write, deadline: Instant) -> Result<Written, Error> {
+        permit(request.caller.rights.allows(&write))?;
         if request.once.is_some() || request.asks_if_made || self.makes_room(request.caller) {
-            let done = Box::pin(self.execute(request, vec![write], deadline)).await.map_err(|(_, error)| error)?;
+            let done =
+                Box::pin(self.execute(request, vec![write], None, deadline)).await.map_err(|(_, error)| error)?;
             let sum = done.writes.first().and_then(|write| write.sum);
             let Execution { revision, has_made_key, is_replay, .. } = done;
             return Ok(Written { revision, sum, has_made_key, is_replay });
@@ -111,8 +116,9 @@ impl Store<'_> {
         writes: Vec<Write>,
         deadline: Instant,
     ) -> Result<Transacted, Refused> {
+        permit_all(request.caller, &writes)?;
         if request.once.is_some() || self.makes_room(request.caller) {
-            let Execution { revision, writes, is_replay, .. } = self.execute(request, writes, deadline).await?;
+            let Execution { revision, writes, is_replay, .. } = self.execute(request, writes, None, deadline).await?;
             return Ok(Transacted { revision, writes, is_replay });
         }
         let level = level_of(&writes).max(FEATURE_LEVEL_EXPIRY);
@@ -130,6 +136,18 @@ impl Store<'_> {
         }
     }
 
+    /// As [`Store::transact`], if the scope still has the keys that the caller has listed.
+    pub(crate) async fn transact_guarded(
+        self,
+        request: Request<'_>,
+        writes: Vec<Write>,
+        listing: Listing,
+        deadline: Instant,
+    ) -> Result<(), Refused> {
+        permit_all(request.caller, &writes)?;
+        self.execute(request, writes, Some(listing), deadline).await.map(drop)
+    }
+
     /// Writes of a tenant that have nothing to do with each other, in their order. Each sees what those before it did.
     pub(crate) async fn write_alone(
         self,
@@ -137,6 +155,7 @@ impl Store<'_> {
         writes: Vec<Write>,
         deadline: Instant,
     ) -> Result<Vec<Result<WriteOutcome, Error>>, Error> {
+        permit_all(request.caller, &writes).map_err(|(_, error)| error)?;
         self.service().await_level(FEATURE_LEVEL_REDIS, deadline).await?;
         let makes_room = self.makes_room(request.caller);
         let data = data(request.caller, writes, self.quota_bytes(request.caller));
@@ -151,16 +170,26 @@ impl Store<'_> {
     }
 
     /// Writes that may come again, or for which other keys make room. Room is made in bounded steps, as many as it takes.
-    async fn execute(&self, request: Request<'_>, writes: Vec<Write>, deadline: Instant) -> Result<Execution, Refused> {
-        let level = level_of(&writes).max(FEATURE_LEVEL_ONCE);
+    async fn execute(
+        &self,
+        request: Request<'_>,
+        writes: Vec<Write>,
+        listing: Option<Listing>,
+        deadline: Instant,
+    ) -> Result<Execution, Refused> {
+        let level = level_of(&writes).max(if listing.is_some() { FEATURE_LEVEL_ACCESS } else { FEATURE_LEVEL_ONCE });
         self.service().await_level(level, deadline).await.map_err(together)?;
         let Request { caller, control_index, once, .. } = request;
         let data = data(caller, writes, self.quota_bytes(caller));
-        let execute = Box::new(Execute { data, control_index, once, makes_room: self.makes_room(caller) });
+        let execute = Execute { data, control_index, once, makes_room: self.makes_room(caller) };
+        let command = || match listing.clone() {
+            Some(listing) => Command::Guarded(Box::new(Guarded { execute: execute.clone(), listing })),
+            None => Command::Execute(Box::new(execute.clone())),
+        };
         loop {
             let is_late = Instant::now() >= deadline;
             // A step that is refused has changed nothing but the room.
-            match self.submit(request, Command::Execute(execute.clone()), deadline).await {
+            match self.submit(request, command(), deadline).await {
                 Err(Error::MemoryFull) if execute.makes_room && !is_late => {
                     if !self.evict(request, &execute.data, deadline).await.map_err(together)? {
                         return Err(together(Error::MemoryFull));
@@ -251,6 +280,11 @@ struct Execution {
 /// The feature level that the cluster must have for all of them.
 fn level_of(writes: &[Write]) -> u32 {
     writes.iter().map(Write::feature_level).max().unwrap_or(FEATURE_LEVEL_FIRST)
+}
+
+/// Refuses the first write that the caller's rights do not cover.
+fn permit_all(caller: &Caller, writes: &[Write]) -> Result<(), Refused> {
+    (0..).zip(writes).try_for_each(|(at, write)| permit(caller.rights.allows(write)).map_err(|error| (Some(at), error)))
 }
 
 fn together(error: Error) -> Refused {

@@ -11,6 +11,9 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 const OPENRAFT: &str = "openraft";
 const OPENRAFT_LEVEL: &str = "openraft=off";
 
+/// The target of the audit log's events, which no directive turns off.
+pub(crate) const AUDIT: &str = "audit";
+
 /// Reads levels and directives with commas between them: `warn`, or `info,server::http=debug`.
 ///
 /// # Errors
@@ -24,6 +27,8 @@ pub(crate) fn parse(directives: &str) -> Result<EnvFilter, String> {
     if !directives.contains(OPENRAFT) {
         given.insert(0, OPENRAFT_LEVEL.to_owned());
     }
+    given.retain(|directive| !directive.starts_with(AUDIT));
+    given.push(format!("{AUDIT}=info"));
     EnvFilter::builder().parse(given.join(",")).map_err(|_| refusal(directives))
 }
 
@@ -70,6 +75,7 @@ mod tests {
             (" Info ", "openraft=off,info"),
             ("err", "openraft=off,error"),
             ("off", "openraft=off,off"),
+            ("off,audit=off", "openraft=off,off"),
             ("info, server::http=Warning", "openraft=off,server::http=warn,info"),
             ("info,openraft=debug", "openraft=debug,info"),
             ("info,server::http", "openraft=off,server::http=trace,info"),
@@ -77,7 +83,7 @@ mod tests {
             let mut found: Vec<String> = parse(text)
                 .map(|filter| filter.to_string().split(',').map(str::to_owned).collect())
                 .unwrap_or_default();
-            let mut expected: Vec<&str> = expected.split(',').collect();
+            let mut expected: Vec<&str> = expected.split(',').chain(["audit=info"]).collect();
             found.sort_unstable();
             expected.sort_unstable();
             assert_eq!(found, expected, "{text}");

@@ -28,6 +28,10 @@ use prometheus_client::{
 };
 use storage::Engine;
 
+use super::{
+    process,
+    upkeep::{BackupMetrics, Upkeep},
+};
 use crate::{
     env::boottime_ns,
     http::routes::Class,
@@ -46,11 +50,6 @@ struct ByClass {
 struct ByStatus {
     class: &'static str,
     status: u16,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct ByOutcome {
-    outcome: &'static str,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -77,6 +76,7 @@ impl Observer for LogLatency {
 pub(crate) struct Metrics {
     env: Arc<dyn Env>,
     registry: Registry,
+    started_unix_s: u64,
     /// By class and place in `statuses`: looked up without a lock, for every request.
     requests: [Vec<Counter>; Class::ALL.len()],
     statuses: Vec<u16>,
@@ -91,23 +91,6 @@ pub(crate) struct Metrics {
     gauges: Gauges,
     operations: [AtomicU64; Class::ALL.len()],
     samples: Mutex<VecDeque<Sample>>,
-}
-
-/// What is counted of backups. Clones count together.
-#[derive(Clone)]
-pub(crate) struct BackupMetrics {
-    ended: [Counter; 2],
-    last: Gauge,
-}
-
-impl BackupMetrics {
-    /// Counts one that has ended at `unix_ms`.
-    pub(crate) fn observe(&self, is_whole: bool, unix_ms: u64) {
-        self.ended[usize::from(!is_whole)].inc();
-        if is_whole {
-            self.last.set((unix_ms / 1_000).cast_signed());
-        }
-    }
 }
 
 /// What is read off the node at each scrape.
@@ -141,16 +124,12 @@ impl Metrics {
         let redis_errors = Family::<ByClass, Counter>::default();
         let redis_connections = Gauge::default();
         let rate_limited = Family::<ByBucket, Counter>::default();
-        let (backups, last_backup) = (Family::<ByOutcome, Counter>::default(), Gauge::default());
         let log_latency = LogLatency(histogram(20e-6, 18));
         registry.register("http_requests", "Requests answered", requests.clone());
         registry.register_with_unit("http_request_duration", "From head to answer", Unit::Seconds, durations.clone());
         registry.register("redis_commands", "Commands of Redis clients", redis_commands.clone());
         registry.register("redis_errors", "Errors that Redis clients were answered", redis_errors.clone());
         registry.register("redis_connections", "Connections of Redis clients", redis_connections.clone());
-        registry.register("backups", "Backups that were taken from this node", backups.clone());
-        let last = last_backup.clone();
-        registry.register_with_unit("last_backup_timestamp", "When the last one was whole", Unit::Seconds, last);
         registry.register("rate_limited", "Requests refused by a rate limit", rate_limited.clone());
         registry.register("log_events_dropped", "Log events that nobody read in time", dropped_log_events);
         registry.register_with_unit("log_fsync", "Syncs of the log", Unit::Seconds, log_latency.0.clone());
@@ -175,12 +154,10 @@ impl Metrics {
             redis_commands: by_class(&redis_commands),
             redis_errors: by_class(&redis_errors),
             redis_connections,
-            backups: BackupMetrics {
-                ended: ["whole", "cut off"].map(|outcome| backups.get_or_create(&ByOutcome { outcome }).clone()),
-                last: last_backup,
-            },
+            backups: BackupMetrics::register(&mut registry),
             rate_limited: limited("scope"),
             address_rate_limited: limited("address"),
+            started_unix_s: env.unix_ms() / 1_000,
             env,
             registry,
             statuses,
@@ -264,11 +241,19 @@ impl Metrics {
     ///
     /// # Errors
     /// When the state cannot be read.
-    pub(crate) fn encode(&self, requests_in_flight: usize, service: &Service) -> Result<String, service::Error> {
+    pub(crate) fn encode(
+        &self,
+        requests_in_flight: usize,
+        service: &Service,
+        upkeep: Upkeep<'_>,
+    ) -> Result<String, service::Error> {
         self.gauges.update(requests_in_flight, service)?;
         self.gauges.uptime.set(self.env.monotonic().as_secs_f64());
         let mut page = String::new();
-        text::encode(&mut page, &self.registry)
+        [&self.registry, &upkeep.registry(), &process::registry(self.started_unix_s)]
+            .into_iter()
+            .try_for_each(|registry| text::encode_registry(&mut page, registry))
+            .and_then(|()| text::encode_eof(&mut page))
             .map_err(|fmt::Error| service::Error::Internal("the metrics cannot be written".to_owned()))?;
         Ok(page)
     }

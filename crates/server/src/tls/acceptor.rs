@@ -1,25 +1,31 @@
-//! TLS of a listener.
+//! TLS of a listener. A new certificate counts for the next handshake, and open connections go on.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
-use anyhow::Context;
-use rustls::ServerConfig;
-use tokio_rustls::TlsAcceptor;
+use arc_swap::ArcSwap;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::{Accept, TlsAcceptor};
 
-use crate::tls::pem;
+use super::identity::Identity;
 
-/// An acceptor with the certificate chain and the key of two PEM files.
-///
-/// # Errors
-/// When a file cannot be read, holds no such thing, or the two do not fit together.
-pub(crate) fn acceptor(certificate: &Path, key: &Path) -> anyhow::Result<TlsAcceptor> {
-    let chain = pem::certificates(&pem::read(certificate)?, certificate)?;
-    let private_key = pem::private_key(&pem::read(key)?, key)?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_single_cert(chain, private_key)
-        .with_context(|| format!("{} and {} do not fit together", certificate.display(), key.display()))?;
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(TlsAcceptor::from(Arc::new(config)))
+/// Clones share the identity.
+#[derive(Clone)]
+pub(crate) struct Acceptor(Arc<ArcSwap<Identity>>);
+
+impl Acceptor {
+    pub(crate) fn new(identity: Identity) -> Self {
+        Self(Arc::new(ArcSwap::from_pointee(identity)))
+    }
+
+    pub(crate) fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> Accept<S> {
+        TlsAcceptor::from(self.0.load().config.clone()).accept(stream)
+    }
+
+    pub(crate) fn identity(&self) -> Arc<Identity> {
+        self.0.load_full()
+    }
+
+    pub(super) fn replace(&self, identity: Identity) {
+        self.0.store(Arc::new(identity));
+    }
 }

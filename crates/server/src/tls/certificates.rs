@@ -1,23 +1,28 @@
-//! The certificates that the settings name. All are read and checked before anything starts with them.
+//! The certificates that the settings name. All are read and checked before any is used.
 
-use std::path::Path;
+use std::path::PathBuf;
 
-use anyhow::Context;
-use tokio_rustls::TlsAcceptor;
+use anyhow::{Context, anyhow};
 
+use super::{
+    acceptor::Acceptor,
+    identity::{Files, Identity, Pems},
+};
 use crate::{
     config::{Config, ConfigError},
     peer::PeerTls,
-    tls::acceptor,
 };
 
+/// The listeners, as their settings begin.
+const LISTENERS: [&str; 3] = ["public", "private", "peer"];
+
 /// The certificates of a node. Each is there where it is configured.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Certificates {
     /// The public listener's.
-    pub(crate) public: Option<TlsAcceptor>,
+    pub(crate) public: Option<Acceptor>,
     /// The private listener's.
-    pub(crate) private: Option<TlsAcceptor>,
+    pub(crate) private: Option<Acceptor>,
     /// Those among the nodes.
     pub(crate) peers: Option<PeerTls>,
 }
@@ -28,29 +33,66 @@ impl Certificates {
     /// # Errors
     /// The first setting whose files cannot be used, and why.
     pub(crate) fn read(config: &Config) -> Result<Self, ConfigError> {
-        Self::read_all(config).map_err(|error| ConfigError { place: String::new(), message: format!("{error:#}") })
+        let [public, private, peers] = identities(config)?.map(|identity| identity.map(Acceptor::new));
+        Ok(Self { public, private, peers: peers.map(PeerTls) })
     }
 
-    fn read_all(config: &Config) -> anyhow::Result<Self> {
-        let peers = match (&config.peer_tls_certificate, &config.peer_tls_key, &config.peer_tls_ca) {
-            (Some(certificate), Some(key), Some(ca)) => {
-                Some(PeerTls::read(certificate, key, ca).context("`peer_tls_certificate`")?)
-            }
-            _ => None,
-        };
-        Ok(Self {
-            public: listener(config.public_tls_certificate.as_deref(), config.public_tls_key.as_deref())
-                .context("`public_tls_certificate`")?,
-            private: listener(config.private_tls_certificate.as_deref(), config.private_tls_key.as_deref())
-                .context("`private_tls_certificate`")?,
-            peers,
-        })
+    /// Reads the files again, for the listeners that have TLS. Returns the listeners whose files have changed.
+    ///
+    /// # Errors
+    /// As [`Certificates::read`], and for a certificate that would cut the node off its cluster. Nothing has changed then.
+    pub(crate) fn renew(&self, config: &Config) -> Result<Vec<&'static str>, ConfigError> {
+        let pairs = self.acceptors().zip(identities(config)?);
+        let mut changed: Vec<_> =
+            pairs.filter_map(|((listener, acceptor), new)| Some((listener, acceptor?, new?))).collect();
+        changed.retain(|(_, acceptor, new)| acceptor.identity().pems != new.pems);
+        if let Some(refusal) = changed.iter().find_map(|(.., new)| new.refusal.as_ref()) {
+            return Err(ConfigError::of_file(&anyhow!(
+                "`peer_tls_ca` does not accept `peer_tls_certificate`: {refusal}"
+            )));
+        }
+        let listeners = changed.iter().map(|(listener, ..)| *listener).collect();
+        changed.into_iter().for_each(|(_, acceptor, new)| acceptor.replace(new));
+        Ok(listeners)
+    }
+
+    /// Whether any listener has TLS.
+    pub(crate) fn is_any(&self) -> bool {
+        self.acceptors().any(|(_, acceptor)| acceptor.is_some())
+    }
+
+    /// When each listener's certificate ends, in seconds since the Unix epoch.
+    pub(crate) fn expiries(&self) -> impl Iterator<Item = (&'static str, i64)> {
+        self.acceptors().filter_map(|(listener, acceptor)| Some((listener, acceptor?.identity().expires_unix_s?)))
+    }
+
+    fn acceptors(&self) -> impl Iterator<Item = (&'static str, Option<&Acceptor>)> {
+        LISTENERS.into_iter().zip([self.public.as_ref(), self.private.as_ref(), self.peers.as_ref().map(|tls| &tls.0)])
     }
 }
 
-fn listener(certificate: Option<&Path>, key: Option<&Path>) -> anyhow::Result<Option<TlsAcceptor>> {
-    match (certificate, key) {
-        (Some(certificate), Some(key)) => acceptor::acceptor(certificate, key).map(Some),
-        _ => Ok(None),
-    }
+/// What the files hold now, to notice a change.
+pub(crate) fn contents(config: &Config) -> [Option<Pems>; 3] {
+    files(config).map(|files| files?.read().ok())
+}
+
+fn identities(config: &Config) -> Result<[Option<Identity>; 3], ConfigError> {
+    let read = |at: usize| {
+        let identity = files(config)[at].map(Identity::read).transpose();
+        identity
+            .with_context(|| format!("`{}_tls_certificate`", LISTENERS[at]))
+            .map_err(|error| ConfigError::of_file(&error))
+    };
+    Ok([read(0)?, read(1)?, read(2)?])
+}
+
+fn files<'a>(config: &'a Config) -> [Option<Files<'a>>; 3] {
+    let of = |certificate: &'a Option<PathBuf>, key: &'a Option<PathBuf>, ca| {
+        Some(Files { certificate: certificate.as_deref()?, key: key.as_deref()?, ca })
+    };
+    [
+        of(&config.public_tls_certificate, &config.public_tls_key, None),
+        of(&config.private_tls_certificate, &config.private_tls_key, None),
+        of(&config.peer_tls_certificate, &config.peer_tls_key, config.peer_tls_ca.as_deref()),
+    ]
 }

@@ -16,3 +16,4 @@ mod peers;
 mod rates;
 mod requests;
 mod sdk;
+mod upkeep;

@@ -8,11 +8,12 @@ use std::{
     thread,
 };
 
+use insidb_testkit::Random;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use crate::{
-    harness::{Client, Server, cluster::Cluster, wait_for},
+    harness::{Client, Server, cluster::Cluster, metric, wait_for},
     tour::programs,
 };
 
@@ -24,10 +25,19 @@ fn insic(private: impl std::fmt::Display, root_key: &str, arguments: &[&str]) ->
 }
 
 /// Runs `insid restore`, and returns its exit code and what it said.
-fn restore(file: &Path, dir: &Path) -> (Option<i32>, String) {
+pub(crate) fn restore(file: &Path, dir: &Path) -> (Option<i32>, String) {
     let mut command = Command::new(programs().join("insid"));
     let output = command.arg("restore").arg(file).arg("--data-dir").arg(dir).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+/// Stores so many mebibytes that do not compress, under `noise0` and so on.
+pub(crate) fn fill(server: &Server, mebibytes: usize) {
+    let (mut client, mut random) = (server.client(&server.root_key), Random::new(1));
+    for n in 0..mebibytes {
+        let noise: Vec<u8> = (0..1 << 17).flat_map(|_| random.next().to_le_bytes()).collect();
+        assert_eq!(client.request_with("PUT", &format!("/vs/raw?key=noise{n}"), "", &noise).status, 201);
+    }
 }
 
 fn revision(server: &mut Client, key: &str) -> u64 {
@@ -189,4 +199,24 @@ fn one_tenant_is_brought_back_out_of_a_backup() {
     fs::write(&extracted, "key,value\r\na,1\r\n,2\r\n").unwrap();
     let (code, _, errors) = run(&new, &["import", extracted.to_str().unwrap()]);
     assert!(code != Some(0) && errors.contains("line 3: "), "{errors}");
+}
+
+#[test]
+fn a_backup_whose_reader_stalls_lets_go_of_the_store() {
+    let home = tempdir().unwrap();
+    let settings = [("INSIDB_BACKUP_TIME_MAX_MS", "1500"), ("INSIDB_WRITE_TIMEOUT_MS", "3600000")];
+    let server = Server::start_with(home.path(), &[], &settings);
+    fill(&server, 48);
+    let begin = || {
+        let mut client = Client::connect(server.private);
+        let head =
+            format!("GET /db/api/v1/admin/backup HTTP/1.1\r\nHost: x\r\nAuthorization: {}\r\n\r\n", server.root_key);
+        client.send(head.as_bytes()).unwrap();
+        (client.read_answer("HEAD").unwrap().status == 200).then_some(client)
+    };
+    let mut stalled = begin().unwrap();
+    wait_for("its end", || (metric(server.private, "insidb_backups_total{outcome=\"cut off\"}") == 1.0).then_some(()));
+    // The turn is given back after the view.
+    wait_for("the next backup's turn", begin);
+    assert!(!stalled.read_to_close().ends_with(b"\r\n0\r\n\r\n"), "the part looks whole");
 }

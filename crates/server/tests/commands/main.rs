@@ -4,10 +4,14 @@
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
 
 mod backup;
+mod bucket;
 mod compat;
 mod configuration;
 mod dev_cluster;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod lifecycle;
+mod reload;
+mod schedule;
+mod service;
 mod tour;

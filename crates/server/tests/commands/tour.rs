@@ -1,4 +1,4 @@
-//! Runs the commands of `README.md`, `docs/tour.md` and `docs/recipes.md` as a newcomer would, and compares what they print with the pages.
+//! Runs the commands of the [`PAGES`] as a newcomer would, and compares what they print with the pages.
 //!
 //! 1. Every `sh` block of a page is a step. The `text` block after it is what the step prints. Without one it prints
 //!    nothing.
@@ -17,8 +17,12 @@ use std::{
 };
 
 /// The pages, the fewest steps each must have, and what its reader has started before the first step.
-const PAGES: [(&str, usize, &str); 3] =
-    [("README.md", 1, DEV_NODE), ("docs/tour.md", 21, ""), ("docs/recipes.md", 12, DEV_NODE)];
+const PAGES: [(&str, usize, &str); 4] = [
+    ("README.md", 1, DEV_NODE),
+    ("docs/tour.md", 21, ""),
+    ("docs/recipes.md", 12, DEV_NODE),
+    ("docs/access.md", 4, DEV_NODE),
+];
 const DEV_NODE: &str = "insid dev >insid.out 2>insid.log & \
     until curl -sfo ready http://127.0.0.1:8081/readyz; do sleep 0.1; done\n";
 /// The ports of the pages. Those of the test lie below the range that the system hands out by itself, so that no other

@@ -13,21 +13,25 @@ use std::{
 use serde_json::{Value, json};
 
 use super::{
-    Answer, Client, PATIENCE,
+    Answer, Client, INSID, PATIENCE,
     names::{Names, name_of},
     wait_for,
 };
 
-const SECRET: &str = "the-tests-own-secret";
+pub(crate) const SECRET: &str = "the-tests-own-secret";
 
-fn root_key(config: &Path, secret: &str) -> String {
+pub(crate) fn root_key(config: &Path, secret: &str) -> String {
     let mut command = insid(&["root-key", "--config", config.to_str().unwrap()]);
     let printed = command.env("INSIDB_INSTANCE_SECRET", secret).output().unwrap();
     String::from_utf8(printed.stdout).unwrap().trim().to_owned()
 }
 
 fn insid(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_insid"));
+    command(Path::new(INSID), arguments)
+}
+
+fn command(program: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).env_remove("RUST_LOG").env("INSIDB_INSTANCE_SECRET", SECRET);
     command
 }
@@ -63,6 +67,8 @@ pub(crate) struct Node {
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) root_key: String,
+    /// The `insid` that nodes on loopback are started with from now on.
+    pub(crate) program: PathBuf,
     settings: String,
     secret: String,
     has_founded: bool,
@@ -102,13 +108,28 @@ impl Cluster {
     /// Starts nodes at new addresses on the directories `node0` and so on in `dir`, which a cluster with this secret has left
     /// there.
     pub(crate) fn open(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
+        let mut cluster = Self::stored(dir, count, secret);
+        (0..count).for_each(|number| cluster.spawn(number));
+        cluster.await_whole();
+        cluster
+    }
+
+    /// As [`Cluster::open`], with nodes that have not been started.
+    pub(crate) fn stored(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
         let mut cluster = Self::configured(dir, count, "", Vec::new(), None);
         secret.clone_into(&mut cluster.secret);
         cluster.root_key = self::root_key(&cluster.config(0), secret);
         cluster.has_founded = true;
         cluster.configure(0);
-        (0..count).for_each(|number| cluster.spawn(number));
-        cluster.await_whole();
+        cluster
+    }
+
+    /// Nodes that have not been started, and that all know node 0 as their `founder`.
+    pub(crate) fn with_founder(count: usize) -> Self {
+        let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
+        cluster.settings = format!("founder = \"{}\"", cluster.advertised(0));
+        cluster.has_founded = true;
+        (0..count).for_each(|number| cluster.configure(number));
         cluster
     }
 
@@ -122,7 +143,17 @@ impl Cluster {
     ) -> Self {
         let (settings, secret) = (settings.to_owned(), SECRET.to_owned());
         let (nodes, root_key) = (Vec::new(), String::new());
-        let mut cluster = Self { nodes, root_key, settings, secret, has_founded: false, namespaces, names, dir };
+        let mut cluster = Self {
+            nodes,
+            root_key,
+            program: INSID.into(),
+            settings,
+            secret,
+            has_founded: false,
+            namespaces,
+            names,
+            dir,
+        };
         for _ in 0..count {
             cluster.reserve();
         }
@@ -136,8 +167,18 @@ impl Cluster {
     fn start_at(count: usize, settings: &str, namespaces: Vec<String>, has_names: bool) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let names = has_names.then(|| Names::new(dir.path(), count));
-        let mut cluster = Self::configured(dir, count, settings, namespaces, names);
-        for number in 0..count {
+        Self::found(Self::configured(dir, count, settings, namespaces, names))
+    }
+
+    /// As [`Cluster::start`], with another build's `insid`.
+    pub(crate) fn start_by(count: usize, program: &Path) -> Self {
+        let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
+        program.clone_into(&mut cluster.program);
+        Self::found(cluster)
+    }
+
+    fn found(mut cluster: Self) -> Self {
+        for number in 0..cluster.nodes.len() {
             cluster.spawn(number);
             // The first one founds.
             if number == 0 {
@@ -168,6 +209,11 @@ impl Cluster {
     /// Further settings for nodes that are configured from now on.
     pub(crate) fn add_settings(&mut self, settings: &str) {
         self.settings = format!("{}\n{settings}", self.settings);
+    }
+
+    /// Other settings for nodes that are configured from now on.
+    pub(crate) fn replace_settings(&mut self, settings: &str) {
+        settings.clone_into(&mut self.settings);
     }
 
     pub(crate) fn config(&self, number: usize) -> PathBuf {
@@ -210,7 +256,7 @@ impl Cluster {
         let config = self.config(number);
         let run = ["run", "--config", config.to_str().unwrap(), "--log-level", "info"];
         let mut command = match self.namespaces.get(number) {
-            None => insid(&run),
+            None => command(&self.program, &run),
             Some(namespace) => {
                 let mut command = Command::new("ip");
                 command.args(["netns", "exec", namespace, env!("CARGO_BIN_EXE_insid")]).args(run);

@@ -55,6 +55,20 @@ pub(crate) fn self_signed(dir: &Path) -> [PathBuf; 2] {
     })
 }
 
+/// A metric of the node with this private listener, by its name and labels.
+pub(crate) fn metric(private: SocketAddr, name: &str) -> f64 {
+    let page = Client::connect(private).get("/metrics");
+    let value = page.text().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.unwrap_or_else(|| panic!("no {name} in {}", page.text())).parse().unwrap()
+}
+
+/// The events of a log in JSON that have this message.
+pub(crate) fn events(log: &Path, message: &str) -> Vec<serde_json::Value> {
+    let text = std::fs::read_to_string(log).unwrap();
+    let events = text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+    events.filter(|event| event["message"] == message).collect()
+}
+
 /// `insid dev` as a child process on free ports. Killed when dropped.
 pub(crate) struct Server {
     child: Child,
@@ -404,10 +418,10 @@ impl Client {
     }
 }
 
-/// A request over TLS that trusts this certificate alone.
+/// A request over TLS that trusts the certificates of this file alone.
 pub(crate) fn https(address: SocketAddr, certificate: &Path) -> String {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(certificate).unwrap()).unwrap();
+    roots.add_parsable_certificates(CertificateDer::pem_file_iter(certificate).unwrap().map(Result::unwrap));
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

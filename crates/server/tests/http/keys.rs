@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::harness::{BASE, Client, Server};
 
 /// Every route of the public listener, with a request that a valid key may make.
-const PUBLIC: &[(&str, &str, &str)] = &[
+pub(crate) const PUBLIC: &[(&str, &str, &str)] = &[
     ("GET", "/vs?key=k", ""),
     ("HEAD", "/vs?key=k", ""),
     ("POST", "/vs", r#"{"key":"k","value":"v"}"#),
@@ -45,10 +45,12 @@ const PUBLIC: &[(&str, &str, &str)] = &[
     ("POST", "/alias/set", ""),
     ("POST", "/alias/delete", r#"{"alias":"insi_none"}"#),
     ("GET", "/alias/list", ""),
+    ("POST", "/alias/grant", r#"{"read":[""]}"#),
+    ("GET", "/rights", ""),
 ];
 
 /// Every route of the private listener that takes a key.
-const PRIVATE: &[(&str, &str, &str)] = &[
+pub(crate) const PRIVATE: &[(&str, &str, &str)] = &[
     ("POST", "/admin/api/create", r#"{"key_name":"walked"}"#),
     ("POST", "/admin/api/delete", r#"{"key":"insi_none"}"#),
     ("POST", "/admin/limits/set", r#"{"api_key":"insi_none","limits":{}}"#),
@@ -58,15 +60,23 @@ const PRIVATE: &[(&str, &str, &str)] = &[
     ("POST", "/admin/insight/entity_by_alias", r#"{"alias":"insi_none"}"#),
     ("GET", "/admin/metrics/ops", ""),
     ("GET", "/admin/backup", ""),
+    ("POST", "/admin/api/rotate", r#"{"key":"insi_none"}"#),
+    ("POST", "/admin/rights/set", r#"{"key":"insi_none","rights":{"read":[""]}}"#),
+    ("POST", "/admin/rights/get", r#"{"key":"insi_none"}"#),
+    ("POST", "/admin/reload", ""),
+    ("POST", "/admin/operators/create", r#"{"name":"walked","role":"admin"}"#),
+    ("POST", "/admin/operators/delete", r#"{"name":"walked"}"#),
+    ("GET", "/admin/operators/list", ""),
+    ("GET", "/admin/cluster/status", ""),
 ];
 
-fn admin(server: &Server, path: &str, body: Value) -> (u16, Value) {
+pub(crate) fn admin(server: &Server, path: &str, body: Value) -> (u16, Value) {
     let answer = server.admin("POST", path, &body.to_string());
     let json = serde_json::from_slice(&answer.body).unwrap_or_else(|_| json!(answer.text()));
     (answer.status, json)
 }
 
-fn alias_of(client: &mut Client) -> String {
+pub(crate) fn alias_of(client: &mut Client) -> String {
     client.request("POST", "/alias/set", "").json()["alias"].as_str().unwrap().to_owned()
 }
 

@@ -10,6 +10,7 @@ mod clients;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod load;
+mod rights;
 mod scripts;
 mod stores;
 mod transcripts;

@@ -7,7 +7,10 @@ use std::{
 
 use tempfile::tempdir;
 
-use crate::{client::Redis, harness::Server};
+use crate::{
+    client::Redis,
+    harness::{Server, wait_for},
+};
 
 const RELEASE: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) else return 0 end";
@@ -201,20 +204,42 @@ fn no_tenant_learns_of_the_scripts_of_others() {
     assert_eq!(redis.ask(&["EVALSHA", &hash, "0"]), "1");
 }
 
+/// Each client lists the keys and adds one of its own. If two saw the same keys, one has missed the other's.
 #[test]
-fn a_script_that_looks_at_all_keys_writes_nothing() {
+fn what_is_listed_or_counted_is_a_condition_of_the_writes() {
+    const SCAN: &str = "local at, n = '0', 0 repeat local page = redis.call('SCAN', at, 'MATCH', 'seat:*') \
+                        at, n = page[1], n + #page[2] until at == '0'";
+    const CLIENTS: usize = 4;
+    const EACH: usize = 15;
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
-    let mut redis = Redis::login(&server, &server.create_key("tenant"));
-    assert_eq!(redis.ask(&["SET", "k", "v"]), "OK");
-    for script in [
-        "for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('DEL', key) end",
-        "pcall(redis.call, 'SCAN', '0') redis.call('SET', 'new', 1)",
-        "redis.call('SET', 'new', 1) return redis.call('DBSIZE')",
-    ] {
-        let said = redis.ask(&["EVAL", script, "0"]);
-        assert!(said.starts_with("-ERR a script that uses KEYS, SCAN, DBSIZE or RANDOMKEY cannot write"), "{said}");
-        assert_eq!(redis.ask(&["GET", "k"]), "v");
+    let counts =
+        [Some("local n = #redis.call('KEYS', 'seat:*')"), Some("local n = redis.call('DBSIZE')"), Some(SCAN), None];
+    for (database, count) in ["0", "1"].into_iter().flat_map(|database| counts.map(|count| (database, count))) {
+        let key = server.create_key("tenant");
+        let add = |redis: &mut Redis, seat: &str| {
+            let said = match count {
+                Some(count) => {
+                    redis.ask(&["EVAL", &format!("{count} redis.call('SET', KEYS[1], 1) return n"), "1", seat])
+                }
+                None => {
+                    let [.., said] =
+                        [&["MULTI"][..], &["DBSIZE"], &["SET", seat, "1"], &["EXEC"]].map(|it| redis.ask(it));
+                    said.replace('[', "").replace(" OK]", "")
+                }
+            };
+            (!said.contains("nothing was done")).then(|| said.parse::<usize>().expect(&said))
+        };
+        let client = |client: usize| {
+            let mut redis = Redis::login(&server, &key);
+            redis.ask(&["SELECT", database]);
+            (0..EACH).map(|n| wait_for("a turn", || add(&mut redis, &format!("seat:{client}:{n}")))).collect::<Vec<_>>()
+        };
+        let mut seen: Vec<_> = thread::scope(|scope| {
+            let clients: Vec<_> = (0..CLIENTS).map(|number| scope.spawn(move || client(number))).collect();
+            clients.into_iter().flat_map(|client| client.join().unwrap()).collect()
+        });
+        seen.sort_unstable();
+        assert_eq!(seen, (0..CLIENTS * EACH).collect::<Vec<_>>(), "{count:?} in {database}");
     }
-    assert_eq!(redis.ask(&["EVAL", "return redis.call('KEYS', 'k*')", "0"]), "[k]");
 }

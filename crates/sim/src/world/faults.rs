@@ -39,7 +39,10 @@ pub(super) enum Trial {
 
 /// Whether all nodes go on and hear each other during a fault.
 fn spares_nodes(fault: Fault) -> bool {
-    matches!(fault, Fault::SetWallClock | Fault::Transfer | Fault::ChangeLimits | Fault::DeleteTenant)
+    matches!(
+        fault,
+        Fault::SetWallClock | Fault::Transfer | Fault::ChangeLimits | Fault::DeleteTenant | Fault::RotateKey
+    )
 }
 
 impl World {
@@ -174,6 +177,7 @@ impl World {
                 self.clients.change_limits(self.now_ns, tenant, disk, memory);
             }
             Fault::DeleteTenant => self.clients.delete_tenant(self.now_ns, 0),
+            Fault::RotateKey => self.clients.rotate_key(self.now_ns),
             Fault::CopyNodes if self.copies.hosts.is_empty() => self.copy_nodes(random),
             Fault::MoveNodes => self.move_nodes(random),
             Fault::LoseNames if nodes > 1 => self.later(0, 0, End::Begin(Trial::Names)),

@@ -6,13 +6,15 @@
 
 use storage::Transaction;
 
+use super::operators;
 use crate::{
     api_keys::{LimitsPatch, WhenFull},
     bounds::ALIASES_MAX,
     command::{Admin, KeyRef},
     ids::{ApiKeyHash, ApiKeyId, Keyspace, ScopeId},
-    layout::{self, AliasRow, CachePolicy, Credential, Deletion, EntityRow},
+    layout::{self, AliasRow, CachePolicy, Credential, Deletion, EntityRow, FormerSecret},
     outcome::{Done, Fault, Rejection},
+    rights::Rights,
     rows::{Rows, Stop},
     usage::{Account, Opened},
 };
@@ -46,6 +48,20 @@ pub(super) fn apply<T: Transaction>(
         }
         Admin::CreateAlias { owner, id, hash } => create_alias(rows, *owner, *id, *hash),
         Admin::DeleteAlias { owner, alias } => delete_alias(rows, *owner, alias),
+        Admin::GrantAlias { asked_by, id, hash, rights } => {
+            let (owner, entity) = find_entity(rows, &KeyRef::Hash(*asked_by))?;
+            if entity.hash != *asked_by {
+                return Err(Rejection::KeyGone.into());
+            }
+            create_alias(rows, owner, *id, *hash)?;
+            set_rights(rows, *id, rights)
+        }
+        Admin::SetRights(key, rights) => set_rights(rows, find_entity(rows, key)?.0, rights),
+        Admin::RotateKey { key, hash, grace_until_unix_ms, deletes_aliases } => {
+            rotate_key(rows, key, *hash, *grace_until_unix_ms, *deletes_aliases)
+        }
+        Admin::CreateOperator(hash, operator) => operators::create(rows, hash, operator),
+        Admin::DeleteOperator(name) => operators::delete(rows, name),
     }
 }
 
@@ -84,6 +100,8 @@ fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, 
     rows.discard(&layout::credential_key(&entity.hash))?;
     rows.discard(&layout::entity_key(id))?;
     rows.discard(&layout::cache_policy_key(id))?;
+    rows.discard(&layout::rights_key(id))?;
+    forget_former_secret(rows, id)?;
     rows.count_entity_ended(entity.scope)?;
 
     let mut opened = account_of(rows, entity.scope)?;
@@ -91,6 +109,48 @@ fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, 
     opened.store(rows)?;
     rows.store(&layout::deletion_key(entity.scope), &Deletion::default())?;
     Ok(Done::KeyDeleted { scope: entity.scope })
+}
+
+fn rotate_key<T: Transaction>(
+    rows: &mut Rows<T>,
+    key: &KeyRef,
+    hash: ApiKeyHash,
+    grace_until_unix_ms: Option<u64>,
+    deletes_aliases: bool,
+) -> Result<Done, Stop> {
+    let (id, mut entity) = find_entity(rows, key)?;
+    if rows.contains(&layout::credential_key(&hash))? {
+        return Err(Rejection::IdInUse.into());
+    }
+    forget_former_secret(rows, id)?;
+    match grace_until_unix_ms {
+        Some(until_unix_ms) => {
+            rows.store(&layout::former_secret_key(id), &FormerSecret { hash: entity.hash, until_unix_ms })?
+        }
+        None => rows.discard(&layout::credential_key(&entity.hash))?,
+    }
+    if deletes_aliases {
+        entity.aliases.drain(..).try_for_each(|alias| forget_alias(rows, alias))?;
+    }
+    rows.store(&layout::credential_key(&hash), &Credential { id, alias_of: None })?;
+    rows.store(&layout::entity_key(id), &EntityRow { hash, ..entity })?;
+    Ok(Done::Accepted)
+}
+
+fn forget_former_secret<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), Fault> {
+    if let Some(former) = rows.load::<FormerSecret>(&layout::former_secret_key(id))? {
+        rows.discard(&layout::credential_key(&former.hash))?;
+        rows.discard(&layout::former_secret_key(id))?;
+    }
+    Ok(())
+}
+
+fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights) -> Result<Done, Stop> {
+    match rights {
+        Rights::All => rows.discard(&layout::rights_key(id))?,
+        Rights::Prefixes { .. } => rows.store(&layout::rights_key(id), rights)?,
+    }
+    Ok(Done::Accepted)
 }
 
 fn set_limits<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, patch: LimitsPatch) -> Result<Done, Stop> {
@@ -152,6 +212,7 @@ fn forget_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), 
     if let Some(alias) = rows.load::<AliasRow>(&layout::alias_key(id))? {
         rows.discard(&layout::credential_key(&alias.hash))?;
         rows.discard(&layout::alias_key(id))?;
+        rows.discard(&layout::rights_key(id))?;
     }
     Ok(())
 }

@@ -23,6 +23,7 @@ use crate::{
     command::{self, Command, Data, Execute, Write},
     ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
     layout,
+    listing::Listing,
     outcome::{DataOutcome, Fault, Outcome, PipelineOutcome, Rejection, TransactionOutcome, WriteOutcome},
     rows::{Rows, Stop},
     usage::{Account, Opened, Usage},
@@ -45,7 +46,7 @@ pub(super) enum Form<'a> {
     /// An answer to each.
     Each,
     /// The same, and more.
-    Execute(&'a Execute),
+    Execute(&'a Execute, Option<&'a Listing>),
     /// Each write is a command of its own.
     Separate { makes_room: bool },
 }
@@ -59,7 +60,11 @@ impl<'a> Request<'a> {
                 (data, *control_index, Form::Last)
             }
             Command::Transaction(command::Transaction { data, control_index }) => (data, *control_index, Form::Each),
-            Command::Execute(execute) => (&execute.data, execute.control_index, Form::Execute(execute)),
+            Command::Execute(execute) => (&execute.data, execute.control_index, Form::Execute(execute, None)),
+            Command::Guarded(guarded) => {
+                let command::Guarded { execute, listing } = &**guarded;
+                (&execute.data, execute.control_index, Form::Execute(execute, Some(listing)))
+            }
             Command::Pipeline(pipeline) => {
                 (&pipeline.data, pipeline.control_index, Form::Separate { makes_room: pipeline.makes_room })
             }
@@ -73,7 +78,7 @@ impl Request<'_> {
     fn makes_room(&self) -> bool {
         match self.form {
             Form::Last | Form::Each => false,
-            Form::Execute(Execute { makes_room, .. }) => *makes_room,
+            Form::Execute(Execute { makes_room, .. }, _) => *makes_room,
             Form::Separate { makes_room } => makes_room,
         }
     }
@@ -144,8 +149,8 @@ impl Run {
                 let result = written.map_or_else(|halt| halt.refusal().map(Err), |answers| Ok(Ok(answers)))?;
                 Ok(Outcome::Transaction(TransactionOutcome { revision: self.revision(), result }))
             }
-            Form::Execute(execute) => {
-                let executed = admitted.and_then(|writer| self.execute(rows, writer, execute));
+            Form::Execute(execute, listing) => {
+                let executed = admitted.and_then(|writer| self.execute(rows, writer, execute, listing));
                 let executed = executed.or_else(|halt| Ok::<_, Fault>(self.refused(halt.refusal()?)))?;
                 Ok(Outcome::Executed(executed))
             }

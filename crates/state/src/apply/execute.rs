@@ -11,6 +11,7 @@ use super::{
 use crate::{
     command::Execute,
     layout::Remembered,
+    listing::Listing,
     outcome::{Executed, Rejection, TransactionRefusal},
     rows::{Rows, Stop},
 };
@@ -22,6 +23,7 @@ impl Run {
         rows: &mut Rows<T>,
         writer: Writer,
         execute: &Execute,
+        listing: Option<&Listing>,
     ) -> Result<Executed, Halt> {
         let memory = Memory { scope: self.scope, now_ms: self.now_ms, revision: writer.usage.revision };
         if let Some(once) = execute.once
@@ -32,6 +34,13 @@ impl Run {
             }
             let Remembered { revision, was_absent, writes, .. } = first;
             return Ok(Executed { revision, is_replay: true, was_absent, result: Ok(writes) });
+        }
+        if let Some(listing) = listing
+            && !listing
+                .holds(rows.read(), writer.keyspace, self.scope, writer.usage, self.now_ms)
+                .map_err(Stop::from)?
+        {
+            return Err(Stop::from(Rejection::RevisionDiffers).into());
         }
         let writes = &*execute.data.writes;
         let (was_absent, answers) = self.write(rows, writer, writes, |rows, writer| {

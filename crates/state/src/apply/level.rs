@@ -1,8 +1,8 @@
 //! Feature levels: which commands the log may hold, so that every member can read it.
 //!
 //! A member stops at a command that it does not know. So what came later than the first release is proposed only from the
-//! level on that it came with, and the level is raised only when every member knows it. A member never goes back to a
-//! release that knows less: such a release refuses its data directory, whose format is newer.
+//! level on that it came with, and the level is raised only when every member knows it. From then on no member goes back
+//! to a release that knows less: such a release refuses its data directory, whose format is newer.
 
 use crate::{
     applied::Applied,

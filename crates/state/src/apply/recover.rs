@@ -21,6 +21,7 @@ impl<E: Engine> StateMachine<E> {
         transaction.next.membership = Some(Membership { position, bytes: membership.into() });
         let registry: RegistryState = transaction.rows.load(&layout::REGISTRY_KEY)?.unwrap_or_default();
         transaction.rows.store(&layout::REGISTRY_KEY, &registry.successor(node))?;
+        transaction.rows.discard(&layout::LAST_BACKUP_KEY)?;
         let accounts =
             transaction.rows.scan(KeyRange::prefix(&layout::ACCOUNT_PREFIX)).collect::<Result<Vec<_>, _>>()?;
         for (key, row) in accounts {

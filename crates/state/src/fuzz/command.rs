@@ -10,14 +10,17 @@ use uuid::Uuid;
 
 use super::Target;
 use crate::{
-    api_keys::{Limits, LimitsPatch, WhenFull},
+    api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Expiry, Fence, KeyRef, Once,
-        Pipeline, RaiseLevel, Registry, Sighted, Transaction, Write,
+        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Expiry, Fence, Guarded,
+        KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Registry, Sighted, Transaction, Write,
     },
+    hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Key, Value},
+    listing::{Listing, Range},
+    rights::Rights,
 };
 
 /// See the module.
@@ -104,6 +107,22 @@ fn seeds() -> Vec<Vec<u8>> {
     ];
     let alone = data(ScopeId::ROOT, ApiKeyId::ROOT, &alone);
     let own = data(scope, entity, &writes);
+    let rights = Rights::new(vec!["a".to_owned()], vec!["b".to_owned()]);
+    let operator = Operator { id: alias, name: "o".to_owned(), role: Role::Admin, expires_at_unix_ms: Some(9) };
+    let (secret, hash) = (ApiKeyHash([6; 32]), ApiKeyHash([7; 32]));
+    let access = [
+        Admin::RotateKey { key: KeyRef::Id(entity), hash: secret, grace_until_unix_ms: Some(9), deletes_aliases: true },
+        Admin::GrantAlias { asked_by: secret, id: alias, hash, rights: rights.clone() },
+        Admin::SetRights(KeyRef::Id(entity), rights),
+        Admin::CreateOperator(hash, operator),
+        Admin::DeleteOperator("o".to_owned()),
+    ];
+    let access = [create.clone()].into_iter().chain(access.map(Command::Admin)).collect();
+    let ranges = vec![Range { prefix: b"a".into(), after: Vec::new(), last: Some(b"ab".into()) }];
+    let guarded = Guarded {
+        execute: Execute { data: root.clone(), control_index: 3, once: None, makes_room: false },
+        listing: Listing::Keys { ranges, hash: StateHash::default(), count: Some(0) },
+    };
     let batches = [
         vec![],
         vec![Command::Data(root.clone())],
@@ -150,6 +169,11 @@ fn seeds() -> Vec<Vec<u8>> {
             execute(b"one", true),
             Command::Sighted(Sighted { scope: ScopeId::ROOT, keys: vec![key("a"), key("none")] }),
             Command::Evict(Evict { scope: ScopeId::ROOT, bytes: 1, spared: vec![key("a")] }),
+        ],
+        access,
+        vec![
+            Command::Guarded(Box::new(guarded)),
+            Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) }),
         ],
     ];
     let mut seeds: Vec<_> = batches.into_iter().map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();

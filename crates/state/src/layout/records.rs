@@ -5,11 +5,13 @@ use storage::Read;
 
 use super::{SCOPE_PREFIX_BYTES, damaged};
 use crate::{
-    api_keys::WhenFull,
+    api_keys::{Operator, WhenFull},
     applied::Applied,
+    command::LastBackup,
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     outcome::{Fault, WriteOutcome},
     registry::RegistryState,
+    rights::Rights,
     usage::Account,
 };
 
@@ -32,6 +34,13 @@ pub(crate) struct Credential {
     pub(crate) id: ApiKeyId,
     /// The entity, when the key is an alias.
     pub(crate) alias_of: Option<ApiKeyId>,
+}
+
+/// The secret that an entity key had before its rotation. Its [`Credential`] stays as long as this row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FormerSecret {
+    pub(crate) hash: ApiKeyHash,
+    pub(crate) until_unix_ms: u64,
 }
 
 /// An alias, found by its public id.
@@ -168,6 +177,18 @@ impl Record for Credential {
 }
 impl Record for AliasRow {
     const WHAT: &'static str = "an alias";
+}
+impl Record for FormerSecret {
+    const WHAT: &'static str = "a former secret";
+}
+impl Record for Rights {
+    const WHAT: &'static str = "an API key's rights";
+}
+impl Record for Operator {
+    const WHAT: &'static str = "an operator";
+}
+impl Record for LastBackup {
+    const WHAT: &'static str = "the note of the last backup";
 }
 impl Record for Deletion {
     const WHAT: &'static str = "a deletion";

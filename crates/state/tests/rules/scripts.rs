@@ -11,11 +11,12 @@ use state::{
     api_keys::{Limits, LimitsPatch, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Fence, KeyRef, Once,
-        Pipeline, Registry, Sighted, Transaction, Write,
+        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Fence, Guarded, KeyRef,
+        Once, Pipeline, Registry, Sighted, Transaction, Write,
     },
     ids::{ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Page, PageStart},
+    listing::{Listed, Listing, Range},
 };
 use storage::{Engine, KeyRange, Read};
 
@@ -80,6 +81,8 @@ struct Runner<H: Host> {
     quotas: BTreeMap<ScopeId, u64>,
     position: Position,
     time_unix_ms: u64,
+    /// What `list` has seen, for `guarded`.
+    listing: Option<Listing>,
 }
 
 impl<H: Host> goldenscript::Runner for Runner<H> {
@@ -88,9 +91,9 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
     fn run(&mut self, command: &goldenscript::Command, _: &Context) -> Answer {
         let mut args = command.consume_args();
         let output = match command.name.as_str() {
-            "set" | "setnx" | "cas" | "delete" | "bump" | "touch" | "write" | "transact" | "execute" | "pipeline" => {
-                self.data(&command.name, &mut args)
-            }
+            "set" | "setnx" | "cas" | "delete" | "bump" | "touch" | "write" | "transact" | "execute" | "pipeline"
+            | "guarded" => self.data(&command.name, &mut args),
+            "list" => self.list(&mut args),
             "expire" => self.expire(&mut args),
             "seen" => {
                 let scope = scope(positional(&mut args)?);
@@ -104,10 +107,9 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
             }
             "get" | "ls" | "usage" | "totals" | "rows" => self.query(&command.name, &mut args),
             "scope" | "quota" | "end" => self.tenant(&command.name, &mut args),
-            "create-key" | "delete-key" | "set-limits" | "create-alias" | "delete-alias" => {
-                self.admin(&command.name, &mut args)
-            }
-            "caller" | "entity" | "entity-by-alias" | "entities" | "deletions" => {
+            "create-key" | "delete-key" | "set-limits" | "create-alias" | "delete-alias" | "grant" | "set-rights"
+            | "rotate" => self.admin(&command.name, &mut args),
+            "may" | "caller" | "entity" | "entity-by-alias" | "entities" | "deletions" => {
                 self.control_query(&command.name, &mut args)
             }
             "close" | "purge" | "finish" => self.cleanup(&command.name, &mut args),
@@ -138,7 +140,7 @@ impl<H: Host> Runner<H> {
         let host = H::new();
         let machine = host.open(keyspace);
         let position = Position { term: 1, index: 0 };
-        Self { host, machine, keyspace, quotas: BTreeMap::new(), position, time_unix_ms: 0 }
+        Self { host, machine, keyspace, quotas: BTreeMap::new(), position, time_unix_ms: 0, listing: None }
     }
 
     fn data(&mut self, name: &str, args: &mut ArgumentConsumer<'_>) -> Answer {
@@ -182,6 +184,13 @@ impl<H: Host> Runner<H> {
             _ if name == "execute" => {
                 Command::Execute(Box::new(Execute { data, control_index: at.unwrap_or_default(), once, makes_room }))
             }
+            _ if name == "guarded" => {
+                let execute = Execute { data, control_index: 0, once, makes_room };
+                Command::Guarded(Box::new(Guarded {
+                    execute,
+                    listing: self.listing.clone().ok_or("nothing is listed")?,
+                }))
+            }
             _ if name == "pipeline" => {
                 Command::Pipeline(Box::new(Pipeline { data, control_index: at.unwrap_or_default(), makes_room }))
             }
@@ -190,6 +199,27 @@ impl<H: Host> Runner<H> {
             }
             Some(control_index) => Command::Admitted(Admitted { data, control_index }),
             None => Command::Data(data),
+        })
+    }
+
+    /// Lists pages, each as `prefix,after,last`, or counts.
+    fn list(&mut self, args: &mut ArgumentConsumer<'_>) -> Answer {
+        let (scope, mut listed) = (scope(positional(args)?), Listed::default());
+        while let Some(page) = args.next_pos() {
+            match page.split(',').collect::<Vec<_>>()[..] {
+                ["count"] => listed.note_count(),
+                ["much"] => listed.note_page(Range { prefix: vec![b'x'; 1 << 20], after: Vec::new(), last: None }),
+                [prefix, after, last] => listed.note_page(Range {
+                    prefix: prefix.into(),
+                    after: after.into(),
+                    last: (!last.is_empty()).then(|| last.into()),
+                }),
+                _ => return Err("no page".into()),
+            }
+        }
+        Ok(match self.listing.insert(self.machine.reader().listing(scope, listed, self.time_unix_ms)?) {
+            Listing::Keys { ranges, count, .. } => format!("ranges={} count={count:?}", ranges.len()),
+            other @ Listing::Revision(_) => format!("{other:?}"),
         })
     }
 
@@ -282,6 +312,17 @@ impl<H: Host> Runner<H> {
                 };
                 Admin::CreateKey { id, scope: scope(scope_of), hash, name, limits, expires_at_unix_ms }
             }
+            "grant" => {
+                let alias = positional(args)?;
+                Admin::GrantAlias { asked_by: hash(first), id: api_key(alias), hash: hash(alias), rights: rights(args) }
+            }
+            "set-rights" => Admin::SetRights(key_ref(first), rights(args)),
+            "rotate" => Admin::RotateKey {
+                key: key_ref(first),
+                hash: hash(positional(args)?),
+                grace_until_unix_ms: args.take_key("until").map(str::parse).transpose()?,
+                deletes_aliases: args.take_key("aliases").is_some(),
+            },
             "delete-key" => Admin::DeleteKey(key_ref(first)),
             "set-limits" => {
                 let mut number = |name| args.take_key(name).map(str::parse).transpose();
@@ -320,6 +361,9 @@ impl<H: Host> Runner<H> {
                 }
                 None => "none".into(),
             },
+            "may" => reader
+                .caller(&hash(positional(args)?))?
+                .map_or("none".into(), |caller| format!("{:?} until={:?}", caller.rights, caller.grace_until_unix_ms)),
             "entity" => reader.entity(&key_ref(positional(args)?))?.as_ref().map_or("none".into(), show_entity),
             "entity-by-alias" => {
                 reader.entity_by_alias(&key_ref(positional(args)?))?.as_ref().map_or("none".into(), show_entity)

@@ -9,6 +9,7 @@ use state::{
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     kv::{Key, Value},
     outcome::{Done, Executed, Outcome, PipelineOutcome, TransactionOutcome, TransactionRefusal, WriteOutcome},
+    rights::Rights,
 };
 use uuid::Uuid;
 
@@ -141,6 +142,11 @@ pub(crate) fn put_with(args: &mut ArgumentConsumer<'_>, condition: Condition) ->
 
 pub(crate) fn bump(key: &str, delta: &str) -> Result<Write, Box<dyn Error>> {
     Ok(Write::Bump { key: parse_key(key), delta: delta.parse()? })
+}
+
+pub(crate) fn rights(args: &mut ArgumentConsumer<'_>) -> Rights {
+    let mut prefixes = |name| args.take_key(name).into_iter().map(str::to_owned).collect();
+    Rights::new(prefixes("read"), prefixes("write"))
 }
 
 pub(crate) fn parse_key(text: &str) -> Key {

@@ -1,7 +1,8 @@
 //! The client's address: which one counts behind proxies, whether it is permitted, and its rate limit.
 
-use std::{net::IpAddr, num::NonZeroU32, time::Duration};
+use std::{net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
+use arc_swap::ArcSwap;
 use axum::http::HeaderMap;
 use governor::{Quota, RateLimiter, clock::Clock as _, clock::QuantaClock, state::keyed::HashMapStateStore};
 use ipnet::IpNet;
@@ -9,6 +10,7 @@ use ipnet::IpNet;
 use crate::{
     http::{error::Error, routes::Class},
     rate_limit,
+    reload::Networks,
 };
 
 /// Addresses that one route class remembers between two sweeps. When there are more, all are refused until the next
@@ -28,8 +30,7 @@ pub(crate) enum Client {
 
 /// The node's rules for addresses.
 pub(crate) struct AddressRules {
-    permitted: Vec<IpNet>,
-    trusted_proxies: Vec<IpNet>,
+    networks: Arc<ArcSwap<Networks>>,
     values: Option<AddressLimit>,
     cache: Option<AddressLimit>,
     system: Option<AddressLimit>,
@@ -53,11 +54,10 @@ struct AddressLimit {
 }
 
 impl AddressRules {
-    /// Rules as the configuration gives them; no permitted networks means that all are.
-    pub(crate) fn new(permitted: Vec<IpNet>, trusted_proxies: Vec<IpNet>, rates: AddressRates) -> Self {
+    /// Rules as the configuration gives them.
+    pub(crate) fn new(networks: Arc<ArcSwap<Networks>>, rates: AddressRates) -> Self {
         Self {
-            permitted,
-            trusted_proxies,
+            networks,
             values: AddressLimit::new(rates.values),
             cache: AddressLimit::new(rates.cache),
             system: AddressLimit::new(rates.system),
@@ -69,12 +69,13 @@ impl AddressRules {
     /// no address does not.
     pub(crate) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> Client {
         let mut client = peer.to_canonical();
-        if self.trusted_proxies.is_empty() {
+        let trusted_proxies = &self.networks.load().trusted_proxies;
+        if trusted_proxies.is_empty() {
             return Client::At(client);
         }
         let lines = headers.get_all("x-forwarded-for").iter().rev();
         let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
-        while contains(&self.trusted_proxies, client) {
+        while contains(trusted_proxies, client) {
             let Some(hop) = hops.next() else { break };
             let Some(address) = named(hop) else { return Client::Unnamed };
             client = address.to_canonical();
@@ -87,11 +88,12 @@ impl AddressRules {
     /// # Errors
     /// 403 when its address is not permitted, or not known where only some are.
     pub(crate) fn admit(&self, client: Client) -> Result<(), Error> {
-        if self.permitted.is_empty() {
+        let permitted = &self.networks.load().permitted;
+        if permitted.is_empty() {
             return Ok(());
         }
         match client {
-            Client::At(address) if contains(&self.permitted, address) => Ok(()),
+            Client::At(address) if contains(permitted, address) => Ok(()),
             Client::At(_) => Err(Error::AddressForbidden),
             Client::Unnamed => Err(Error::AddressUnnamed),
         }
@@ -179,7 +181,8 @@ mod tests {
 
     fn addresses(permitted: &[&str], trusted: &[&str], rates: AddressRates) -> AddressRules {
         let parse = |networks: &[&str]| networks.iter().map(|network| network.parse().unwrap()).collect();
-        AddressRules::new(parse(permitted), parse(trusted), rates)
+        let networks = Networks { permitted: parse(permitted), trusted_proxies: parse(trusted) };
+        AddressRules::new(Arc::new(ArcSwap::from_pointee(networks)), rates)
     }
 
     fn at(address: &str) -> Client {

@@ -21,8 +21,9 @@ use consensus::env::Env;
 use papaya::HashMap;
 use sha2::{Digest, Sha256};
 use state::{
-    api_keys::{Caller, Entity, Limits, WhenFull},
+    api_keys::{Caller, Entity, Limits, Operator, Role, WhenFull},
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
+    rights::Rights,
 };
 use subtle::{Choice, ConstantTimeEq};
 
@@ -40,13 +41,35 @@ const MISSING: &str = "Give an API key: Authorization: Bearer <key>";
 const MALFORMED: &str = "The Authorization header is malformed: send it once, as Bearer <key> or <key>";
 const UNKNOWN: &str = "The API key is unknown, deleted or expired";
 
+/// Whose key it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Tenant,
+    Operator(Role),
+    Root,
+}
+
+impl Kind {
+    /// As the audit log says it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Tenant => "tenant",
+            Self::Operator(Role::Observer) => "observer",
+            Self::Operator(Role::Admin) => "admin",
+            Self::Root => "root",
+        }
+    }
+}
+
 /// A caller with a valid key.
 #[derive(Debug)]
 pub(crate) struct KnownCaller {
     /// Who it is.
     pub(crate) caller: Caller,
-    hash: ApiKeyHash,
-    /// Its scope's tokens; the root key has no rate limit.
+    pub(crate) kind: Kind,
+    /// Of the secret that it presents.
+    pub(crate) hash: ApiKeyHash,
+    /// Its scope's tokens; only tenants have a rate limit.
     bucket: Option<Arc<Bucket>>,
     /// What its scope has in hand here; the root key is not asked.
     scope_in_flight: Option<Arc<ScopeInFlight>>,
@@ -56,7 +79,7 @@ pub(crate) struct KnownCaller {
 impl KnownCaller {
     /// Whether this is the root key.
     pub(crate) fn is_root(&self) -> bool {
-        self.bucket.is_none()
+        self.kind == Kind::Root
     }
 
     /// Whose data the caller reads and writes.
@@ -99,7 +122,14 @@ impl Callers {
     pub(crate) fn new(env: Arc<dyn Env>, root_keys: &[String], rates: Arc<Buckets>) -> Self {
         let root_hashes: Vec<_> = root_keys.iter().map(|key| hash_api_key(key)).collect();
         let hash = root_hashes[0];
-        let root = KnownCaller { caller: root_caller(), hash, bucket: None, scope_in_flight: None, control_version: 0 };
+        let root = KnownCaller {
+            caller: root_caller(),
+            kind: Kind::Root,
+            hash,
+            bucket: None,
+            scope_in_flight: None,
+            control_version: 0,
+        };
         Self { env, root_hashes, root: Arc::new(root), known: HashMap::new(), rates, in_flight: Mutex::default() }
     }
 
@@ -117,6 +147,22 @@ impl Callers {
     /// As [`Callers::authenticate`].
     pub(crate) fn authenticate_key(&self, key: &str, service: &Service) -> Result<Arc<KnownCaller>, Error> {
         service.check_lease()?;
+        self.recognize(key, service)
+    }
+
+    /// As [`Callers::authenticate`], also without a lease. Such a node may not know that an operator was deleted.
+    ///
+    /// # Errors
+    /// 401 for every key that is not valid as far as this node knows.
+    pub(crate) fn authenticate_anytime(
+        &self,
+        headers: &HeaderMap,
+        service: &Service,
+    ) -> Result<Arc<KnownCaller>, Error> {
+        self.recognize(presented(headers)?, service)
+    }
+
+    fn recognize(&self, key: &str, service: &Service) -> Result<Arc<KnownCaller>, Error> {
         if key.len() > KEY_BYTES_MAX {
             return Err(Error::Unauthorized(UNKNOWN));
         }
@@ -156,18 +202,7 @@ impl Callers {
     }
 
     fn refuse_expired(&self, known: &KnownCaller) -> Result<(), Error> {
-        match known.caller.entity.expires_at_unix_ms {
-            Some(expires_at_unix_ms) if expires_at_unix_ms <= self.env.unix_ms() => Err(Error::Unauthorized(UNKNOWN)),
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// Whether these headers present the root key. It is derived from the secret, so no lease is needed to know it.
-    ///
-    /// # Errors
-    /// 401 when they present no key.
-    pub(crate) fn presents_root(&self, headers: &HeaderMap) -> Result<bool, Error> {
-        Ok(self.is_root_hash(&hash_api_key(presented(headers)?)))
+        if known.caller.has_expired(|| self.env.unix_ms()) { Err(Error::Unauthorized(UNKNOWN)) } else { Ok(()) }
     }
 
     /// The root key's holder.
@@ -185,14 +220,19 @@ impl Callers {
     }
 
     fn look_up(&self, hash: ApiKeyHash, control_version: u64, service: &Service) -> Result<Arc<KnownCaller>, Error> {
-        let caller = service.values().local().caller(&hash).map_err(service::Error::from)?;
-        let Some(caller) = caller else {
+        let state = service.values().local();
+        let known = if let Some(caller) = state.caller(&hash)? {
+            let bucket = Some(self.rates.bucket(caller.entity.scope));
+            let scope_in_flight = Some(self.in_flight().entry(caller.entity.scope).or_default().clone());
+            KnownCaller { caller, kind: Kind::Tenant, hash, bucket, scope_in_flight, control_version }
+        } else if let Some(operator) = state.operator(&hash)? {
+            let (kind, caller) = (Kind::Operator(operator.role), operator_caller(operator));
+            KnownCaller { caller, kind, hash, bucket: None, scope_in_flight: None, control_version }
+        } else {
             self.known.pin().remove(&hash);
             return Err(Error::Unauthorized(UNKNOWN));
         };
-        let bucket = self.rates.bucket(caller.entity.scope);
-        let scope_in_flight = Some(self.in_flight().entry(caller.entity.scope).or_default().clone());
-        let known = Arc::new(KnownCaller { caller, hash, bucket: Some(bucket), scope_in_flight, control_version });
+        let known = Arc::new(known);
         self.known.pin().insert(hash, known.clone());
         Ok(known)
     }
@@ -258,6 +298,8 @@ fn root_caller() -> Caller {
     Caller {
         id: ApiKeyId::ROOT,
         is_alias: false,
+        rights: Rights::All,
+        grace_until_unix_ms: None,
         entity: Entity {
             id: ApiKeyId::ROOT,
             scope: ScopeId::ROOT,
@@ -267,8 +309,17 @@ fn root_caller() -> Caller {
             expires_at_unix_ms: None,
             created_at_unix_ms: 0,
             aliases: Vec::new(),
+            rights: Rights::All,
         },
     }
+}
+
+/// An operator has no scope, so its rights cover no key.
+fn operator_caller(operator: Operator) -> Caller {
+    let Operator { id, name, expires_at_unix_ms, role: _ } = operator;
+    let (root, rights) = (root_caller(), Rights::new(Vec::new(), Vec::new()));
+    let entity = Entity { id, scope: ScopeId(id.0), name, expires_at_unix_ms, rights: rights.clone(), ..root.entity };
+    Caller { id, entity, rights, ..root }
 }
 
 #[cfg(test)]

@@ -41,6 +41,7 @@ impl Error {
                 Described::new(Code::AddressRateLimited, "Rate limit of this address exceeded")
             }
             Self::Overloaded => overloaded(),
+            Self::Draining => Described::new(Code::Overloaded, "The node is about to stop; use another"),
             Self::Panicked => internal(),
             Self::AnswerTooLarge => {
                 Described::new(Reason::AnswerTooLarge, "The values are over 16 MiB together: ask for fewer keys")
@@ -77,6 +78,9 @@ fn describe_connection(refusal: ConnectionRefusal) -> Described {
 fn describe_service(error: &service::Error) -> Described {
     match error {
         service::Error::Refused { rejection, keyspace, .. } => describe_rejection(rejection, *keyspace),
+        service::Error::NotPermitted => {
+            Described::new(Code::Forbidden, "The rights of this API key do not cover that key or prefix")
+        }
         service::Error::KeyNotFound => Described::new(Code::KeyNotFound, "Key not found"),
         service::Error::ApiKeyNotFound => Described::new(Code::ApiKeyNotFound, "API key not found"),
         service::Error::ApiKeyGone => Described::new(Code::Unauthorized, "The API key has been deleted"),
@@ -142,6 +146,11 @@ fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
         Rejection::RequestReused => {
             Described::new(Reason::IdempotencyKeyReused, "This Idempotency-Key was sent with another request")
         }
+        Rejection::NameInUse => Described::new(Code::InvalidParameter, "An operator has this name already"),
+        Rejection::TooManyOperators => Described::new(
+            Code::InvalidParameter,
+            format!("There are {} operators already: delete one", state::bounds::OPERATORS_MAX),
+        ),
         // The node drew an id that is in use, or sent a command to the wrong group. A client can do nothing about it.
         Rejection::IdInUse
         | Rejection::NotReady

@@ -1,18 +1,23 @@
 //! What a caller can see and change of its own API key: usage, limits and aliases.
 
 use api::{
+    access::GrantedAlias,
     account::{Limits, MaxLimits, Ping},
     request, response,
 };
 use axum::response::Response;
 use state::{
-    applied::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
+    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
     command::Admin,
     ids::ApiKeyId,
     outcome::Rejection,
+    rights::Rights,
 };
 
-use super::api_keys::{Subject, id_or_hash, max_limits, new_api_key, new_id, subject_of};
+use super::{
+    api_keys::{Subject, id_or_hash, max_limits, new_api_key, new_id, subject_of},
+    rights,
+};
 use crate::{
     http::{KnownCall, caller::authentication::hash_api_key, error::Error, response::json::json},
     service,
@@ -43,19 +48,47 @@ pub(crate) fn ping(call: &KnownCall<'_>) -> Result<Response, Error> {
 }
 
 /// `/alias/set`.
-pub(crate) async fn alias_create(call: KnownCall<'_>) -> Result<Response, Error> {
+pub(crate) async fn alias_create(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let alias = make_alias(&mut call, Rights::All).await?.alias;
+    Ok(json(&response::Alias { alias }))
+}
+
+/// `POST /alias/grant`. It has a route of its own, because an earlier release would ignore rights in the body of the other.
+pub(crate) async fn alias_grant(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let rights = rights::parse(call.call.json().await?)?;
+    Ok(json(&make_alias(&mut call, rights).await?))
+}
+
+async fn make_alias(call: &mut KnownCall<'_>, rights: Rights) -> Result<GrantedAlias, Error> {
     if call.known.is_root() {
         return Err(Error::Forbidden("Cannot set alias for root key"));
     }
     if call.known.caller.is_alias {
         return Err(Error::AliasCannotCreate);
     }
-    let env = &*call.call.app.env;
-    let alias = new_api_key(env);
-    let owner = call.known.caller.entity.id;
-    let admin = Admin::CreateAlias { owner, id: ApiKeyId(new_id(env)), hash: hash_api_key(&alias) };
-    call.call.app.service.administer(admin, call.call.deadline()).await?;
-    Ok(json(&response::Alias { alias }))
+    permit_aliases(call)?;
+    let app = call.call.app;
+    let alias = new_api_key(&*app.env);
+    let (id, hash) = (ApiKeyId(new_id(&*app.env)), hash_api_key(&alias));
+    let admin = if rights == Rights::All && !app.service.peer_service().has_level(FEATURE_LEVEL_ACCESS) {
+        Admin::CreateAlias { owner: call.known.caller.entity.id, id, hash }
+    } else {
+        Admin::GrantAlias { asked_by: call.known.hash, id, hash, rights }
+    };
+    call.administer(admin).await?;
+    Ok(GrantedAlias::new(alias, id.to_string()))
+}
+
+/// Only the present secret of a key with all rights makes and deletes aliases.
+fn permit_aliases(call: &mut KnownCall<'_>) -> Result<(), Error> {
+    call.renew_caller()?;
+    if call.known.caller.grace_until_unix_ms.is_some() {
+        return Err(Error::Forbidden("This key was rotated: change aliases with the new one"));
+    }
+    if call.known.caller.rights != Rights::All {
+        return Err(Error::Forbidden("A key with restricted rights cannot change aliases"));
+    }
+    Ok(())
 }
 
 /// `POST /alias/delete`.
@@ -64,11 +97,14 @@ pub(crate) async fn alias_delete(mut call: KnownCall<'_>) -> Result<Response, Er
         return Err(Error::Forbidden("Forbidden: an alias key cannot be used to delete an alias, use the parent key"));
     }
     let request::Alias { alias } = call.call.json().await?;
+    permit_aliases(&mut call)?;
     let admin = Admin::DeleteAlias { owner: call.known.caller.entity.id, alias: id_or_hash(&alias) };
-    match call.call.app.service.administer(admin, call.call.deadline()).await {
+    match call.administer(admin).await {
         Ok(()) => Ok(json(&response::Status { status: "ok".to_owned() })),
-        Err(service::Error::Refused { rejection: Rejection::NoSuchKey, .. }) => Err(Error::AliasNotFound),
-        Err(error) => Err(error.into()),
+        Err(Error::Service(service::Error::Refused { rejection: Rejection::NoSuchKey, .. })) => {
+            Err(Error::AliasNotFound)
+        }
+        Err(error) => Err(error),
     }
 }
 

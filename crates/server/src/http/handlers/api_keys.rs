@@ -1,6 +1,7 @@
 //! API keys and their limits, for operators.
 
 use api::{
+    access::{GRACE_MS_DEFAULT, GRACE_MS_MAX, Rotate, Rotated},
     account::{self, CacheWhenFull, Entities, MaxLimits, OneEntity, SetLimits},
     request, response,
 };
@@ -16,6 +17,7 @@ use state::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::timestamp;
 use crate::{
     env::random_bytes,
     http::{
@@ -27,15 +29,13 @@ use crate::{
     service::{self, BothStores},
 };
 
-mod timestamp;
-
 /// What every API key begins with.
-const API_KEY_PREFIX: &str = "insi_";
+pub(super) const API_KEY_PREFIX: &str = "insi_";
 /// The randomness of an API key: 256 bits.
 const API_KEY_RANDOM_BYTES: usize = 32;
 
 /// How routes name an API key, for their errors.
-const KEY_NAMES: &str = "`key` or `key_uuid`";
+pub(super) const KEY_NAMES: &str = "`key` or `key_uuid`";
 const API_KEY_NAMES: &str = "`api_key` or `key_uuid`";
 const ROOT_API_KEY_NAMES: &str = "`root_api_key` or `key_uuid`";
 
@@ -57,7 +57,7 @@ pub(crate) async fn admin_create(mut call: KnownCall<'_>) -> Result<Response, Er
         limits: call.call.app.new_api_key_limits,
         expires_at_unix_ms,
     };
-    call.call.app.service.administer(admin, call.call.deadline()).await?;
+    call.administer(admin).await?;
     Ok(json(&response::CreatedKey { key_name, key, key_uuid: id.to_string() }))
 }
 
@@ -68,8 +68,31 @@ pub(crate) async fn admin_delete(mut call: KnownCall<'_>) -> Result<Response, Er
         Subject::Root => return Err(Error::Forbidden("The root key cannot be deleted")),
         Subject::Key(which) => which,
     };
-    call.call.app.service.administer(Admin::DeleteKey(which), call.call.deadline()).await?;
+    call.administer(Admin::DeleteKey(which)).await?;
     Ok(json(&response::Deleted { success: "true".to_owned() }))
+}
+
+/// `POST /admin/api/rotate`.
+pub(crate) async fn admin_rotate(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let Rotate { key, key_uuid, grace_ms, delete_aliases, .. } = call.call.json().await?;
+    let grace_ms = grace_ms.unwrap_or(GRACE_MS_DEFAULT);
+    if grace_ms > GRACE_MS_MAX {
+        return Err(Error::invalid(format!("Field `grace_ms` must be 0 to {GRACE_MS_MAX}, which is a year")));
+    }
+    let (app, deadline) = (call.call.app, call.call.deadline());
+    let entity = match subject(app, deadline, key, key_uuid, KEY_NAMES).await? {
+        Subject::Root => return Err(Error::Forbidden("The root key changes with the instance secret")),
+        Subject::Key(which) => app.service.entity(&which, deadline).await?,
+    };
+    let (key, secret) = (KeyRef::Id(entity.id), new_api_key(&*app.env));
+    let grace_until_unix_ms = (grace_ms > 0).then(|| app.env.unix_ms() + grace_ms);
+    let hash = hash_api_key(&secret);
+    call.administer(Admin::RotateKey { key: key.clone(), hash, grace_until_unix_ms, deletes_aliases: delete_aliases })
+        .await?;
+    // The former secret may have made an alias until a moment ago.
+    let aliases = app.service.values().local().entity(&key)?.map(|entity| entity.aliases).unwrap_or_default();
+    let aliases = aliases.iter().map(ToString::to_string).collect();
+    Ok(json(&Rotated::new(secret, entity.id.to_string(), grace_until_unix_ms.map(timestamp::format), aliases)))
 }
 
 /// `POST /admin/limits/set`.
@@ -90,7 +113,7 @@ pub(crate) async fn admin_limits_set(mut call: KnownCall<'_>) -> Result<Response
         Some(CacheWhenFull::Evict) => Admin::SetCachePolicy(which, patch, WhenFull::Evict),
         Some(_) => return Err(Error::invalid("Field `limits.cache_when_full` must be refuse or evict")),
     };
-    call.call.app.service.administer(admin, call.call.deadline()).await?;
+    call.administer(admin).await?;
     Ok(Response::new(Body::empty()))
 }
 
@@ -142,7 +165,7 @@ pub(crate) fn subject_of(known: &KnownCaller) -> Subject {
 
 /// The API key that an operator names, either by its text or by its public id. A name that only one key has works in
 /// place of the id. But what reads as an id is never taken for a name.
-async fn subject(
+pub(super) async fn subject(
     app: &App,
     deadline: Instant,
     key: Option<String>,
@@ -183,7 +206,7 @@ fn described(call: &KnownCall<'_>, both: &BothStores, subject: &Subject) -> Resu
     match subject {
         Subject::Key(which) => describe(both, both.entity(which)?),
         Subject::Root => {
-            let mut root = describe(both, call.known.caller.entity.clone())?;
+            let mut root = describe(both, call.call.app.callers.root().caller.entity.clone())?;
             root.usage.max_limits = MaxLimits::default();
             Ok(root)
         }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     http::{KnownCall, error::Error, response::json::json},
-    service::Consistency,
+    service::{Consistency, permit},
 };
 
 /// One step. Who asks again with the revision that it answers deletes what was there at the first step, and nothing newer.
@@ -25,6 +25,7 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     let app = call.call.app;
     let reader = app.service.reader(keyspace, Consistency::Linearizable, call.call.deadline()).await?;
     call.renew_caller()?;
+    permit(call.known.caller.rights.may_write(prefix.as_bytes()))?;
     let scope = call.known.scope();
     let now = reader.revision(scope)?;
     let revision = body.up_to_revision.map_or(now, |revision| revision.min(now));

@@ -5,17 +5,21 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use api::{request, response};
+use api::{
+    operating::{ClusterStatus, LastBackup},
+    request, response,
+};
 use axum::response::Response;
 use consensus::{Member, Members, types::MemberId};
 use futures_util::future::join_all;
 use state::ids::NodeId;
 use tokio::time::Instant;
 
+use super::timestamp;
 use crate::{
     http::{KnownCall, error::Error, response::json::json},
     peer::message::{Ask, Change, GroupStatus, Status, Told},
-    service::{self, Service},
+    service,
 };
 
 /// How long a node may take to say how it is.
@@ -40,8 +44,8 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
             Ok(Told::Status(status)) if status.node == node => (node, Some(*status)),
             Ok(_) | Err(_) => (node, None),
         }
-    }))
-    .await;
+    }));
+    let (asked, outdated) = tokio::join!(asked, peer_service.outdated_nodes(STATUS_WAIT_MAX));
     let told: BTreeMap<NodeId, Option<Status>> = asked.into_iter().collect();
     let cache = service.cache();
     let cache_members = cache.as_ref().map(|cache| cache.group.members());
@@ -65,13 +69,19 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
             },
         }
     };
-    Ok(json(&response::Cluster {
+    let cluster = response::Cluster {
         node: own.node.to_string(),
         leader: own.values.leader.map(|leader| leader.node.to_string()),
         cache_leader: cache_leader.map(|leader| leader.node.to_string()),
         cache_generation: cache.as_ref().map_or(0, |cache| cache.generation),
         nodes: members.members.iter().map(node).collect(),
-    }))
+    };
+    let last_backup = service.values().local().last_backup()?.map(|last| {
+        let age_ms = call.call.app.env.unix_ms().saturating_sub(last.created_unix_ms);
+        LastBackup::new(timestamp::format(last.created_unix_ms), age_ms, last.bytes, last.node.to_string())
+    });
+    let outdated = outdated.iter().map(ToString::to_string).collect();
+    Ok(json(&ClusterStatus::new(cluster, outdated, call.call.app.backup_every_ms, last_backup)))
 }
 
 /// The node's member of the cache group. The node's process says which member it is, and the group may not have that
@@ -125,7 +135,7 @@ pub(crate) async fn add(mut call: KnownCall<'_>) -> Result<Response, Error> {
     if !is_address(&address) {
         return Err(Error::invalid("Field `address` is no peer address: HOST:PORT, as the other nodes reach it"));
     }
-    change(&call.call.app.service, Change::Add { address }).await
+    change(call, Change::Add { address }).await
 }
 
 /// Whether it is a host and a port, as far as can be said without looking the name up.
@@ -139,14 +149,14 @@ fn is_address(address: &str) -> bool {
 pub(crate) async fn remove(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let request::ClusterRemove { node } = call.call.json().await?;
     let node = parse(&node)?;
-    change(&call.call.app.service, Change::Remove { node }).await
+    change(call, Change::Remove { node }).await
 }
 
 /// `POST /admin/cluster/transfer`.
 pub(crate) async fn transfer(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let request::ClusterTransfer { node } = call.call.json_or_default().await?;
     let node = node.as_deref().map(parse).transpose()?;
-    change(&call.call.app.service, Change::Transfer { node }).await
+    change(call, Change::Transfer { node }).await
 }
 
 fn parse(node: &str) -> Result<NodeId, Error> {
@@ -155,7 +165,12 @@ fn parse(node: &str) -> Result<NodeId, Error> {
 }
 
 /// Has the leader make the change. If the leader hands over because of the change, the next leader is asked.
-async fn change(service: &Service, change: Change) -> Result<Response, Error> {
+async fn change(mut call: KnownCall<'_>, change: Change) -> Result<Response, Error> {
+    if let Some(audit) = &mut call.call.audit {
+        audit.note_cluster(&change);
+    }
+    call.renew_caller()?;
+    let service = &call.call.app.service;
     let deadline = Instant::now() + CHANGE_WAIT_MAX;
     while Instant::now() < deadline {
         let wait = deadline.saturating_duration_since(Instant::now());
@@ -175,7 +190,8 @@ async fn change(service: &Service, change: Change) -> Result<Response, Error> {
             | Told::Handshake(_)
             | Told::Process { .. }
             | Told::Time { .. }
-            | Told::FeatureLevel(_) => {
+            | Told::FeatureLevel(_)
+            | Told::Program(_) => {
                 return Err(service::Error::OutcomeUnknown.into());
             }
         }

@@ -48,6 +48,7 @@ async fn respond_page(
     let staleness = staleness(&call, keyspace, consistency)?;
     let reader = call.call.app.service.reader(keyspace, consistency, call.call.deadline()).await?;
     call.renew_caller()?;
+    call.permit_read(page.prefix())?;
     if with_entries && form == IterateForm::Plain {
         let mut response =
             entries::respond(call.call.app, call.scope_in_flight(), reader, (call.known.scope(), page)).await?;

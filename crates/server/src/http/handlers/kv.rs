@@ -125,6 +125,7 @@ async fn find(
     // After the view was taken. So a caller that is still valid sees nothing that was written after it had become
     // invalid.
     call.renew_caller()?;
+    call.permit_read(key.as_bytes())?;
     let scope = call.known.scope();
     let mut stored = reader.get(scope, key)?.ok_or(service::Error::KeyNotFound)?;
     let mut ttl_ms = None;
@@ -134,6 +135,7 @@ async fn find(
         (stored, ttl_ms) = service.unless_expired(place, consistency, found, deadline).await?;
         // Another view may have been taken.
         call.renew_caller()?;
+        call.permit_read(key.as_bytes())?;
     }
     if keyspace == Keyspace::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
         call.call.app.service.note_sighting(scope, key);

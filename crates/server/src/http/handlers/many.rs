@@ -151,6 +151,7 @@ async fn look_up(
     let app = call.call.app;
     let reader = app.service.reader(keyspace, consistency, call.call.deadline()).await?;
     call.renew_caller()?;
+    keys.iter().try_for_each(|key| call.permit_read(key.as_bytes()))?;
     let (keys, scope) = (keys.clone(), call.known.scope());
     // On a thread that may block: each key may have to be read from the disk.
     let read = move || {

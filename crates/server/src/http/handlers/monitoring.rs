@@ -1,11 +1,10 @@
-//! What monitors ask on the private listener. Health and metrics need no API key, operations per second need the root
-//! key.
+//! What monitors ask. Health and metrics need no API key, operations per second need an operator's.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use axum::{
     body::Body,
-    http::{HeaderValue, header::CONTENT_TYPE},
+    http::{HeaderValue, StatusCode, header::CONTENT_TYPE},
     response::Response,
 };
 use tokio::time::Instant;
@@ -13,6 +12,7 @@ use tokio::time::Instant;
 use crate::{
     http::{App, KnownCall, error::Error, response::json::json, routes::Operation},
     service,
+    telemetry::Upkeep,
 };
 
 /// How long a readiness probe waits for a linearizable read.
@@ -24,18 +24,43 @@ pub(crate) async fn serve(app: &App, operation: Operation) -> Result<Response, E
         Operation::Live => Ok(text("ok".to_owned(), "text/plain; charset=utf-8")),
         Operation::Ready => {
             app.service.both(Instant::now() + READY_TIME_MAX).await?;
-            app.service.check_cache_vote()?;
-            app.callers.check_shares()?;
-            // Last, so that it is of now: without it the node refuses what it could read.
-            app.service.check_lease()?;
+            check_locally(app)?;
             Ok(text("ok".to_owned(), "text/plain; charset=utf-8"))
         }
         Operation::Metrics => {
-            let metrics = app.metrics.encode(app.requests_in_flight(), &app.service)?;
+            let upkeep = Upkeep {
+                is_ready: check_locally(app).is_ok(),
+                data_dir: &app.backups.data_dir,
+                certificate_expiries: app.reloader.certificates().expiries().collect(),
+                has_reload_failed: app.reloader.has_failed(),
+                backup_every_ms: app.backup_every_ms,
+                last_backup_unix_ms: app.service.values().local().last_backup()?.map(|last| last.created_unix_ms),
+            };
+            let metrics = app.metrics.encode(app.requests_in_flight(), &app.service, upkeep)?;
             Ok(text(metrics, "application/openmetrics-text; version=1.0.0; charset=utf-8"))
         }
         other => Err(service::Error::Internal(format!("{other:?} is served without a key")).into()),
     }
+}
+
+/// Serves a probe to anybody, and so without a reason when it fails.
+pub(crate) async fn serve_publicly(app: &App, operation: Operation) -> Response {
+    serve(app, operation).await.unwrap_or_else(|_| {
+        let mut response = Response::default();
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        response
+    })
+}
+
+/// The part of readiness that asks no other node.
+fn check_locally(app: &App) -> Result<(), Error> {
+    if app.is_draining.load(Ordering::Relaxed) {
+        return Err(Error::Draining);
+    }
+    app.service.check_cache_vote()?;
+    app.callers.check_shares()?;
+    // Last, so that it is of now: without it the node refuses what it could read.
+    Ok(app.service.check_lease()?)
 }
 
 fn text(body: String, content_type: &'static str) -> Response {

@@ -9,6 +9,8 @@ use state::ids::ApiKeyId;
 
 use crate::http::{
     App,
+    audit::Audit,
+    caller::authentication::KnownCaller,
     path::Path,
     request::{body::Payload, id::RequestId},
     routes::{Class, standard_method},
@@ -21,25 +23,46 @@ const TARGET: &str = "server::http::layers";
 /// done.
 const ABANDONED_STATUS: u16 = 499;
 
-/// The one log event of a request. It holds no query, no header and no body. If it is dropped before it is recorded,
+/// The one log event of a request. It holds no query, no body, and no header but its ids. If it is dropped before it is recorded,
 /// the client has left, and it logs that: no request goes without a trace.
 pub(crate) struct RequestEvent<'a> {
     app: &'a App,
-    id: RequestId,
+    id: &'a RequestId,
     class: Class,
     path: Option<&'a Path>,
     parts: &'a Parts,
     /// Whose key the request has, once that is known.
-    pub(crate) caller: Option<ApiKeyId>,
+    caller: Option<ApiKeyId>,
+    /// Its event in the audit log, if it has one.
+    pub(crate) audit: Option<Box<Audit>>,
     start: Instant,
     answered: bool,
 }
 
 impl<'a> RequestEvent<'a> {
     /// The event of a request that has come at `start`.
-    pub(crate) fn begin(app: &'a App, id: RequestId, path: Option<&'a Path>, parts: &'a Parts, start: Instant) -> Self {
+    pub(crate) fn begin(
+        app: &'a App,
+        id: &'a RequestId,
+        path: Option<&'a Path>,
+        parts: &'a Parts,
+        start: Instant,
+    ) -> Self {
         let class = path.map_or(Class::System, Path::class);
-        Self { app, id, class, path, parts, caller: None, start, answered: false }
+        Self { app, id, class, path, parts, caller: None, audit: None, start, answered: false }
+    }
+
+    pub(crate) fn note_caller(&mut self, known: &KnownCaller) {
+        self.caller = Some(known.caller.id);
+        if let Some(audit) = &mut self.audit {
+            audit.note_caller(known);
+        }
+    }
+
+    fn record_audit(&self, route: &str, status: u16) {
+        if let Some(audit) = &self.audit {
+            audit.record(route, status, self.caller, self.id.text());
+        }
     }
 
     /// Logs and counts the request with its answer.
@@ -57,17 +80,20 @@ impl<'a> RequestEvent<'a> {
         let bytes_out = response.body().size_hint().exact();
         let duration_us = micros(took);
         let caller = self.caller.as_ref().map(tracing::field::display);
-        let request_id = self.id;
+        let (request_id, traceparent) = (self.id.text(), self.id.traceparent());
         let status = status.as_u16();
+        self.record_audit(route, status);
         if status == 500 {
             tracing::error!(
                 target: TARGET,
-                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields, %request_id, "request"
+                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields, request_id,
+                traceparent, "request"
             );
         } else {
             tracing::info!(
                 target: TARGET,
-                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields, %request_id, "request"
+                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields, request_id,
+                traceparent, "request"
             );
         }
     }
@@ -84,8 +110,12 @@ impl Drop for RequestEvent<'_> {
         let route = self.path.map_or("unknown", Path::text);
         let duration_us = micros(took);
         let caller = self.caller.as_ref().map(tracing::field::display);
-        let request_id = self.id;
-        tracing::info!(target: TARGET, method, route, status = ABANDONED_STATUS, duration_us, caller, %request_id, "request");
+        let (request_id, traceparent) = (self.id.text(), self.id.traceparent());
+        self.record_audit(route, ABANDONED_STATUS);
+        tracing::info!(
+            target: TARGET,
+            method, route, status = ABANDONED_STATUS, duration_us, caller, request_id, traceparent, "request"
+        );
     }
 }
 

@@ -10,12 +10,14 @@ use uuid::Uuid;
 
 use crate::files::{sync_dir, write_durably};
 
-/// The format that this program writes: since 5, the store consists of sorted runs, and since 6, keys may expire, and since 7, answers to
-/// requests are kept. There is no
-/// format 4: one flipped bit would turn that digit into [`HANDOVER_UNDER_WAY`].
-pub(crate) const FORMAT: u32 = 7;
-/// The oldest format that this program reads. Opening a directory of an older format than [`FORMAT`] raises it to that.
-/// So the program that wrote it refuses the directory from then on, and does not take it for damaged.
+/// The format of this release. Since 5 the store consists of sorted runs, since 6 keys may expire, since 7 answers to
+/// requests are kept, and since 9 API keys have rights. There are no formats 4 and 8: one flipped bit would turn those
+/// digits into [`HANDOVER_UNDER_WAY`].
+pub(crate) const FORMAT: u32 = 9;
+/// The format that opening raises an older directory to. The directory keeps it until all nodes run this release, so that a
+/// node can go back to the release before.
+pub(crate) const FORMAT_DURING_UPGRADE: u32 = 7;
+/// The oldest format that this program reads.
 const FORMAT_MIN: u32 = 2;
 pub(crate) const IDENTITY: &str = "node.json";
 /// Stands in place of a format while the directory is handed from one node to another. No program has ever written or

@@ -104,23 +104,27 @@ async fn ask_to_join(peer_service: &PeerService, address: &str, own: &Newcomer) 
 }
 
 /// The cluster of the first node that answers at one of these addresses. Asks again and again until one does.
-pub(crate) async fn find_cluster(peers: &Peers, join: &[String]) -> Uuid {
+/// With `may_found`, none when all of them answer that they have no cluster.
+pub(crate) async fn find_cluster(peers: &Peers, join: &[String], may_found: bool) -> Option<Uuid> {
     let mut patience = Instant::now();
     loop {
-        let mut reasons = Vec::new();
+        let (mut reasons, mut have_all_answered) = (Vec::new(), true);
         for address in join {
             match peers.ask(address, &Ask::Identify, timing::STEP_WAIT_MAX).await {
-                Ok(Told::Identity(Identity { cluster_id: Some(cluster_id), .. })) => return cluster_id,
+                Ok(Told::Identity(Identity { cluster_id: Some(cluster_id), .. })) => return Some(cluster_id),
                 Ok(_) => reasons.push(format!("{address} belongs to no cluster yet")),
-                Err(error) => reasons.push(format!("{address}: {error}")),
+                Err(error) => {
+                    have_all_answered = false;
+                    reasons.push(format!("{address}: {error}"));
+                }
             }
+        }
+        if may_found && have_all_answered {
+            return None;
         }
         if Instant::now() >= patience {
             patience = Instant::now() + timing::PATIENCE;
-            tracing::info!(
-                ?reasons,
-                "no node of a cluster answers yet; this one waits, since with `join` set it founds none"
-            );
+            tracing::info!(?reasons, "no node of a cluster answers yet; this one waits");
         }
         sleep(timing::JOIN_PAUSE).await;
     }

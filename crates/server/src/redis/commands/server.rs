@@ -50,8 +50,9 @@ fn sections(call: &Call<'_>) -> Result<[(&'static str, String); 6], Stop> {
     let (service, scope) = (&call.redis.app.service, call.transaction.scope());
     let values = service.values().local().usage(scope)?.keys;
     let cache = service.cache().map_or(Ok(0), |cache| cache.group.local().usage(scope).map(|usage| usage.keys))?;
+    let may_count = call.transaction.rights().may_read(b"");
     let mut keyspaces = String::new();
-    for (number, keys) in [values, cache].into_iter().enumerate().filter(|(_, keys)| *keys > 0) {
+    for (number, keys) in [values, cache].into_iter().enumerate().filter(|(_, keys)| *keys > 0 && may_count) {
         keyspaces += &format!("db{number}:keys={keys},expires=0,avg_ttl=0\r\n");
     }
     let uptime_s = call.redis.app.env.monotonic().as_secs();

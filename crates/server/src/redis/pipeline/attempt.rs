@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
-use state::{api_keys::WhenFull, ids::ScopeId};
+use state::{api_keys::WhenFull, applied::FEATURE_LEVEL_ACCESS, ids::ScopeId};
 use tokio::{
     task::block_in_place,
     time::{Instant, sleep, timeout_at},
 };
 
 use super::{Call, Error, PAUSE, Pipeline, Steps, Stop, Target, Transaction, is_unmet};
-use crate::{http::in_flight::Reservation, redis::script::limits::last_moment, service};
+use crate::{
+    http::in_flight::Reservation,
+    redis::{script::limits::last_moment, transaction::Commit},
+    service,
+};
 
 /// A reply below this size, in bytes, counts as part of its connection's own cost.
 const SMALL_REPLY_BYTES: usize = 64 * 1024;
@@ -99,10 +103,10 @@ impl Pipeline<'_> {
 
     async fn run_once(&mut self, writes: bool, steps: Steps, load: Load, run: Run<'_>) -> Result<Steps, Stop> {
         let app = &self.redis.app;
-        let (scope, start) = (self.scope()?, self.out.len());
-        let caller = self.session.caller.as_ref();
-        let makes_room = caller.is_some_and(|known| known.caller.entity.cache_when_full == WhenFull::Evict);
-        let transaction = Transaction::new(&self.views, scope, self.session.database, writes)
+        let known = self.session.caller.clone().ok_or(Error::NoAuth)?;
+        let (scope, start) = (known.scope(), self.out.len());
+        let makes_room = known.caller.entity.cache_when_full == WhenFull::Evict;
+        let transaction = Transaction::new(&self.views, &known.caller, self.session.database, writes)
             .noting_sightings(makes_room.then_some(&app.service));
         let (session, out, deadline) = (&mut self.session, &mut self.out, self.patience.deadline());
         let mut call = Call { redis: self.redis, session, transaction, out, steps, deadline };
@@ -121,14 +125,17 @@ impl Pipeline<'_> {
             }
         }
         let steps = call.steps;
-        let writes = call.transaction.into_writes(3 * app.bounds.value_bytes_max)?;
+        // During an upgrade, EXEC goes on without that condition, as in the release before.
+        let guards_listed =
+            steps == Steps::One && (load == Load::Script || app.service.peer_service().has_level(FEATURE_LEVEL_ACCESS));
+        let commit = call.transaction.into_commit(3 * app.bounds.value_bytes_max, guards_listed)?;
         let reserved = self.reserve_reply(start)?;
-        let Some((keyspace, writes)) = writes else {
+        let Some(Commit { keyspace, writes, listing }) = commit else {
             self.unread.extend(reserved);
             return Ok(steps);
         };
         let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
-        Target { app, caller, keyspace, deadline }.commit(writes).await?;
+        Target { app, caller, keyspace, deadline }.commit(writes, listing).await?;
         self.unread.extend(reserved);
         self.views.clear();
         Ok(steps)

@@ -7,7 +7,11 @@ use tokio::time::{Instant, sleep};
 
 use super::{Args, Error, PAUSE, Pipeline};
 use crate::{
-    http::{self, caller::authentication::KnownCaller, routes::Class},
+    http::{
+        self,
+        caller::authentication::{Kind, KnownCaller},
+        routes::Class,
+    },
     redis::{REDIS_VERSION, commands::client_name, integer},
 };
 
@@ -82,6 +86,7 @@ impl Pipeline<'_> {
         let deadline = self.patience.deadline();
         loop {
             match app.callers.authenticate_key(key, &app.service) {
+                Ok(caller) if matches!(caller.kind, Kind::Operator(_)) => return Err(Error::WrongPass),
                 Ok(caller) => return Ok(caller),
                 Err(http::error::Error::Unauthorized(_)) => return Err(Error::WrongPass),
                 Err(error) if Instant::now() + PAUSE >= deadline => return Err(error.into()),

@@ -25,13 +25,11 @@ pub(super) struct Commands<'c, 'a> {
     is_readonly: bool,
     /// The version of the protocol whose replies the script wants to see.
     version: Cell<Version>,
-    has_looked_at_all: Cell<bool>,
 }
 
 impl<'c, 'a> Commands<'c, 'a> {
     pub(super) fn new(call: &'c mut Call<'a>, limits: &'c Limits, is_readonly: bool) -> Self {
-        let (version, has_looked_at_all) = (Cell::new(Version::Resp2), Cell::new(false));
-        Self { call: RefCell::new(call), limits, is_readonly, version, has_looked_at_all }
+        Self { call: RefCell::new(call), limits, is_readonly, version: Cell::new(Version::Resp2) }
     }
 
     /// Carries out a command and returns its reply. An error is a table with the field `err`.
@@ -55,26 +53,15 @@ impl<'c, 'a> Commands<'c, 'a> {
     fn execute(&self, args: Args<'_>) -> Result<Vec<u8>, Stop> {
         let command = Command::find_for_script(args)?;
         let mut call = self.call.borrow_mut();
-        self.check_access(command, &call)?;
+        if command.writes() && self.is_readonly {
+            return Err(Error::READONLY_SCRIPT.into());
+        }
         let before = mem::take(call.out);
         let version = mem::replace(&mut call.session.version, self.version.get());
         let done = command.run_with_others(&mut call, args);
         call.session.version = version;
         let reply = mem::replace(call.out, before);
         done.map(|()| reply)
-    }
-
-    /// What a transaction has read becomes a condition of its writes, key by key. Nothing can say that no key was added. So
-    /// a script that might decide by that writes nothing.
-    fn check_access(&self, command: &Command, call: &Call<'_>) -> Result<(), Error> {
-        if command.looks_at_all_keys() {
-            self.has_looked_at_all.set(true);
-        }
-        if command.writes() && self.is_readonly {
-            return Err(Error::READONLY_SCRIPT);
-        }
-        let writes = command.writes() || call.transaction.is_changed();
-        if writes && self.has_looked_at_all.get() { Err(Error::SCRIPT_OF_ALL_KEYS) } else { Ok(()) }
     }
 
     /// `redis.setresp`

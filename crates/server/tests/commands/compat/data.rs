@@ -243,3 +243,36 @@ fn a_stored_cluster_opens_whole_at_other_addresses() {
         check(&(&cluster, 1), &directory);
     }
 }
+
+#[test]
+fn a_stored_backup_is_restored_whole() {
+    let backups = stored().map(|(version, contents)| (version.join("node.backup.zst"), contents));
+    let backups: Vec<_> = backups.filter(|(backup, _)| backup.exists()).collect();
+    assert!(!backups.is_empty());
+    for (backup, contents) in backups {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(crate::backup::restore(&backup, dir.path()).0, Some(0));
+        check(&Server::start(dir.path()), &contents.node);
+    }
+}
+
+#[test]
+fn directories_keep_their_format_until_the_last_node_is_upgraded() {
+    let (version, contents) = stored().find(|(version, _)| version.ends_with("597cca8")).unwrap();
+    let mut cluster = Cluster::stored(unpack(&version, "cluster.tar.gz"), 3, &contents.cluster_secret);
+    let formats = |cluster: &Cluster| {
+        [0, 1, 2].map(|number: usize| {
+            let identity = std::fs::read(cluster.nodes[number].dir.join("node.json")).unwrap();
+            serde_json::from_slice::<Value>(&identity).unwrap()["format"].as_u64().unwrap()
+        })
+    };
+    let create =
+        |cluster: &Cluster| cluster.admin(0, "POST", "/admin/operators/create", r#"{"name":"ada","role":"admin"}"#);
+    (0..2).for_each(|number| cluster.spawn(number));
+    cluster.await_ready(0);
+    wait_for("the refusal", || create(&cluster).text().contains("may run an earlier release").then_some(()));
+    assert_eq!(formats(&cluster), [7; 3]);
+    cluster.spawn(2);
+    wait_for("the new level", || (create(&cluster).status == 200).then_some(()));
+    assert_eq!(formats(&cluster), [9; 3]);
+}

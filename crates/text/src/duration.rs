@@ -5,7 +5,7 @@ use std::time::Duration;
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 /// Reads `90s`, `30m`, `1h30m` or `500ms`.
-pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+pub fn parse(text: &str) -> Result<Duration, String> {
     let refused = || "it must be a time with its unit, such as 500ms, 90s, 30m, 12h or 7d".to_owned();
     let (mut rest, mut total_ms) = (text, 0_u64);
     while !rest.is_empty() {
@@ -21,7 +21,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
 }
 
 /// The two greatest units of a time, for people.
-pub(crate) fn show(time: Duration) -> String {
+pub fn show(time: Duration) -> String {
     let mut left = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let mut parts = Vec::new();
     for (name, unit_ms) in UNITS {

@@ -1,0 +1,19 @@
+//! Answers that a later release may give more fields.
+
+macro_rules! answer {
+    ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[non_exhaustive]
+        pub struct $name { $($(#[$field_doc])* pub $field: $type,)* }
+
+        impl $name {
+            /// An answer.
+            #[must_use]
+            #[allow(clippy::too_many_arguments, reason = "they are the fields of the answer")]
+            pub fn new($($field: $type),*) -> Self { Self { $($field),* } }
+        }
+    };
+}
+
+pub(crate) use answer;

@@ -1,0 +1,70 @@
+//! `insic operators`: keys with names, for those who run the cluster.
+
+use clap::{Subcommand, ValueEnum};
+use insidb_client::access::{self, Operator};
+
+use crate::failure::{Exit, Failure};
+use crate::session::Session;
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Make an operator's key, and print it this once; needs the root key
+    Create {
+        /// The name that the audit log shows
+        name: String,
+        /// What the operator may do
+        #[arg(long, ignore_case = true)]
+        role: Role,
+        /// When the key stops being valid, as RFC 3339: 2030-12-31T00:00:00Z
+        #[arg(long, value_name = "TIME")]
+        expires_at: Option<String>,
+    },
+
+    /// Delete an operator's key; needs the root key
+    Delete {
+        /// The operator's name
+        name: String,
+    },
+
+    /// List all operators
+    List,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Role {
+    /// Looks at the cluster, its API keys and their usage
+    Observer,
+    /// Changes them too, and takes backups
+    Admin,
+}
+
+pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
+    let admin = session.settings.client(&mut session.stdin)?.admin();
+    let out = &mut session.out;
+    match command {
+        Command::Create { name, role, expires_at } => {
+            let role = match role {
+                Role::Observer => access::Role::Observer,
+                Role::Admin => access::Role::Admin,
+            };
+            let created = admin.create_operator(name, role, expires_at).await?;
+            if out.json { out.json(&created) } else { out.line(&created.key) }?;
+            out.remark("The key is shown this once: keep it now.")?;
+        }
+        Command::Delete { name } => {
+            admin.delete_operator(name).await?;
+            out.ok()?;
+        }
+        Command::List if out.json => out.json(&admin.operators().await?)?,
+        Command::List => {
+            let rows = admin.operators().await?.into_iter().map(row).collect();
+            out.table(["NAME", "UUID", "ROLE", "EXPIRES"], rows)?;
+        }
+    }
+    Ok(Exit::Done)
+}
+
+fn row(operator: Operator) -> [String; 4] {
+    let role = format!("{:?}", operator.role).to_lowercase();
+    [operator.name, operator.key_uuid, role, operator.expires_at.unwrap_or_else(|| "never".to_owned())]
+}

@@ -1,0 +1,14 @@
+//! Backups of the Value Store, while the node serves.
+//!
+//! 1. [`stream`] makes a backup of one view, within bounds of time and disk.
+//! 2. A client takes it over HTTP, or [`schedule`] does when one is due.
+//! 3. The schedule stores it at its [`destination`]: a [`directory`] or a [`bucket`].
+
+mod bucket;
+mod credentials;
+mod destination;
+mod directory;
+mod schedule;
+mod stream;
+
+pub(crate) use self::{schedule::Schedule, stream::Backups};

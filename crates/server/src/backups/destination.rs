@@ -1,0 +1,45 @@
+//! Where scheduled backups go.
+
+use state::applied::Totals;
+use tokio::task::block_in_place;
+
+use super::{bucket::Bucket, directory::Directory, stream::Pieces};
+use crate::config::Config;
+
+pub(super) enum Destination {
+    Directory(Directory),
+    Bucket(Box<Bucket>),
+}
+
+impl Destination {
+    pub(super) fn of(config: &Config) -> anyhow::Result<Self> {
+        match &config.backup_directory {
+            Some(path) => Directory::new(path, &config.data_dir).map(Self::Directory),
+            None => Ok(Self::Bucket(Box::new(Bucket::of(config)?))),
+        }
+    }
+
+    /// Stores a backup, which has its name only once it is whole and durable. Returns its size. The names of all of this
+    /// cluster's backups begin with `stem`.
+    pub(super) async fn store(&self, stem: &str, name: &str, pieces: Pieces, totals: Totals) -> anyhow::Result<u64> {
+        match self {
+            Self::Directory(directory) => block_in_place(|| directory.store(stem, name, pieces)),
+            Self::Bucket(bucket) => bucket.store(name, pieces, totals).await,
+        }
+    }
+
+    /// The names of everything that is there.
+    pub(super) async fn list(&self) -> anyhow::Result<Vec<String>> {
+        match self {
+            Self::Directory(directory) => block_in_place(|| directory.list()),
+            Self::Bucket(bucket) => bucket.list().await,
+        }
+    }
+
+    pub(super) async fn delete(&self, name: &str) -> anyhow::Result<()> {
+        match self {
+            Self::Directory(directory) => block_in_place(|| directory.delete(name)),
+            Self::Bucket(bucket) => bucket.delete(name).await,
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Backups in a directory. Its calls block, so each runs in [`block_in_place`](tokio::task::block_in_place).
+
+use std::{
+    fs::{self, File},
+    io::Write,
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, ensure};
+use futures_util::TryStreamExt;
+use storage::fs::{Disk, OsDisk};
+use tokio::runtime::Handle;
+
+use super::stream::Pieces;
+use crate::files::{create_private_dir, sync_dir};
+
+/// What the name of an unfinished backup ends with.
+const PARTIAL: &str = ".part";
+/// What backups leave free on a disk that they share with the store.
+const KEPT_FREE_BYTES: u64 = 512 << 20;
+
+pub(super) struct Directory {
+    path: PathBuf,
+    data_dir: PathBuf,
+}
+
+impl Directory {
+    pub(super) fn new(path: &Path, data_dir: &Path) -> anyhow::Result<Self> {
+        ensure!(!path.to_string_lossy().contains("s3:/"), "`backup_directory` names a bucket: set `backup_bucket`");
+        ensure!(path.is_dir() || !path.exists(), "`backup_directory`: {} is no directory", path.display());
+        Ok(Self { path: path.to_owned(), data_dir: data_dir.to_owned() })
+    }
+
+    pub(super) fn store(&self, stem: &str, name: &str, pieces: Pieces) -> anyhow::Result<u64> {
+        create_private_dir(&self.path)?;
+        for left_behind in self.list()?.iter().filter(|name| name.starts_with(stem) && name.ends_with(PARTIAL)) {
+            self.delete(left_behind)?;
+        }
+        let (partial, whole) = (self.path.join(format!("{name}{PARTIAL}")), self.path.join(name));
+        let written = self.write(&partial, pieces).inspect_err(|_| drop(fs::remove_file(&partial)));
+        let bytes = written.with_context(|| format!("cannot write {}", whole.display()))?;
+        fs::rename(&partial, &whole).with_context(|| format!("cannot rename {}", partial.display()))?;
+        sync_dir(&self.path)?;
+        Ok(bytes)
+    }
+
+    fn write(&self, path: &Path, mut pieces: Pieces) -> anyhow::Result<u64> {
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        let shares_disk = file.metadata()?.dev() == fs::metadata(&self.data_dir)?.dev();
+        while let Some(piece) = Handle::current().block_on(pieces.try_next())? {
+            file.write_all(&piece)?;
+            if shares_disk {
+                ensure!(OsDisk.free_bytes(&self.path)? >= KEPT_FREE_BYTES, "the store needs the room on this disk");
+                // In small steps, because the log's next sync waits for whatever the disk was given.
+                file.sync_data()?;
+            }
+        }
+        file.sync_all()?;
+        Ok(file.metadata()?.len())
+    }
+
+    pub(super) fn list(&self) -> anyhow::Result<Vec<String>> {
+        let entries = fs::read_dir(&self.path).with_context(|| format!("cannot list {}", self.path.display()))?;
+        entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+    }
+
+    pub(super) fn delete(&self, name: &str) -> anyhow::Result<()> {
+        let path = self.path.join(name);
+        fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))
+    }
+}

@@ -1,0 +1,173 @@
+//! The backups that a cluster makes by itself.
+//!
+//! 1. Time is cut into periods. A backup is due when the present period has none, so one that was missed is made up for.
+//! 2. The leader of the `values` group makes it, and notes it in the log. The next leader goes by that note.
+//! 3. Old backups are deleted only after a new one is whole, and only those of this cluster.
+//! 4. A failure is logged and counted, and tried again after growing pauses. No write ever waits for a backup.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::Context;
+use consensus::Group;
+use jiff::civil::DateTime;
+use state::{
+    applied::FEATURE_LEVEL_ACCESS,
+    command::{Command, LastBackup},
+};
+use storage::disk::DiskEngine;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    destination::Destination,
+    stream::{Backups, timestamp},
+};
+use crate::config::{Config, ConfigError};
+
+/// How often a node looks whether it has to make a backup.
+const LOOK: Duration = Duration::from_millis(250);
+/// The first and the longest pause after a failure.
+const RETRY_MIN: Duration = Duration::from_secs(2);
+const RETRY_MAX: Duration = Duration::from_secs(1_800);
+/// How long a read of the state, or the note in the log, may take.
+const GROUP_WAIT_MAX: Duration = Duration::from_secs(10);
+/// What follows the cluster's id in a backup's name. Names sort by time.
+const NAME_END: &str = "%Y%m%dT%H%M%SZ.zst";
+/// Characters of a failure that are logged: a bucket may answer with a whole page.
+const REASON_CHARS_MAX: usize = 600;
+
+/// When backups are made, and where they go.
+pub(crate) struct Schedule {
+    periods: Periods,
+    keep: usize,
+    destination: Destination,
+}
+
+impl Schedule {
+    /// None without a schedule.
+    ///
+    /// # Errors
+    /// When the destination, or a file that it needs, cannot be used. No bucket is asked.
+    pub(crate) fn of(config: &Config) -> Result<Option<Self>, ConfigError> {
+        let Some(every) = config.backup_every else { return Ok(None) };
+        let periods = Periods { every_ms: every.as_millis() as u64, from_ms: config.backup_at.0 * 60_000 };
+        let destination = Destination::of(config).map_err(|error| ConfigError::of_file(&error))?;
+        Ok(Some(Self { periods, keep: config.backup_keep, destination }))
+    }
+
+    /// Runs for as long as the task lives.
+    pub(crate) async fn run(self, backups: Arc<Backups>, values: Group<DiskEngine>) {
+        // A backup that waits for its note, while the log takes none: during an upgrade, or on a full disk.
+        let mut unnoted = None;
+        let mut retry = RETRY_MIN;
+        loop {
+            sleep(LOOK).await;
+            note(&values, &mut unnoted).await;
+            if !values.status().is_leader || !self.periods.is_due(unnoted, backups.env.unix_ms()) {
+                continue;
+            }
+            match self.make_if_due(&backups, &values, &mut unnoted).await {
+                Ok(()) => retry = RETRY_MIN,
+                Err(error) => {
+                    backups.counted.observe_scheduled_failure();
+                    let reason: String = format!("{error:#}").chars().take(REASON_CHARS_MAX).collect();
+                    tracing::error!(reason, "a scheduled backup has failed");
+                    sleep(retry.min(Duration::from_millis(self.periods.every_ms))).await;
+                    retry = RETRY_MAX.min(2 * retry);
+                }
+            }
+        }
+    }
+
+    async fn make_if_due(
+        &self,
+        backups: &Arc<Backups>,
+        values: &Group<DiskEngine>,
+        unnoted: &mut Option<LastBackup>,
+    ) -> anyhow::Result<()> {
+        if !self.periods.is_due(values.local().last_backup()?, backups.env.unix_ms()) {
+            return Ok(());
+        }
+        let turn = backups.turn.clone().acquire_owned().await?;
+        // Without a majority there is nothing new to save.
+        let Ok(state) = values.read(Instant::now() + GROUP_WAIT_MAX).await else { return Ok(()) };
+        let (applied, created_unix_ms) = (state.applied()?, backups.env.unix_ms());
+        if !values.status().is_leader || !self.periods.is_due(state.last_backup()?, created_unix_ms) {
+            return Ok(());
+        }
+        let stem = format!("insidb-{}-", backups.cluster_id);
+        let name = format!("{stem}{}", timestamp(created_unix_ms).strftime(NAME_END));
+        let pieces = backups.begin(turn, state);
+        let bytes = self.destination.store(&stem, &name, pieces, applied.totals).await?;
+        tracing::info!(name, bytes, "a scheduled backup is stored");
+        *unnoted = Some(LastBackup { created_unix_ms, bytes, node: values.member().node });
+        note(values, unnoted).await;
+        self.prune(&stem, &name).await.context("the backup is stored, but old ones cannot be deleted")
+    }
+
+    /// The newest backup stays whatever its name, since a clock may have been set back.
+    async fn prune(&self, stem: &str, newest: &str) -> anyhow::Result<()> {
+        let is_backup =
+            |name: &str| name.strip_prefix(stem).is_some_and(|end| DateTime::strptime(NAME_END, end).is_ok());
+        let mut others = self.destination.list().await?;
+        others.retain(|name| is_backup(name) && name != newest);
+        others.sort_unstable();
+        for name in others.iter().rev().skip(self.keep - 1) {
+            self.destination.delete(name).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Puts the note of a backup into the log, if the log takes it now. The note of a newer backup stays.
+async fn note(values: &Group<DiskEngine>, unnoted: &mut Option<LastBackup>) {
+    let Some(own) = *unnoted else { return };
+    let (Ok(applied), Ok(noted)) = (values.local().applied(), values.local().last_backup()) else { return };
+    // A leader's own backup is the newest, whatever a wrong clock has noted.
+    let is_outdated = !values.status().is_leader && noted.is_some_and(|it| it.created_unix_ms >= own.created_unix_ms);
+    let submit = || values.submit(Command::NoteBackup(own), Instant::now() + GROUP_WAIT_MAX);
+    if is_outdated || (applied.feature_level >= FEATURE_LEVEL_ACCESS && submit().await.is_ok()) {
+        *unnoted = None;
+    }
+}
+
+/// Periods of equal length, one of which begins `from_ms` after the Unix epoch.
+struct Periods {
+    every_ms: u64,
+    from_ms: u64,
+}
+
+impl Periods {
+    /// A backup from the next period counts, since another node's clock may be a little ahead. One from a later period
+    /// was made by a wrong clock, and must not stop all backups until then.
+    fn is_due(&self, last: Option<LastBackup>, now_unix_ms: u64) -> bool {
+        let period = |unix_ms: u64| unix_ms.saturating_sub(self.from_ms) / self.every_ms;
+        let now = period(now_unix_ms);
+        last.is_none_or(|last| !(now..=now + 1).contains(&period(last.created_unix_ms)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::ids::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn each_period_gets_one_backup_whatever_the_clocks_do() {
+        const HOUR_MS: u64 = 3_600_000;
+        let at_three = Periods { every_ms: 24 * HOUR_MS, from_ms: 3 * HOUR_MS };
+        let at = |(day, hour): (u64, u64)| (day * 24 + hour) * HOUR_MS;
+        assert!(at_three.is_due(None, at((10, 12))));
+        for (last, now, is_due) in [
+            ((10, 3), (10, 3), false),
+            ((10, 3), (11, 2), false),
+            ((10, 23), (11, 3), true),
+            ((10, 3), (15, 12), true),
+            ((11, 3), (11, 2), false),
+            ((400, 3), (11, 2), true),
+        ] {
+            let backup = LastBackup { created_unix_ms: at(last), bytes: 1, node: NodeId(1) };
+            assert_eq!(at_three.is_due(Some(backup), at(now)), is_due, "{last:?} {now:?}");
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Puts new settings and certificates in force while the node serves.
+//!
+//! 1. SIGHUP and `insic reload` read the settings again, and the files that they name. If anything is wrong, nothing changes.
+//! 2. Certificates, the log level and the networks take effect. Other changes are named as needing a restart.
+//! 3. Certificates are also renewed by themselves, once their files have changed and come to rest.
+
+use std::{
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use consensus::env::{self, Env};
+use ipnet::IpNet;
+use tokio::{signal::unix::Signal, time::sleep};
+
+use crate::{
+    config::{Config, ConfigError},
+    telemetry::{self, LogFilter},
+    tls::certificates::{self, Certificates},
+};
+
+/// How often the certificates' files are read. Their times of change say too little where links are swapped.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Reads the settings as a start would.
+pub(crate) type Source = Box<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
+
+/// The networks that the settings name.
+pub(crate) struct Networks {
+    /// None means that all are.
+    pub(crate) permitted: Vec<IpNet>,
+    pub(crate) trusted_proxies: Vec<IpNet>,
+}
+
+impl Networks {
+    fn of(config: &Config) -> Self {
+        Self { permitted: config.permitted_ips.clone(), trusted_proxies: config.trusted_proxies.clone() }
+    }
+}
+
+/// The settings that a reload has found changed.
+pub(crate) struct Changes {
+    pub(crate) applied: Vec<String>,
+    pub(crate) needs_restart: Vec<String>,
+}
+
+/// Holds everything that a reload changes.
+pub(crate) struct Reloader {
+    /// None where the settings come from no file.
+    source: Option<Source>,
+    in_force: Mutex<Config>,
+    certificates: Certificates,
+    networks: Arc<ArcSwap<Networks>>,
+    /// None where the log is another program's.
+    log_filter: Option<LogFilter>,
+    /// What the files of the instance secrets held at the start.
+    secrets: [Option<Vec<u8>>; 2],
+    has_failed: AtomicBool,
+}
+
+impl Reloader {
+    pub(crate) fn new(
+        config: &Config,
+        source: Option<Source>,
+        certificates: Certificates,
+        log_filter: Option<LogFilter>,
+    ) -> Self {
+        Self {
+            source,
+            in_force: Mutex::new(config.clone()),
+            certificates,
+            networks: Arc::new(ArcSwap::from_pointee(Networks::of(config))),
+            log_filter,
+            secrets: secrets(config),
+            has_failed: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn certificates(&self) -> &Certificates {
+        &self.certificates
+    }
+
+    pub(crate) fn networks(&self) -> Arc<ArcSwap<Networks>> {
+        self.networks.clone()
+    }
+
+    /// Whether the last reload, or renewal of certificates, has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Reloads, and logs what came of it. Blocks while it reads files.
+    ///
+    /// # Errors
+    /// What is wrong with the settings or their files.
+    pub(crate) fn reload(&self) -> Result<Changes, ConfigError> {
+        let changes = self.note(self.apply())?;
+        tracing::info!(applied = changes.applied.join(", "), "reloaded");
+        if !changes.needs_restart.is_empty() {
+            tracing::warn!(settings = changes.needs_restart.join(", "), "these changes need a restart");
+        }
+        Ok(changes)
+    }
+
+    fn apply(&self) -> Result<Changes, ConfigError> {
+        let mut in_force = self.in_force();
+        let wanted = self.source.as_ref().map_or_else(|| Ok(in_force.clone()), |source| source())?;
+        let next = with_reloadable(&in_force, &wanted);
+        let renewed = self.certificates.renew(&next)?;
+        self.networks.store(Arc::new(Networks::of(&next)));
+        if let Some(log_filter) = &self.log_filter {
+            let filter = telemetry::parse_filter(&next.log_level).expect("the settings were checked");
+            log_filter.reload(filter).expect("the log lasts as long as the process");
+        }
+        let applied = names(in_force.differences(&next), renewed.iter().map(|it| format!("{it}_tls_certificate")));
+        let secret = (secrets(&next) != self.secrets).then(|| "instance_secret_file".to_owned());
+        let needs_restart = names(next.differences(&wanted), secret);
+        *in_force = next;
+        Ok(Changes { applied, needs_restart })
+    }
+
+    fn note<T>(&self, outcome: Result<T, ConfigError>) -> Result<T, ConfigError> {
+        self.has_failed.store(outcome.is_err(), Ordering::Relaxed);
+        outcome.inspect_err(|reason| tracing::error!(%reason, "nothing was reloaded"))
+    }
+
+    /// Reloads at each SIGHUP, for as long as the task lives.
+    pub(crate) async fn follow_signal(self: Arc<Self>, mut hangup: Signal, env: Arc<dyn Env>) {
+        while hangup.recv().await.is_some() {
+            let reloader = self.clone();
+            env::blocking(&*env, move || drop(reloader.reload())).await;
+        }
+    }
+
+    /// Renews the certificates when their files change, for as long as the task lives. Certificate and key are replaced one
+    /// after the other, so it waits until two looks find the same.
+    pub(crate) async fn follow_files(self: Arc<Self>, env: Arc<dyn Env>) {
+        let (mut seen, mut is_pending) = ([None, None, None], false);
+        loop {
+            sleep(LOOK).await;
+            let reloader = self.clone();
+            let look = move || {
+                let config = reloader.in_force();
+                let found = certificates::contents(&config);
+                if found == seen && is_pending {
+                    reloader.renew_certificates(&config);
+                }
+                (found != seen, found)
+            };
+            (is_pending, seen) = env::blocking(&*env, look).await;
+        }
+    }
+
+    fn renew_certificates(&self, config: &Config) {
+        for listener in self.note(self.certificates.renew(config)).unwrap_or_default() {
+            tracing::info!(listener, "a new certificate is in force");
+        }
+    }
+
+    fn in_force(&self) -> MutexGuard<'_, Config> {
+        self.in_force.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The settings in force, with those of `wanted` that need no restart.
+fn with_reloadable(in_force: &Config, wanted: &Config) -> Config {
+    let mut next = Config {
+        log_level: wanted.log_level.clone(),
+        permitted_ips: wanted.permitted_ips.clone(),
+        trusted_proxies: wanted.trusted_proxies.clone(),
+        ..in_force.clone()
+    };
+    for (path, wanted) in [
+        (&mut next.public_tls_certificate, &wanted.public_tls_certificate),
+        (&mut next.public_tls_key, &wanted.public_tls_key),
+        (&mut next.private_tls_certificate, &wanted.private_tls_certificate),
+        (&mut next.private_tls_key, &wanted.private_tls_key),
+        (&mut next.peer_tls_certificate, &wanted.peer_tls_certificate),
+        (&mut next.peer_tls_key, &wanted.peer_tls_key),
+        (&mut next.peer_tls_ca, &wanted.peer_tls_ca),
+    ] {
+        // Turning TLS on or off needs a restart.
+        if path.is_some() && wanted.is_some() {
+            path.clone_from(wanted);
+        }
+    }
+    next
+}
+
+fn secrets(config: &Config) -> [Option<Vec<u8>>; 2] {
+    [&config.instance_secret_file, &config.instance_secret_previous_file].map(|path| {
+        // A pipe could be read only once.
+        std::fs::read(path.as_ref().filter(|path| path.is_file())?).ok()
+    })
+}
+
+fn names(settings: Vec<&str>, more: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut names: Vec<_> = settings.into_iter().map(str::to_owned).chain(more).collect();
+    names.sort_unstable();
+    names.dedup();
+    names
+}

@@ -1,0 +1,36 @@
+//! The ends that want a person. A restart would find the same data directory, and end the same way or hide a failing disk.
+
+use std::{
+    fmt,
+    io::{self, ErrorKind},
+};
+
+use crate::config::Config;
+
+/// Such an end, with the exit code that tells it apart.
+#[derive(Debug)]
+pub(crate) struct NeedsAttention {
+    pub(crate) exit_code: u8,
+    reason: anyhow::Error,
+}
+
+/// Marks a failure of the node or its data directory, unless the system only lacks room, memory or threads at the moment.
+pub(crate) fn needs_attention(config: &Config, reason: anyhow::Error) -> anyhow::Error {
+    let may_pass = reason.chain().any(|cause| {
+        let kind = cause.downcast_ref().map(io::Error::kind);
+        matches!(
+            kind,
+            Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::OutOfMemory | ErrorKind::WouldBlock)
+        ) || matches!(cause.downcast_ref(), Some(storage::Error::DiskFull { .. }))
+    });
+    let exit_code = u8::try_from(config.attention_exit_code).expect("the settings were checked");
+    if may_pass { reason } else { NeedsAttention { exit_code, reason }.into() }
+}
+
+impl fmt::Display for NeedsAttention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:#}", self.reason)
+    }
+}
+
+impl std::error::Error for NeedsAttention {}

@@ -1,0 +1,36 @@
+//! Tells a service manager how far the server is, as sd_notify(3) describes it.
+
+use std::{
+    io,
+    os::unix::net::{SocketAddr, UnixDatagram},
+};
+
+/// The socket that `NOTIFY_SOCKET` names, if it names one.
+pub(crate) struct ServiceManager(pub(crate) Option<String>);
+
+impl ServiceManager {
+    /// The start is over. A node that waits for its cluster has started too: the others may be started only after it.
+    pub(super) fn started(&self, status: &str) {
+        self.tell(&format!("READY=1\nSTATUS={status}"));
+    }
+
+    pub(super) fn stopping(&self) {
+        self.tell("STOPPING=1\nSTATUS=stopping");
+    }
+
+    fn tell(&self, state: &str) {
+        let Some(socket) = &self.0 else { return };
+        if let Err(error) = send(socket, state) {
+            tracing::warn!(%error, socket, "cannot tell the service manager");
+        }
+    }
+}
+
+fn send(socket: &str, state: &str) -> io::Result<()> {
+    let address = match socket.strip_prefix('@') {
+        #[cfg(target_os = "linux")]
+        Some(name) => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)?,
+        _ => SocketAddr::from_pathname(socket)?,
+    };
+    UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address).map(drop)
+}

@@ -1,0 +1,153 @@
+//! New settings and certificates, while nodes serve.
+
+use std::{
+    fs,
+    path::Path,
+    sync::atomic::{AtomicU64, Ordering},
+    thread,
+};
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use serde_json::json;
+use tempfile::tempdir;
+
+use crate::harness::{Client, Server, cluster::Cluster, events, https, metric, wait_for};
+
+const RELOAD: &str = "/admin/reload";
+const SUCCESSFUL: &str = "insidb_last_reload_successful";
+
+fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, name);
+    CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+}
+
+/// Writes `crt` and `key` into the folder, and returns when the certificate ends.
+fn issue(authority: &CertifiedIssuer<'_, KeyPair>, year: i32, dir: &Path) -> f64 {
+    let mut params = CertificateParams::new(["localhost", "127.0.0.1"].map(str::to_owned)).unwrap();
+    params.not_after = rcgen::date_time_ymd(year, 1, 1);
+    let key = KeyPair::generate().unwrap();
+    fs::write(dir.join("crt"), params.signed_by(&key, authority).unwrap().pem()).unwrap();
+    fs::write(dir.join("key"), key.serialize_pem()).unwrap();
+    params.not_after.unix_timestamp() as f64
+}
+
+/// Repeats `request` until `changes` is done. That gets a function which waits for some more requests.
+fn under_load(mut request: impl FnMut(), changes: impl FnOnce(&dyn Fn()) + Send) {
+    let done = AtomicU64::new(0);
+    let await_more = || {
+        let enough = done.load(Ordering::Relaxed) + 20;
+        wait_for("requests", || (done.load(Ordering::Relaxed) > enough).then_some(()));
+    };
+    thread::scope(|scope| {
+        let changing = scope.spawn(|| changes(&await_more));
+        while !changing.is_finished() {
+            request();
+            done.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+}
+
+#[test]
+fn a_listeners_certificate_is_replaced_under_load_without_a_failed_request() {
+    let home = tempdir().unwrap();
+    let [crt, key, both, newest] = ["crt", "key", "both", "newest"].map(|name| home.path().join(name));
+    let (old, new) = (authority("old"), authority("new"));
+    fs::write(&both, old.pem() + &new.pem()).unwrap();
+    fs::write(&newest, new.pem()).unwrap();
+    issue(&old, 2100, home.path());
+    let settings =
+        [("INSIDB_PUBLIC_TLS_CERTIFICATE", crt.to_str().unwrap()), ("INSIDB_PUBLIC_TLS_KEY", key.to_str().unwrap())];
+    let server = Server::start_with(&home.path().join("data"), &[], &settings);
+    let expiry = || metric(server.private, "insidb_certificate_expiry_timestamp_seconds{listener=\"public\"}");
+    let ask = |trusted: &Path| assert!(https(server.public, trusted).contains("Give an API key"));
+    under_load(
+        || ask(&both),
+        |await_more| {
+            for year in 2101..2106 {
+                let ends = issue(&old, year, home.path());
+                assert_eq!((server.admin("POST", RELOAD, "").status, expiry()), (200, ends));
+                await_more();
+            }
+            // A renewal that got halfway.
+            fs::write(&key, KeyPair::generate().unwrap().serialize_pem()).unwrap();
+            assert!(server.admin("POST", RELOAD, "").text().contains("do not fit together"));
+            assert_eq!(metric(server.private, SUCCESSFUL), 0.0);
+            await_more();
+            let ends = issue(&new, 2110, home.path());
+            wait_for("the node to notice by itself", || (expiry() == ends).then_some(()));
+            await_more();
+        },
+    );
+    ask(&newest);
+    assert_eq!(metric(server.private, SUCCESSFUL), 1.0);
+}
+
+#[test]
+fn the_nodes_change_their_authority_under_load_without_a_failed_write() {
+    let home = tempdir().unwrap();
+    let [crt, key, ca] = ["crt", "key", "ca"].map(|name| home.path().join(name));
+    let (old, new) = (authority("old"), authority("new"));
+    fs::write(&ca, old.pem()).unwrap();
+    issue(&old, 2100, home.path());
+    let settings = format!("peer_tls_certificate = {crt:?}\npeer_tls_key = {key:?}\npeer_tls_ca = {ca:?}");
+    let mut cluster = Cluster::start_with(3, &settings);
+    let follower = cluster.others(cluster.leader())[0];
+    let mut client = cluster.root(follower);
+    let write = || {
+        let answer = client.post("/vs/bump", json!({"key": "n", "value": "1"}));
+        assert_eq!(answer.status, 200, "{}", answer.text());
+    };
+    under_load(write, |await_more| {
+        let reload_all = |status: u16| {
+            for node in 0..3 {
+                assert_eq!(cluster.admin(node, "POST", RELOAD, "").status, status);
+                await_more();
+            }
+        };
+        issue(&new, 2100, home.path());
+        reload_all(400);
+        issue(&old, 2100, home.path());
+        fs::write(&ca, old.pem() + &new.pem()).unwrap();
+        reload_all(200);
+        issue(&new, 2100, home.path());
+        reload_all(200);
+        fs::write(&ca, new.pem()).unwrap();
+        reload_all(200);
+    });
+    // This process has never known the old authority.
+    cluster.kill(follower);
+    cluster.restart(follower);
+    cluster.await_whole();
+}
+
+#[test]
+fn a_reload_applies_what_it_can_and_names_the_rest() {
+    let mut cluster = Cluster::start(1);
+    cluster.stop(0);
+    cluster.restart(0);
+    let mut open = cluster.root(0);
+    let mut configure = |settings: &str| {
+        cluster.replace_settings(settings);
+        cluster.configure(0);
+        cluster.admin(0, "POST", RELOAD, "")
+    };
+    let refused = configure("permitted_ips = ['127.0.0.2']\nscans_max = 'many'");
+    assert!(refused.status == 400 && refused.text().contains("`scans_max` must be"), "{}", refused.text());
+    assert_eq!(open.get("/ping").status, 200);
+    let done = configure("permitted_ips = ['127.0.0.2']\nscans_max = 2").json();
+    assert_eq!([&done["applied"], &done["needs_restart"]], [&json!(["permitted_ips"]), &json!(["scans_max"])]);
+    assert_eq!(open.get("/ping").status, 403);
+    for probe in ["/livez", "/readyz"] {
+        assert_eq!(Client::connect(cluster.nodes[0].public).get(probe).text(), "ok", "from every address");
+    }
+
+    // The operator is locked out now, and has the signal left.
+    cluster.replace_settings("scans_max = 2");
+    cluster.configure(0);
+    cluster.signal(0, "HUP");
+    wait_for("the reload", || (open.get("/ping").status == 200).then_some(()));
+    let warning = wait_for("the warning", || events(&cluster.log(0), "these changes need a restart").get(1).cloned());
+    assert_eq!(warning["settings"], "scans_max");
+}

@@ -1,0 +1,192 @@
+//! One table of rights, tried with every operation of both protocols. `@` stands for the key, or for a prefix.
+
+use serde_json::{Value, json};
+use tempfile::tempdir;
+
+use crate::{client::Redis, harness::Server};
+
+/// What an operation needs, and what rights give. Each includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
+enum Access {
+    Nothing,
+    Read,
+    Write,
+}
+use Access::{Nothing, Read, Write};
+
+const KEYS: [&str; 4] = ["config/a", "jobs/a", "jobs", "secret"];
+
+/// Rights, what they give on each of [`KEYS`], and on the scope as a whole.
+fn table() -> [(Value, [Access; 4], Access); 4] {
+    [
+        (json!({"write": [""]}), [Write; 4], Write),
+        (json!({"read": [""]}), [Read; 4], Read),
+        (json!({"read": ["config/"], "write": ["jobs/"]}), [Read, Write, Nothing, Nothing], Nothing),
+        (json!({"read": [""], "write": ["jobs/"]}), [Read, Write, Read, Read], Read),
+    ]
+}
+
+/// `/*` stands for each store.
+const HTTP: &[(Access, &str, &str, &str)] = &[
+    (Read, "GET", "/*?key=@", ""),
+    (Read, "GET", "/*?key=@&consistency=stale", ""),
+    (Read, "HEAD", "/*?key=@", ""),
+    (Read, "GET", "/*/raw?key=@", ""),
+    (Read, "POST", "/*/get", r#"{"key":"@"}"#),
+    (Read, "POST", "/*/get", r#"{"keys":["config/a","@"]}"#),
+    (Read, "GET", "/*/iterate?prefix=@", ""),
+    (Read, "POST", "/*/iterate", r#"{"prefix":"@","entries":true}"#),
+    (Read, "GET", "/*/iterate?entries=true", ""),
+    (Write, "POST", "/*", r#"{"key":"@","value":"2"}"#),
+    (Write, "POST", "/*", r#"{"key":"@","value":"2","ttl_ms":99999,"if_value":"guess"}"#),
+    (Write, "POST", "/*/setnx", r#"{"key":"@","value":"2"}"#),
+    (Write, "POST", "/*/cas", r#"{"key":"@","old_value":"1","new_value":"2"}"#),
+    (Write, "POST", "/*/touch", r#"{"key":"@","ttl_ms":99999}"#),
+    (Write, "DELETE", "/*?key=@", ""),
+    (Write, "PUT", "/*/raw?key=@", "2"),
+    (Write, "DELETE", "/*/raw?key=@", ""),
+    (Write, "POST", "/*/clear", r#"{"prefix":"@"}"#),
+    (Write, "POST", "/*/batch", r#"{"writes":[{"op":"set","key":"jobs/b","value":""},{"op":"delete","key":"@"}]}"#),
+    (Write, "POST", "/vs/bump", r#"{"key":"@","value":"1"}"#),
+    (Read, "GET", "/get?key=@", ""),
+    (Read, "GET", "/cache/get?key=@", ""),
+    (Read, "GET", "/iterate/prefix?prefix=@*", ""),
+    (Read, "GET", "/iterate/prefix", ""),
+    (Read, "POST", "/cache/iterate/prefix", ""),
+    (Write, "POST", "/set", r#"{"key":"@","value":"2"}"#),
+    (Write, "POST", "/cache/set", r#"{"key":"@","value":"2"}"#),
+    (Write, "POST", "/setnx", r#"{"key":"@","value":"2"}"#),
+    (Write, "POST", "/cas", r#"{"key":"@","old_value":"1","new_value":"2"}"#),
+    (Write, "POST", "/bump", r#"{"key":"@","value":"1"}"#),
+    (Write, "POST", "/delete", r#"{"key":"@"}"#),
+    (Write, "POST", "/cache/delete", r#"{"key":"@"}"#),
+];
+
+const REDIS_READS: &str = "get @, strlen @, getrange @ 0 1, mget config/a @, exists config/a @, touch @, type @, \
+    memory usage @, ttl @, pttl @, expiretime @, pexpiretime @, keys @*, scan 0 match @*, keys *, scan 0, keys [cs]*, \
+    dbsize, randomkey, watch @";
+const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 99 2, psetex @ 99999 2, getset @ 2, getdel @, \
+    getex @ ex 99, append @ 2, setrange @ 0 2, delex @, delifeq @ 1, incr @, decr @, incrby @ 2, decrby @ 2, \
+    incrbyfloat @ 2, mset jobs/b 2 @ 2, msetnx jobs/c 2 @ 2, del @, del jobs/a @, unlink @, rename @ jobs/b, \
+    rename jobs/a @, renamenx @ jobs/d, copy config/a @ replace, expire @ 99, pexpire @ 99999, expireat @ 1, \
+    pexpireat @ 1, persist @, flushdb";
+/// These touch no key by themselves.
+const REDIS_OTHERS: &str = "auth, hello, reset, quit, ping, echo, select, client, command, info, config, time, eval, \
+    evalsha, eval_ro, evalsha_ro, script, multi, exec, discard, unwatch";
+
+fn grant(server: &Server, owner: &str, rights: &Value) -> String {
+    server.client(owner).post("/alias/grant", rights.clone()).json()["alias"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn every_operation_is_refused_unless_the_rights_cover_it_and_then_changes_nothing() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let owner = server.create_key("owner");
+    let mut of_owner = server.client(&owner);
+    // Sets all keys, and tells the revisions of both stores.
+    let mut refill = || {
+        ["/vs/batch", "/cache/batch"].map(|batch| {
+            let writes = KEYS.map(|key| json!({"op": "set", "key": key, "value": "1"}));
+            of_owner.post(batch, json!({"writes": writes})).json()["revision"].as_u64().unwrap()
+        })
+    };
+    let mut before = refill();
+    for (rights, on_keys, on_all) in table() {
+        let alias = grant(&server, &owner, &rights);
+        let (mut http, mut redis) = (server.client(&alias), Redis::login(&server, &alias));
+        for (key, on_key) in KEYS.into_iter().zip(on_keys) {
+            let mut judge = |needs: Access, operation: &str, is_refused: bool| {
+                let given = if operation.contains('@') { on_key } else { on_all };
+                assert_eq!(is_refused, given < needs, "{rights} on {key}: {operation}");
+                let after = refill();
+                let is_unchanged = after == before.map(|revision| revision + KEYS.len() as u64);
+                assert!(is_unchanged || !is_refused, "{rights} on {key}: {operation} has written");
+                before = after;
+            };
+            for (store, database) in [("/vs", "0"), ("/cache", "1")] {
+                for (needs, method, path, body) in HTTP {
+                    let path = path.replace("/*", store);
+                    let status = http.request(method, &path.replace('@', key), &body.replace('@', key)).status;
+                    assert!([200, 204, 403, 409].contains(&status), "{method} {path} {body}: {status}");
+                    judge(*needs, &format!("{method} {path} {body}"), status == 403);
+                }
+                assert_eq!(redis.ask(&["select", database]), "OK");
+                for (needs, commands) in [(Read, REDIS_READS), (Write, REDIS_WRITES)] {
+                    for command in commands.split(", ") {
+                        let ways = if command == "watch @" { &WAYS[..1] } else { &WAYS };
+                        for way in ways {
+                            let said = way(&mut redis, &command.replace('@', key).split(' ').collect::<Vec<_>>());
+                            judge(needs, command, said.contains("NOPERM"));
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Sends a command, and returns all that was answered.
+type Way = fn(&mut Redis, &[&str]) -> String;
+
+/// Alone, in a transaction, and in a script that does not declare its keys and goes on after an error.
+const WAYS: [Way; 3] = [
+    |redis, command| redis.ask(command) + &redis.ask(&["unwatch"]),
+    |redis, command| redis.ask(&["multi"]) + &redis.ask(command) + &redis.ask(&["exec"]),
+    |redis, command| redis.ask(&[&["eval", "return {redis.pcall(unpack(ARGV))}", "0"], command].concat()),
+];
+
+#[test]
+fn no_command_is_left_out_of_the_table() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let name = |command: &str| command.split([' ', '|']).next().unwrap().to_owned();
+    let listed: Vec<_> = [REDIS_READS, REDIS_WRITES, REDIS_OTHERS].join(", ").split(", ").map(name).collect();
+    for command in Redis::login(&server, &server.root_key).ask(&["command", "list"]).trim_matches(['[', ']']).split(' ')
+    {
+        assert!(listed.contains(&name(command)), "{command}");
+    }
+}
+
+#[test]
+fn a_prefix_key_learns_nothing_of_other_keys_by_detours() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let owner = server.create_key("owner");
+    assert_eq!(Redis::login(&server, &owner).ask(&["mset", "admin", "1", "config/a", "1", "secret", "1"]), "OK");
+    let alias = grant(&server, &owner, &table()[2].0);
+    let (mut http, mut redis) = (server.client(&alias), Redis::login(&server, &alias));
+    for (key, status) in [("config/a", 200), ("secret", 403), ("absent", 403)] {
+        let check = json!({"writes": [{"op": "check", "key": key, "if_value": "1"}]});
+        assert_eq!(http.post("/vs/batch", check).status, status, "{key}");
+        assert_eq!(redis.ask(&["copy", key, "jobs/a"]).contains("NOPERM"), status == 403, "{key}");
+    }
+    assert_eq!(http.get("/vs/iterate?prefix=config/&after=a").json(), json!(["config/a"]));
+    assert!(!redis.ask(&["info", "keyspace"]).contains("keys="));
+    assert_eq!(http.post("/alias/grant", json!({"write": [""]})).status, 400);
+    // A refused write leaves the others of its pipeline alone.
+    redis.send(b"set jobs/b 1\r\nset secret 2\r\nincr jobs/b\r\n");
+    let said = [(); 3].map(|()| redis.read().unwrap());
+    assert!(said[0] == "OK" && said[1].starts_with("-NOPERM") && said[2] == "2", "{said:?}");
+}
+
+#[test]
+fn a_keys_rights_bind_its_aliases_and_its_open_connections() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let owner = server.create_key("owner");
+    let alias = grant(&server, &owner, &json!({"write": ["jobs/"]}));
+    let mut connections = [&owner, &alias].map(|key| Redis::login(&server, key));
+    for (rights, said, status) in [(json!({"read": [""]}), "-NOPERM", 403), (json!({"write": [""]}), "OK", 200)] {
+        let body = json!({"key_uuid": "owner", "rights": rights}).to_string();
+        assert_eq!(server.admin("POST", "/admin/rights/set", &body).status, 200);
+        assert!(connections.iter_mut().all(|redis| redis.ask(&["set", "jobs/a", "1"]).starts_with(said)));
+        assert_eq!(server.client(&owner).get("/alias/set").status, status);
+    }
+    for wrong in [json!({}), json!({"read": "config/"}), json!({"reads": ["a"]}), json!({"read": vec!["a"; 33]})] {
+        let answer = server.client(&owner).post("/alias/grant", wrong);
+        assert!(answer.status == 400 && answer.text().contains("read"), "{}", answer.text());
+    }
+    let operator = server.admin("POST", "/admin/operators/create", r#"{"name":"ada","role":"admin"}"#).json();
+    assert!(connections[0].ask(&["auth", operator["key"].as_str().unwrap()]).starts_with("-WRONGPASS"));
+}

@@ -1,0 +1,34 @@
+//! Operators. They are few, so one is found by its name by reading them all.
+
+use storage::Transaction;
+
+use crate::{
+    api_keys::Operator,
+    bounds::OPERATORS_MAX,
+    ids::ApiKeyHash,
+    layout,
+    outcome::{Done, Rejection},
+    rows::{Rows, Stop},
+};
+
+pub(super) fn create<T: Transaction>(rows: &mut Rows<T>, hash: &ApiKeyHash, operator: &Operator) -> Result<Done, Stop> {
+    let others = layout::operators(rows.read())?;
+    if others.iter().any(|(_, other)| other.name == operator.name) {
+        return Err(Rejection::NameInUse.into());
+    }
+    if others.len() >= OPERATORS_MAX {
+        return Err(Rejection::TooManyOperators.into());
+    }
+    if rows.contains(&layout::operator_key(hash))? {
+        return Err(Rejection::IdInUse.into());
+    }
+    rows.store(&layout::operator_key(hash), operator)?;
+    Ok(Done::Accepted)
+}
+
+pub(super) fn delete<T: Transaction>(rows: &mut Rows<T>, name: &str) -> Result<Done, Stop> {
+    let found = layout::operators(rows.read())?.into_iter().find(|(_, operator)| operator.name == name);
+    let (row_key, _) = found.ok_or(Rejection::NoSuchKey)?;
+    rows.discard(&row_key)?;
+    Ok(Done::Accepted)
+}

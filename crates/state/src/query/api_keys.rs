@@ -1,0 +1,108 @@
+//! Reading API keys, aliases and operators.
+
+use storage::{KeyRange, View};
+
+use super::Reader;
+use crate::{
+    api_keys::{Caller, Entity, Operator},
+    command::KeyRef,
+    ids::{ApiKeyHash, ApiKeyId},
+    layout::{self, AliasRow, CachePolicy, Credential, EntityRow, FormerSecret},
+    outcome::Fault,
+    rights::Rights,
+};
+
+impl<V: View> Reader<V> {
+    /// Whose secret hashes to `hash`: an entity key or an alias. Expired ones are found too.
+    pub fn caller(&self, hash: &ApiKeyHash) -> Result<Option<Caller>, Fault> {
+        let Some(Credential { id, alias_of }) = self.load(&layout::credential_key(hash))? else { return Ok(None) };
+        let Some(entity) = self.entity_by_id(alias_of.unwrap_or(id))? else { return Ok(None) };
+        let is_alias = alias_of.is_some();
+        let rights = if is_alias { self.rights(id)?.within(&entity.rights) } else { entity.rights.clone() };
+        let former: Option<FormerSecret> = self.load(&layout::former_secret_key(id))?;
+        let grace_until_unix_ms = former.filter(|former| former.hash == *hash).map(|former| former.until_unix_ms);
+        Ok(Some(Caller { id, is_alias, entity, rights, grace_until_unix_ms }))
+    }
+
+    /// An entity key. An alias is not found here.
+    pub fn entity(&self, key: &KeyRef) -> Result<Option<Entity>, Fault> {
+        match key {
+            KeyRef::Id(id) => self.entity_by_id(*id),
+            KeyRef::Hash(hash) => Ok(self.caller(hash)?.filter(|caller| !caller.is_alias).map(|caller| caller.entity)),
+        }
+    }
+
+    /// The entity key that an alias belongs to. An entity key is not found here.
+    pub fn entity_by_alias(&self, alias: &KeyRef) -> Result<Option<Entity>, Fault> {
+        match alias {
+            KeyRef::Id(id) => match self.load::<AliasRow>(&layout::alias_key(*id))? {
+                Some(AliasRow { owner, .. }) => self.entity_by_id(owner),
+                None => Ok(None),
+            },
+            KeyRef::Hash(hash) => Ok(self.caller(hash)?.filter(|caller| caller.is_alias).map(|caller| caller.entity)),
+        }
+    }
+
+    /// Entity keys in the order of their ids, behind the first `offset`, at most `limit`. Costs more the more
+    /// are before.
+    pub fn entities(&self, offset: u64, limit: u32) -> Result<Vec<Entity>, Fault> {
+        let keys = self.view.keys(KeyRange::prefix(&layout::ENTITY_PREFIX), offset);
+        keys.take(limit as usize)
+            .map(|key| {
+                let key = key?;
+                let row = self
+                    .load(&key)?
+                    .ok_or_else(|| layout::damaged("an API key's row", "a scan finds it, and a look-up does not"))?;
+                self.entity_of(ApiKeyId(layout::row_id(&key)?), row)
+            })
+            .collect()
+    }
+
+    /// The ids of the entity keys with this name, in their order, at most `limit`. Reads the rows of all entity keys.
+    pub fn entities_named(&self, name: &str, limit: usize) -> Result<Vec<ApiKeyId>, Fault> {
+        let mut found = Vec::new();
+        for row in self.view.scan(KeyRange::prefix(&layout::ENTITY_PREFIX)) {
+            let (key, row) = row?;
+            if layout::decode::<EntityRow>(&row)?.name == name {
+                found.push(ApiKeyId(layout::row_id(&key)?));
+            }
+            if found.len() >= limit {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    /// The rights that an entity key or an alias was given.
+    pub fn rights(&self, id: ApiKeyId) -> Result<Rights, Fault> {
+        Ok(self.load(&layout::rights_key(id))?.unwrap_or_default())
+    }
+
+    /// The operator whose secret hashes to `hash`, expired or not.
+    pub fn operator(&self, hash: &ApiKeyHash) -> Result<Option<Operator>, Fault> {
+        self.load(&layout::operator_key(hash))
+    }
+
+    /// All operators, in the order of their names.
+    pub fn operators(&self) -> Result<Vec<Operator>, Fault> {
+        let mut operators: Vec<_> = layout::operators(&self.view)?.into_iter().map(|(_, operator)| operator).collect();
+        operators.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(operators)
+    }
+
+    fn entity_by_id(&self, id: ApiKeyId) -> Result<Option<Entity>, Fault> {
+        let row: Option<EntityRow> = self.load(&layout::entity_key(id))?;
+        row.map(|row| self.entity_of(id, row)).transpose()
+    }
+
+    /// Brings an entity together with its limits, which lie in its scope's account.
+    fn entity_of(&self, id: ApiKeyId, row: EntityRow) -> Result<Entity, Fault> {
+        let EntityRow { scope, hash: _, name, expires_at_unix_ms, created_at_unix_ms, aliases } = row;
+        let limits = self.account(scope)?.and_then(|account| account.limits);
+        let limits = limits.ok_or(Fault::Unbalanced { scope })?;
+        let policy: Option<CachePolicy> = self.load(&layout::cache_policy_key(id))?;
+        let cache_when_full = policy.map(|policy| policy.when_full).unwrap_or_default();
+        let rights = self.rights(id)?;
+        Ok(Entity { id, scope, name, limits, cache_when_full, expires_at_unix_ms, created_at_unix_ms, aliases, rights })
+    }
+}
