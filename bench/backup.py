@@ -1,6 +1,7 @@
 """A backup of ten million keys: how long it takes, how large it is, and what others notice; and its restore"""
 
 import json
+import random
 import shutil
 import subprocess
 import threading
@@ -35,7 +36,7 @@ def run(context: Any) -> list[Table]:
     try:
         with peers.One("insid", home) as node:
             root_key = peers.root_key(home / "insid")
-            fill_redis(resp_port(home), keys(context.arguments), VALUE_BYTES, context.deadline, root_key)
+            fill_redis(resp_port(home), keys(context.arguments), VALUE_BYTES, context.deadline, root_key, make_value=hex_digits)
             settle(node, context.deadline)
             before, resident = Others(node).stop_after(BEFORE_S), node.resident_bytes("VmHWM")
             others, began = Others(node), time.monotonic()
@@ -54,6 +55,11 @@ def run(context: Any) -> list[Table]:
     columns = [("what", "what", None), ("seconds", "seconds", 1), ("MiB written", "mib", 0), ("more memory at most, MiB", "more", 0),
                ("p99 of sets before, ms", "before", 2), ("meanwhile, ms", "meanwhile", 2)]
     return [Table(f"{keys(context.arguments):,} keys with values of {VALUE_BYTES} bytes", columns, rows)]
+
+
+def hex_digits() -> bytes:
+    """A value that compresses to about half."""
+    return random.randbytes(VALUE_BYTES // 2).hex().encode()
 
 
 def take(node: Any, root_key: str, file: Path) -> None:

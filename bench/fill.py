@@ -94,9 +94,10 @@ def redis_command(*words):
     return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
 
 
-def fill_redis(port, keys, value_bytes, deadline, api_key=None, ttl_s=None):
+def fill_redis(port, keys, value_bytes, deadline, api_key=None, ttl_s=None, make_value=None):
     """Also InsiDB, as a client with this API key."""
     value = b"x" * value_bytes
+    make_value = make_value or (lambda: value)
     more = [b"EX", b"%d" % ttl_s] if ttl_s else []
     batch = max(1, REDIS_PIPELINE_BYTES // (value_bytes + 60))
     with socket.create_connection(("127.0.0.1", port)) as connection:
@@ -113,7 +114,7 @@ def fill_redis(port, keys, value_bytes, deadline, api_key=None, ttl_s=None):
         for first in range(0, keys, batch):
             if deadline.is_past():
                 raise OutOfTime
-            send([redis_command(b"SET", b"key:%016d" % number, value, *more) for number in range(first, min(first + batch, keys))])
+            send([redis_command(b"SET", b"key:%016d" % number, make_value(), *more) for number in range(first, min(first + batch, keys))])
         send([redis_command(b"SET", HOT.encode(), value), redis_command(b"SET", COUNTER.encode(), b"0")])
 
 

@@ -3,7 +3,8 @@
 import json, os, pathlib, signal, subprocess, time
 
 import load, peers
-from fill import fill, settle
+from expiry import resp_port
+from fill import fill_redis, settle
 from operations import named
 from processes import ENVIRONMENT, OutOfTime, end_with_parent, output, program
 from report import Table
@@ -24,7 +25,7 @@ COLUMNS = [("keys", "keys", 0), ("sets/s", "set", 0), ("gets/s", "get", 0), ("pa
 
 def estimate(arguments):
     counts = arguments.keys or KEYS
-    return sum(count / 15_000 + CHURN_S + 2 * arguments.seconds + OPEN_LOOP_S + 4 * BEFORE_END_S for count in counts)
+    return sum(count / 100_000 + CHURN_S + 2 * arguments.seconds + OPEN_LOOP_S + 4 * BEFORE_END_S for count in counts)
 
 
 def run(context):
@@ -47,7 +48,7 @@ def measure(context, count, row):
     scratch.mkdir()
     client = load.Client(scratch, context.deadline)
     with peers.One("insid", scratch) as node:
-        fill(node, "vs", count, VALUE_BYTES, scratch, context.deadline)
+        fill_redis(resp_port(scratch), count, VALUE_BYTES, context.deadline, node.api_keys[0])
         settle(node, context.deadline)
         written_before = device_written_bytes(scratch)
         churn = client.run(node, named("set"), count, VALUE_BYTES, CONNECTIONS, CHURN_S)
