@@ -80,9 +80,9 @@ async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
     };
     // It has its name once it is whole.
     let partial = partial(path);
-    let mut file =
+    let file =
         File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial).map_err(cannot_write)?;
-    let saved = match save(&mut backup, &mut file, session.out.json).await {
+    let saved = match save(&mut backup, &mut Synced { file: &file, unsynced_bytes: 0 }, session.out.json).await {
         Ok(bytes) => publish(&file, &partial, path).map_err(cannot_write).map(|()| bytes),
         Err(Failure::Output(error)) => Err(cannot_write(error)),
         Err(failure) => Err(failure),
@@ -96,6 +96,27 @@ async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
         }
     }
     Ok(Exit::Done)
+}
+
+/// Syncs a file in small steps. A node on the same disk would wait for one large sync, with all its writes.
+struct Synced<'a> {
+    file: &'a File,
+    unsynced_bytes: usize,
+}
+
+impl Write for Synced<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        const STEP_BYTES: usize = 256 * 1024;
+        if self.unsynced_bytes >= STEP_BYTES {
+            self.flush()?;
+        }
+        self.file.write(bytes).inspect(|written| self.unsynced_bytes += written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.unsynced_bytes = 0;
+        self.file.sync_data()
+    }
 }
 
 #[derive(Serialize)]
