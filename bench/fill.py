@@ -5,6 +5,7 @@ InsiDB has one write for each key; etcd takes transactions of up to 128 puts, Re
 
 import json, signal, socket, subprocess, time, urllib.request
 from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
 
 import admin, load
 from operations import COUNTER, HOT
@@ -14,6 +15,7 @@ CONNECTIONS = 128
 ETCD_PUTS = 100
 ETCD_REQUEST_BYTES = 500_000
 REDIS_PIPELINE_BYTES = 1 << 20
+REDIS_CONNECTIONS = 4
 
 
 def fill(peer, store, keys, value_bytes, scratch, deadline, **more):
@@ -95,27 +97,36 @@ def redis_command(*words):
 
 
 def fill_redis(port, keys, value_bytes, deadline, api_key=None, ttl_s=None, make_value=None):
-    """Also InsiDB, as a client with this API key."""
+    """Also InsiDB, as a client with this API key. Each connection fills a range of its own."""
     value = b"x" * value_bytes
     make_value = make_value or (lambda: value)
     more = [b"EX", b"%d" % ttl_s] if ttl_s else []
+    command = redis_command(b"SET", b"k" * 20, value, *more).replace(b"k" * 20, b"key:%016d").replace(value, b"%b")
     batch = max(1, REDIS_PIPELINE_BYTES // (value_bytes + 60))
-    with socket.create_connection(("127.0.0.1", port)) as connection:
-        def send(commands):
-            connection.sendall(b"".join(commands))
-            left = len(b"+OK\r\n") * len(commands)
-            while left:
-                answer = connection.recv(left)
-                if not answer or b"-" in answer:
-                    raise SystemExit(f"Redis answered {answer.decode(errors='replace')}")
-                left -= len(answer)
-        if api_key:
-            send([redis_command(b"AUTH", api_key.encode())])
-        for first in range(0, keys, batch):
-            if deadline.is_past():
-                raise OutOfTime
-            send([redis_command(b"SET", b"key:%016d" % number, make_value(), *more) for number in range(first, min(first + batch, keys))])
-        send([redis_command(b"SET", HOT.encode(), value), redis_command(b"SET", COUNTER.encode(), b"0")])
+
+    def fill_part(part):
+        numbers = range(keys * part // REDIS_CONNECTIONS, keys * (part + 1) // REDIS_CONNECTIONS)
+        with socket.create_connection(("127.0.0.1", port)) as connection:
+            if api_key:
+                send_all(connection, [redis_command(b"AUTH", api_key.encode())])
+            for first in range(0, len(numbers), batch):
+                if deadline.is_past():
+                    raise OutOfTime
+                send_all(connection, [command % (number, make_value()) for number in numbers[first:first + batch]])
+            send_all(connection, [redis_command(b"SET", HOT.encode(), value), redis_command(b"SET", COUNTER.encode(), b"0")])
+
+    with ThreadPoolExecutor(REDIS_CONNECTIONS) as pool:
+        list(pool.map(fill_part, range(REDIS_CONNECTIONS)))
+
+
+def send_all(connection, commands):
+    connection.sendall(b"".join(commands))
+    left = len(b"+OK\r\n") * len(commands)
+    while left:
+        answer = connection.recv(left)
+        if not answer or b"-" in answer:
+            raise SystemExit(f"Redis answered {answer.decode(errors='replace')}")
+        left -= len(answer)
 
 
 def is_rewriting(port):
