@@ -1,0 +1,50 @@
+#!/usr/bin/env bash
+# Makes a release for this machine's architecture: an archive, the Debian package, the list of components, checksums and
+# their signature. With PROGRAMS_DIR it builds nothing, and packs the insid and insic that it finds there.
+set -euo pipefail
+[[ $# = [23] ]] || { echo "usage: $0 MINISIGN_SECRET_KEY NEW_DIR [PROGRAMS_DIR]" >&2; exit 2; }
+key=$(realpath -e "$1") out=$(realpath -m "$2") programs=${3:+$(realpath -e "$3")}
+[ ! -e "$out" ] || { echo "$out exists: name a new directory" >&2; exit 2; }
+# A missing tool should not be noticed only after the build.
+{ cargo deb --version && minisign -v; } >/dev/null
+
+cd "$(dirname "$0")/.."
+umask 022
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+version=$(cargo pkgid -p insidb-server | sed 's/.*@//')
+name=insidb-$version-linux-$(uname -m)
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+export SOURCE_DATE_EPOCH
+
+# build DIR [options of rustc]. The options reach only the programs, so both builds share the compiled libraries.
+build() {
+    cargo rustc --release --locked -p insidb-server --bin insid -- "${@:2}"
+    cargo rustc --release --locked -p insidb-cli --bin insic -- "${@:2}"
+    install -D -t "$1" "${CARGO_TARGET_DIR:-target}"/release/{insid,insic}
+}
+
+if [ -n "$programs" ]; then
+    install -D -t "$work/$name" "$programs"/{insid,insic}
+else
+    build "$work/$name" -C target-feature=+crt-static
+    # The package uses the system's C library, and so gets its security updates and name services.
+    programs=$work/dynamic
+    build "$programs"
+fi
+strip --strip-debug "$work/$name"/*
+if [[ $(readelf --dynamic "$work/$name"/*) = *NEEDED* ]]; then
+    echo "NOT STATIC: the programs in the archive need shared libraries" >&2
+fi
+
+mkdir -p "$out"
+cp -r README.md CHANGELOG.md LICENSE config docs deploy/restore-drill.sh "$work/$name"
+deploy/components.py licenses >"$work/$name/THIRD-PARTY-LICENSES"
+tar -C "$work" --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
+deploy/debian/build.sh "$programs" "$out/" >/dev/null
+deploy/components.py cyclonedx >"$out/$name.cdx.json"
+
+cd "$out"
+sha256sum insidb* >SHA256SUMS
+minisign -S -s "$key" -t "$name" -m SHA256SUMS
+ls -1 "$out"/*
