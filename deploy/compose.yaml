@@ -1,0 +1,46 @@
+# Three nodes on one machine. docs/install.md says how to start them.
+name: insidb
+
+x-node: &node
+  image: insidb
+  # You build the image. One of that name in a registry is not ours.
+  pull_policy: never
+  restart: unless-stopped
+  stop_grace_period: 30s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges]
+
+x-settings: &settings
+  INSIDB_INSTANCE_SECRET: ${INSIDB_INSTANCE_SECRET:?put it into the file .env, see docs/install.md}
+  INSIDB_PEER_ADDRESS: 0.0.0.0:8082
+  INSIDB_JOIN: node1:8082,node2:8082,node3:8082
+  INSIDB_FOUNDER: node1:8082
+
+services:
+  node1:
+    <<: *node
+    environment:
+      <<: *settings
+      INSIDB_PEER_ADVERTISE: node1:8082
+    ports: ["127.0.0.1:8080:8080", "127.0.0.1:8081:8081"]
+    volumes: ["node1:/var/lib/insidb"]
+  node2:
+    <<: *node
+    environment:
+      <<: *settings
+      INSIDB_PEER_ADVERTISE: node2:8082
+    ports: ["127.0.0.1:8082:8080", "127.0.0.1:8083:8081"]
+    volumes: ["node2:/var/lib/insidb"]
+  node3:
+    <<: *node
+    environment:
+      <<: *settings
+      INSIDB_PEER_ADVERTISE: node3:8082
+    ports: ["127.0.0.1:8084:8080", "127.0.0.1:8085:8081"]
+    volumes: ["node3:/var/lib/insidb"]
+
+volumes:
+  node1:
+  node2:
+  node3:
