@@ -6,6 +6,20 @@ _default:
 test:
     ./test.sh
 
+# The second stage of CI, after the gate and as root: package, image, manifests, alerts, drill. See deploy/README.md.
+test-deploy *CHECKS:
+    deploy/install-tools.sh
+    deploy/test.sh {{CHECKS}}
+
+# Static archive, Debian package, list of components and checksums in a new directory, signed with a minisign key.
+release KEY DIR="target/dist" PROGRAMS="":
+    deploy/release.sh {{quote(KEY)}} {{quote(DIR)}} {{quote(PROGRAMS)}}
+
+# Restore a backup, or the newest of a directory, on loopback and compare it. Builds the programs unless they are installed.
+restore-drill BACKUP:
+    @command -v insid >/dev/null || cargo build --release --bin insid --bin insic
+    @PATH="$PATH:${CARGO_TARGET_DIR:-target}/release" deploy/restore-drill.sh {{quote(BACKUP)}}
+
 # A node to try things on: data in ./insidb-data.
 dev *ARGS:
     cargo run --release --bin insid -- dev {{ARGS}}

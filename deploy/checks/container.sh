@@ -1,0 +1,39 @@
+# The image as a single node, and compose.yaml as Docker Compose runs it on Podman.
+. deploy/checks/assert.sh
+. deploy/checks/image.sh
+
+state() { podman inspect --format "{{.State.$1}}" single; }
+
+echo "A single node serves as a user, stops on SIGTERM, and keeps its data."
+podman run --detach --name single --network none -e INSIDB_INSTANCE_SECRET -v single:/var/lib/insidb insidb
+eventually podman healthcheck run single
+prints 10001 ps -o uid= "$(state Pid)"
+client single set greeting hello
+podman stop --time 60 single
+prints 0 state ExitCode
+podman start single
+eventually prints hello client single get greeting
+
+echo "Damage ends it with exit code 3."
+podman stop --time 60 single
+echo damaged >"$(podman volume inspect --format '{{.Mountpoint}}' single)/data/node.json"
+podman start single
+eventually prints 3 state ExitCode
+
+echo "The nodes of compose.yaml form one cluster."
+export DOCKER_HOST=unix:///run/podman.sock DOCKER_CONFIG=$WORK/docker COMPOSE_FILE=deploy/compose.yaml
+podman system service --time 0 $DOCKER_HOST &
+eventually test -S /run/podman.sock
+docker-compose create
+make_bridge
+docker-compose up --detach
+eventually has_three_voters insidb-node1-1
+eventually insic --url http://127.0.0.1:8082 set greeting hello
+eventually prints hello insic --url http://127.0.0.1:8084 get greeting
+
+echo "The founder loses its volume, and joins again."
+docker-compose rm --stop --force node1
+podman volume rm insidb_node1
+docker-compose up --detach --no-recreate node1
+eventually prints hello client insidb-node1-1 get greeting
+eventually has_three_voters insidb-node1-1

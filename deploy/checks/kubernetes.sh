@@ -1,0 +1,30 @@
+# The manifests fit the schemas strictly. No Kubernetes runs here: three containers get the names and the variables that the
+# StatefulSet would give them, and must form a cluster and answer its probes.
+. deploy/checks/assert.sh
+. deploy/checks/image.sh
+
+# It only warns of a kind that it does not know, so count what it has validated.
+kubernetes-validate --strict deploy/kubernetes.yaml | tee "$WORK/validated"
+prints "$(grep -c ^kind: deploy/kubernetes.yaml)" grep -c 'passed for resource' "$WORK/validated"
+sed s/startupProbe/startProbe/ deploy/kubernetes.yaml >"$WORK/misspelled.yaml"
+fails_with startProbe kubernetes-validate --strict "$WORK/misspelled.yaml"
+
+spec=$(python3 -c 'import json, sys, yaml; print(json.dumps(next(yaml.safe_load_all(sys.stdin))["spec"]))' <deploy/kubernetes.yaml)
+service=$(jq -r .serviceName <<<"$spec")
+container() { jq -r ".template.spec.containers[0] | $1" <<<"$spec"; }
+
+podman network create pods
+make_bridge
+for pod in insidb-{0,1,2}; do
+    container '.env[] | select(.value) | "\(.name)=\(.value)"' | sed "s/\$(POD_NAME)/$pod/" >"$WORK/env"
+    podman run --detach --name "$pod" --network pods --network-alias "$pod.$service" --read-only --read-only-tmpfs=false \
+        --cap-drop all --env-file "$WORK/env" -e INSIDB_INSTANCE_SECRET insidb
+done
+prints 'nameserver 10.89.0.1' grep ^nameserver "$(podman inspect --format '{{.ResolvConfPath}}' insidb-2)"
+eventually has_three_voters insidb-2
+
+address=$(podman inspect --format '{{.NetworkSettings.Networks.pods.IPAddress}}' insidb-2)
+for probe in {startup,liveness,readiness}Probe; do
+    port=$(container "(.ports | INDEX(.name))[.$probe.httpGet.port].containerPort")
+    eventually prints ok curl -fsS "http://$address:$port$(container ".$probe.httpGet.path")"
+done

@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# The second stage of CI: runs the named checks of deploy/checks, or all. Needs root, and install-tools.sh before it.
+#
+#   PROGRAMS       the directory with insid and insic (target/debug)
+#   OLD_PROGRAMS   those of the release before, which the package is upgraded from (the same)
+set -euo pipefail
+cd "$(dirname "$0")/.."
+target=${CARGO_TARGET_DIR:-target}
+TOOLS=$(realpath -e "$target/deploy-tools")
+PROGRAMS=$(realpath -e "${PROGRAMS:-$target/debug}")
+OLD_PROGRAMS=$(realpath -e "${OLD_PROGRAMS:-$PROGRAMS}")
+export TOOLS PROGRAMS OLD_PROGRAMS PATH=$PROGRAMS:$TOOLS/bin:$TOOLS/cargo/bin:$TOOLS/conda/bin:$TOOLS/python/bin:$PATH
+unset "${!INSIDB_@}"
+[ $# -gt 0 ] || set -- lint crates release package container kubernetes monitoring drill
+
+cargo fetch --quiet --locked
+scratch=$(mktemp -d)
+trap 'rm -rf --one-file-system "$scratch"' EXIT
+failed=0
+for check; do
+    # No process, mount or port outlives its check. Only `crates`, which starts no server, sees the network.
+    isolate=(unshare --pid --kill-child --mount-proc)
+    [ "$check" = crates ] || isolate+=(--net sh -c 'ip link set lo up && exec "$@"' -)
+    mkdir "$scratch/$check"
+    SECONDS=0
+    if WORK=$scratch/$check timeout --foreground -s KILL 600 "${isolate[@]}" bash "deploy/checks/$check.sh" \
+        </dev/null >"$scratch/log" 2>&1; then
+        echo "ok      $check ($SECONDS s)"
+    else
+        tail -n 80 "$scratch/log"
+        echo "FAILED  $check"
+        failed=$((failed + 1))
+    fi
+done
+echo "deploy: $(($# - failed)) passed, $failed failed"
+[ $failed = 0 ]
