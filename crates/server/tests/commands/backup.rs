@@ -8,12 +8,16 @@ use std::{
     thread,
 };
 
-use insidb_testkit::Random;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use crate::{
-    harness::{Client, Server, cluster::Cluster, metric, wait_for},
+    harness::{
+        Client, Server,
+        backups::{CUT_OFF, begin, fill},
+        cluster::Cluster,
+        metric, wait_for,
+    },
     tour::programs,
 };
 
@@ -29,15 +33,6 @@ pub(crate) fn restore(file: &Path, dir: &Path) -> (Option<i32>, String) {
     let mut command = Command::new(programs().join("insid"));
     let output = command.arg("restore").arg(file).arg("--data-dir").arg(dir).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
-}
-
-/// Stores so many mebibytes that do not compress, under `noise0` and so on.
-pub(crate) fn fill(server: &Server, mebibytes: usize) {
-    let (mut client, mut random) = (server.client(&server.root_key), Random::new(1));
-    for n in 0..mebibytes {
-        let noise: Vec<u8> = (0..1 << 17).flat_map(|_| random.next().to_le_bytes()).collect();
-        assert_eq!(client.request_with("PUT", &format!("/vs/raw?key=noise{n}"), "", &noise).status, 201);
-    }
 }
 
 fn revision(server: &mut Client, key: &str) -> u64 {
@@ -207,16 +202,9 @@ fn a_backup_whose_reader_stalls_lets_go_of_the_store() {
     let settings = [("INSIDB_BACKUP_TIME_MAX_MS", "1500"), ("INSIDB_WRITE_TIMEOUT_MS", "3600000")];
     let server = Server::start_with(home.path(), &[], &settings);
     fill(&server, 48);
-    let begin = || {
-        let mut client = Client::connect(server.private);
-        let head =
-            format!("GET /db/api/v1/admin/backup HTTP/1.1\r\nHost: x\r\nAuthorization: {}\r\n\r\n", server.root_key);
-        client.send(head.as_bytes()).unwrap();
-        (client.read_answer("HEAD").unwrap().status == 200).then_some(client)
-    };
-    let mut stalled = begin().unwrap();
-    wait_for("its end", || (metric(server.private, "insidb_backups_total{outcome=\"cut off\"}") == 1.0).then_some(()));
+    let mut stalled = begin(&server).unwrap();
+    wait_for("its end", || (metric(server.private, CUT_OFF) == 1.0).then_some(()));
     // The turn is given back after the view.
-    wait_for("the next backup's turn", begin);
+    wait_for("the next backup's turn", || begin(&server));
     assert!(!stalled.read_to_close().ends_with(b"\r\n0\r\n\r\n"), "the part looks whole");
 }

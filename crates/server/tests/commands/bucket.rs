@@ -13,8 +13,8 @@ use serde_json::json;
 use tempfile::tempdir;
 
 use crate::{
-    backup::{fill, restore},
-    harness::{Server, events, metric, self_signed, wait_for},
+    backup::restore,
+    harness::{Server, backups::fill, events, metric, self_signed, wait_for},
     schedule::{FAILURES, LAST_SUCCESS, STORED},
     tour::programs,
 };

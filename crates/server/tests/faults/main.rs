@@ -4,8 +4,10 @@
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
 #![allow(clippy::print_stderr, reason = "a test that is skipped must say so")]
 
+mod backup_room;
 mod disk_full;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod network;
+mod small_disk;
 mod under_traffic;

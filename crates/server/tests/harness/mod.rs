@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads")]
 
+pub(crate) mod backups;
 pub(crate) mod books;
 pub(crate) mod cluster;
 pub(crate) mod history;

@@ -1,0 +1,50 @@
+//! A backup gives way when the store needs the room on its disk.
+
+use std::fs;
+
+use serde_json::json;
+use tempfile::tempdir;
+
+use crate::{
+    harness::{
+        Server,
+        backups::{CUT_OFF, begin, fill},
+        events, metric, wait_for,
+    },
+    small_disk::SmallDisk,
+};
+
+#[test]
+fn a_stalled_backup_ends_when_the_disk_fills_up() {
+    let dir = tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(dir.path(), "1g") else {
+        return println!("SKIPPED: mounting a file system is not permitted here");
+    };
+    let an_hour = [("INSIDB_BACKUP_TIME_MAX_MS", "3600000"), ("INSIDB_WRITE_TIMEOUT_MS", "3600000")];
+    let server = Server::start_with(&dir.path().join("data"), &[], &an_hour);
+    fill(&server, 48);
+    let mut stalled = begin(&server).unwrap();
+    assert!(begin(&server).is_none(), "the backup has ended with room to spare");
+
+    let ballast = vec![0; usize::try_from(disk.free_bytes() / 4 * 3).unwrap()];
+    fs::write(dir.path().join("ballast"), ballast).unwrap();
+    wait_for("its end", || (metric(server.private, CUT_OFF) == 1.0).then_some(()));
+    assert!(!stalled.read_to_close().ends_with(b"\r\n0\r\n\r\n"), "the part looks whole");
+    assert_eq!(server.client(&server.root_key).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
+}
+
+#[test]
+fn a_schedule_leaves_the_last_room_of_a_shared_disk_to_the_store() {
+    let dir = tempdir().unwrap();
+    let Some(_disk) = SmallDisk::mount(dir.path(), "320m") else {
+        return println!("SKIPPED: mounting a file system is not permitted here");
+    };
+    let [data, backups, log] = ["data", "backups", "log"].map(|name| dir.path().join(name));
+    let settings = [("INSIDB_BACKUP_EVERY", "1s"), ("INSIDB_BACKUP_DIRECTORY", backups.to_str().unwrap())];
+    let server = Server::start_with_log(&data, &log, &settings);
+
+    let failure = wait_for("a failure", || events(&log, "a scheduled backup has failed").pop());
+    assert!(failure["reason"].as_str().unwrap().contains("the store needs the room"), "{failure}");
+    wait_for("the part's removal", || fs::read_dir(&backups).unwrap().next().is_none().then_some(()));
+    assert_eq!(server.client(&server.root_key).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
+}

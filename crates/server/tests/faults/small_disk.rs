@@ -1,0 +1,45 @@
+//! A small file system in memory, which a test can fill.
+
+use std::{
+    fs::File,
+    io::Write,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+/// A file system of its own, unmounted when dropped.
+pub(crate) struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    pub(crate) fn mount(at: &Path, size: &str) -> Option<Self> {
+        let options = format!("size={size}");
+        let mount = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "insidb-test"]).arg(at).output().ok()?;
+        mount.status.success().then(|| Self(at.to_owned()))
+    }
+
+    /// Fills all of it; what comes back frees it again.
+    pub(crate) fn fill(&self) -> PathBuf {
+        self.fill_with("ballast")
+    }
+
+    pub(crate) fn fill_with(&self, name: &str) -> PathBuf {
+        let path = self.0.join(name);
+        let mut file = File::create(&path).unwrap();
+        let block = vec![1_u8; 64 * 1024];
+        while file.write_all(&block).is_ok() {}
+        while file.write_all(&[1]).is_ok() {}
+        path
+    }
+
+    /// How much is free, in bytes.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        let found = rustix::fs::statvfs(&self.0).unwrap();
+        found.f_bfree * found.f_frsize
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        drop(Command::new("umount").arg(&self.0).status());
+    }
+}
