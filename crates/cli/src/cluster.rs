@@ -105,7 +105,7 @@ fn last_backup(status: &ClusterStatus) -> Option<String> {
     let Some(last) = &status.last_backup else {
         return status.backup_every_ms.map(|_| "last backup: none yet".to_owned());
     };
-    let age = duration::show(Duration::from_millis(last.age_ms));
+    let age = duration::show(Duration::from_secs(last.age_ms.div_ceil(1_000)));
     Some(format!("last backup: {age} ago, {}, by node {}", HumanBytes(last.bytes), last.node))
 }
 

@@ -260,7 +260,7 @@ pub(crate) fn code_hint(code: Code, wait_seconds: u64) -> Option<String> {
         }
         Code::TooManyAliases => "delete one that is not needed: `insic alias list`, `insic alias delete`",
         Code::ApiKeyNotFound => {
-            "`insic keys list` shows the names and UUIDs of keys, `insic alias list` those of aliases"
+            "names and UUIDs are in `insic keys list`, `insic alias list` and `insic operators list`"
         }
         Code::AliasCannotCreate => "use the key that this alias belongs to",
         Code::RouteNotFound | Code::MethodNotAllowed => {
