@@ -287,7 +287,9 @@ fn presented(headers: &HeaderMap) -> Result<&str, Error> {
         Some(_) => return Err(Error::Unauthorized(MALFORMED)),
         None => text,
     };
-    let well_formed = (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
+    // A header's value holds no other ASCII that is invisible. These searches take a word at a time.
+    let is_visible = key.is_ascii() && !key.as_bytes().contains(&b' ') && !key.as_bytes().contains(&b'\t');
+    let well_formed = (1..=KEY_BYTES_MAX).contains(&key.len()) && is_visible;
     if values.next().is_some() || !well_formed {
         return Err(Error::Unauthorized(MALFORMED));
     }
@@ -341,6 +343,9 @@ mod tests {
             (vec!["Bearer "], Ok("Bearer")),
             (vec!["Basic dXNlcg=="], Err(MALFORMED)),
             (vec!["insi_x insi_y"], Err(MALFORMED)),
+            (vec!["Bearer insi_x insi_y"], Err(MALFORMED)),
+            (vec!["Bearer\tinsi_x"], Err(MALFORMED)),
+            (vec!["Bearer “insi_x”"], Err(MALFORMED)),
             (vec!["insi_x", "insi_x"], Err(MALFORMED)),
             (vec![long.as_str()], Err(MALFORMED)),
         ] {

@@ -80,20 +80,19 @@ impl<'a> RequestEvent<'a> {
         let bytes_out = response.body().size_hint().exact();
         let duration_us = micros(took);
         let caller = self.caller.as_ref().map(tracing::field::display);
-        let (request_id, traceparent) = (self.id.text(), self.id.traceparent());
         let status = status.as_u16();
         self.record_audit(route, status);
         if status == 500 {
             tracing::error!(
                 target: TARGET,
-                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields, request_id,
-                traceparent, "request"
+                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields,
+                request_id = self.id.text(), traceparent = self.id.traceparent(), "request"
             );
         } else {
             tracing::info!(
                 target: TARGET,
-                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields, request_id,
-                traceparent, "request"
+                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields,
+                request_id = self.id.text(), traceparent = self.id.traceparent(), "request"
             );
         }
     }

@@ -51,8 +51,7 @@ struct Given {
 impl RequestId {
     /// The client's id, or 16 hex digits.
     pub(crate) fn text(&self) -> &str {
-        let given = self.given.as_ref().and_then(|given| given.id.as_deref());
-        given.unwrap_or_else(|| str::from_utf8(&self.own).expect("hex digits are text"))
+        str::from_utf8(self.bytes()).expect("visible ASCII is text")
     }
 
     /// The trace that the request belongs to (W3C Trace Context).
@@ -61,7 +60,11 @@ impl RequestId {
     }
 
     pub(crate) fn header(&self) -> HeaderValue {
-        HeaderValue::from_str(self.text()).expect("visible ASCII is a header value")
+        HeaderValue::from_bytes(self.bytes()).expect("visible ASCII is a header value")
+    }
+
+    fn bytes(&self) -> &[u8] {
+        self.given.as_ref().and_then(|given| given.id.as_ref()).map_or(&self.own, String::as_bytes)
     }
 }
 
