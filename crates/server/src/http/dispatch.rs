@@ -1,8 +1,9 @@
 //! Finds the rows of a request's path. No path has variable parts, so one look into a map is all the routing there is.
 
-use std::{collections::HashMap, net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc};
 
 use axum::{body::Body, extract::Request, response::Response};
+use rustc_hash::FxHashMap;
 
 use crate::http::{
     App,
@@ -15,13 +16,13 @@ use crate::http::{
 /// The paths of one listener. The router finds a request's path, and [`layers::answer`] does the rest.
 pub(crate) struct Router {
     app: Arc<App>,
-    paths: HashMap<String, Path>,
+    paths: FxHashMap<String, Path>,
 }
 
 impl Router {
     /// The rows of `listener`.
     pub(crate) fn new(app: Arc<App>, listener: Listener) -> Self {
-        let mut paths = HashMap::<String, Path>::new();
+        let mut paths = FxHashMap::<String, Path>::default();
         for route in routes().into_iter().filter(|route| route.listener == listener) {
             paths.entry(route.path.clone()).or_default().add(route);
         }

@@ -108,8 +108,12 @@ async fn walk(
     if let Some(place) = &mut place {
         place.add(1)?;
     }
-    let client = app.addresses.client(peer, &parts.headers);
-    app.addresses.admit(client)?;
+    let client = {
+        let networks = app.addresses.networks();
+        let client = networks.client(peer, &parts.headers);
+        networks.admit(client)?;
+        client
+    };
     let class = path.map_or(Class::System, Path::class);
     app.addresses.take(client, class)?;
     let row = path.and_then(|path| path.row(&parts.method)).ok_or_else(|| no_row(path, &parts.method))?;

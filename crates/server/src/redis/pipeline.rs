@@ -63,7 +63,7 @@ pub(super) struct Pipeline<'a> {
 
 impl<'a> Pipeline<'a> {
     pub(super) fn new(redis: &'a Redis, session: Session) -> Self {
-        let client = redis.app.addresses.client(session.peer.ip(), &HeaderMap::new());
+        let client = redis.app.addresses.networks().client(session.peer.ip(), &HeaderMap::new());
         Self {
             redis,
             session,
@@ -85,7 +85,7 @@ impl<'a> Pipeline<'a> {
     /// # Errors
     /// When it is not permitted.
     pub(super) fn check_address(&self) -> Result<(), Error> {
-        Ok(self.redis.app.addresses.admit(self.client)?)
+        Ok(self.redis.app.addresses.networks().admit(self.client)?)
     }
 
     /// Carries out one command. Its reply is in `out` after the next [`Pipeline::settle`].

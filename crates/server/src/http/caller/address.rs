@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use axum::http::HeaderMap;
 use governor::{Quota, RateLimiter, clock::Clock as _, clock::QuantaClock, state::keyed::HashMapStateStore};
 use ipnet::IpNet;
@@ -53,29 +53,18 @@ struct AddressLimit {
     per_second: NonZeroU32,
 }
 
-impl AddressRules {
-    /// Rules as the configuration gives them.
-    pub(crate) fn new(networks: Arc<ArcSwap<Networks>>, rates: AddressRates) -> Self {
-        Self {
-            networks,
-            values: AddressLimit::new(rates.values),
-            cache: AddressLimit::new(rates.cache),
-            system: AddressLimit::new(rates.system),
-        }
-    }
-
+impl Networks {
     /// Where the request comes from: the peer's own address. If that is a trusted proxy, it is the last address in
     /// `X-Forwarded-For` that is not one. A proxy that sends no such header speaks for itself. One whose header names
     /// no address does not.
     pub(crate) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> Client {
         let mut client = peer.to_canonical();
-        let trusted_proxies = &self.networks.load().trusted_proxies;
-        if trusted_proxies.is_empty() {
+        if self.trusted_proxies.is_empty() {
             return Client::At(client);
         }
         let lines = headers.get_all("x-forwarded-for").iter().rev();
         let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
-        while contains(trusted_proxies, client) {
+        while contains(&self.trusted_proxies, client) {
             let Some(hop) = hops.next() else { break };
             let Some(address) = named(hop) else { return Client::Unnamed };
             client = address.to_canonical();
@@ -88,15 +77,31 @@ impl AddressRules {
     /// # Errors
     /// 403 when its address is not permitted, or not known where only some are.
     pub(crate) fn admit(&self, client: Client) -> Result<(), Error> {
-        let permitted = &self.networks.load().permitted;
-        if permitted.is_empty() {
+        if self.permitted.is_empty() {
             return Ok(());
         }
         match client {
-            Client::At(address) if contains(permitted, address) => Ok(()),
+            Client::At(address) if contains(&self.permitted, address) => Ok(()),
             Client::At(_) => Err(Error::AddressForbidden),
             Client::Unnamed => Err(Error::AddressUnnamed),
         }
+    }
+}
+
+impl AddressRules {
+    /// Rules as the configuration gives them.
+    pub(crate) fn new(networks: Arc<ArcSwap<Networks>>, rates: AddressRates) -> Self {
+        Self {
+            networks,
+            values: AddressLimit::new(rates.values),
+            cache: AddressLimit::new(rates.cache),
+            system: AddressLimit::new(rates.system),
+        }
+    }
+
+    /// The networks as they were last loaded. Not to be held while waiting.
+    pub(crate) fn networks(&self) -> Guard<Arc<Networks>> {
+        self.networks.load()
     }
 
     /// Counts a request of the address.
@@ -195,7 +200,7 @@ mod tests {
         for value in forwarded {
             headers.append("x-forwarded-for", HeaderValue::from_bytes(value).unwrap());
         }
-        addresses(&[], trusted, AddressRates::default()).client(peer.parse().unwrap(), &headers)
+        addresses(&[], trusted, AddressRates::default()).networks().client(peer.parse().unwrap(), &headers)
     }
 
     #[test]
@@ -251,11 +256,11 @@ mod tests {
         for forwarded in unnamed {
             let client = client(&["10.0.0.0/8"], "10.0.0.1", [forwarded]);
             assert_eq!(client, Client::Unnamed, "{forwarded:?}");
-            assert!(matches!(rules.admit(client), Err(Error::AddressUnnamed)));
+            assert!(matches!(rules.networks().admit(client), Err(Error::AddressUnnamed)));
         }
         // What the client itself has sent does not hide what the proxy adds.
         assert_eq!(client(&["10.0.0.1/32"], "10.0.0.1", [&b"\xff, 1.2.3.4"[..]]), at("1.2.3.4"));
-        assert!(addresses(&[], &["10.0.0.0/8"], AddressRates::default()).admit(Client::Unnamed).is_ok());
+        assert!(addresses(&[], &["10.0.0.0/8"], AddressRates::default()).networks().admit(Client::Unnamed).is_ok());
         // They share one rate, which is not the proxy's.
         assert!(rules.take(Client::Unnamed, Class::System).is_ok());
         assert!(rules.take(Client::Unnamed, Class::System).is_err());
@@ -265,11 +270,11 @@ mod tests {
     #[test]
     fn only_permitted_addresses_come_in() {
         let all = addresses(&[], &[], AddressRates::default());
-        assert!(all.admit(at("1.2.3.4")).is_ok());
+        assert!(all.networks().admit(at("1.2.3.4")).is_ok());
         let some = addresses(&["127.0.0.0/8", "fd00::/8"], &[], AddressRates::default());
-        assert!(some.admit(at("127.0.0.1")).is_ok());
-        assert!(some.admit(at("fd00::1")).is_ok());
-        assert!(matches!(some.admit(at("1.2.3.4")), Err(Error::AddressForbidden)));
+        assert!(some.networks().admit(at("127.0.0.1")).is_ok());
+        assert!(some.networks().admit(at("fd00::1")).is_ok());
+        assert!(matches!(some.networks().admit(at("1.2.3.4")), Err(Error::AddressForbidden)));
     }
 
     #[test]

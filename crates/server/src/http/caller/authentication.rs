@@ -19,6 +19,7 @@ use std::{
 use axum::http::{HeaderMap, header::AUTHORIZATION};
 use consensus::env::Env;
 use papaya::HashMap;
+use rustc_hash::FxBuildHasher;
 use sha2::{Digest, Sha256};
 use state::{
     api_keys::{Caller, Entity, Limits, Operator, Role, WhenFull},
@@ -110,7 +111,8 @@ pub(crate) struct Callers {
     env: Arc<dyn Env>,
     root_hashes: Vec<ApiKeyHash>,
     root: Arc<KnownCaller>,
-    known: HashMap<ApiKeyHash, Arc<KnownCaller>>,
+    /// Only valid keys get in, and nobody chooses their hashes, so a quick hasher is safe.
+    known: HashMap<ApiKeyHash, Arc<KnownCaller>, FxBuildHasher>,
     /// Looked into only when an entry of `known` is made.
     rates: Arc<Buckets>,
     /// As above.
@@ -130,7 +132,7 @@ impl Callers {
             scope_in_flight: None,
             control_version: 0,
         };
-        Self { env, root_hashes, root: Arc::new(root), known: HashMap::new(), rates, in_flight: Mutex::default() }
+        Self { env, root_hashes, root: Arc::new(root), known: HashMap::default(), rates, in_flight: Mutex::default() }
     }
 
     /// Who presents the key in these headers.
@@ -287,9 +289,7 @@ fn presented(headers: &HeaderMap) -> Result<&str, Error> {
         Some(_) => return Err(Error::Unauthorized(MALFORMED)),
         None => text,
     };
-    // A header's value holds no other ASCII that is invisible. These searches take a word at a time.
-    let is_visible = key.is_ascii() && !key.as_bytes().contains(&b' ') && !key.as_bytes().contains(&b'\t');
-    let well_formed = (1..=KEY_BYTES_MAX).contains(&key.len()) && is_visible;
+    let well_formed = (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
     if values.next().is_some() || !well_formed {
         return Err(Error::Unauthorized(MALFORMED));
     }
