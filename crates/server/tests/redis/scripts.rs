@@ -91,7 +91,7 @@ fn a_script_that_does_not_end_is_stopped_wherever_it_hides() {
         "for _ in string.gmatch(string.rep('a', 50000), '.*.*.*b') do end",
         "while true do string.rep('x', 1000000) end",
         "while true do pcall(string.rep, 'x', 1e9) end",
-        "while true do load(function() return 'while true do end ' end) end",
+        "while true do load(function() while true do end end) end",
         "while true do pcall(redis.call, 'GET', KEYS[1]) end",
         "while true do pcall(cjson.encode, {{{1, 2, 3}}}) end",
     ] {
@@ -122,6 +122,7 @@ fn memory_and_replies_are_bounded() {
             // Much memory, or long, on a slow machine.
             "-ERR the script took too ",
         ),
+        ("return load(function() return 'while true do end ' end)", "-ERR the script took too "),
         ("local s = 'x' while true do s = s .. s end", "-ERR the script took too much memory"),
         (
             "local s = string.rep('x', 1000000) local t = {} for i = 1, 1000 do t[i] = s end return t",
