@@ -23,14 +23,14 @@ use crate::node::{cache_group::Cache, lease::held::HeldLease, peer_service::Peer
 
 mod admin;
 mod clear;
-mod expiry;
 mod read;
 mod sightings;
+mod ttl;
 mod write;
 
-pub(crate) use expiry::Place;
 pub(crate) use read::{AnyReader, BothStores, Consistency};
 pub(crate) use sightings::Sightings;
+pub(crate) use ttl::Place;
 pub(crate) use write::{Request, Store, Transacted, Written};
 
 /// Why a verb was not carried out.

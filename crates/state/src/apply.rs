@@ -17,7 +17,6 @@ mod expire;
 mod fence;
 mod level;
 mod operators;
-mod overdue;
 mod precheck;
 mod recover;
 mod registry;
