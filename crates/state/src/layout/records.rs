@@ -223,8 +223,8 @@ impl Record for RegistryState {
 
 /// The record's stored form.
 pub(crate) fn encode<R: Record>(record: &R) -> Vec<u8> {
-    // postcard adds byte by byte: most records, an account above all, fit without growing.
-    let mut row = Vec::with_capacity(64);
+    // postcard adds byte by byte: most records, the applied row and an account above all, fit without growing.
+    let mut row = Vec::with_capacity(512);
     row.push(R::VERSION);
     postcard::to_extend(record, row).expect("our records hold nothing that postcard refuses, and a Vec grows")
 }

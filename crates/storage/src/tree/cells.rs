@@ -27,6 +27,7 @@ pub(super) struct Cells<'a> {
 }
 
 impl<'a> Cells<'a> {
+    #[inline]
     pub(super) fn new(page: &'a [u8]) -> Self {
         let (head, rest) = page.split_at(HEAD_BYTES);
         let (head, _) = head.as_chunks();
@@ -47,6 +48,7 @@ impl<'a> Cells<'a> {
     }
 
     /// The key at `slot` without the prefix.
+    #[inline]
     pub(super) fn suffix(self, slot: usize) -> &'a [u8] {
         self.run(slot..slot + 1)
     }
@@ -62,6 +64,7 @@ impl<'a> Cells<'a> {
     }
 
     /// The value of the key at `slot`, in a page that has values.
+    #[inline]
     pub(super) fn value(self, slot: usize) -> &'a [u8] {
         self.run(self.value_at(slot)..self.value_at(slot + 1))
     }
@@ -81,7 +84,7 @@ impl<'a> Cells<'a> {
         let (mut low, mut high) = (0, self.keys);
         while low < high {
             let middle = low.midpoint(high);
-            match self.suffix(middle).cmp(suffix) {
+            match compare(self.suffix(middle), suffix) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Equal => return Ok(middle),
                 Ordering::Greater => high = middle,
@@ -111,11 +114,13 @@ impl<'a> Cells<'a> {
     }
 
     /// Where a string begins.
+    #[inline]
     pub(super) fn offset(self, string: usize) -> usize {
         string.checked_sub(1).map_or(0, |former| u32::from_le_bytes(self.ends[former]) as usize)
     }
 
     /// Strings as they lie one behind the other.
+    #[inline]
     pub(super) fn run(self, strings: Range<usize>) -> &'a [u8] {
         &self.strings[self.offset(strings.start)..self.offset(strings.end)]
     }
@@ -136,6 +141,15 @@ impl<'a> Cells<'a> {
     /// The values of the keys at `slots`, if the page has any.
     pub(super) fn values(self, slots: Range<usize>) -> impl Iterator<Item = Pieces<'a>> + Clone {
         (self.value_at(slots.start)..self.value_at(slots.end)).map(move |string| [self.run(string..string + 1), &[]])
+    }
+}
+
+/// After their shared prefix, keys often differ in the first byte. That spares a call of `memcmp`.
+#[inline]
+fn compare(a: &[u8], b: &[u8]) -> Ordering {
+    match (a, b) {
+        ([a, ..], [b, ..]) if a != b => a.cmp(b),
+        _ => a.cmp(b),
     }
 }
 

@@ -206,10 +206,16 @@ impl Draft<'_> {
 
     /// Where `strings` end, after so many bytes have been added and removed before them.
     fn ends(&mut self, cells: Cells<'_>, strings: Range<usize>, added: usize, removed: usize) {
+        let old = cells.ends(strings);
+        let (new, rest) = mem::take(&mut self.0).split_at_mut(old.len());
+        self.0 = rest;
         if added == removed {
-            self.bytes(cells.ends(strings));
-        } else {
-            strings.for_each(|string| self.number(cells.offset(string + 1) + added - removed));
+            return new.copy_from_slice(old);
+        }
+        // A leaf of short rows has hundreds. Without a check for each, the compiler moves several at once.
+        let shift = added.wrapping_sub(removed) as u32;
+        for (new, old) in new.as_chunks_mut().0.iter_mut().zip(old.as_chunks().0) {
+            *new = u32::from_le_bytes(*old).wrapping_add(shift).to_le_bytes();
         }
     }
 }
