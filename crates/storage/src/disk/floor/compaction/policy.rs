@@ -23,6 +23,9 @@ const KEPT_FREE_BYTES: u64 = 128 << 20;
 /// [`RUNS_MERGED`].
 const LATE_RUNS: usize = 14;
 
+/// Nor does it pause when the upper runs have half the size of the bottom, and more than a few checkpoints write.
+const LATE_BYTES_MIN: u64 = 256 << 20;
+
 #[derive(Debug)]
 pub(super) enum Step<'a> {
     /// Merge these upper runs, of which the newest is 0.
@@ -75,6 +78,10 @@ struct Weight {
 }
 
 impl Weight {
+    fn is_late(&self) -> bool {
+        self.upper >= LATE_BYTES_MIN.max(self.bottom / 2)
+    }
+
     fn of(floor: &Floor) -> Self {
         let bottom = floor.bottom_bytes();
         let bottom_rows: u64 = floor.bottom.iter().map(|run| run.info.rows).sum();
@@ -87,9 +94,9 @@ impl Weight {
     }
 }
 
-/// Whether compaction has fallen behind, so that look-ups ask many runs.
+/// Whether compaction has fallen behind, so that look-ups ask many runs, or overwritten rows may take much room.
 pub(in crate::disk) fn is_late(floor: &Floor) -> bool {
-    floor.upper.len() >= LATE_RUNS
+    floor.upper.len() >= LATE_RUNS || Weight::of(floor).is_late()
 }
 
 /// The newest runs beside each other that are similar in size. A run counts as at least as large as all newer ones, so
@@ -128,6 +135,14 @@ mod tests {
         assert_eq!(mib(&[48, 192, 192, 192, 192]), Some(1..5));
         assert_eq!(mib(&[0, 0, 0, 1, 1, 1, 4]), None);
         assert_eq!(mib(&[48, 0, 48, 0]), Some(0..4), "small ones between large ones");
+    }
+
+    #[test]
+    fn upper_runs_that_take_much_room_are_merged_without_pauses() {
+        let is_late = |upper, bottom| Weight { upper: upper * MIB, removed: 0, bottom: bottom * MIB }.is_late();
+        assert!(!is_late(96, 10), "two checkpoints of a small store");
+        assert!(!is_late(400, 1_200), "a pass is under way");
+        assert!(is_late(600, 1_200));
     }
 
     /// However the sizes come, there are never many runs, and no row is written often.
