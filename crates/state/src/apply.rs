@@ -157,12 +157,7 @@ impl<E: Engine> Shared<E> {
         batches: impl Iterator<Item = &'a Batch>,
         bytes_max: usize,
     ) -> Result<Prefetched<E::View>, Fault> {
-        let writes = batches
-            .flat_map(|batch| &batch.commands)
-            .filter_map(|command| Request::of(self.keyspace, command))
-            .flat_map(|Request { data, .. }| data.writes.iter().map(|write| (data.scope, write.key())));
-        let keys = writes.map(|(scope, key)| layout::value_key(self.keyspace, scope, key.as_bytes()));
-        Ok(Prefetched::look_up(self.engine.checkpointed(), keys, bytes_max)?)
+        Ok(Prefetched::look_up(self.engine.checkpointed(), written_rows(self.keyspace, batches), bytes_max)?)
     }
 
     /// The part of [`StateMachine::install`] that takes long, for a thread that may block: the engine's content is
@@ -229,6 +224,11 @@ impl<'a, E: Engine> Applying<'a, E> {
             control_version,
             applied,
         }
+    }
+
+    /// Lets the engine look up together the rows that tenants' writes of `batches` are about, up to so many bytes.
+    pub fn prefetch<'b>(&mut self, batches: impl Iterator<Item = &'b Batch>, bytes_max: usize) -> Result<(), Fault> {
+        self.rows.prefetch(written_rows(self.next.keyspace, batches), bytes_max)
     }
 
     /// Applies one entry, and answers one outcome a command, in order. After a fault, drop this and stop the node.
@@ -326,6 +326,15 @@ impl<'a, E: Engine> Applying<'a, E> {
         }
         Ok(())
     }
+}
+
+/// The keys of the rows that tenants' writes of `batches` are about.
+fn written_rows<'a>(keyspace: Keyspace, batches: impl Iterator<Item = &'a Batch>) -> impl Iterator<Item = Vec<u8>> {
+    batches
+        .flat_map(|batch| &batch.commands)
+        .filter_map(move |command| Request::of(keyspace, command))
+        .flat_map(|Request { data, .. }| data.writes.iter().map(|write| (data.scope, write.key())))
+        .map(move |(scope, key)| layout::value_key(keyspace, scope, key.as_bytes()))
 }
 
 /// What comes of a command that is refused for its condition alone, as `read` shows it; see [`Reader::refusal`].

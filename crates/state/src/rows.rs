@@ -79,6 +79,10 @@ impl<T: Transaction> Rows<T> {
         &self.transaction
     }
 
+    pub(crate) fn prefetch(&mut self, keys: impl Iterator<Item = Vec<u8>>, bytes_max: usize) -> Result<(), Fault> {
+        Ok(self.transaction.prefetch(keys, bytes_max)?)
+    }
+
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
         Ok(self.transaction.get(key)?)
     }

@@ -7,7 +7,7 @@
 //! 3. What a commit means for durability is the engine's own: nothing for [`crate::memory`], the next
 //!    checkpoint for [`crate::disk`], since the Raft log is the write-ahead log.
 
-use std::sync::Arc;
+use std::{sync::Arc, task::Poll};
 
 use crate::prefetch::Prefetched;
 
@@ -112,6 +112,12 @@ pub trait Read {
 
 /// A consistent picture of the whole map, at the commit that was the last when it was taken.
 pub trait View: Read + Clone + Send + Sync + 'static {
+    /// As [`Read::get`], but where that would wait for the disk, this only begins to read. So the disk can work on many
+    /// keys at once. A later [`Read::get`] finds the value.
+    fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
+        self.get(key).map(Poll::Ready)
+    }
+
     /// The keys of `range` in ascending order, without the first `offset`, which cost less than those that are taken. An error
     /// among them is not passed over. Long values are not read, but for those that earlier versions wrote.
     fn keys(&self, range: KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + Send + '_;
@@ -121,6 +127,12 @@ pub trait View: Read + Clone + Send + Sync + 'static {
 pub trait Transaction: Read + Send {
     /// A point to come back to with [`Transaction::rollback`].
     type Savepoint;
+
+    /// Tells of keys that are going to be read. An engine may look them up together, and keep up to `bytes_max` of them.
+    fn prefetch(&mut self, keys: impl Iterator<Item = Vec<u8>>, bytes_max: usize) -> Result<()> {
+        let _ = (keys, bytes_max);
+        Ok(())
+    }
 
     /// Sets `key` to `value`. Both are copied to where they belong, as a rule into memory that is there already.
     fn put(&mut self, key: &[u8], value: &[u8]);
@@ -171,8 +183,8 @@ pub trait Engine: Send + Sync + 'static {
     /// Begins the one transaction. Waits while another is open.
     fn begin(&self) -> Self::Transaction<'_>;
 
-    /// As [`Engine::begin`], with rows that were looked up ahead. It is never wrong to: those that are not what is durable any
-    /// more are of no use. An engine in which nothing takes long to look up has none for them.
+    /// As [`Engine::begin`], with rows that were looked up ahead. Stale ones are ignored. So are all by an engine in
+    /// which nothing takes long to look up.
     fn begin_with(&self, ahead: Prefetched<Self::View>) -> Self::Transaction<'_> {
         drop(ahead);
         self.begin()

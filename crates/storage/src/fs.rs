@@ -5,7 +5,7 @@
 pub mod faulty;
 mod os;
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, path::Path, sync::Arc, task::Poll};
 
 pub use os::OsDisk;
 
@@ -58,6 +58,11 @@ pub trait File: Send + Sync + std::fmt::Debug + 'static {
     fn len(&self) -> io::Result<u64>;
     /// Fills `out` from `offset`, or fails with `UnexpectedEof`.
     fn read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<()>;
+    /// As [`File::read_exact_at`], if that takes no waiting for the device. Otherwise the device begins to read, and the answer
+    /// is [`Poll::Pending`]. A file that cannot tell the difference waits.
+    fn poll_read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<Poll<()>> {
+        self.read_exact_at(out, offset).map(Poll::Ready)
+    }
     /// Writes all of `data` at `offset`.
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()>;
     /// Cuts or extends the file; new bytes read as zero, with no space behind them.

@@ -1,33 +1,46 @@
-//! Rows that are looked up ahead of the transaction that asks for them, beside the one before it.
+//! Rows that are looked up ahead of the transaction that asks for them: together, or on another thread.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
     fmt,
+    task::Poll,
 };
 
 use crate::engine::{Bytes, Result, View};
 
+/// About as many as a transaction has under load.
+const ROWS_EXPECTED: usize = 28;
+
 /// What a [checkpoint](crate::Engine::checkpointed) holds at some keys, for [`crate::Engine::begin_with`].
 pub struct Prefetched<V> {
     durable: V,
-    rows: HashMap<Box<[u8]>, Option<Bytes>>,
+    rows: HashMap<Vec<u8>, Option<Bytes>>,
 }
 
 impl<V: View> Prefetched<V> {
-    /// Looks `keys` up in `durable`, one after the other, as long as keys and values have `bytes_max` bytes together at most.
-    /// Those behind are left to the transaction.
+    /// Looks `keys` up in `durable`, as long as keys and values have `bytes_max` bytes together at most. The rest is left to
+    /// the transaction. The disk is asked for all rows before any is waited for.
     ///
     /// # Errors
     /// What looking them up fails with.
     pub fn look_up(durable: V, keys: impl Iterator<Item = Vec<u8>>, bytes_max: usize) -> Result<Self> {
-        let mut rows = HashMap::new();
-        let mut bytes = 0;
+        let (mut rows, mut pending, mut bytes) = (HashMap::with_capacity(ROWS_EXPECTED), Vec::new(), 0);
+        let mut has_room = |key: &[u8], value: &Option<Bytes>| {
+            bytes += key.len() + value.as_ref().map_or(0, |value| value.len());
+            bytes <= bytes_max
+        };
         for key in keys {
-            let key_bytes = key.len();
-            let Entry::Vacant(row) = rows.entry(key.into_boxed_slice()) else { continue };
+            let Entry::Vacant(row) = rows.entry(key) else { continue };
+            match durable.poll_get(row.key())? {
+                Poll::Ready(value) if has_room(row.key(), &value) => _ = row.insert(value),
+                Poll::Ready(_) => break,
+                Poll::Pending => pending.push(row.into_key()),
+            }
+        }
+        for key in pending {
+            let Entry::Vacant(row) = rows.entry(key) else { continue };
             let value = durable.get(row.key())?;
-            bytes += key_bytes + value.as_ref().map_or(0, |value| value.len());
-            if bytes > bytes_max {
+            if !has_room(row.key(), &value) {
                 break;
             }
             row.insert(value);

@@ -11,15 +11,12 @@
 
 use std::{io, sync::Arc};
 
-use openraft::{
-    EntryPayload,
-    storage::{RaftLogReader, RaftLogStorage},
-};
+use openraft::storage::{RaftLogReader, RaftLogStorage};
 use state::apply::Shared;
 use storage::{Engine, Prefetched};
 
 use crate::{
-    apply::state_machine::Machine,
+    apply::state_machine::{Machine, PREFETCH_BYTES_MAX, batch},
     env::{self, Env},
     types::{Entry, TypeConfig},
 };
@@ -27,8 +24,6 @@ use crate::{
 /// The most entries of a piece: some thousand commands where many clients write at once. A piece also has no more bytes
 /// than a read of the log may have.
 const PIECE_ENTRIES_MAX: u64 = 256;
-/// The most bytes of rows that are looked up for a piece: the rows may be far longer than the piece.
-const AHEAD_BYTES_MAX: usize = 8 << 20;
 
 /// How much was applied.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -108,11 +103,8 @@ impl<R: RaftLogReader<TypeConfig>, E: Engine> Pieces<R, E> {
         if entries.is_empty() {
             return Ok(None);
         }
-        let batches = entries.iter().filter_map(|entry| match &entry.payload {
-            EntryPayload::Normal(proposal) => Some(&*proposal.0),
-            EntryPayload::Blank | EntryPayload::Membership(_) => None,
-        });
-        let ahead = self.shared.look_ahead(batches, AHEAD_BYTES_MAX).map_err(io::Error::other)?;
+        let batches = entries.iter().filter_map(batch);
+        let ahead = self.shared.look_ahead(batches, PREFETCH_BYTES_MAX).map_err(io::Error::other)?;
         Ok(Some((entries, ahead)))
     }
 }
@@ -150,7 +142,7 @@ mod tests {
 
     use futures_util::stream;
     use openraft::{
-        OptionalSend,
+        EntryPayload, OptionalSend,
         entry::RaftEntry as _,
         storage::{IOFlushed, RaftStateMachine},
     };

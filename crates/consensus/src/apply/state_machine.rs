@@ -18,6 +18,7 @@ use state::{
     Fault,
     applied::Applied,
     apply::{Applying, Payload, Shared, StateMachine},
+    command::Batch,
     outcome::Outcome,
     query::Reader,
 };
@@ -40,6 +41,9 @@ use crate::{
 
 /// Commands that one transaction takes before it is committed and its proposers are answered.
 const COMMANDS_PER_TRANSACTION_MAX: usize = 4_096;
+
+/// The most bytes of rows that are looked up ahead for one transaction: they may be far longer than its commands.
+pub(super) const PREFETCH_BYTES_MAX: usize = 8 << 20;
 /// A transaction that takes longer has to read from the disk, and the next one may take as long. Heartbeats are due
 /// every 50 ms.
 const SLOW: Duration = Duration::from_millis(5);
@@ -144,7 +148,11 @@ impl<E: Engine> Machine<E> {
     ) -> Result<(), Fault> {
         let mut transaction = match ahead {
             Some(ahead) => self.inner.begin_with(ahead),
-            None => self.inner.begin(),
+            None => {
+                let mut transaction = self.inner.begin();
+                transaction.prefetch(chunk.iter().filter_map(|(entry, _)| batch(entry)), PREFETCH_BYTES_MAX)?;
+                transaction
+            }
         };
         let mut answers = Vec::with_capacity(chunk.len());
         let mut applied = Vec::with_capacity(chunk.len());
@@ -199,10 +207,15 @@ fn apply_entry<E: Engine>(transaction: &mut Applying<'_, E>, entry: &Entry) -> R
     }
 }
 
+/// The commands of an entry that has any.
+pub(super) fn batch(entry: &Entry) -> Option<&Batch> {
+    let EntryPayload::Normal(proposal) = &entry.payload else { return None };
+    Some(&proposal.0)
+}
+
 /// When an entry was proposed, and in which term.
 fn stamp(entry: &Entry) -> Option<(u64, u64)> {
-    let EntryPayload::Normal(proposal) = &entry.payload else { return None };
-    Some((entry.log_id.leader_id.term, proposal.0.time_unix_ms))
+    Some((entry.log_id.leader_id.term, batch(entry)?.time_unix_ms))
 }
 
 fn meta_of<V: View>(reader: &Reader<V>) -> io::Result<SnapshotMeta> {

@@ -25,13 +25,13 @@ mod upper_run;
 mod varint;
 mod write;
 
-use std::{collections::BTreeMap, path::Path, sync::Arc};
+use std::{collections::BTreeMap, path::Path, sync::Arc, task::Poll};
 
 use self::{
     block::Payload,
     filter::KeyHash,
     long_values::{LongValue, LongValues},
-    run::{FoundRow, Run},
+    run::{FoundRow, Run, Wait, waited},
 };
 pub(super) use self::{
     scan::{FloorScan, Found, Held},
@@ -72,19 +72,31 @@ impl Floor {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.look_up(key, Wait::Yes).map(waited)
+    }
+
+    /// As [`View::poll_get`](crate::View::poll_get). It does wait for long values, and for the file of an earlier version.
+    pub(super) fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
+        self.look_up(key, Wait::No)
+    }
+
+    fn look_up(&self, key: &[u8], wait: Wait) -> Result<Poll<Option<Bytes>>> {
         let hash = KeyHash::of(key);
-        for run in self.upper.iter().filter(|run| run.may_have(hash)) {
-            if let Some(row) = run.get(key)? {
-                return self.value(key, &row);
+        let redb = self.redb.as_ref().filter(|redb| *redb.start <= *key);
+        let bottom = self.bottom_run(key).filter(|_| redb.is_none()).map(|at| &self.bottom[at]);
+        for run in self.upper.iter().filter(|run| run.may_have(hash)).chain(bottom) {
+            match run.get(key, wait)? {
+                Poll::Ready(Some(row)) => return self.value(key, &row).map(Poll::Ready),
+                Poll::Ready(None) => {}
+                Poll::Pending => return Ok(Poll::Pending),
             }
         }
-        if let Some(redb) = self.redb.as_ref().filter(|redb| *redb.start <= *key) {
-            return redb.floor.get(key);
-        }
-        match self.bottom_run(key).map(|at| self.bottom[at].get(key)).transpose()?.flatten() {
-            Some(row) => self.value(key, &row),
-            None => Ok(None),
-        }
+        redb.map_or(Ok(None), |redb| redb.floor.get(key)).map(Poll::Ready)
+    }
+
+    /// Whether its runs have no more than so many bytes.
+    pub(super) fn fits_into(&self, bytes: u64) -> bool {
+        self.upper.iter().chain(&self.bottom).try_fold(bytes, |left, run| left.checked_sub(run.info.bytes)).is_some()
     }
 
     fn bottom_bytes(&self) -> u64 {

@@ -1,6 +1,6 @@
 //! What a reader sees: a layer of recent changes, perhaps one that is on its way to the disk, and the floor.
 
-use std::{iter::Peekable, sync::Arc};
+use std::{iter::Peekable, sync::Arc, task::Poll};
 
 use super::floor::{Floor, FloorScan, Found, Held};
 use crate::{
@@ -8,7 +8,9 @@ use crate::{
     tree::{Change, Range, Tree},
 };
 
+mod key_filter;
 mod living;
+use key_filter::KeyFilter;
 use living::next_living;
 
 /// So many removed rows one behind the other are gone through one by one; from then on it is cheaper to
@@ -19,6 +21,8 @@ const REMOVALS_MAX: usize = 64;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layer {
     changes: Tree,
+    /// Knows all keys of `changes`.
+    filter: Option<KeyFilter>,
     /// How many changes there are.
     rows: u64,
     /// Keys and values of `changes`.
@@ -26,7 +30,19 @@ pub(super) struct Layer {
 }
 
 impl Layer {
+    /// An empty layer that is going to be asked mostly for keys that it does not have.
+    pub(super) fn filtered() -> Self {
+        Self { filter: Some(KeyFilter::new()), ..Self::default() }
+    }
+
+    fn get(&self, key: &[u8]) -> Option<Change> {
+        if self.filter.as_ref().is_none_or(|filter| filter.may_have(key)) { self.changes.get(key) } else { None }
+    }
+
     pub(super) fn set(&mut self, key: &[u8], change: Option<&[u8]>) {
+        if let Some(filter) = &self.filter {
+            filter.insert(key);
+        }
         let key_bytes = key.len() as u64;
         self.bytes += key_bytes + change.map_or(0, |value| value.len() as u64);
         self.rows += 1;
@@ -38,6 +54,9 @@ impl Layer {
 
     /// Notes that `keys`, which ascend, are absent.
     pub(super) fn hide_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        if let Some(filter) = &self.filter {
+            keys.iter().for_each(|key| filter.insert(key.as_ref()));
+        }
         let former = self.changes.hide_run(keys);
         self.bytes += keys.iter().map(|key| key.as_ref().len() as u64).sum::<u64>();
         self.bytes -= former.bytes;
@@ -88,8 +107,8 @@ impl Layers {
 
     /// What is known of `key` above the floor.
     pub(super) fn change(&self, key: &[u8]) -> Option<Change> {
-        let frozen = || self.frozen.as_ref().and_then(|frozen| frozen.changes.get(key));
-        self.active.changes.get(key).or_else(frozen)
+        let frozen = || self.frozen.as_ref().and_then(|frozen| frozen.get(key));
+        self.active.get(key).or_else(frozen)
     }
 
     /// The rows of `range`, one after the other.
@@ -146,6 +165,10 @@ impl Read for DiskView {
 }
 
 impl View for DiskView {
+    fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
+        self.0.change(key).map_or_else(|| self.0.floor.poll_get(key), |change| Ok(Poll::Ready(change)))
+    }
+
     fn keys(&self, range: KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + Send + '_ {
         self.0.merge(&range, offset).map(|row| row.map(|(key, _)| key))
     }

@@ -57,6 +57,17 @@ pub struct Options {
     pub cache_bytes: usize,
 }
 
+impl Options {
+    /// Whether the cache is too small for `floor`. Only then are prefetching and a filter for the layers worth their cost.
+    fn is_large(&self, floor: &Floor) -> bool {
+        !floor.fits_into(self.cache_bytes as u64)
+    }
+
+    fn empty_layer_above(&self, floor: &Floor) -> Layer {
+        if self.is_large(floor) { Layer::filtered() } else { Layer::default() }
+    }
+}
+
 impl Default for Options {
     fn default() -> Self {
         Self { cache_bytes: 64 << 20 }
@@ -67,6 +78,7 @@ impl Default for Options {
 #[derive(Debug)]
 pub struct DiskEngine {
     store: Store,
+    options: Options,
     published: ArcSwap<Layers>,
     writer: MovableLock,
     /// Whose turn it is to write what is in memory.
@@ -86,7 +98,8 @@ impl DiskEngine {
         Ok(Self {
             compaction: Compaction::new(floor.clone())?,
             store,
-            published: ArcSwap::from_pointee(durable(floor)),
+            options,
+            published: ArcSwap::from_pointee(Layers { active: options.empty_layer_above(&floor), frozen: None, floor }),
             writer: MovableLock::default(),
             checkpointer: Arc::default(),
             installer: Mutex::default(),
@@ -96,6 +109,7 @@ impl DiskEngine {
 
     /// Moves the active layer to where a checkpoint takes it from. None when nothing has changed.
     fn freeze(&self) -> Option<Layer> {
+        let active = self.options.empty_layer_above(&self.published.load().floor);
         let _turn = self.writer.take();
         let now = self.published.load();
         if now.active.is_empty() {
@@ -103,7 +117,7 @@ impl DiskEngine {
         }
         let frozen = now.active.clone();
         self.progress.begin();
-        let layers = Layers { active: Layer::default(), frozen: Some(frozen.clone()), floor: now.floor.clone() };
+        let layers = Layers { active, frozen: Some(frozen.clone()), floor: now.floor.clone() };
         self.published.store(Arc::new(layers));
         Some(frozen)
     }

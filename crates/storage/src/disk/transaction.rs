@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    DiskEngine,
+    DiskEngine, durable,
     layers::{DiskView, Layer, Layers},
 };
 use crate::{
@@ -53,6 +53,16 @@ impl Read for DiskTransaction<'_> {
 
 impl Transaction for DiskTransaction<'_> {
     type Savepoint = DiskSavepoint;
+
+    fn prefetch(&mut self, keys: impl Iterator<Item = Vec<u8>>, bytes_max: usize) -> Result<()> {
+        if !self.engine.options.is_large(&self.layers.floor) {
+            return Ok(());
+        }
+        let floor = DiskView(Arc::new(durable(self.layers.floor.clone())));
+        let unchanged = keys.filter(|key| self.layers.change(key).is_none());
+        self.ahead = Some(Prefetched::look_up(floor, unchanged, bytes_max)?);
+        Ok(())
+    }
 
     fn put(&mut self, key: &[u8], value: &[u8]) {
         self.layers.active.set(key, Some(value));

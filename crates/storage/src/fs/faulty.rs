@@ -16,6 +16,7 @@ use std::{
     io::{self, ErrorKind},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::Poll,
 };
 
 use self::inode::Inode;
@@ -332,6 +333,11 @@ impl File for FaultyFile {
         let end = start.checked_add(out.len()).ok_or(ErrorKind::UnexpectedEof)?;
         out.copy_from_slice(content.get(start..end).ok_or(ErrorKind::UnexpectedEof)?);
         Ok(())
+    }
+
+    /// Reads at odd offsets would have to wait.
+    fn poll_read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<Poll<()>> {
+        if offset.is_multiple_of(2) { self.read_exact_at(out, offset).map(Poll::Ready) } else { Ok(Poll::Pending) }
     }
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {

@@ -2,15 +2,16 @@
 
 use std::{
     fs::{self, DirBuilder, OpenOptions},
-    io,
+    io::{self, IoSliceMut},
     os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt},
     path::Path,
     sync::Arc,
+    task::Poll,
 };
 
 use rustix::{
     fs::{Advice, FallocateFlags, fadvise, fallocate, statvfs},
-    io::{Errno, retry_on_intr},
+    io::{Errno, ReadWriteFlags, preadv2, retry_on_intr},
 };
 
 use super::{Disk, File};
@@ -81,6 +82,15 @@ impl File for OsFile {
 
     fn read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<()> {
         self.0.read_exact_at(out, offset)
+    }
+
+    fn poll_read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<Poll<()>> {
+        match preadv2(&self.0, &mut [IoSliceMut::new(out)], offset, ReadWriteFlags::NOWAIT) {
+            Ok(bytes) if bytes == out.len() => Ok(Poll::Ready(())),
+            Ok(_) | Err(Errno::AGAIN) => Ok(Poll::Pending),
+            // Not every file system knows the flag. A real error comes again.
+            Err(_) => self.read_exact_at(out, offset).map(Poll::Ready),
+        }
     }
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
@@ -159,6 +169,20 @@ mod tests {
         file.read_exact_at(&mut out, 0).unwrap();
         assert_eq!(&out, b"content\0\0");
         assert_eq!(file.read_exact_at(&mut out, 4999).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[test]
+    fn a_read_that_does_not_wait_is_whole_or_pending() {
+        let root = tempfile::tempdir().unwrap();
+        let file = OsDisk.create(&root.path().join("file")).unwrap();
+        file.write_all_at(&[7; 20_000], 0).unwrap();
+        file.sync_data().unwrap();
+        file.drop_cache().unwrap();
+        let mut out = [0; 9_000];
+        assert!(file.poll_read_exact_at(&mut out, 100).unwrap().is_pending() || out == [7; 9_000]);
+        file.read_exact_at(&mut [0; 20_000], 0).unwrap();
+        assert!(file.poll_read_exact_at(&mut out, 100).unwrap().is_ready() && out == [7; 9_000]);
+        assert!(!matches!(file.poll_read_exact_at(&mut out, 19_999), Ok(Poll::Ready(()))), "past the end");
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod corruption;
 mod faulty_disk;
 mod measure;
 mod model;
+mod prefetch;
 mod promises;
 mod removed_ranges;
 mod space;

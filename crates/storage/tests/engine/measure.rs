@@ -141,5 +141,16 @@ fn random_rows() {
         assert!(view.keys(range, 100_000).take(100).all(|row| row.is_ok()));
     });
     println!("{scans:.0} pages of 100 keys/s, {offset:.0} at an offset of 100,000");
+    let updates = per_second(BATCH_ROWS as u64 / 16, || {
+        let keys = [(); 16].map(|()| key(random.next() % rows));
+        let mut transaction = engine.begin();
+        transaction.prefetch(keys.iter().map(|key| key.to_vec()), usize::MAX).unwrap();
+        for key in keys {
+            let value = transaction.get(&key).unwrap().unwrap();
+            transaction.put(&key, &value);
+        }
+        transaction.commit().unwrap();
+    });
+    println!("{:.0} rows/s read and written, 16 in each transaction", 16.0 * updates);
     println!("memory: {} MiB", proc_number("status", "VmRSS:") / 1024);
 }

@@ -38,6 +38,7 @@ enum Step {
     Put(Bytes, Bytes),
     Delete(Bytes),
     Get(Bytes),
+    Prefetch(Vec<Bytes>, usize),
     Savepoint,
     Rollback,
     Scan(KeyRange),
@@ -69,6 +70,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         8 => (keys(), values()).prop_map(|(key, value)| Step::Put(key, value)),
         4 => keys().prop_map(Step::Delete),
         4 => keys().prop_map(Step::Get),
+        1 => (vec(keys(), 0..30), 0usize..20_000).prop_map(|(keys, bytes_max)| Step::Prefetch(keys, bytes_max)),
         1 => Just(Step::Savepoint),
         1 => Just(Step::Rollback),
         1 => ranges().prop_map(Step::Scan),
@@ -163,6 +165,9 @@ impl<E: Engine> History<E> {
                     model.remove(key);
                 }
                 Step::Get(key) => assert_eq!(transaction.get(key).unwrap().as_ref(), model.get(key)),
+                Step::Prefetch(keys, bytes_max) => {
+                    transaction.prefetch(keys.iter().map(|key| key.to_vec()), *bytes_max).unwrap()
+                }
                 Step::Savepoint => savepoints.push((transaction.savepoint(), model.clone())),
                 Step::Rollback => {
                     if let Some((savepoint, then)) = savepoints.pop() {
@@ -221,7 +226,9 @@ impl<E: Engine> History<E> {
 }
 
 fn open(disk: &FaultyDisk) -> DiskEngine {
-    DiskEngine::open(Arc::new(disk.clone()), Path::new("/store"), Options { cache_bytes: 256 << 10 }).unwrap()
+    // Only a store that is larger than its cache prefetches, so some lives have none.
+    let cache_bytes = if disk.syncs().is_multiple_of(2) { 0 } else { 256 << 10 };
+    DiskEngine::open(Arc::new(disk.clone()), Path::new("/store"), Options { cache_bytes }).unwrap()
 }
 
 /// A disk engine, which may die and come back.

@@ -110,7 +110,8 @@ impl BlockBuilder {
     /// How long the prefix is if `key` is added.
     fn shared_bytes(&self, key: &[u8]) -> usize {
         let Some(first) = self.first_key() else { return key.len() };
-        first.iter().zip(key).take(self.prefix_bytes).take_while(|(a, b)| a == b).count()
+        let prefix = &first[..self.prefix_bytes];
+        if key.starts_with(prefix) { prefix.len() } else { prefix.iter().zip(key).take_while(|(a, b)| a == b).count() }
     }
 
     /// Appends the block to `out`, and begins the next one.

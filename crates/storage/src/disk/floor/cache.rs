@@ -1,6 +1,13 @@
-//! The blocks that were read last, in memory.
+//! The blocks that are read most, in memory.
+//!
+//! To keep a block and evict another costs about as much as to read it from the operating system's memory. In a store that
+//! is larger than the cache, most blocks would be evicted before their next use. So a block of rows is kept only when it
+//! is read again soon.
 
-use std::hash::{BuildHasher, Hasher};
+use std::{
+    hash::{BuildHasher, Hasher},
+    sync::atomic::{AtomicU32, Ordering},
+};
 
 use quick_cache::{
     OptionsBuilder, Weighter,
@@ -15,11 +22,33 @@ const SHARDS: usize = 16;
 /// What a block takes beside its bytes.
 const ENTRY_BYTES: u64 = 100;
 
+/// About so many blocks are remembered that were read and not kept.
+const RECENT_BLOCKS: usize = 8192;
+
+/// Whether the cache keeps a block that was read.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Admission {
+    Always,
+    WhenReadAgain,
+    Never,
+}
+
+impl Admission {
+    /// For a block with so many levels below it. One that leads to others is needed for each of them.
+    pub(super) fn at(height: u32) -> Self {
+        if height == 0 { Self::WhenReadAgain } else { Self::Always }
+    }
+}
+
 /// Where a block is: the run's number, and the offset in its file.
 pub(super) type BlockId = (u64, u64);
 
 /// Bounded in bytes. Scans do not push out what is read again and again.
-pub(super) struct BlockCache(Cache<BlockId, Block, ByBytes, FixedHash>);
+pub(super) struct BlockCache {
+    blocks: Cache<BlockId, Block, ByBytes, FixedHash>,
+    /// One half of a block's hash, at the place that the other half chooses.
+    recent: Box<[AtomicU32]>,
+}
 
 impl BlockCache {
     pub(super) fn new(bytes: usize) -> Self {
@@ -29,21 +58,33 @@ impl BlockCache {
             .estimated_items_capacity(bytes / BLOCK_BYTES)
             .build()
             .expect("both capacities are given");
-        Self(Cache::with_options(options, ByBytes, FixedHash, DefaultLifecycle::default()))
+        let blocks = Cache::with_options(options, ByBytes, FixedHash, DefaultLifecycle::default());
+        Self { blocks, recent: (0..RECENT_BLOCKS).map(|_| AtomicU32::new(0)).collect() }
     }
 
     pub(super) fn get(&self, id: BlockId) -> Option<Block> {
-        self.0.get(&id)
+        self.blocks.get(&id)
     }
 
-    pub(super) fn insert(&self, id: BlockId, block: Block) {
-        self.0.insert(id, block);
+    pub(super) fn offer(&self, id: BlockId, block: &Block, admission: Admission) {
+        let is_kept = match admission {
+            Admission::Always => true,
+            Admission::WhenReadAgain => {
+                let hash = FixedHash.hash_one(id);
+                let mark = (hash >> 32) as u32;
+                self.recent[hash as usize % RECENT_BLOCKS].swap(mark, Ordering::Relaxed) == mark
+            }
+            Admission::Never => false,
+        };
+        if is_kept {
+            self.blocks.insert(id, block.clone());
+        }
     }
 }
 
 impl std::fmt::Debug for BlockCache {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("BlockCache").field("bytes", &self.0.weight()).finish_non_exhaustive()
+        formatter.debug_struct("BlockCache").field("bytes", &self.blocks.weight()).finish_non_exhaustive()
     }
 }
 
@@ -83,5 +124,23 @@ impl Hasher for Mix {
 
     fn finish(&self) -> u64 {
         self.0
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocks_that_are_read_again_are_kept_and_none_that_is_read_once() {
+        let (cache, block) = (BlockCache::new(64 << 20), Block::parse([0; 6].into()).unwrap());
+        for read in 0..20_000 {
+            cache.offer((1, read % 100 * 4_100), &block, Admission::WhenReadAgain);
+            cache.offer((2, read * 4_100), &block, Admission::WhenReadAgain);
+        }
+        let kept = (0..100).filter(|read| cache.get((1, read * 4_100)).is_some()).count();
+        assert!(kept > 90, "{kept} of 100");
+        assert_eq!(cache.blocks.len(), kept);
     }
 }

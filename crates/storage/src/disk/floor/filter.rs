@@ -22,42 +22,48 @@ impl KeyHash {
 
 /// The filter of one run. Its bytes are a format.
 #[derive(Debug)]
-pub(super) struct Filter(Vec<u8>);
+pub(super) struct Filter(Vec<Group>);
+
+#[derive(Clone, Copy, Debug)]
+#[repr(align(64))]
+struct Group([u8; GROUP_BYTES]);
 
 impl Filter {
     /// An empty filter for up to so many keys. With more it works, and recognizes fewer.
     pub(super) fn for_keys(count: u64) -> Self {
         let groups =
             usize::try_from(count).unwrap_or(usize::MAX / BITS_PER_KEY) * BITS_PER_KEY / GROUP_BITS as usize + 1;
-        Self(vec![0; groups * GROUP_BYTES])
+        Self(vec![Group([0; GROUP_BYTES]); groups])
     }
 
     /// A filter that was stored. None when that cannot be.
-    pub(super) fn from_bytes(bytes: Vec<u8>) -> Option<Self> {
-        (!bytes.is_empty() && bytes.len().is_multiple_of(GROUP_BYTES)).then_some(Self(bytes))
+    pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (groups, rest) = bytes.as_chunks();
+        (!groups.is_empty() && rest.is_empty()).then(|| Self(groups.iter().copied().map(Group).collect()))
     }
 
-    pub(super) fn as_bytes(&self) -> &[u8] {
-        &self.0
+    pub(super) fn into_bytes(self) -> Vec<u8> {
+        self.0.iter().flat_map(|group| group.0).collect()
     }
 
     pub(super) fn insert(&mut self, key: KeyHash) {
         let group = self.group(key);
         for bit in bits(key) {
-            self.0[group + bit as usize / 8] |= 1 << (bit % 8);
+            self.0[group].0[bit as usize / 8] |= 1 << (bit % 8);
         }
     }
 
     /// Whether the run may have the key: always true when it has.
     pub(super) fn may_have(&self, key: KeyHash) -> bool {
-        let group = self.group(key);
-        bits(key).all(|bit| self.0[group + bit as usize / 8] & 1 << (bit % 8) != 0)
+        let Group(group) = &self.0[self.group(key)];
+        // Without a branch for each bit, the processor fetches the groups of several filters at once.
+        bits(key).fold(1, |all, bit| all & group[bit as usize / 8] >> (bit % 8)) == 1
     }
 
-    /// Where the key's group begins.
+    /// Which group has the key's bits.
     fn group(&self, KeyHash(hash): KeyHash) -> usize {
-        let groups = (self.0.len() / GROUP_BYTES) as u64;
-        (((hash >> 32) * groups) >> 32) as usize * GROUP_BYTES
+        let groups = self.0.len() as u64;
+        (((hash >> 32) * groups) >> 32) as usize
     }
 }
 
@@ -87,6 +93,7 @@ mod tests {
     fn the_bytes_are_a_format() {
         let mut filter = Filter::for_keys(100);
         (0..100_u64).for_each(|number| filter.insert(KeyHash::of(&number.to_be_bytes())));
-        assert_eq!((filter.as_bytes().len(), xxh3_64(filter.as_bytes())), (192, 9_864_243_194_213_763_470));
+        let bytes = filter.into_bytes();
+        assert_eq!((bytes.len(), xxh3_64(&bytes)), (192, 9_864_243_194_213_763_470));
     }
 }

@@ -10,12 +10,12 @@
 mod cursor;
 mod writer;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc, task::Poll};
 
 pub(super) use self::{cursor::RunCursor, writer::RunWriter};
 use super::{
     block::{Block, Payload},
-    cache::BlockCache,
+    cache::{Admission, BlockCache},
     filter::{Filter, KeyHash},
 };
 use crate::{
@@ -126,9 +126,10 @@ impl Run {
         if bytes != info.bytes {
             return Err(corrupt(&path, format_args!("it has {bytes} bytes, not {}", info.bytes)));
         }
-        let root = parse(read(&*file, &path, info.root)?, &path)?;
+        let read = |address| read(&*file, &path, address, Wait::Yes).map(waited);
+        let root = parse(read(info.root)?, &path)?;
         let filter = info.filter.map(|address| {
-            let filter = Filter::from_bytes(read(&*file, &path, address)?.to_vec());
+            let filter = Filter::from_bytes(&read(address)?);
             filter.ok_or_else(|| corrupt(&path, "its filter is none"))
         });
         let first_key = [root.prefix(), root.row(0).0].concat();
@@ -145,43 +146,70 @@ impl Run {
         self.filter.as_ref().is_none_or(|filter| filter.may_have(key))
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<FoundRow>> {
-        let mut block = self.root.clone();
-        for _ in 0..self.info.height {
+    pub(super) fn get(&self, key: &[u8], wait: Wait) -> Result<Poll<Option<FoundRow>>> {
+        let mut below = None;
+        for height in (0..self.info.height).rev() {
+            let block = below.as_ref().unwrap_or(&self.root);
             let (at, is_there) = block.search(key);
-            let Some(child) = (at + usize::from(is_there)).checked_sub(1) else { return Ok(None) };
-            block = self.child(&block, child, true)?;
+            let Some(child) = (at + usize::from(is_there)).checked_sub(1) else { return Ok(Poll::Ready(None)) };
+            let address = self.child_info(block, child)?.address;
+            let Poll::Ready(block) = self.block(address, Admission::at(height), wait)? else {
+                return Ok(Poll::Pending);
+            };
+            below = Some(block);
         }
+        let block = below.unwrap_or_else(|| self.root.clone());
         let (at, is_there) = block.search(key);
-        Ok(is_there.then_some(FoundRow { block, at }))
+        Ok(Poll::Ready(is_there.then_some(FoundRow { block, at })))
     }
 
     fn child_info(&self, block: &Block, at: usize) -> Result<Child> {
         Child::from_payload(block.row(at).1).ok_or_else(|| corrupt(&self.path, "a block leads nowhere"))
     }
 
-    /// The block that a row of one above leads to. Whoever reads everything once does not fill the cache.
-    fn child(&self, block: &Block, at: usize, fills_cache: bool) -> Result<Block> {
-        let address = self.child_info(block, at)?.address;
+    /// The block that a row of one above leads to.
+    fn child(&self, block: &Block, at: usize, admission: Admission) -> Result<Block> {
+        self.block(self.child_info(block, at)?.address, admission, Wait::Yes).map(waited)
+    }
+
+    fn block(&self, address: Address, admission: Admission, wait: Wait) -> Result<Poll<Block>> {
         let id = (self.info.number, address.offset);
         if let Some(block) = self.cache.get(id) {
-            return Ok(block);
+            return Ok(Poll::Ready(block));
         }
-        let block = parse(read(&*self.file, &self.path, address)?, &self.path)?;
-        if fills_cache {
-            self.cache.insert(id, block.clone());
-        }
-        Ok(block)
+        let Poll::Ready(bytes) = read(&*self.file, &self.path, address, wait)? else { return Ok(Poll::Pending) };
+        let block = parse(bytes, &self.path)?;
+        self.cache.offer(id, &block, admission);
+        Ok(Poll::Ready(block))
     }
 }
 
-fn read(file: &dyn File, path: &std::path::Path, address: Address) -> Result<Arc<[u8]>> {
+/// Whether a read waits for the device: see [`File::poll_read_exact_at`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Wait {
+    Yes,
+    No,
+}
+
+/// What a read with [`Wait::Yes`] has found.
+pub(super) fn waited<T>(read: Poll<T>) -> T {
+    let Poll::Ready(found) = read else { unreachable!("a read that waits is never pending") };
+    found
+}
+
+fn read(file: &dyn File, path: &std::path::Path, address: Address, wait: Wait) -> Result<Poll<Arc<[u8]>>> {
     // A wrong length is not worth its memory: the address itself was checked.
     let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, address.bytes as usize).collect();
     let place = Arc::get_mut(&mut bytes).expect("nobody else has it yet");
-    file.read_exact_at(place, address.offset).map_err(unreadable(path))?;
+    let read = match wait {
+        Wait::Yes => file.read_exact_at(place, address.offset).map(Poll::Ready),
+        Wait::No => file.poll_read_exact_at(place, address.offset),
+    };
+    if read.map_err(unreadable(path))?.is_pending() {
+        return Ok(Poll::Pending);
+    }
     if crc32c::crc32c(&bytes) == address.checksum {
-        Ok(bytes)
+        Ok(Poll::Ready(bytes))
     } else {
         Err(corrupt(path, format_args!("the checksum at {} does not fit", address.offset)))
     }

@@ -1,6 +1,7 @@
 //! Lengths in as few bytes as they need: seven bits each, the lowest first (LEB128).
 
 /// Appends `number`.
+#[inline]
 pub(super) fn write(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -10,6 +11,7 @@ pub(super) fn write(mut number: u64, out: &mut Vec<u8>) {
 }
 
 /// Takes a number off the front of `bytes`; none when there is no valid one.
+#[inline]
 pub(super) fn read(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0_u64;
     for shift in (0..u64::BITS).step_by(7) {

@@ -2,7 +2,10 @@
 
 use super::{FoundRow, Run};
 use crate::{
-    disk::floor::block::{Block, Payload},
+    disk::floor::{
+        block::{Block, Payload},
+        cache::Admission,
+    },
     engine::Result,
 };
 
@@ -33,7 +36,7 @@ impl<'a> RunCursor<'a> {
             let (at, is_there) = block.search(start);
             // Where it is less than all, the first row follows.
             let child = (at + usize::from(is_there)).saturating_sub(1);
-            let below = self.run.child(&block, child, self.fills_cache)?;
+            let below = self.run.child(&block, child, self.admission(self.path.len() + 1))?;
             self.path.push((block, child));
             block = below;
         }
@@ -93,6 +96,11 @@ impl<'a> RunCursor<'a> {
         Ok(passed)
     }
 
+    /// Whether the cache keeps a block that lies so many levels below the root.
+    fn admission(&self, depth: usize) -> Admission {
+        if self.fills_cache { Admission::at(self.run.info.height - depth as u32) } else { Admission::Never }
+    }
+
     /// Where a block has come to its end, goes on with the next one.
     fn settle(&mut self) -> Result<()> {
         while self.path.last().is_some_and(|(block, at)| *at == block.count()) {
@@ -106,7 +114,7 @@ impl<'a> RunCursor<'a> {
         }
         while self.path.len() <= self.run.info.height as usize {
             let (block, at) = self.path.last().expect("it was not empty");
-            let below = self.run.child(block, *at, self.fills_cache)?;
+            let below = self.run.child(block, *at, self.admission(self.path.len()))?;
             self.path.push((below, 0));
         }
         let (block, at) = self.path.last().expect("it was not empty");

@@ -80,7 +80,7 @@ impl RunWriter {
         }
         let root = self.write_block(height, rest)?;
         let filter = match self.filter.take() {
-            Some(filter) => Some(append(&mut self.output, filter.as_bytes(), rest)?),
+            Some(filter) => Some(append(&mut self.output, &filter.into_bytes(), rest)?),
             None => None,
         };
         let info = RunInfo {

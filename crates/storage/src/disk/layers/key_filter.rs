@@ -1,0 +1,69 @@
+//! A Bloom filter that grows with a layer: tells of most keys that the layer does not have them.
+//!
+//! In a large store most reads are of rows that have not changed lately. The filter spares them the way through the layer's
+//! tree, of which little is in the processor's caches.
+//!
+//! All clones of a layer share one filter, and bits are never cleared. So it may know keys that a clone does not have, which
+//! costs a look-up. A key is added before its transaction is published, so whoever has the row sees its bits.
+
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Half a MiB: ten bits for each of the 400,000 rows of a usual checkpoint. With more rows it recognizes fewer keys.
+const WORDS: usize = 1 << 16;
+
+#[derive(Clone)]
+pub(super) struct KeyFilter(Arc<[AtomicU64]>);
+
+impl KeyFilter {
+    pub(super) fn new() -> Self {
+        Self((0..WORDS).map(|_| AtomicU64::new(0)).collect())
+    }
+
+    pub(super) fn insert(&self, key: &[u8]) {
+        let (word, bits) = self.place(key);
+        // Each transaction writes some of the same keys. Their words stay in the readers' caches.
+        if word.load(Ordering::Relaxed) & bits != bits {
+            word.fetch_or(bits, Ordering::Relaxed);
+        }
+    }
+
+    /// Always true for a key that was inserted.
+    pub(super) fn may_have(&self, key: &[u8]) -> bool {
+        let (word, bits) = self.place(key);
+        word.load(Ordering::Relaxed) & bits == bits
+    }
+
+    fn place(&self, key: &[u8]) -> (&AtomicU64, u64) {
+        let hash = xxh3_64(key);
+        let bits = hash.to_be_bytes()[..4].iter().fold(0, |bits, byte| bits | 1 << (byte % 64));
+        (&self.0[hash as usize % WORDS], bits)
+    }
+}
+
+impl fmt::Debug for KeyFilter {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("KeyFilter").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_key_of_a_checkpoint_is_found_and_few_others() {
+        let filter = KeyFilter::new();
+        (0..400_000_u32).for_each(|number| filter.insert(&number.to_be_bytes()));
+        assert!((0..400_000_u32).all(|number| filter.may_have(&number.to_be_bytes())));
+        let wrong = (400_000..500_000_u32).filter(|number| filter.may_have(&number.to_be_bytes())).count();
+        assert!(wrong < 3_000, "{wrong} of 100,000");
+    }
+}
