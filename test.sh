@@ -16,7 +16,7 @@ clients=crates/server/tests/redis/clients
 if [ -d "$target/redis-clients/node/node_modules" ]; then
     tools=$(realpath "$target/redis-clients/python/bin")
     # The other programs in Python are older than these checks.
-    typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/backup.py)
+    typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/backup.py bench/large.py)
     "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
     "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"
     (cd $clients && "$tools/mypy" --cache-dir /dev/null .)

@@ -23,7 +23,7 @@ KEPT_KEYS, KEPT_TTL_MS = 10_000_000, 86_400_000
 # Written again before SIGKILL: less than a checkpoint lets gather.
 LOGGED_KEYS = 100_000
 # How long after the filling begins its keys are due: it takes less.
-DUE_AFTER_S = 120
+DUE_AFTER_S = 60
 # What others write meanwhile, and how long.
 OTHERS_RATE, OTHERS_S = 2_000, 6
 needs = ("wrk", "insic")
@@ -97,6 +97,7 @@ def at_once(context: Any, node: Any, store: str, field: str, other: str) -> dict
     with ThreadPoolExecutor(WRITERS) as pool:
         batches = range(0, DUE_KEYS, BATCH_KEYS)
         list(pool.map(lambda first: fill(node.address, store, other, first, due_at), batches))
+    settle(node, context.deadline)
     before = open_loop(context, node, store)
     time.sleep(max(0, due_at - time.monotonic()))
     with ThreadPoolExecutor(1) as pool:

@@ -1,8 +1,24 @@
-"""A large store beside a small one: rates, disk, bytes written, latency, an orderly stop, and a start after SIGKILL"""
+"""A large store beside a small one: rates, disk, bytes written, latency, an orderly stop, and a start after SIGKILL
 
-import json, os, pathlib, signal, subprocess, time
+Each size has a node of its own. They take short turns, so that a machine whose speed changes treats all alike. A node is frozen
+outside of its turns: its checkpoints and merges use its own time, and nobody else's.
+"""
 
-import load, peers
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import time
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+import load
+import peers
 from expiry import resp_port
 from fill import fill_redis, settle
 from operations import named
@@ -11,101 +27,156 @@ from report import Table
 from startup import start
 
 KEYS, KEY_BYTES, VALUE_BYTES, CONNECTIONS = [10_000, 10_000_000], 20, 100, 64
-# Sets at full speed, until what is written to the disk for them has become steady.
-CHURN_S = 120
-OPEN_LOOP_S = 60
+TURN_S = 3
+# By field: the operation, and how many turns it takes. Sets go on until ten million keys have been through a whole merge.
+OPERATIONS = {"set": ("set", 48), "get": ("get", 6), "page": ("iterate 100 after", 3)}
+OPEN_LOOP_S = 45
 BEFORE_END_S = 10
-READS = {"get": "get", "page": "iterate 100 after"}
 needs = ("wrk", "insic")
-COLUMNS = [("keys", "keys", 0), ("sets/s", "set", 0), ("gets/s", "get", 0), ("pages of 100 keys/s", "page", 0),
-           ("disk, of the data", "disk", 2), ("bytes written for each byte set", "written", 1), ("p99.9 ms of sets at half the rate", "p999", 2),
-           ("stop after SIGTERM, s", "stop", 2), ("start after that, s", "start", 2), ("start after SIGKILL, s", "restart", 2),
-           ("resident, MiB", "resident_mib", 0)]
+RATES = [("keys", "keys", 0), ("sets/s", "set", 0), ("gets/s", "get", 0), ("pages of 100 keys/s", "page", 0),
+         ("bytes read from the disk for a set", "set_read", 0), ("for a get", "get_read", 0)]
+COSTS = [("keys", "keys", 0), ("disk, of the data", "disk", 2), ("bytes written for each byte set", "written", 1),
+         ("resident at most, MiB", "resident_mib", 0), ("p99.9 ms of sets at half the rate", "p999", 1), ("of a bare timer meanwhile", "timer", 1),
+         ("stop after SIGTERM, s", "stop", 2), ("start after that, s", "start", 2), ("start after SIGKILL, s", "restart", 2)]
 
 
-def estimate(arguments):
-    counts = arguments.keys or KEYS
-    return sum(count / 100_000 + CHURN_S + 2 * arguments.seconds + OPEN_LOOP_S + 4 * BEFORE_END_S for count in counts)
+class Store:
+    """A node with so many keys, and what was found of it."""
+
+    def __init__(self, context: Any, count: int, stack: contextlib.ExitStack) -> None:
+        self.count, self.home = count, context.scratch / str(count)
+        self.home.mkdir()
+        self.node = stack.enter_context(peers.One("insid", self.home))
+        stack.callback(self.send, signal.SIGCONT)
+        self.client = load.Client(self.home, context.deadline)
+        self.row: dict[str, float] = {"keys": count}
+        self.requests: Counter[str] = Counter()
+        self.written_bytes = 0
+        fill_redis(resp_port(self.home), count, VALUE_BYTES, context.deadline, self.node.api_keys[0])
+        settle(self.node, context.deadline)
+        self.send(signal.SIGSTOP)
+
+    def send(self, kind: signal.Signals) -> None:
+        self.node.processes[0].child.send_signal(kind)
+
+    def files(self) -> list[Path]:
+        return list((self.home / "insid" / "store").iterdir())
+
+    @contextlib.contextmanager
+    def turn(self) -> Iterator[None]:
+        before = device_written_bytes(self.home)
+        self.send(signal.SIGCONT)
+        yield
+        self.send(signal.SIGSTOP)
+        self.written_bytes += device_written_bytes(self.home) - before
 
 
-def run(context):
-    rows = []
+def estimate(arguments: Any) -> float:
+    turns = sum(turns for _, turns in OPERATIONS.values())
+    return sum(count / 100_000 + turns * TURN_S + OPEN_LOOP_S + 4 * BEFORE_END_S for count in arguments.keys or KEYS)
+
+
+def run(context: Any) -> list[Table]:
+    stores: list[Store] = []
     try:
-        for count in context.arguments.keys or KEYS:
-            rows.append({"keys": count})
-            measure(context, count, rows[-1])
+        with contextlib.ExitStack() as stack:
+            stores.extend(Store(context, count, stack) for count in context.arguments.keys or KEYS)
+            in_turns(stores, "set")
+            for store in stores:
+                weigh(context, store)
+            in_turns(stores, "get")
+            in_turns(stores, "page")
+            for store in stores:
+                with store.turn():
+                    store.row |= open_loop(context, store)
+                    store.row["resident_mib"] = store.node.resident_bytes("VmHWM") / (1 << 20)
+                    store.row |= ends(context, store)
     except OutOfTime:
         context.note("The time was over before all was measured.")
-    ratios = {field: rows[-1][field] / rows[0][field] for _, field, _ in COLUMNS if all(row.get(field) for row in (rows[0], rows[-1]))}
-    columns = [(heading, field, digits) for heading, field, digits in COLUMNS]
-    return [Table(f"{CONNECTIONS} connections, values of {VALUE_BYTES} bytes", columns, rows),
-            Table("The last to the first", [(heading, field, 2) for heading, field, _ in columns], [ratios])]
+    rows = [store.row for store in stores]
+    ratios = [{"keys": row["keys"]} | {field: row[field] / former[field] for field in OPERATIONS if field in row} for former, row in pairwise(rows)]
+    return [Table(f"{CONNECTIONS} connections, values of {VALUE_BYTES} bytes", RATES, rows),
+            Table("To the size before", RATES[:1] + [(field, field, 2) for field in OPERATIONS], ratios), Table("Costs", COSTS, rows)]
 
 
-def measure(context, count, row):
-    """Adds what it finds to `row` one by one."""
-    scratch = context.scratch / str(count)
-    scratch.mkdir()
-    client = load.Client(scratch, context.deadline)
-    with peers.One("insid", scratch) as node:
-        fill_redis(resp_port(scratch), count, VALUE_BYTES, context.deadline, node.api_keys[0])
-        settle(node, context.deadline)
-        written_before = device_written_bytes(scratch)
-        churn = client.run(node, named("set"), count, VALUE_BYTES, CONNECTIONS, CHURN_S)
-        settle(node, context.deadline)
-        row["set"] = churn["rate"]
-        given = churn["requests"] * (KEY_BYTES + VALUE_BYTES)
-        row["written"] = (device_written_bytes(scratch) - written_before) / given
-        data = scratch / "insid"
-        row["disk"] = disk_bytes(data / "store") / (count * (KEY_BYTES + VALUE_BYTES))
-        for field, name in READS.items():
-            row[field] = client.run(node, named(name), count, VALUE_BYTES, CONNECTIONS, context.arguments.seconds)["rate"]
-        row["resident_mib"] = node.resident_bytes() / (1 << 20)
-        print(f"  {row}", flush=True)
-        row["p999"] = open_loop_ms(context, node, count, int(row["set"] / 2))
-        row["stop"] = ended_under_load(context, node, scratch, count, signal.SIGTERM)
-        row["start"] = start(node, data, {})
-        ended_under_load(context, node, scratch, count, signal.SIGKILL)
-        row["restart"] = start(node, data, {})
-    print(f"  {row}", flush=True)
+def in_turns(stores: list[Store], field: str) -> None:
+    """Measures one operation. The files are read first: some machines drop from memory what a frozen node does not use."""
+    name, turns = OPERATIONS[field]
+    found: dict[Store, list[dict[str, float]]] = {store: [] for store in stores}
+    for store in reversed(stores):
+        subprocess.run(["cat", *store.files()], stdout=subprocess.DEVNULL, check=True)
+    for store in stores * turns:
+        with store.turn():
+            found[store].append(store.client.run(store.node, named(name), store.count, VALUE_BYTES, CONNECTIONS, TURN_S))
+    for store, runs in found.items():
+        store.requests[field] = requests = sum(int(run["requests"]) for run in runs)
+        store.row[field] = requests / sum(run["seconds"] for run in runs)
+        store.row[f"{field}_read"] = sum(run["disk_read_bytes"] * run["requests"] for run in runs) / requests
+        print(f"  {name}, {store.count:,} keys: {store.row[field]:,.0f}/s", flush=True)
 
 
-def open_loop_ms(context, node, count, rate):
-    """The p99.9 of sets that are due at this rate. They go to as many keys of their own."""
+def weigh(context: Any, store: Store) -> None:
+    """What the sets have cost on the disk: the room right after them, and what is written until merging rests."""
+    pair_bytes = KEY_BYTES + VALUE_BYTES
+    store.row["disk"] = sum(path.stat().st_blocks * 512 for path in store.files()) / (store.count * pair_bytes)
+    with store.turn():
+        settle(store.node, context.deadline)
+    store.row["written"] = store.written_bytes / (store.requests["set"] * pair_bytes)
+
+
+def open_loop(context: Any, store: Store) -> dict[str, float]:
+    """The p99.9 in ms of sets that are due at half the peak rate. They go to as many keys of their own."""
     if context.deadline.is_past(OPEN_LOOP_S):
         raise OutOfTime
-    keys = context.scratch / "insic.keys"
-    keys.write_text("\n".join(node.api_keys) + "\n")
-    command = [program("insic"), "--json", "--url", f"http://{node.address}", "bench", "--op", "set", "--no-fill", "--keys", count,
+    keys = store.home / "insic.keys"
+    keys.write_text("\n".join(store.node.api_keys) + "\n")
+    command = [program("insic"), "--json", "--url", f"http://{store.node.address}", "bench", "--op", "set", "--no-fill", "--keys", store.count,
                "--value-size", VALUE_BYTES, "--connections", CONNECTIONS, "--api-keys-file", keys, "--duration", f"{OPEN_LOOP_S}s",
-               "--rate", rate]
-    return json.loads(output(command, 10 * OPEN_LOOP_S))["latency_us"]["p99_9"] / 1e3
+               "--rate", int(store.row["set"] / 2)]
+    settle(store.node, context.deadline)
+    with ThreadPoolExecutor(1) as pool:
+        timer = pool.submit(timer_lateness_ms, OPEN_LOOP_S)
+        return {"p999": json.loads(output(command, 10 * OPEN_LOOP_S))["latency_us"]["p99_9"] / 1e3, "timer": timer.result()}
 
 
-def device_written_bytes(folder):
+def timer_lateness_ms(seconds: int, rate: int = 200) -> float:
+    """The p99.9 of how late a thread wakes that only sleeps. It shows when the whole machine stalls."""
+    began, late = time.monotonic(), []
+    for tick in range(seconds * rate):
+        due = began + tick / rate
+        time.sleep(max(0, due - time.monotonic()))
+        late.append(time.monotonic() - due)
+    return sorted(late)[int(len(late) * 0.999)] * 1e3
+
+
+def ends(context: Any, store: Store) -> dict[str, float]:
+    data = store.home / "insid"
+    found = {"stop": ended_under_load(context, store, signal.SIGTERM), "start": start(store.node, data, {})}
+    ended_under_load(context, store, signal.SIGKILL)
+    return found | {"restart": start(store.node, data, {})}
+
+
+def device_written_bytes(folder: Path) -> int:
     """What was written to the disk under this folder so far, by anybody. What the kernel counts for a process is too much where
     the page cache has large folios: each write then counts as a whole one."""
     device = os.stat(folder).st_dev
-    sectors_written = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6]
+    sectors_written = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6]
     return int(sectors_written) * 512
 
 
-def disk_bytes(folder):
-    """What the files take, in whole blocks."""
-    return sum(path.stat().st_blocks * 512 for path in pathlib.Path(folder).iterdir())
-
-
-def ended_under_load(context, node, scratch, count, kind):
+def ended_under_load(context: Any, store: Store, kind: signal.Signals) -> float:
     """Ends the node while it takes sets. Answers how many seconds that took."""
-    path = load.script(scratch, node, named("set"), count, VALUE_BYTES)
+    node = store.node
+    path = load.script(store.home, node, named("set"), store.count, VALUE_BYTES)
     wrk = subprocess.Popen([str(word) for word in load.wrk_command(node.address, path, CONNECTIONS, 86_400)], env=ENVIRONMENT,
-                           stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=end_with_parent)
+                           stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+                           preexec_fn=end_with_parent)  # noqa: PLW1509 - no other thread runs now
     try:
         time.sleep(BEFORE_END_S)
         if context.deadline.is_past():
             raise OutOfTime
         began = time.monotonic()
-        node.processes[0].child.send_signal(kind)
+        store.send(kind)
         node.processes[0].child.wait(120)
         return time.monotonic() - began
     finally:
