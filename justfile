@@ -2,11 +2,11 @@
 _default:
     @just --list
 
-# The whole gate, as CI runs it: format, lints, docs, tests.
-test:
-    ./test.sh
+# Format, lints, docs and tests, as CI runs them: both stages, or `gate` or `long`.
+test *STAGE:
+    ./test.sh {{STAGE}}
 
-# The second stage of CI, after the gate and as root: package, image, manifests, alerts, drill. See deploy/README.md.
+# The last stage of CI, after the gate and as root: package, image, manifests, alerts, drill. See deploy/README.md.
 test-deploy *CHECKS:
     deploy/install-tools.sh
     deploy/test.sh {{CHECKS}}

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The whole gate: what a change must pass, here and in CI. Needs cargo and a C compiler.
+# What a change must pass, here and in CI: the gate, and then the long runs. `./test.sh gate` and `./test.sh long` run one stage.
+# Needs cargo and a C compiler.
 #
 # Cargo compiles a dependency again for each set of features. So each step selects the whole workspace with its dev-dependencies
 # (`--examples` does that for the docs), and the instructions are counted on the program that the tests have run.
@@ -10,33 +11,61 @@ target=${CARGO_TARGET_DIR:-target}
 # piece. No failure shows the line tables of debug information.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1 CARGO_PROFILE_DEV_DEBUG=0
 
-cargo fmt --all --check
-cargo clippy --workspace --all-targets --locked -- -D warnings
-clients=crates/server/tests/redis/clients
-if [ -d "$target/redis-clients/node/node_modules" ]; then
-    tools=$(realpath "$target/redis-clients/python/bin")
-    # The other programs in Python are older than these checks.
-    typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/backup.py bench/large.py)
-    "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
-    "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"
-    (cd $clients && "$tools/mypy" --cache-dir /dev/null .)
-    (cd "$target/redis-clients/node" && npm run --silent lint)
-else
-    echo "NOT CHECKED: the programs in Python and JavaScript (needs $clients/install.sh $target/redis-clients)" >&2
-fi
-RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --examples \
-    --bin insic --bin insid --bin insidb-overload --bin insidb-sim
-# One test a process and a time limit for each where nextest is there; plain cargo otherwise.
-if cargo nextest --version >/dev/null 2>&1; then
-    cargo nextest run --workspace --tests --locked
+# Seeds of the simulator, and rounds of faults under load.
+long_runs='package(insidb-sim) & test(/^seeds::/)
+    | package(insidb-server) & (binary(soak) | binary(faults) | binary(redis) & test(/^clients::/))'
+
+has_nextest() {
+    cargo nextest --version >/dev/null 2>&1
+}
+
+# Runs the tests of a filter, each with a process and a time limit of its own.
+run_tests() {
+    cargo nextest run --workspace --tests --locked --filterset "$1"
     if command -v python3 >/dev/null; then .ci/slowest.py target/nextest/default/junit.xml; fi
-else
-    cargo test --workspace --tests --locked
-fi
-cargo test --workspace --doc --locked
-# How many instructions the hot paths take: counts, where seconds would say little.
-if command -v valgrind >/dev/null && command -v python3 >/dev/null; then
-    bench/instructions.py --insid "$target/debug/insid"
-else
-    echo "NOT COUNTED: the instructions of the hot paths (bench/instructions.py needs valgrind and python3)" >&2
-fi
+}
+
+lint() {
+    cargo fmt --all --check
+    cargo clippy --workspace --all-targets --locked -- -D warnings
+    clients=crates/server/tests/redis/clients
+    if [ -d "$target/redis-clients/node/node_modules" ]; then
+        tools=$(realpath "$target/redis-clients/python/bin")
+        # The other programs in Python are older than these checks.
+        typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/backup.py bench/large.py)
+        "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
+        "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"
+        (cd $clients && "$tools/mypy" --cache-dir /dev/null .)
+        (cd "$target/redis-clients/node" && npm run --silent lint)
+    else
+        echo "NOT CHECKED: the programs in Python and JavaScript (needs $clients/install.sh $target/redis-clients)" >&2
+    fi
+    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --examples \
+        --bin insic --bin insid --bin insidb-overload --bin insidb-sim
+}
+
+gate() {
+    lint
+    if has_nextest; then run_tests "not ($long_runs)"; else cargo test --workspace --tests --locked; fi
+    cargo test --workspace --doc --locked
+    # How many instructions the hot paths take: counts, where seconds would say little.
+    if command -v valgrind >/dev/null && command -v python3 >/dev/null; then
+        bench/instructions.py --insid "$target/debug/insid"
+    else
+        echo "NOT COUNTED: the instructions of the hot paths (bench/instructions.py needs valgrind and python3)" >&2
+    fi
+    echo "The gate has passed after $SECONDS s."
+}
+
+case ${1:-all} in
+gate) gate ;;
+long)
+    has_nextest || { echo "test.sh: the long runs alone need cargo-nextest; without it the gate includes them" >&2; exit 2; }
+    run_tests "$long_runs"
+    ;;
+all)
+    gate
+    if has_nextest; then run_tests "$long_runs"; fi
+    ;;
+*) echo "usage: ./test.sh [gate | long]" >&2; exit 2 ;;
+esac
