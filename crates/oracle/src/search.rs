@@ -358,7 +358,26 @@ impl Search {
                 }
             }
         }
+        for n in &fitting {
+            steps += self.forestall(place, *n, horizon, open);
+        }
         fitting.into_iter().for_each(|n| open.push(self.done(place, n)));
+        steps
+    }
+
+    /// If `n` is the expiry of what the register holds, a swap or an addition without an outcome may come before it. A blind
+    /// write can as well come after it. Answers how many steps that took.
+    fn forestall(&self, place: &Place, n: usize, horizon: u64, open: &mut Open) -> usize {
+        if place.content.map(Request::Expire) != Some(self.answered[n].request) {
+            return 0;
+        }
+        let (chains, steps) = self.unknowns.chains(Goal::Not(place.content), place, horizon, usize::MAX);
+        for chain in chains {
+            if let [change @ (Request::Cas { .. } | Request::Bump(_))] = *chain.requests {
+                let after = Place { used: chain.used, content: change.apply(place.content).0, ..place.clone() };
+                open.push(self.done(&after, n));
+            }
+        }
         steps
     }
 

@@ -91,6 +91,16 @@ fn what_has_no_answer_may_be_done_late_or_never() {
 }
 
 #[test]
+fn a_write_without_an_answer_may_change_a_value_before_it_expires() {
+    let expiry = || answered(4, 5, Request::Expire(1), Answer::Done);
+    for change in [Request::Cas { old: 1, new: 2 }, Request::Bump(1)] {
+        is_good(&[set(0, 1, 1), unanswered(2, change), expiry(), get(6, 7, Some(2))]);
+        is_bad(&[set(0, 1, 1), expiry(), unanswered(6, change), get(7, 8, Some(2))]);
+        is_bad(&[set(0, 1, 1), unanswered(2, change), expiry(), get(6, 7, None), get(8, 9, Some(2))]);
+    }
+}
+
+#[test]
 fn stale_reads_lost_writes_and_doubled_bumps_are_found() {
     // A stale read, from another node.
     is_bad(&[set(0, 1, 1), set(2, 3, 2), get(4, 5, Some(1))]);

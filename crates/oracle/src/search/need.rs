@@ -57,7 +57,11 @@ impl Needs {
                     }
                 }
                 (Request::SetNx(_), Answer::Met(false)) => needs.refuted_absence = last,
-                (Request::Expire(value), _) => needs.mention(Some(value), last),
+                // An expiry is a condition that may have failed.
+                (Request::Expire(value), _) => {
+                    needs.mention(Some(value), last);
+                    needs.refuted.insert(value, last);
+                }
                 // What is cut off at 0 may have been anything before.
                 (Request::Bump(by), Answer::Sum(sum)) if sum == 0 || by < 0 => {
                     needs.mention(Some(0), last);
