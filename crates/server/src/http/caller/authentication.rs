@@ -289,9 +289,8 @@ fn presented(headers: &HeaderMap) -> Result<&str, Error> {
         Some(_) => return Err(Error::Unauthorized(MALFORMED)),
         None => text,
     };
-    // A header holds no other control character than the tab.
-    let is_visible = key.is_ascii() && !key.as_bytes().contains(&b' ') && !key.as_bytes().contains(&b'\t');
-    if values.next().is_some() || !(1..=KEY_BYTES_MAX).contains(&key.len()) || !is_visible {
+    let well_formed = (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
+    if values.next().is_some() || !well_formed {
         return Err(Error::Unauthorized(MALFORMED));
     }
     Ok(key)
