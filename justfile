@@ -31,11 +31,7 @@ deny:
 # What commit b9c4c64 offered keeps working: data directories, requests, commands, settings, and the SDK's interface.
 compat:
     cargo test --workspace --locked --test commands --test insic compat::
-    @if cargo semver-checks --version >/dev/null 2>&1; then \
-        cargo semver-checks --release-type minor --baseline-rev b9c4c64 -p insidb-api -p insidb-client; \
-    else \
-        echo "NOT COMPARED: the SDK's public interface (needs cargo-semver-checks); a program that uses all of it was built" >&2; \
-    fi
+    .ci/sdk-interface.sh
 
 # Kill the server at random moments and check that nothing acknowledged is lost; N rounds.
 crash N="1000":

@@ -42,6 +42,7 @@ lint() {
     fi
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --examples \
         --bin insic --bin insid --bin insidb-overload --bin insidb-sim
+    .ci/sdk-interface.sh
 }
 
 gate() {

@@ -1,5 +1,6 @@
 //! Setting a client up.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,10 @@ pub struct Builder {
     rate_limit_wait: Option<RateLimitWait>,
     tell_ignored: Option<TellIgnored>,
 }
+
+// Programs may take a builder into `catch_unwind`. It only holds its callbacks, and never calls them.
+impl UnwindSafe for Builder {}
+impl RefUnwindSafe for Builder {}
 
 impl Default for Builder {
     fn default() -> Self {

@@ -125,3 +125,10 @@ pub(crate) fn check_names() {
     }
     assert_eq!((path::<Values>(), path::<Cache>()), ("/vs", "/cache"));
 }
+
+#[test]
+fn a_builder_may_be_taken_into_catch_unwind() {
+    let builder = Client::builder().url("http://127.0.0.1:1");
+    assert!(std::panic::catch_unwind(|| builder.clone().build().is_ok()).unwrap());
+    assert!(std::panic::catch_unwind(move || builder.build().is_ok()).unwrap());
+}
