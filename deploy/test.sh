@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The second stage of CI: runs the named checks of deploy/checks, or all. Needs root, and install-tools.sh before it.
+# The last stage of CI: runs the named checks of deploy/checks, or all. Needs root, and install-tools.sh before it.
 #
 #   PROGRAMS       the directory with insid and insic (target/debug)
 #   OLD_PROGRAMS   those of the release before, which the package is upgraded from (the same)
