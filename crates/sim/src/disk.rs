@@ -152,6 +152,11 @@ impl File for LifeFile {
         self.file.len()
     }
 
+    fn has_name(&self) -> io::Result<bool> {
+        self.life.begin()?;
+        self.file.has_name()
+    }
+
     fn read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<()> {
         self.life.begin()?;
         self.file.read_exact_at(out, offset)

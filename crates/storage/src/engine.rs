@@ -219,6 +219,11 @@ pub trait Engine: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Whether compaction has replaced files that still take room. [`Engine::compact`] frees them once no view needs them.
+    fn has_replaced_files(&self) -> bool {
+        false
+    }
+
     /// What waits for the disk: nothing, for an engine without one.
     fn backlog(&self) -> Backlog;
 

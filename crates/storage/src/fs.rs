@@ -56,6 +56,8 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
 pub trait File: Send + Sync + std::fmt::Debug + 'static {
     /// The file's length in bytes.
     fn len(&self) -> io::Result<u64>;
+    /// Whether any directory has the file. After [`Disk::remove`] that is a hard link of somebody else's.
+    fn has_name(&self) -> io::Result<bool>;
     /// Fills `out` from `offset`, or fails with `UnexpectedEof`.
     fn read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<()>;
     /// As [`File::read_exact_at`], if that takes no waiting for the device. Otherwise the device begins to read, and the answer

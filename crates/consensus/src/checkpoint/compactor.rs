@@ -13,6 +13,8 @@ use crate::env;
 
 /// How long to wait after the disk was full.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(5);
+/// How long to wait for readers of replaced files, such as a backup.
+const READERS_RETRY: Duration = Duration::from_millis(250);
 
 /// Compacts after each checkpoint for as long as there is something to do. The task ends when it is aborted, or with the
 /// fault that ends the node.
@@ -27,6 +29,7 @@ impl<E: Engine> Compactor<E> {
         loop {
             self.checkpoints.mark_unchanged();
             match self.source.compact().await {
+                Ok(()) if self.source.engine.has_replaced_files() => tokio::time::sleep(READERS_RETRY).await,
                 Ok(()) => {
                     if self.checkpoints.changed().await.is_err() {
                         // The group has ended, and this task ends with it.

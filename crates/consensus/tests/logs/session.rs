@@ -186,6 +186,11 @@ impl File for SessionFile {
         self.file.len()
     }
 
+    fn has_name(&self) -> io::Result<bool> {
+        let _alive = self.session.living()?;
+        self.file.has_name()
+    }
+
     fn read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<()> {
         let _alive = self.session.living()?;
         self.file.read_exact_at(out, offset)

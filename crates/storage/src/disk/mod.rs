@@ -213,15 +213,16 @@ impl Engine for DiskEngine {
 
     fn compact(&self, pause: Pause<'_>) -> Result<bool> {
         let floor = self.published.load().floor.clone();
-        let install = |change| {
-            let installed = self.install(change, |now| (now.active.clone(), now.frozen.clone()))?;
-            Ok(installed.is_some())
-        };
+        let install = |change| self.install(change, |now| (now.active.clone(), now.frozen.clone()));
         let urgency = if compaction::is_late(&floor) { Urgency::High } else { Urgency::Low };
         match self.compaction.step(&self.store, &floor, install, &mut Pace::new(pause, &|| urgency)) {
             Err(Error::GivenUp) => Ok(false),
             done => done,
         }
+    }
+
+    fn has_replaced_files(&self) -> bool {
+        self.compaction.has_replaced_files()
     }
 
     fn backlog(&self) -> Backlog {

@@ -31,6 +31,19 @@ impl<'a> Pace<'a> {
         if self.rows.is_multiple_of(ROWS_AT_A_STRETCH) {
             self.pause();
         }
+        self.go_on()
+    }
+
+    /// Pauses after a step that took as long as many rows.
+    ///
+    /// # Errors
+    /// [`Error::GivenUp`].
+    pub(super) fn step_done(&mut self) -> Result<()> {
+        self.pause();
+        self.go_on()
+    }
+
+    fn go_on(&self) -> Result<()> {
         if self.is_given_up { Err(Error::GivenUp) } else { Ok(()) }
     }
 }

@@ -15,6 +15,7 @@ use std::{
     ops::Bound,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use redb::{Database, ReadOnlyTable, ReadableDatabase, TableDefinition, TableError};
@@ -29,7 +30,7 @@ use self::{
 use super::error::{corrupt, failed, unreadable};
 use crate::{
     engine::{Bytes, Error, Result},
-    fs::{Disk, sync_found},
+    fs::{Disk, File, sync_found},
 };
 
 type RawBytes = &'static [u8];
@@ -44,6 +45,7 @@ const PIECES: TableDefinition<'static, RawBytes, RawBytes> = TableDefinition::ne
 pub(super) struct RedbFloor {
     rows: ReadOnlyTable<RawBytes, RawBytes>,
     pieces: Option<ReadOnlyTable<RawBytes, RawBytes>>,
+    pub(super) file: Arc<dyn File>,
     path: PathBuf,
     _database: Database,
 }
@@ -56,7 +58,7 @@ impl RedbFloor {
         }
         // It may be a copy that was never synced.
         sync_found(&*file).map_err(failed("sync", path))?;
-        let backend = Backend::new(file).map_err(unreadable(path))?;
+        let backend = Backend::new(file.clone()).map_err(unreadable(path))?;
         guarded(path, || {
             let database = Database::builder()
                 .set_cache_size(cache_bytes)
@@ -70,7 +72,7 @@ impl RedbFloor {
                 Err(TableError::TableDoesNotExist(_)) => None,
                 Err(error) => return Err(redb_error(path, error)),
             };
-            Ok(Self { rows, pieces, path: path.to_owned(), _database: database })
+            Ok(Self { rows, pieces, file, path: path.to_owned(), _database: database })
         })
     }
 

@@ -326,6 +326,10 @@ impl File for FaultyFile {
         Ok(self.begin()?.inode(self.number).content().len() as u64)
     }
 
+    fn has_name(&self) -> io::Result<bool> {
+        Ok(self.begin()?.names.values().any(|number| *number == self.number))
+    }
+
     fn read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<()> {
         let mut state = self.begin()?;
         let content = state.inode(self.number).content();

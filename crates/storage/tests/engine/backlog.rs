@@ -76,6 +76,10 @@ impl File for WatchedFile {
         self.0.len()
     }
 
+    fn has_name(&self) -> io::Result<bool> {
+        self.0.has_name()
+    }
+
     fn read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<()> {
         self.0.read_exact_at(out, offset)
     }

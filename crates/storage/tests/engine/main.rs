@@ -10,6 +10,7 @@ mod model;
 mod prefetch;
 mod promises;
 mod removed_ranges;
+mod replaced_files;
 mod space;
 mod suite;
 mod upgrade;

@@ -9,17 +9,19 @@
 //!   The upper runs go when the pass ends. Until then they hide rows that are equal.
 //! - **The file of an earlier version** is [copied](copy) into the bottom piece by piece.
 //! - After a start, what it has found is [read once](verify) before the bottom changes.
+//! - Files that a step has replaced are [freed bit by bit](replaced).
 
 mod copy;
 mod pass;
 mod policy;
+mod replaced;
 mod upper;
 mod verify;
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 pub(in crate::disk) use self::policy::is_late;
-use self::{pass::Pass, policy::Step, verify::Unverified};
+use self::{pass::Pass, policy::Step, replaced::ReplacedFiles, verify::Unverified};
 use super::{Floor, Store, store::Change};
 use crate::{disk::pace::Pace, engine::Result};
 
@@ -43,12 +45,19 @@ struct State {
     /// The pass that is under way.
     pass: Option<Pass>,
     unverified: Unverified,
+    replaced: ReplacedFiles,
 }
 
 impl Compaction {
     /// Compaction of a store that is being opened.
     pub(in crate::disk) fn new(floor: Arc<Floor>) -> Result<Self> {
-        Ok(Self(Mutex::new(State { pass: None, unverified: Unverified::after_first(floor)? })))
+        let unverified = Unverified::after_first(floor)?;
+        Ok(Self(Mutex::new(State { pass: None, unverified, replaced: ReplacedFiles::default() })))
+    }
+
+    /// Whether replaced files still take room. Waits for the step that is under way.
+    pub(in crate::disk) fn has_replaced_files(&self) -> bool {
+        !self.0.lock().unwrap_or_else(PoisonError::into_inner).replaced.is_empty()
     }
 
     /// Does one step, if any is due: reads `floor` and lets `install` make the result durable. Answers whether it did.
@@ -56,11 +65,15 @@ impl Compaction {
         &self,
         store: &Store,
         floor: &Floor,
-        install: impl FnOnce(Change) -> Result<bool>,
+        install: impl FnOnce(Change) -> Result<Option<Arc<Floor>>>,
         pace: &mut Pace<'_>,
     ) -> Result<bool> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let State { pass, unverified } = &mut *state;
+        let State { pass, unverified, replaced } = &mut *state;
+        if replaced.free_next(pace)? {
+            return Ok(true);
+        }
+        let install = |change| Ok(install(change)?.inspect(|durable| replaced.add(floor, durable)).is_some());
         // What was replaced has no pass any more.
         pass.take_if(|pass| !pass.is_of(floor));
         let in_pass = pass.as_ref().map_or(0, Pass::inputs);

@@ -100,7 +100,7 @@ pub(super) struct Run {
     pub(super) info: RunInfo,
     pub(super) path: PathBuf,
     pub(super) first_key: Vec<u8>,
-    file: Arc<dyn File>,
+    pub(super) file: Arc<dyn File>,
     root: Block,
     filter: Option<Filter>,
     cache: Arc<BlockCache>,

@@ -1,7 +1,7 @@
 //! The directory of the store: opens what its manifest names, writes new files, and replaces the manifest.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
     sync::{
@@ -76,7 +76,7 @@ impl Store {
         let named = floor.files();
         for file in files.iter().filter(|file| is_ours(file)) {
             let path = store.dir.join(file);
-            if !named.contains(&path) {
+            if !named.contains_key(&*path) {
                 store.disk.remove(&path).map_err(failed("remove", &path))?;
             }
         }
@@ -162,10 +162,11 @@ impl Store {
         self.check()?;
         self.noted(self.replace_manifest(next, new_files))?;
         let needed = next.files();
-        let mut doubtful = self.doubtful.lock().unwrap_or_else(PoisonError::into_inner);
-        for path in former.files().into_iter().chain(doubtful.drain(..)).filter(|path| !needed.contains(path)) {
+        let doubtful = std::mem::take(&mut *self.doubtful.lock().unwrap_or_else(PoisonError::into_inner));
+        let paths = former.files().into_keys().chain(doubtful.iter().map(PathBuf::as_path));
+        for path in paths.filter(|path| !needed.contains_key(path)) {
             // Whoever still reads it has it open. Should this fail, the next start removes it.
-            let _ = self.disk.remove(&path);
+            let _ = self.disk.remove(path);
         }
         Ok(())
     }
@@ -243,10 +244,10 @@ fn is_ours(name: &str) -> bool {
 
 impl Floor {
     /// The files that it consists of.
-    fn files(&self) -> BTreeSet<PathBuf> {
-        let runs = self.upper.iter().chain(&self.bottom).map(|run| run.path.clone());
-        let long_values = self.long_values.values().map(|values| values.path.clone());
-        runs.chain(long_values).chain(self.redb.iter().map(|redb| redb.floor.path().to_owned())).collect()
+    pub(super) fn files(&self) -> BTreeMap<&Path, &Arc<dyn File>> {
+        let runs = self.upper.iter().chain(&self.bottom).map(|run| (&*run.path, &run.file));
+        let long_values = self.long_values.values().map(|values| (&*values.path, &values.file));
+        runs.chain(long_values).chain(self.redb.iter().map(|redb| (redb.floor.path(), &redb.floor.file))).collect()
     }
 
     fn manifest(&self, next_number: u64) -> Manifest {
