@@ -31,7 +31,7 @@ use self::{
     block::Payload,
     filter::KeyHash,
     long_values::{LongValue, LongValues},
-    run::{FoundRow, Run, Wait, waited},
+    run::{Run, Wait, waited},
 };
 pub(super) use self::{
     scan::{FloorScan, Found, Held},
@@ -84,9 +84,11 @@ impl Floor {
         let hash = KeyHash::of(key);
         let redb = self.redb.as_ref().filter(|redb| *redb.start <= *key);
         let bottom = self.bottom_run(key).filter(|_| redb.is_none()).map(|at| &self.bottom[at]);
-        for run in self.upper.iter().filter(|run| run.may_have(hash)).chain(bottom) {
-            match run.get(key, wait)? {
-                Poll::Ready(Some(row)) => return self.value(key, &row).map(Poll::Ready),
+        // The filters are asked twice. The first time has no branches, so the processor fetches them all at once.
+        let candidates = self.upper.iter().map(|run| usize::from(run.may_have(hash))).sum();
+        for run in self.upper.iter().filter(|run| run.may_have(hash)).take(candidates).chain(bottom) {
+            match run.get(key, wait, |payload| self.value(key, payload))? {
+                Poll::Ready(Some(value)) => return value.map(Poll::Ready),
                 Poll::Ready(None) => {}
                 Poll::Pending => return Ok(Poll::Pending),
             }
@@ -112,7 +114,7 @@ impl Floor {
     pub(super) fn whole(&self, key: &[u8], held: &Held) -> Result<Bytes> {
         match held {
             Held::Whole(value) => Ok(value.clone()),
-            Held::Row(row) => Ok(self.value(key, row)?.expect("a scan finds no removals")),
+            Held::Row(row) => Ok(self.value(key, row.payload())?.expect("a scan finds no removals")),
             Held::Redb(row) => self.redb_value(key, row),
         }
     }
@@ -122,8 +124,8 @@ impl Floor {
         FloorScan::new(self, range)
     }
 
-    fn value(&self, key: &[u8], row: &FoundRow) -> Result<Option<Bytes>> {
-        match row.payload() {
+    fn value(&self, key: &[u8], payload: Payload<'_>) -> Result<Option<Bytes>> {
+        match payload {
             Payload::Removed | Payload::Gap { .. } => Ok(None),
             Payload::Inline(value) => Ok(Some(value.into())),
             Payload::Long(value) => self.long_value(key, &value).map(Some),

@@ -10,7 +10,7 @@
 //! The prefix is stored once, and the offsets allow a binary search. Lengths in rows are [varints](varint), all other
 //! numbers little-endian. A block takes no row after [`BLOCK_BYTES`], so 2 bytes are enough for an offset.
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
 use super::{long_values::LongValue, varint};
 
@@ -67,6 +67,7 @@ impl<'a> Payload<'a> {
     }
 
     /// Reads a payload that is all of `bytes`.
+    #[inline]
     fn read(mut bytes: &'a [u8]) -> Option<Self> {
         match varint::read(&mut bytes)? {
             TAG_REMOVED if bytes.is_empty() => Some(Self::Removed),
@@ -139,15 +140,22 @@ impl BlockBuilder {
 
 /// A block that was read and checked. A clone shares its bytes.
 #[derive(Clone)]
-pub(super) struct Block {
-    bytes: Arc<[u8]>,
+pub(super) struct Block<B = Arc<[u8]>> {
+    bytes: B,
     offsets_start: usize,
     prefix_start: usize,
 }
 
-impl Block {
+impl Block<&[u8]> {
+    /// A copy that owns its bytes.
+    pub(super) fn to_shared(&self) -> Block {
+        Block { bytes: self.bytes.into(), offsets_start: self.offsets_start, prefix_start: self.prefix_start }
+    }
+}
+
+impl<B: Deref<Target = [u8]>> Block<B> {
     /// Checks that `bytes` are a block: later calls rely on that.
-    pub(super) fn parse(bytes: Arc<[u8]>) -> Option<Self> {
+    pub(super) fn parse(bytes: B) -> Option<Self> {
         let lengths_start = bytes.len().checked_sub(LENGTHS_BYTES)?;
         let (prefix_bytes, count) = bytes[lengths_start..].split_first_chunk::<4>()?;
         let count = usize::from(u16::from_le_bytes(count.try_into().ok()?));
@@ -176,6 +184,18 @@ impl Block {
         self.try_row(at).expect("all rows were checked when the block was read")
     }
 
+    /// What the block knows of `key`.
+    pub(super) fn get(&self, key: &[u8]) -> Option<Payload<'_>> {
+        let (at, is_there) = self.search(key);
+        is_there.then(|| self.row(at).1)
+    }
+
+    /// The last row whose key is not greater than `key`, or else the first.
+    pub(super) fn last_up_to(&self, key: &[u8]) -> usize {
+        let (at, is_there) = self.search(key);
+        (at + usize::from(is_there)).saturating_sub(1)
+    }
+
     /// The first row whose key is not less than `key`, and whether it is equal.
     pub(super) fn search(&self, key: &[u8]) -> (usize, bool) {
         let Some(suffix) = key.strip_prefix(self.prefix()) else {
@@ -198,11 +218,13 @@ impl Block {
         self.split(at).expect("all rows were checked when the block was read").0
     }
 
+    #[inline]
     fn try_row(&self, at: usize) -> Option<(&[u8], Payload<'_>)> {
         let (suffix, payload) = self.split(at)?;
         Some((suffix, Payload::read(payload)?))
     }
 
+    #[inline]
     fn split(&self, at: usize) -> Option<(&[u8], &[u8])> {
         let offset = |at: usize| {
             let place = self.offsets_start + 2 * at;
@@ -283,7 +305,7 @@ mod tests {
         ) {
             let rows: BTreeMap<_, _> =
                 rows.into_iter().map(|(key, payload)| ([&prefix[..], &key].concat(), payload)).collect();
-            let block = Block::parse(built(&rows).into()).unwrap();
+            let block = Block::parse(built(&rows)).unwrap();
             prop_assert_eq!(block.count(), rows.len());
             for (at, (key, payload)) in rows.iter().enumerate() {
                 let (suffix, found) = block.row(at);
@@ -304,7 +326,7 @@ mod tests {
         ) {
             bytes.extend(prefix.to_le_bytes());
             bytes.extend(rows.to_le_bytes());
-            if let Some(block) = Block::parse(bytes.into()) {
+            if let Some(block) = Block::parse(bytes) {
                 (0..block.count()).for_each(|at| assert!(block.row(at).0.len() <= block.bytes()));
                 block.search(b"key");
             }
@@ -318,7 +340,7 @@ mod tests {
             let mut bytes = built(&rows);
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
-            if let Some(block) = Block::parse(bytes.into()) {
+            if let Some(block) = Block::parse(bytes) {
                 (0..block.count()).for_each(|at| assert!(block.row(at).0.len() <= block.bytes()));
                 rows.keys().for_each(|key| assert!(block.search(key).0 <= block.count()));
             }

@@ -6,7 +6,10 @@
 
 use std::{
     hash::{BuildHasher, Hasher},
-    sync::atomic::{AtomicU32, Ordering},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU32, AtomicUsize, Ordering},
+    },
 };
 
 use quick_cache::{
@@ -48,6 +51,9 @@ pub(super) struct BlockCache {
     blocks: Cache<BlockId, Block, ByBytes, FixedHash>,
     /// One half of a block's hash, at the place that the other half chooses.
     recent: Box<[AtomicU32]>,
+    bytes: usize,
+    /// What all [`Loan`]s have of `bytes`.
+    lent_bytes: Mutex<usize>,
 }
 
 impl BlockCache {
@@ -59,14 +65,15 @@ impl BlockCache {
             .build()
             .expect("both capacities are given");
         let blocks = Cache::with_options(options, ByBytes, FixedHash, DefaultLifecycle::default());
-        Self { blocks, recent: (0..RECENT_BLOCKS).map(|_| AtomicU32::new(0)).collect() }
+        let recent = (0..RECENT_BLOCKS).map(|_| AtomicU32::new(0)).collect();
+        Self { blocks, recent, bytes, lent_bytes: Mutex::new(0) }
     }
 
     pub(super) fn get(&self, id: BlockId) -> Option<Block> {
         self.blocks.get(&id)
     }
 
-    pub(super) fn offer(&self, id: BlockId, block: &Block, admission: Admission) {
+    pub(super) fn offer(&self, id: BlockId, admission: Admission, block: impl FnOnce() -> Block) {
         let is_kept = match admission {
             Admission::Always => true,
             Admission::WhenReadAgain => {
@@ -77,8 +84,48 @@ impl BlockCache {
             Admission::Never => false,
         };
         if is_kept {
-            self.blocks.insert(id, block.clone());
+            self.blocks.insert(id, block());
         }
+    }
+
+    /// Changes how much is lent, unless less than half would be left for blocks. Answers whether it did.
+    fn set_lent(&self, change: impl FnOnce(usize) -> usize) -> bool {
+        let mut lent_bytes = self.lent_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let wanted = change(*lent_bytes);
+        if wanted > self.bytes / 2 {
+            return false;
+        }
+        *lent_bytes = wanted;
+        self.blocks.set_capacity((self.bytes - wanted) as u64);
+        true
+    }
+}
+
+/// A part of the cache's memory that is used for something else, until this is dropped.
+#[derive(Debug)]
+pub(super) struct Loan {
+    cache: Arc<BlockCache>,
+    bytes: AtomicUsize,
+}
+
+impl Loan {
+    pub(super) fn new(cache: Arc<BlockCache>) -> Self {
+        Self { cache, bytes: AtomicUsize::new(0) }
+    }
+
+    /// Answers whether the cache lends so many bytes more.
+    pub(super) fn grow(&self, bytes: usize) -> bool {
+        let is_lent = self.cache.set_lent(|lent| lent + bytes);
+        if is_lent {
+            self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+        is_lent
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        self.cache.set_lent(|lent| lent - *self.bytes.get_mut());
     }
 }
 
@@ -134,13 +181,23 @@ mod tests {
 
     #[test]
     fn blocks_that_are_read_again_are_kept_and_none_that_is_read_once() {
-        let (cache, block) = (BlockCache::new(64 << 20), Block::parse([0; 6].into()).unwrap());
+        let (cache, block) = (BlockCache::new(64 << 20), Block::parse(&[0; 6][..]).unwrap());
         for read in 0..20_000 {
-            cache.offer((1, read % 100 * 4_100), &block, Admission::WhenReadAgain);
-            cache.offer((2, read * 4_100), &block, Admission::WhenReadAgain);
+            cache.offer((1, read % 100 * 4_100), Admission::WhenReadAgain, || block.to_shared());
+            cache.offer((2, read * 4_100), Admission::WhenReadAgain, || block.to_shared());
         }
         let kept = (0..100).filter(|read| cache.get((1, read * 4_100)).is_some()).count();
         assert!(kept > 90, "{kept} of 100");
         assert_eq!(cache.blocks.len(), kept);
+    }
+
+    #[test]
+    fn loans_take_up_to_half_of_the_room_of_blocks_until_they_are_dropped() {
+        let cache = Arc::new(BlockCache::new(8 << 20));
+        let (first, second) = (Loan::new(cache.clone()), Loan::new(cache.clone()));
+        assert!(first.grow(1 << 20) && first.grow(2 << 20) && !second.grow(2 << 20) && second.grow(1 << 20));
+        assert_eq!(cache.blocks.capacity(), 4 << 20);
+        drop(first);
+        assert_eq!(cache.blocks.capacity(), 7 << 20);
     }
 }

@@ -6,16 +6,24 @@
 //! 2. An address has the checksum of what it leads to, and the [manifest](super::manifest) has the address of the root.
 //!    So damage anywhere is noticed by whoever reads it, as is a file that belongs to another state of the store.
 //! 3. The root stays in memory, as does the filter of a run that has one. All other blocks come through the cache.
+//! 4. Look-ups keep [outlines](outline) of the blocks above the rows, in memory that the cache lends.
 
 mod cursor;
+mod look_up;
+mod outline;
 mod writer;
 
-use std::{path::PathBuf, sync::Arc, task::Poll};
+use std::{
+    ops::Deref,
+    path::{Path, PathBuf},
+    sync::Arc,
+    task::Poll,
+};
 
 pub(super) use self::{cursor::RunCursor, writer::RunWriter};
 use super::{
     block::{Block, Payload},
-    cache::{Admission, BlockCache},
+    cache::{Admission, BlockCache, BlockId, Loan},
     filter::{Filter, KeyHash},
 };
 use crate::{
@@ -102,8 +110,11 @@ pub(super) struct Run {
     pub(super) first_key: Vec<u8>,
     pub(super) file: Arc<dyn File>,
     root: Block,
+    outline: outline::Place,
     filter: Option<Filter>,
     cache: Arc<BlockCache>,
+    /// The memory of the outlines.
+    loan: Loan,
 }
 
 /// A row that was found.
@@ -133,7 +144,8 @@ impl Run {
             filter.ok_or_else(|| corrupt(&path, "its filter is none"))
         });
         let first_key = [root.prefix(), root.row(0).0].concat();
-        Ok(Self { info, filter: filter.transpose()?, path, first_key, file, root, cache })
+        let (outline, loan) = (outline::Place::new(), Loan::new(cache.clone()));
+        Ok(Self { info, filter: filter.transpose()?, path, first_key, file, root, outline, cache, loan })
     }
 
     /// How much it holds, with its long values.
@@ -146,23 +158,6 @@ impl Run {
         self.filter.as_ref().is_none_or(|filter| filter.may_have(key))
     }
 
-    pub(super) fn get(&self, key: &[u8], wait: Wait) -> Result<Poll<Option<FoundRow>>> {
-        let mut below = None;
-        for height in (0..self.info.height).rev() {
-            let block = below.as_ref().unwrap_or(&self.root);
-            let (at, is_there) = block.search(key);
-            let Some(child) = (at + usize::from(is_there)).checked_sub(1) else { return Ok(Poll::Ready(None)) };
-            let address = self.child_info(block, child)?.address;
-            let Poll::Ready(block) = self.block(address, Admission::at(height), wait)? else {
-                return Ok(Poll::Pending);
-            };
-            below = Some(block);
-        }
-        let block = below.unwrap_or_else(|| self.root.clone());
-        let (at, is_there) = block.search(key);
-        Ok(Poll::Ready(is_there.then_some(FoundRow { block, at })))
-    }
-
     fn child_info(&self, block: &Block, at: usize) -> Result<Child> {
         Child::from_payload(block.row(at).1).ok_or_else(|| corrupt(&self.path, "a block leads nowhere"))
     }
@@ -173,14 +168,21 @@ impl Run {
     }
 
     fn block(&self, address: Address, admission: Admission, wait: Wait) -> Result<Poll<Block>> {
-        let id = (self.info.number, address.offset);
-        if let Some(block) = self.cache.get(id) {
+        if let Some(block) = self.block_in_memory(address) {
             return Ok(Poll::Ready(block));
         }
         let Poll::Ready(bytes) = read(&*self.file, &self.path, address, wait)? else { return Ok(Poll::Pending) };
         let block = parse(bytes, &self.path)?;
-        self.cache.offer(id, &block, admission);
+        self.cache.offer(self.block_id(address), admission, || block.clone());
         Ok(Poll::Ready(block))
+    }
+
+    fn block_in_memory(&self, address: Address) -> Option<Block> {
+        if address == self.info.root { Some(self.root.clone()) } else { self.cache.get(self.block_id(address)) }
+    }
+
+    fn block_id(&self, address: Address) -> BlockId {
+        (self.info.number, address.offset)
     }
 }
 
@@ -197,10 +199,14 @@ pub(super) fn waited<T>(read: Poll<T>) -> T {
     found
 }
 
-fn read(file: &dyn File, path: &std::path::Path, address: Address, wait: Wait) -> Result<Poll<Arc<[u8]>>> {
+fn read(file: &dyn File, path: &Path, address: Address, wait: Wait) -> Result<Poll<Arc<[u8]>>> {
     // A wrong length is not worth its memory: the address itself was checked.
     let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, address.bytes as usize).collect();
     let place = Arc::get_mut(&mut bytes).expect("nobody else has it yet");
+    Ok(read_into(place, file, path, address, wait)?.map(|()| bytes))
+}
+
+fn read_into(place: &mut [u8], file: &dyn File, path: &Path, address: Address, wait: Wait) -> Result<Poll<()>> {
     let read = match wait {
         Wait::Yes => file.read_exact_at(place, address.offset).map(Poll::Ready),
         Wait::No => file.poll_read_exact_at(place, address.offset),
@@ -208,14 +214,14 @@ fn read(file: &dyn File, path: &std::path::Path, address: Address, wait: Wait) -
     if read.map_err(unreadable(path))?.is_pending() {
         return Ok(Poll::Pending);
     }
-    if crc32c::crc32c(&bytes) == address.checksum {
-        Ok(Poll::Ready(bytes))
+    if crc32c::crc32c(place) == address.checksum {
+        Ok(Poll::Ready(()))
     } else {
         Err(corrupt(path, format_args!("the checksum at {} does not fit", address.offset)))
     }
 }
 
-fn parse(bytes: Arc<[u8]>, path: &std::path::Path) -> Result<Block> {
+fn parse<B: Deref<Target = [u8]>>(bytes: B, path: &Path) -> Result<Block<B>> {
     let block = Block::parse(bytes).filter(|block| block.count() > 0);
     block.ok_or_else(|| corrupt(path, "a block contradicts itself"))
 }

@@ -13,6 +13,17 @@ pub(super) fn write(mut number: u64, out: &mut Vec<u8>) {
 /// Takes a number off the front of `bytes`; none when there is no valid one.
 #[inline]
 pub(super) fn read(bytes: &mut &[u8]) -> Option<u64> {
+    match **bytes {
+        [byte @ ..0x80, ref rest @ ..] => {
+            *bytes = rest;
+            Some(byte.into())
+        }
+        _ => read_long(bytes),
+    }
+}
+
+#[inline(never)]
+fn read_long(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0_u64;
     for shift in (0..u64::BITS).step_by(7) {
         let (byte, rest) = bytes.split_first()?;

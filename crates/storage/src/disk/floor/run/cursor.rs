@@ -33,9 +33,7 @@ impl<'a> RunCursor<'a> {
         self.path.clear();
         let mut block = self.run.root.clone();
         for _ in 0..self.run.info.height {
-            let (at, is_there) = block.search(start);
-            // Where it is less than all, the first row follows.
-            let child = (at + usize::from(is_there)).saturating_sub(1);
+            let child = block.last_up_to(start);
             let below = self.run.child(&block, child, self.admission(self.path.len() + 1))?;
             self.path.push((block, child));
             block = below;
@@ -79,10 +77,7 @@ impl<'a> RunCursor<'a> {
         let is_at_end = *at == block.count();
         if is_at_end && let [.., (parent, child), _] = &mut *self.path {
             // The last child that ends before `below` is the one before the last that begins before it.
-            let end = below.map_or(parent.count(), |below| {
-                let (at, is_there) = parent.search(below);
-                (at + usize::from(is_there)).saturating_sub(1)
-            });
+            let end = below.map_or(parent.count(), |below| parent.last_up_to(below));
             while *child + 1 < end {
                 let rows = u64::from(self.run.child_info(parent, *child + 1)?.rows);
                 if passed + rows > most {

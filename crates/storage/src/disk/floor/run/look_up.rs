@@ -1,0 +1,64 @@
+//! Finds one key in a run: through [outlines](super::outline) where it can, and else through the blocks.
+
+use std::task::Poll;
+
+use super::{Address, Run, Wait, outline::Outline, parse, read_into};
+use crate::{
+    disk::floor::{
+        block::{BLOCK_BYTES, Payload},
+        cache::Admission,
+    },
+    engine::Result,
+};
+
+/// Blocks of rows up to this size are read onto the stack. The cache keeps few of them, and new memory is slow.
+const ON_STACK_BYTES: usize = BLOCK_BYTES * 5 / 4;
+
+impl Run {
+    /// What `take` makes of the row of `key`, if the run has one.
+    pub(in crate::disk::floor) fn get<T>(
+        &self,
+        key: &[u8],
+        wait: Wait,
+        take: impl FnOnce(Payload<'_>) -> T,
+    ) -> Result<Poll<Option<T>>> {
+        let Poll::Ready(address) = self.rows_address(key, wait)? else { return Ok(Poll::Pending) };
+        if address.bytes as usize > ON_STACK_BYTES {
+            return Ok(self.block(address, Admission::WhenReadAgain, wait)?.map(|block| block.get(key).map(take)));
+        }
+        if let Some(block) = self.block_in_memory(address) {
+            return Ok(Poll::Ready(block.get(key).map(take)));
+        }
+        let bytes = &mut [0; ON_STACK_BYTES][..address.bytes as usize];
+        if read_into(bytes, &*self.file, &self.path, address, wait)?.is_pending() {
+            return Ok(Poll::Pending);
+        }
+        let block = parse(&*bytes, &self.path)?;
+        self.cache.offer(self.block_id(address), Admission::WhenReadAgain, || block.to_shared());
+        Ok(Poll::Ready(block.get(key).map(take)))
+    }
+
+    /// Where the block of rows is that has `key` if any does. Makes the outlines that are missing on the way.
+    fn rows_address(&self, key: &[u8], wait: Wait) -> Result<Poll<Address>> {
+        let (mut address, mut place) = (self.info.root, Some(&self.outline));
+        for height in (1..=self.info.height).rev() {
+            let mut outline = place.and_then(|place| place.get());
+            let (at, child) = match outline.and_then(|outline| outline.last_up_to(key)) {
+                Some(found) => found,
+                None => {
+                    // The cache need not keep a block that is read once, for its outline.
+                    let Poll::Ready(block) = self.block(address, Admission::WhenReadAgain, wait)? else {
+                        return Ok(Poll::Pending);
+                    };
+                    if let (None, Some(place)) = (outline, place) {
+                        outline = Outline::of(&block, height, &self.loan).map(|new| place.get_or_init(|| new));
+                    }
+                    let at = block.last_up_to(key);
+                    (at, self.child_info(&block, at)?.address)
+                }
+            };
+            (address, place) = (child, outline.and_then(|outline| outline.below(at)));
+        }
+        Ok(Poll::Ready(address))
+    }
+}
