@@ -204,5 +204,6 @@ fn work_that_is_given_up_changes_nothing() {
     }
     engine.checkpoint().unwrap();
     assert!(engine.compact(&mut |_| true).unwrap());
+    while engine.compact(&mut |_| true).unwrap() {}
     assert!(disk.used_bytes() < used_bytes);
 }

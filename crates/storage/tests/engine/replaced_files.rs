@@ -41,11 +41,12 @@ fn they_stay_whole_for_their_readers_and_are_then_freed_a_mib_at_a_time() {
 
     let mut used = vec![disk.used_bytes()];
     drop(view);
-    let mut note = || {
+    let mut note = |_| {
         used.push(disk.used_bytes());
         true
     };
-    while note() && engine.compact(&mut |_| note()).unwrap() {}
+    engine.compact(&mut note).unwrap();
+    used.push(disk.used_bytes());
     assert!(used.array_windows().all(|[before, after]| before - after <= 1 << 20), "{used:?}");
     assert_eq!((disk.used_bytes(), engine.has_replaced_files()), (needed_bytes, false));
 

@@ -9,7 +9,7 @@
 //!   The upper runs go when the pass ends. Until then they hide rows that are equal.
 //! - **The file of an earlier version** is [copied](copy) into the bottom piece by piece.
 //! - After a start, what it has found is [read once](verify) before the bottom changes.
-//! - Files that a step has replaced are [freed bit by bit](replaced).
+//! - Files that a step has replaced are [freed bit by bit](replaced) before the next one.
 
 mod copy;
 mod pass;
@@ -31,7 +31,7 @@ const BOTTOM_RUN_BYTES_MIN: u64 = 32 << 20;
 /// So many runs a large bottom has, about. Each is an open file.
 const BOTTOM_RUNS: u64 = 500;
 
-/// How long the runs of a bottom of `bytes` become, with their long values. A step needs about as much room on the disk.
+/// How long the runs of a bottom of `bytes` become, with their long values. Most steps need about as much room on the disk.
 pub(super) fn bottom_run_bytes(bytes: u64) -> u64 {
     BOTTOM_RUN_BYTES_MIN.max(bytes / BOTTOM_RUNS)
 }
@@ -70,9 +70,7 @@ impl Compaction {
     ) -> Result<bool> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let State { pass, unverified, replaced } = &mut *state;
-        if replaced.free_next(pace)? {
-            return Ok(true);
-        }
+        replaced.free_unread(pace)?;
         let install = |change| Ok(install(change)?.inspect(|durable| replaced.add(floor, durable)).is_some());
         // What was replaced has no pass any more.
         pass.take_if(|pass| !pass.is_of(floor));

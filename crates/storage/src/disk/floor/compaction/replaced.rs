@@ -31,26 +31,27 @@ impl ReplacedFiles {
         self.0.is_empty()
     }
 
-    /// Frees one file that nobody reads. Answers whether there was any.
-    pub(super) fn free_next(&mut self, pace: &mut Pace<'_>) -> Result<bool> {
-        let Some(at) = self.0.iter_mut().position(|file| Arc::get_mut(file).is_some()) else { return Ok(false) };
-        // After an error, closing the file frees the rest.
-        while shorten(&*self.0[at]).unwrap_or(false) {
-            pace.step_done()?;
+    /// Frees the files that nobody reads.
+    pub(super) fn free_unread(&mut self, pace: &mut Pace<'_>) -> Result<()> {
+        while let Some(at) = self.0.iter_mut().position(|file| Arc::get_mut(file).is_some()) {
+            // After an error, closing the file frees the rest.
+            while shorten(&*self.0[at]).unwrap_or(false) {
+                pace.step_done()?;
+            }
+            self.0.swap_remove(at);
         }
-        self.0.swap_remove(at);
-        Ok(true)
+        Ok(())
     }
 }
 
-/// Answers whether more is left to cut. A file that has another name stays whole: it is part of a copy made of hard links.
+/// Answers whether it has cut anything. A file that has another name stays whole: it is part of a copy made of hard links.
 fn shorten(file: &dyn File) -> io::Result<bool> {
-    if file.has_name()? {
+    let bytes = file.len()?;
+    if bytes == 0 || file.has_name()? {
         return Ok(false);
     }
-    let left_bytes = file.len()?.saturating_sub(STEP_BYTES);
-    file.set_len(left_bytes)?;
+    file.set_len(bytes.saturating_sub(STEP_BYTES))?;
     // A journal would otherwise collect the steps, and free them together.
     file.sync_data()?;
-    Ok(left_bytes > 0)
+    Ok(true)
 }
