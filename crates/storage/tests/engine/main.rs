@@ -5,6 +5,7 @@
 mod backlog;
 mod corruption;
 mod faulty_disk;
+mod import;
 mod measure;
 mod model;
 mod prefetch;

@@ -52,7 +52,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    fn advance(&mut self) -> Result<()> {
+    pub(super) fn advance(&mut self) -> Result<()> {
         match self {
             Self::Run(rows) => rows.advance(),
             Self::Bottom(rows) => rows.advance(),

@@ -30,6 +30,10 @@ const USED_FIFTHS_MIN: u64 = 3;
 /// Smaller files of long values are joined.
 const LONG_VALUES_BYTES_MIN: u64 = 8 << 20;
 
+/// A step ends when it has filled so many runs. An import may bring gigabytes into the range of one run, and newer upper runs
+/// wait for the step.
+const STEP_RUNS_MAX: usize = 4;
+
 /// A pass that is under way.
 #[derive(Clone, Debug)]
 pub(super) struct Pass {
@@ -89,7 +93,7 @@ impl Pass {
         Ok(self.change(store, floor, merged, replaced))
     }
 
-    /// Merges `upper` with some runs of the bottom.
+    /// Merges `upper` with some runs of the bottom. Where that is too much for one step, it notes where the next one begins.
     fn merge(
         &mut self,
         store: &Store,
@@ -101,7 +105,8 @@ impl Pass {
         let run_bytes = bottom_run_bytes(floor.bottom_bytes());
         let seek = |run| RunCursor::seek(run, start, false).map(Source::Run);
         let mut sources = upper.iter().map(|run| seek(run)).collect::<Result<Vec<_>>>()?;
-        sources.push(Source::bottom(&floor.bottom[bottom], start)?);
+        let bottom = &floor.bottom[bottom];
+        sources.push(Source::bottom(bottom, start)?);
         let mut rows = Merge::new(sources)?;
         let (mut done, mut current): (Vec<Written>, Option<NewRun<'_>>) = (Vec::new(), None);
         while let Some((key, payload)) = rows.current().and_then(|row| row.key().zip(row.payload()))
@@ -110,6 +115,11 @@ impl Pass {
             if !payload.is_removal() {
                 if let Some(full) = current.take_if(|run| run.bytes() >= run_bytes) {
                     done.push(full.finish(&mut || pace.pause())?);
+                }
+                if done.len() == STEP_RUNS_MAX {
+                    done.extend(unmerged_rest(store, bottom, key, pace)?);
+                    self.start = Some(key.to_vec());
+                    break;
                 }
                 let run = match &mut current {
                     Some(run) => run,
@@ -203,6 +213,21 @@ impl Pass {
         };
         Change { files, apply: Box::new(apply) }
     }
+}
+
+/// A run with the rows that `bottom` has from `start` on, as they are. The next step counts their long values.
+fn unmerged_rest(store: &Store, bottom: &[Arc<Run>], start: &[u8], pace: &mut Pace<'_>) -> Result<Option<Written>> {
+    let mut rows = Source::bottom(bottom, start)?;
+    if rows.key().is_none() {
+        return Ok(None);
+    }
+    let mut run = store.new_bottom_run()?;
+    while let Some((key, payload)) = rows.key().zip(rows.payload()) {
+        run.push(key, payload, &mut || pace.pause())?;
+        rows.advance()?;
+        pace.row_done()?;
+    }
+    run.finish(&mut || pace.pause()).map(Some)
 }
 
 /// The runs of the bottom from `start` on that a step merges, and where they end. Short ones are joined.

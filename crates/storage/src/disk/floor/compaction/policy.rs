@@ -9,6 +9,10 @@ use crate::disk::floor::{Floor, RedbTail};
 /// written more often.
 const RUNS_MERGED: usize = 4;
 
+/// More gather during a long step. The oldest of them are merged at once: a small run that is left below a large one would have
+/// that written again.
+const RUNS_MERGED_MAX: usize = 16;
+
 /// Runs up to this size are similar, and so are those that differ by a factor of less than [`RUNS_MERGED`].
 const SMALL_RUN_BYTES: u64 = 1 << 20;
 
@@ -103,15 +107,13 @@ pub(in crate::disk) fn is_late(floor: &Floor) -> bool {
 /// that small ones between large ones are merged, too.
 fn similar(sizes: &[u64]) -> Option<Range<usize>> {
     let mut start = 0;
-    let mut largest = 0;
-    for (at, size) in sizes.iter().enumerate() {
-        if class(*size) > class(largest) {
-            start = at;
-            largest = *size;
+    while let Some(first) = sizes.get(start) {
+        let count = sizes[start..].iter().take_while(|size| class(**size) <= class(*first)).count();
+        let end = start + count;
+        if count >= RUNS_MERGED {
+            return Some(end - count.min(RUNS_MERGED_MAX)..end);
         }
-        if at + 1 - start == RUNS_MERGED {
-            return Some(start..at + 1);
-        }
+        start = end;
     }
     None
 }
@@ -135,6 +137,12 @@ mod tests {
         assert_eq!(mib(&[48, 192, 192, 192, 192]), Some(1..5));
         assert_eq!(mib(&[0, 0, 0, 1, 1, 1, 4]), None);
         assert_eq!(mib(&[48, 0, 48, 0]), Some(0..4), "small ones between large ones");
+    }
+
+    #[test]
+    fn runs_that_have_gathered_are_merged_at_once_and_the_oldest_first() {
+        assert_eq!(similar(&[48 * MIB; 7]), Some(0..7));
+        assert_eq!(similar(&[48 * MIB; 20]), Some(4..20));
     }
 
     #[test]
