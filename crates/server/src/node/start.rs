@@ -239,7 +239,8 @@ impl Node {
             tokio::spawn(scope_cleanup::run(self.values.clone(), self.cache.clone())),
             tokio::spawn(group_time::find_out(self.peer_service.clone())),
             tokio::spawn(feature_level::raise(self.peer_service.clone())),
-            tokio::spawn(expiry::run(self.values.clone(), self.cache.clone())),
+            tokio::spawn(expiry::of_values(self.values.clone())),
+            tokio::spawn(expiry::of_cache(self.cache.clone())),
             tokio::spawn(joining),
             tokio::spawn(disk_full_watch::run(self.values.clone(), self.peer_service.clone())),
         ];
