@@ -184,7 +184,7 @@ fn refuse(error: &Error, parts: &Parts) -> Response {
 /// says that the cache must ask anew.
 fn finish(app: &App, class: Class, id: &RequestId, method: &Method, response: &mut Response) {
     response.headers_mut().insert(REQUEST_ID.clone(), id.header());
-    response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    response.headers_mut().entry(CACHE_CONTROL).or_insert(const { HeaderValue::from_static("no-store") });
     if class == Class::Cache
         && !response.headers().contains_key(header::CACHE_GENERATION)
         && let Some(cache) = app.service.cache()

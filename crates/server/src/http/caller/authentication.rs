@@ -280,14 +280,15 @@ pub(crate) fn hash_api_key(key: &str) -> ApiKeyHash {
 
 /// The key's text in `Authorization: Bearer <key>` or `Authorization: <key>`.
 fn presented(headers: &HeaderMap) -> Result<&str, Error> {
+    const BEARER: &str = "Bearer ";
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let value = values.next().ok_or(Error::Unauthorized(MISSING))?;
     // Whether all of it is visible is looked at below.
     let text = std::str::from_utf8(value.as_bytes()).map_err(|_| Error::Unauthorized(MALFORMED))?.trim_ascii();
-    let key = match text.split_once(' ') {
-        Some((scheme, key)) if scheme.eq_ignore_ascii_case("bearer") => key.trim_start(),
-        Some(_) => return Err(Error::Unauthorized(MALFORMED)),
-        None => text,
+    let key = match text.split_at_checked(BEARER.len()) {
+        Some((scheme, key)) if scheme == BEARER || scheme.eq_ignore_ascii_case(BEARER) => key.trim_start(),
+        // After another scheme comes a space, which no key has.
+        _ => text,
     };
     let well_formed = (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
     if values.next().is_some() || !well_formed {

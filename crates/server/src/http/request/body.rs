@@ -17,6 +17,7 @@ use axum::{
     },
 };
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use serde::de::DeserializeOwned;
@@ -171,8 +172,12 @@ impl Payload {
     async fn frame(&mut self, stall_max: Duration, deadline: Instant) -> Result<Option<Bytes>, Error> {
         while self.progress != Progress::Ended && !self.body.is_end_stream() {
             self.progress = Progress::Begun;
-            let stalled = deadline.min(Instant::now() + stall_max);
-            match timeout_at(stalled, self.body.frame()).await {
+            // A short body has arrived with its head, and needs no timer.
+            let frame = match self.body.frame().now_or_never() {
+                Some(frame) => Ok(frame),
+                None => timeout_at(deadline.min(Instant::now() + stall_max), self.body.frame()).await,
+            };
+            match frame {
                 Err(_) => {
                     self.progress = Progress::Broken;
                     return Err(Error::BodyTimeout);
