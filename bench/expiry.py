@@ -1,7 +1,10 @@
 """Keys that expire beside keys that do not: sets, memory, and a start; and a million that are due at once"""
 
+import contextlib
 import json
+import statistics
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -19,18 +22,20 @@ KEYS, VALUE_BYTES, CONNECTIONS = 10_000, 100, 64
 TTL_MS = 600_000
 DUE_KEYS, BATCH_KEYS, WRITERS = 1_000_000, 1_000, 4
 # Of those that are kept, beside as many that never expire.
-KEPT_KEYS, KEPT_TTL_MS = 10_000_000, 86_400_000
+KEPT_KEYS, KEPT_TTL_S = 10_000_000, 86_400
 # Written again before SIGKILL: less than a checkpoint lets gather.
 LOGGED_KEYS = 100_000
 # How long after the filling begins its keys are due: it takes less.
-DUE_AFTER_S = 60
+DUE_AFTER_S = 35
 # What others write meanwhile, and how long.
-OTHERS_RATE, OTHERS_S = 2_000, 6
+OTHERS_RATE, OTHERS_S = 2_000, 5
+USAGE_EVERY_S = 0.25
+STARTS = 9
 needs = ("wrk", "insic")
 
 
 def estimate(arguments: Any) -> float:
-    return 2 * (4 * arguments.rounds * arguments.seconds + DUE_AFTER_S + 30 + kept_keys(arguments) / 60_000)
+    return 2 * (arguments.rounds * (4 * arguments.seconds + DUE_AFTER_S + 10) + 5 * STARTS + kept_keys(arguments) / 60_000)
 
 
 def run(context: Any) -> list[Table]:
@@ -42,11 +47,10 @@ def run(context: Any) -> list[Table]:
             for _ in range(context.arguments.rounds):
                 for store in ("vs", "cache"):
                     rates.append({"store": store} | beside(client, node, store, context.arguments.seconds))
-            for store, field in (("vs", "bytes_on_disk"), ("cache", "bytes_in_memory")):
+            for store, field in (("vs", "bytes_on_disk"), ("cache", "bytes_in_memory")) * context.arguments.rounds:
                 [other] = admin.create_keys(node.private, root, 1)
                 due.append({"store": store} | at_once(context, node, store, field, other))
-        for ttl_ms in (None, KEPT_TTL_MS):
-            kept.append({"kind": "expire in a day" if ttl_ms else "never expire"} | keep(context, kept_keys(context.arguments), ttl_ms))
+        kept = keep(context, kept_keys(context.arguments))
         kept.append({"kind": "the latter to the former"} | {field: kept[1][field] / kept[0][field] for field in ("resident", "start", "restart")})
     except OutOfTime:
         context.note("The time was over before all was measured.")
@@ -59,20 +63,40 @@ def kept_keys(arguments: Any) -> int:
     return max(arguments.keys or [KEPT_KEYS])
 
 
-def keep(context: Any, count: int, ttl_ms: int | None) -> dict[str, float]:
-    """What so many keys cost: in memory, at a start after an orderly end, and at one that reads as many writes in the log."""
-    home = context.scratch / f"kept-{ttl_ms or 0}"
-    home.mkdir()
-    with peers.One("insid", home) as node:
-        key, ttl_s = peers.root_key(home / "insid"), ttl_ms and ttl_ms // 1_000
-        fill_redis(resp_port(home), count, VALUE_BYTES, context.deadline, key, ttl_s)
-        settle(node, context.deadline)
-        resident = node.resident_bytes() / (1 << 20)
-        node.processes[0].stop()
-        orderly = start(node, home / "insid", {})
-        fill_redis(resp_port(home), min(count, LOGGED_KEYS), VALUE_BYTES, context.deadline, key, ttl_s)
-        node.processes[0].kill()
-        return {"resident": resident, "start": orderly, "restart": start(node, home / "insid", {})}
+def keep(context: Any, count: int) -> list[dict[str, Any]]:
+    """What so many keys cost without and with a time to live: in memory, and at the median of starts that are made in turns."""
+    with contextlib.ExitStack() as stack:
+        kinds = {"never expire": Kept(context, count, None, stack), "expire in a day": Kept(context, count, KEPT_TTL_S, stack)}
+        for kept in [*kinds.values()] * STARTS:
+            kept.start_twice()
+    return [{"kind": kind, "resident": kept.resident_mib, "start": statistics.median(kept.starts), "restart": statistics.median(kept.restarts)}
+            for kind, kept in kinds.items()]
+
+
+class Kept:
+    """A node with keys of one kind. It is stopped outside of its turns."""
+
+    def __init__(self, context: Any, count: int, ttl_s: int | None, stack: contextlib.ExitStack) -> None:
+        self.deadline, self.count, self.ttl_s, self.home = context.deadline, count, ttl_s, context.scratch / f"kept-{ttl_s or 0}"
+        self.home.mkdir()
+        self.node = stack.enter_context(peers.One("insid", self.home))
+        self.starts: list[float] = []
+        self.restarts: list[float] = []
+        self.fill(count)
+        settle(self.node, self.deadline)
+        self.resident_mib = self.node.resident_bytes() / (1 << 20)
+        self.node.processes[0].stop()
+
+    def fill(self, count: int) -> None:
+        fill_redis(resp_port(self.home), count, VALUE_BYTES, self.deadline, peers.root_key(self.home / "insid"), self.ttl_s)
+
+    def start_twice(self) -> None:
+        """After an orderly stop, and after SIGKILL with writes in the log."""
+        self.starts.append(start(self.node, self.home / "insid", {}))
+        self.fill(min(self.count, LOGGED_KEYS))
+        self.node.processes[0].kill()
+        self.restarts.append(start(self.node, self.home / "insid", {}))
+        self.node.processes[0].stop()
 
 
 def resp_port(home: Path) -> int:
@@ -98,14 +122,27 @@ def at_once(context: Any, node: Any, store: str, field: str, other: str) -> dict
         batches = range(0, DUE_KEYS, BATCH_KEYS)
         list(pool.map(lambda first: fill(node.address, store, other, first, due_at), batches))
     settle(node, context.deadline)
-    before = open_loop(context, node, store)
+
+    def has_usage() -> bool:
+        return bool(json.loads(admin.request(node.address, "GET", "/limits", other)[1])["usage"][field])
+
+    # Asking for the usage takes a processor from the others, so it is done before, too.
+    before, _ = open_loop_asking(context, node, store, lambda: has_usage() and time.monotonic() < due_at - 1)
+    if time.monotonic() > due_at:
+        context.note("The keys were due before the first p99 was measured: this machine fills too slowly.")
     time.sleep(max(0, due_at - time.monotonic()))
+    meanwhile, gone_at = open_loop_asking(context, node, store, has_usage)
+    return {"took_s": gone_at - due_at, "before": before, "meanwhile": meanwhile}
+
+
+def open_loop_asking(context: Any, node: Any, store: str, ask: Callable[[], bool]) -> tuple[float, float]:
+    """The p99 of an open loop while `ask` is called again and again, and when that first said no."""
     with ThreadPoolExecutor(1) as pool:
-        meanwhile = pool.submit(open_loop, context, node, store)
-        while json.loads(admin.request(node.address, "GET", "/limits", other)[1])["usage"][field]:
-            time.sleep(0.05)
-        took_s = time.monotonic() - due_at
-        return {"took_s": took_s, "before": before, "meanwhile": meanwhile.result()}
+        p99 = pool.submit(open_loop, context, node, store)
+        while ask():
+            time.sleep(USAGE_EVERY_S)
+        ended_at = time.monotonic()
+        return p99.result(), ended_at
 
 
 def open_loop(context: Any, node: Any, store: str) -> float:

@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from itertools import pairwise
+from itertools import pairwise, product
 from pathlib import Path
 from typing import Any
 
@@ -29,12 +29,15 @@ from startup import start
 KEYS, KEY_BYTES, VALUE_BYTES, CONNECTIONS = [10_000, 10_000_000], 20, 100, 64
 TURN_S = 3
 # By field: the operation, and how many turns it takes. Sets go on until ten million keys have been through a whole merge.
-OPERATIONS = {"set": ("set", 48), "get": ("get", 6), "page": ("iterate 100 after", 3)}
+OPERATIONS = {"set": ("set", 48), "get": ("get", 12), "page": ("iterate 100 after", 3), "cold_get": ("get", 2), "cold_set": ("set", 2)}
+# Some machines drop from memory what was not read for a minute. So the files are read anew after so many turns.
+WARM_TURNS = 3
 OPEN_LOOP_S = 45
 BEFORE_END_S = 10
 needs = ("wrk", "insic")
 RATES = [("keys", "keys", 0), ("sets/s", "set", 0), ("gets/s", "get", 0), ("pages of 100 keys/s", "page", 0),
-         ("bytes read from the disk for a set", "set_read", 0), ("for a get", "get_read", 0)]
+         ("bytes read from the disk for a set", "set_read", 0), ("for a get", "get_read", 0),
+         ("from cold files: gets/s", "cold_get", 0), ("sets/s", "cold_set", 0)]
 COSTS = [("keys", "keys", 0), ("disk, of the data", "disk", 2), ("bytes written for each byte set", "written", 1),
          ("resident at most, MiB", "resident_mib", 0), ("p99.9 ms of sets at half the rate", "p999", 1), ("of a bare timer meanwhile", "timer", 1),
          ("stop after SIGTERM, s", "stop", 2), ("start after that, s", "start", 2), ("start after SIGKILL, s", "restart", 2)]
@@ -62,6 +65,15 @@ class Store:
     def files(self) -> list[Path]:
         return list((self.home / "insid" / "store").iterdir())
 
+    def warm(self) -> None:
+        subprocess.run(["cat", *self.files()], stdout=subprocess.DEVNULL, check=True)
+
+    def cool(self) -> None:
+        """Drops the files from the operating system's memory, as if the store were far larger than that."""
+        for path in self.files():
+            with path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
     @contextlib.contextmanager
     def turn(self) -> Iterator[None]:
         before = device_written_bytes(self.home)
@@ -84,9 +96,10 @@ def run(context: Any) -> list[Table]:
             in_turns(stores, "set")
             for store in stores:
                 weigh(context, store)
-            in_turns(stores, "get")
-            in_turns(stores, "page")
+            for field in ("get", "page", "cold_get", "cold_set"):
+                in_turns(stores, field)
             for store in stores:
+                store.warm()
                 with store.turn():
                     store.row |= open_loop(context, store)
                     store.row["resident_mib"] = store.node.resident_bytes("VmHWM") / (1 << 20)
@@ -100,19 +113,21 @@ def run(context: Any) -> list[Table]:
 
 
 def in_turns(stores: list[Store], field: str) -> None:
-    """Measures one operation. The files are read first: some machines drop from memory what a frozen node does not use."""
+    """Measures one operation. The files are in the operating system's memory, unless the field says that they are cold."""
     name, turns = OPERATIONS[field]
     found: dict[Store, list[dict[str, float]]] = {store: [] for store in stores}
-    for store in reversed(stores):
-        subprocess.run(["cat", *store.files()], stdout=subprocess.DEVNULL, check=True)
-    for store in stores * turns:
+    for turn, store in product(range(turns), stores):
+        if field.startswith("cold"):
+            store.cool()
+        elif turn % WARM_TURNS == 0:
+            store.warm()
         with store.turn():
             found[store].append(store.client.run(store.node, named(name), store.count, VALUE_BYTES, CONNECTIONS, TURN_S))
     for store, runs in found.items():
         store.requests[field] = requests = sum(int(run["requests"]) for run in runs)
         store.row[field] = requests / sum(run["seconds"] for run in runs)
         store.row[f"{field}_read"] = sum(run["disk_read_bytes"] * run["requests"] for run in runs) / requests
-        print(f"  {name}, {store.count:,} keys: {store.row[field]:,.0f}/s", flush=True)
+        print(f"  {field}, {store.count:,} keys: {store.row[field]:,.0f}/s", flush=True)
 
 
 def weigh(context: Any, store: Store) -> None:
