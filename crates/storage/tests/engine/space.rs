@@ -9,6 +9,8 @@ use storage::{
 };
 
 const BLOCK_BYTES: u64 = 4096;
+/// What compaction leaves for the log and for checkpoints.
+const KEPT_FREE_BYTES: u64 = 128 << 20;
 
 fn open(disk: &FaultyDisk) -> Result<DiskEngine, Error> {
     DiskEngine::open(Arc::new(disk.clone()), Path::new("/store"), Options { cache_bytes: 1 << 20 })
@@ -25,6 +27,10 @@ fn put(engine: &DiskEngine, keys: std::ops::Range<u32>, round: u8, value_bytes: 
         transaction.put(&key(number), &vec![round; value_bytes]);
     }
     transaction.commit().unwrap();
+}
+
+fn compact(engine: &DiskEngine) {
+    while engine.compact(&mut |_| true).unwrap() {}
 }
 
 fn assert_round(read: &impl Read, keys: std::ops::Range<u32>, round: u8) {
@@ -396,20 +402,18 @@ fn a_checkpoint_syncs_what_it_writes_bit_by_bit() {
 /// Compaction needs room to free some. It takes none that the log and the next checkpoint may need.
 #[test]
 fn compaction_rests_on_a_nearly_full_disk_unless_it_frees_room() {
-    const KEPT_FREE_BYTES: u64 = 128 << 20;
     let disk = FaultyDisk::new();
     let engine = open(&disk).unwrap();
-    let compact = || while engine.compact(&mut |_| true).unwrap() {};
     put(&engine, 0..20_000, 1, 200);
     engine.checkpoint().unwrap();
-    compact();
+    compact(&engine);
     for round in 2..6 {
         put(&engine, 0..20_000, round, 200);
         engine.checkpoint().unwrap();
     }
     disk.set_capacity(Some(disk.used_bytes() + KEPT_FREE_BYTES));
     let used_bytes = disk.used_bytes();
-    compact();
+    compact(&engine);
     assert_eq!(disk.used_bytes(), used_bytes);
 
     let mut transaction = engine.begin();
@@ -417,16 +421,52 @@ fn compaction_rests_on_a_nearly_full_disk_unless_it_frees_room() {
     transaction.commit().unwrap();
     engine.checkpoint().unwrap();
     disk.set_capacity(None);
-    compact();
+    compact(&engine);
     put(&engine, 0..20_000, 7, 200);
     engine.checkpoint().unwrap();
-    compact();
+    compact(&engine);
     let mut transaction = engine.begin();
     (100..20_000).for_each(|number| transaction.delete(&key(number)));
     transaction.commit().unwrap();
     engine.checkpoint().unwrap();
     disk.set_capacity(Some(disk.used_bytes() + (1 << 20)));
-    compact();
+    compact(&engine);
     assert!(disk.used_bytes() < used_bytes / 50, "{} of {used_bytes}", disk.used_bytes());
     assert_round(&engine.view(), 0..100, 7);
+}
+
+#[test]
+fn removals_free_room_though_there_is_none_to_merge_their_runs_with_each_other() {
+    let disk = FaultyDisk::new();
+    let engine = open(&disk).unwrap();
+    put(&engine, 0..20_100, 1, 200);
+    engine.checkpoint().unwrap();
+    compact(&engine);
+    let used_bytes = disk.used_bytes();
+    disk.set_capacity(Some(used_bytes + (1 << 20)));
+    for first in (100..20_100).step_by(4_000) {
+        let mut transaction = engine.begin();
+        (first..first + 4_000).for_each(|number| transaction.delete(&key(number)));
+        transaction.commit().unwrap();
+        engine.checkpoint().unwrap();
+    }
+    compact(&engine);
+    assert!(disk.used_bytes() < used_bytes / 50, "{} of {used_bytes}", disk.used_bytes());
+    assert_round(&engine.view(), 0..100, 1);
+    assert_eq!(engine.view().get(&key(100)).unwrap(), None);
+}
+
+#[test]
+fn runs_that_have_gathered_are_merged_a_few_at_a_time_where_room_is_short() {
+    let disk = FaultyDisk::new();
+    let engine = open(&disk).unwrap();
+    for round in 1..=12 {
+        put(&engine, 0..1_000, round, 200);
+        engine.checkpoint().unwrap();
+    }
+    let used_bytes = disk.used_bytes();
+    disk.set_capacity(Some(used_bytes + KEPT_FREE_BYTES + used_bytes / 2));
+    compact(&engine);
+    assert!(disk.used_bytes() < used_bytes / 3, "{} of {used_bytes}", disk.used_bytes());
+    assert_round(&engine.view(), 0..1_000, 12);
 }

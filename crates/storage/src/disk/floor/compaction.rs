@@ -75,14 +75,11 @@ impl Compaction {
         // What was replaced has no pass any more.
         pass.take_if(|pass| !pass.is_of(floor));
         let in_pass = pass.as_ref().map_or(0, Pass::inputs);
-        let step = policy::next(floor, floor.upper.len() - in_pass);
+        let step = next_step(store, floor, in_pass)?;
         if !matches!(step, Some(Step::MergeUpper(_))) && unverified.verify_next(pace)? {
             return Ok(true);
         }
         let Some(step) = step else { return Ok(false) };
-        if !policy::has_room(&step, floor, in_pass > 0, store.free_bytes()?) {
-            return Ok(false);
-        }
         let change = match step {
             Step::MergeUpper(runs) => upper::merge(store, floor, runs, pace)?,
             Step::CopyRedb(redb) => copy::step(store, floor, redb, pace)?,
@@ -97,4 +94,14 @@ impl Compaction {
         };
         install(change).map(|_| true)
     }
+}
+
+/// The best step that is due and has room, while so many upper runs are `in_pass`.
+fn next_step<'a>(store: &Store, floor: &'a Floor, in_pass: usize) -> Result<Option<Step<'a>>> {
+    for step in policy::due(floor, floor.upper.len() - in_pass) {
+        if policy::has_room(&step, floor, in_pass > 0, store.free_bytes()?) {
+            return Ok(Some(step));
+        }
+    }
+    Ok(None)
 }

@@ -40,19 +40,19 @@ pub(super) enum Step<'a> {
     CopyRedb(&'a RedbTail),
 }
 
-/// The next step, if any is due. Only the `newer` upper runs may be merged with each other: a pass needs the others.
-pub(super) fn next(floor: &Floor, newer: usize) -> Option<Step<'_>> {
+/// The steps that are due, the best first. The others are for a disk that has no room for it. Only the `newer` upper runs may be
+/// merged with each other: a pass needs the others.
+pub(super) fn due(floor: &Floor, newer: usize) -> Vec<Step<'_>> {
     let sizes: Vec<u64> = floor.upper[..newer].iter().map(|run| run.info.bytes).collect();
-    if let Some(runs) = similar(&sizes) {
-        return Some(Step::MergeUpper(runs));
-    }
-    if let Some(redb) = &floor.redb {
-        return Some(Step::CopyRedb(redb));
-    }
+    let merges = similar(&sizes).into_iter().flat_map(|runs| [runs.clone(), runs.end - RUNS_MERGED..runs.end]);
     let has_pass = newer < floor.upper.len();
     let weight = Weight::of(floor);
     let is_due = !floor.upper.is_empty() && weight.upper + weight.removed >= weight.bottom / UPPER_PART_OF_BOTTOM;
-    (has_pass || is_due).then_some(Step::IntoBottom)
+    let of_bottom = match &floor.redb {
+        Some(redb) => Some(Step::CopyRedb(redb)),
+        None => (has_pass || is_due).then_some(Step::IntoBottom),
+    };
+    merges.map(Step::MergeUpper).chain(of_bottom).collect()
 }
 
 /// Whether the disk has room for a step. Compaction rests when the disk is nearly full, unless it is what frees room.
