@@ -141,15 +141,20 @@ impl BlockBuilder {
 /// A block that was read and checked. A clone shares its bytes.
 #[derive(Clone)]
 pub(super) struct Block<B = Arc<[u8]>> {
+    /// They may go on past the block.
     bytes: B,
     offsets_start: usize,
     prefix_start: usize,
+    lengths_start: usize,
 }
 
-impl Block<&[u8]> {
-    /// A copy that owns its bytes.
-    pub(super) fn to_shared(&self) -> Block {
-        Block { bytes: self.bytes.into(), offsets_start: self.offsets_start, prefix_start: self.prefix_start }
+impl Block {
+    pub(super) fn buffer_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn into_buffer(self) -> Arc<[u8]> {
+        self.bytes
     }
 }
 
@@ -161,12 +166,19 @@ impl<B: Deref<Target = [u8]>> Block<B> {
         let count = usize::from(u16::from_le_bytes(count.try_into().ok()?));
         let prefix_start = lengths_start.checked_sub(u32::from_le_bytes(*prefix_bytes) as usize)?;
         let offsets_start = prefix_start.checked_sub(2 * count)?;
-        let block = Self { bytes, offsets_start, prefix_start };
+        let block = Self { bytes, offsets_start, prefix_start, lengths_start };
         (0..count).all(|at| block.try_row(at).is_some()).then_some(block)
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes.len()
+        self.lengths_start + LENGTHS_BYTES
+    }
+
+    /// A copy at the beginning of `buffer`, which is long enough. Whoever shares the buffer keeps what it had.
+    pub(super) fn copy_into(&self, mut buffer: Arc<[u8]>) -> Block {
+        let Self { offsets_start, prefix_start, lengths_start, .. } = *self;
+        Arc::make_mut(&mut buffer)[..self.bytes()].copy_from_slice(&self.bytes[..self.bytes()]);
+        Block { bytes: buffer, offsets_start, prefix_start, lengths_start }
     }
 
     /// How many rows there are.
@@ -176,7 +188,7 @@ impl<B: Deref<Target = [u8]>> Block<B> {
 
     /// What all keys begin with.
     pub(super) fn prefix(&self) -> &[u8] {
-        &self.bytes[self.prefix_start..self.bytes.len() - LENGTHS_BYTES]
+        &self.bytes[self.prefix_start..self.lengths_start]
     }
 
     /// What follows the prefix in the key of a row, and the row's payload.

@@ -4,8 +4,11 @@
 //! is larger than the cache, most blocks would be evicted before their next use. So a block of rows is kept only when it
 //! is read again soon.
 
+mod spares;
+
 use std::{
     hash::{BuildHasher, Hasher},
+    ops::Deref,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU32, AtomicUsize, Ordering},
@@ -17,6 +20,7 @@ use quick_cache::{
     sync::{Cache, DefaultLifecycle},
 };
 
+use self::spares::Spares;
 use super::block::{BLOCK_BYTES, Block};
 
 /// More locks than threads that read at the same time.
@@ -51,6 +55,7 @@ pub(super) struct BlockCache {
     blocks: Cache<BlockId, Block, ByBytes, FixedHash>,
     /// One half of a block's hash, at the place that the other half chooses.
     recent: Box<[AtomicU32]>,
+    spares: Spares,
     bytes: usize,
     /// What all [`Loan`]s have of `bytes`.
     lent_bytes: Mutex<usize>,
@@ -66,14 +71,14 @@ impl BlockCache {
             .expect("both capacities are given");
         let blocks = Cache::with_options(options, ByBytes, FixedHash, DefaultLifecycle::default());
         let recent = (0..RECENT_BLOCKS).map(|_| AtomicU32::new(0)).collect();
-        Self { blocks, recent, bytes, lent_bytes: Mutex::new(0) }
+        Self { blocks, recent, spares: Spares::default(), bytes, lent_bytes: Mutex::new(0) }
     }
 
     pub(super) fn get(&self, id: BlockId) -> Option<Block> {
         self.blocks.get(&id)
     }
 
-    pub(super) fn offer(&self, id: BlockId, admission: Admission, block: impl FnOnce() -> Block) {
+    pub(super) fn offer(&self, id: BlockId, admission: Admission, block: &Block<impl Deref<Target = [u8]>>) {
         let is_kept = match admission {
             Admission::Always => true,
             Admission::WhenReadAgain => {
@@ -84,7 +89,9 @@ impl BlockCache {
             Admission::Never => false,
         };
         if is_kept {
-            self.blocks.insert(id, block());
+            let mut evicted = [None, None];
+            self.blocks.insert_with_lifecycle(id, block.copy_into(self.spares.take(block.bytes())), &mut evicted);
+            evicted.into_iter().flatten().for_each(|(_, block)| self.spares.keep(block.into_buffer()));
         }
     }
 
@@ -140,7 +147,7 @@ struct ByBytes;
 
 impl Weighter<BlockId, Block> for ByBytes {
     fn weight(&self, _: &BlockId, block: &Block) -> u64 {
-        block.bytes() as u64 + ENTRY_BYTES
+        block.buffer_bytes() as u64 + ENTRY_BYTES
     }
 }
 
@@ -178,13 +185,48 @@ impl Hasher for Mix {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::disk::floor::block::{BlockBuilder, Payload};
+
+    /// Has the cache keep a block with one row, of a length that differs with its key.
+    fn keep(cache: &BlockCache, key: u64) -> Block {
+        let (mut builder, mut bytes) = (BlockBuilder::default(), Vec::new());
+        builder.push(&key.to_be_bytes(), Payload::Inline(&value(key)));
+        builder.finish(&mut bytes);
+        cache.offer((1, key), Admission::Always, &Block::parse(bytes).unwrap());
+        cache.blocks.peek(&(1, key)).unwrap()
+    }
+
+    fn value(key: u64) -> Vec<u8> {
+        vec![key as u8; 3_900 + key as usize % 100]
+    }
+
+    #[test]
+    fn a_full_cache_uses_the_memory_of_the_blocks_that_it_evicts() {
+        let cache = BlockCache::new(1 << 20);
+        (0..1_000).for_each(|key| drop(keep(&cache, key)));
+        // No block is shorter than this one. New memory would have zeros behind it.
+        let block = keep(&cache, 1_000);
+        assert_eq!(block.get(&1_000_u64.to_be_bytes()), Some(Payload::Inline(&value(1_000))));
+        let end = block.bytes();
+        assert!(block.into_buffer()[end..].iter().any(|byte| *byte != 0));
+    }
+
+    #[test]
+    fn a_block_that_is_evicted_stays_whole_for_its_reader() {
+        let cache = BlockCache::new(1 << 20);
+        let held: Vec<_> = (0..1_000).map(|key| (key, keep(&cache, key))).collect();
+        assert!(cache.blocks.len() < 300);
+        for (key, block) in held {
+            assert_eq!(block.get(&key.to_be_bytes()), Some(Payload::Inline(&value(key))));
+        }
+    }
 
     #[test]
     fn blocks_that_are_read_again_are_kept_and_none_that_is_read_once() {
         let (cache, block) = (BlockCache::new(64 << 20), Block::parse(&[0; 6][..]).unwrap());
         for read in 0..20_000 {
-            cache.offer((1, read % 100 * 4_100), Admission::WhenReadAgain, || block.to_shared());
-            cache.offer((2, read * 4_100), Admission::WhenReadAgain, || block.to_shared());
+            cache.offer((1, read % 100 * 4_100), Admission::WhenReadAgain, &block);
+            cache.offer((2, read * 4_100), Admission::WhenReadAgain, &block);
         }
         let kept = (0..100).filter(|read| cache.get((1, read * 4_100)).is_some()).count();
         assert!(kept > 90, "{kept} of 100");

@@ -173,7 +173,7 @@ impl Run {
         }
         let Poll::Ready(bytes) = read(&*self.file, &self.path, address, wait)? else { return Ok(Poll::Pending) };
         let block = parse(bytes, &self.path)?;
-        self.cache.offer(self.block_id(address), admission, || block.clone());
+        self.cache.offer(self.block_id(address), admission, &block);
         Ok(Poll::Ready(block))
     }
 

@@ -34,7 +34,7 @@ impl Run {
             return Ok(Poll::Pending);
         }
         let block = parse(&*bytes, &self.path)?;
-        self.cache.offer(self.block_id(address), Admission::WhenReadAgain, || block.to_shared());
+        self.cache.offer(self.block_id(address), Admission::WhenReadAgain, &block);
         Ok(Poll::Ready(block.get(key).map(take)))
     }
 
