@@ -90,6 +90,8 @@ pub struct Options {
     pub rounds: usize,
     /// Rounds of each kind with two tenants, for sets and for gets.
     pub neighbour_rounds: usize,
+    /// How long each of those takes.
+    pub neighbour_time: Duration,
     /// What must hold.
     pub bounds: Bounds,
 }
@@ -151,8 +153,8 @@ pub fn run(options: &Options) -> anyhow::Result<Report> {
         let capacity = runtime.block_on(pace::closed(&target, CLOSED_CONNECTIONS, Duration::from_secs(1)));
         let quiet_per_second = u32::try_from(capacity.accepted.count() / 4)?.clamp(1, QUIET_PER_SECOND_MAX);
         for verb in [Verb::Set, Verb::Get] {
-            let rounds = options.neighbour_rounds;
-            report.neighbours.push(neighbours::measure(verb, &nodes, &beside, rounds, quiet_per_second, options.time)?);
+            let (rounds, time) = (options.neighbour_rounds, options.neighbour_time);
+            report.neighbours.push(neighbours::measure(verb, &nodes, &beside, rounds, quiet_per_second, time)?);
         }
         beside.stop()?;
     }

@@ -60,6 +60,7 @@ fn main() -> ExitCode {
         time: Duration::from_secs(arguments.seconds.max(1)),
         rounds: arguments.rounds,
         neighbour_rounds: arguments.neighbour_rounds,
+        neighbour_time: Duration::from_secs(arguments.seconds.max(1)),
         bounds: BOUNDS,
     });
     match report {

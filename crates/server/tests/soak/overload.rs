@@ -27,7 +27,9 @@ fn a_node_keeps_to_its_bounds_under_five_times_its_load() {
         factor: 5.0,
         time: Duration::from_secs(3),
         rounds: 3,
-        neighbour_rounds: 3,
+        // A virtual disk may stall every few seconds, and one stall decides the p99 of its round. Most rounds must have none.
+        neighbour_rounds: 31,
+        neighbour_time: Duration::from_millis(300),
         bounds: BOUNDS,
     })
     .unwrap();
