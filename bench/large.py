@@ -34,6 +34,7 @@ OPERATIONS = {"set": ("set", 48), "get": ("get", 12), "page": ("iterate 100 afte
 WARM_TURNS = 3
 OPEN_LOOP_S = 45
 BEFORE_END_S = 10
+STALLS_S, FREED_GIB = 15, 2
 needs = ("wrk", "insic")
 RATES = [("keys", "keys", 0), ("sets/s", "set", 0), ("gets/s", "get", 0), ("pages of 100 keys/s", "page", 0),
          ("bytes read from the disk for a set", "set_read", 0), ("for a get", "get_read", 0),
@@ -85,23 +86,30 @@ class Store:
 
 def estimate(arguments: Any) -> float:
     turns = sum(turns for _, turns in OPERATIONS.values())
-    return sum(count / 100_000 + turns * TURN_S + OPEN_LOOP_S + 4 * BEFORE_END_S for count in arguments.keys or KEYS)
+    return 2 * STALLS_S + sum(count / 100_000 + turns * TURN_S + OPEN_LOOP_S + 4 * BEFORE_END_S for count in arguments.keys or KEYS)
 
 
 def run(context: Any) -> list[Table]:
     stores: list[Store] = []
+    disk = stalls(context)
     try:
         with contextlib.ExitStack() as stack:
             stores.extend(Store(context, count, stack) for count in context.arguments.keys or KEYS)
             in_turns(stores, "set")
             for store in stores:
                 weigh(context, store)
-            for field in ("get", "page", "cold_get", "cold_set"):
+            for field in ("get", "page"):
                 in_turns(stores, field)
+            # Before the files are dropped from memory: see `stalls`.
             for store in stores:
                 store.warm()
                 with store.turn():
                     store.row |= open_loop(context, store)
+            for field in ("cold_get", "cold_set"):
+                in_turns(stores, field)
+            for store in stores:
+                store.warm()
+                with store.turn():
                     store.row["resident_mib"] = store.node.resident_bytes("VmHWM") / (1 << 20)
                     store.row |= ends(context, store)
     except OutOfTime:
@@ -109,7 +117,17 @@ def run(context: Any) -> list[Table]:
     rows = [store.row for store in stores]
     ratios = [{"keys": row["keys"]} | {field: row[field] / former[field] for field in OPERATIONS if field in row} for former, row in pairwise(rows)]
     return [Table(f"{CONNECTIONS} connections, values of {VALUE_BYTES} bytes", RATES, rows),
-            Table("To the size before", RATES[:1] + [(field, field, 2) for field in OPERATIONS], ratios), Table("Costs", COSTS, rows)]
+            Table("To the size before", RATES[:1] + [(field, field, 2) for field in OPERATIONS], ratios), Table("Costs", COSTS, rows),
+            Table("The disk alone", [("", "when", None), (f"the longest bare fdatasync in {STALLS_S} s, ms", "longest", 0)], disk)]
+
+
+def stalls(context: Any) -> list[dict[str, Any]]:
+    """The disk of a virtual machine may stall while its host takes back free memory. Merges free memory: that of the old files."""
+    at_rest = max(context.sync(STALLS_S))
+    memory = b"x" * (FREED_GIB << 30)
+    del memory
+    return [{"when": "at rest", "longest": at_rest * 1e3},
+            {"when": f"after {FREED_GIB} GiB of memory were freed", "longest": max(context.sync(STALLS_S)) * 1e3}]
 
 
 def in_turns(stores: list[Store], field: str) -> None:
