@@ -16,10 +16,7 @@ use crate::http::{
     caller::authentication::KnownCaller,
     error::Error,
     in_flight::ScopeInFlight,
-    request::{
-        body::{self, Payload},
-        query::Query,
-    },
+    request::{body::Payload, json, query::Query},
 };
 use crate::service::permit;
 
@@ -57,7 +54,7 @@ impl<'a> Call<'a> {
     /// The body as JSON.
     ///
     /// # Errors
-    /// See [`Payload::read`] and [`body::parse`].
+    /// See [`Payload::read`] and [`json::parse`].
     pub(crate) async fn json<T: DeserializeOwned + Send + 'static>(&mut self) -> Result<T, Error> {
         let text = self.text().await?;
         self.parse(text).await
@@ -66,9 +63,9 @@ impl<'a> Call<'a> {
     /// The body's text as JSON.
     ///
     /// # Errors
-    /// See [`body::parse`].
+    /// See [`json::parse`].
     pub(crate) async fn parse<T: DeserializeOwned + Send + 'static>(&mut self, text: String) -> Result<T, Error> {
-        let (body, ignored) = self.app.long_texts.work(text.len(), move || body::parse(&text)).await?;
+        let (body, ignored) = self.app.long_texts.work(text.len(), move || json::parse(&text)).await?;
         if ignored.is_some() {
             self.payload.note_ignored(ignored);
         }
@@ -80,7 +77,7 @@ impl<'a> Call<'a> {
     /// # Errors
     /// As [`Call::json`].
     pub(crate) async fn json_nested<T: DeserializeOwned + Send + 'static>(&mut self) -> Result<T, Error> {
-        let (body, ignored) = body::parse_nested(&self.text().await?)?;
+        let (body, ignored) = json::parse_nested(&self.text().await?)?;
         self.payload.note_ignored(ignored);
         Ok(body)
     }

@@ -4,5 +4,6 @@ pub(crate) mod body;
 pub(crate) mod id;
 pub(crate) mod idempotency;
 mod ignored;
+pub(crate) mod json;
 pub(crate) mod precondition;
 pub(crate) mod query;

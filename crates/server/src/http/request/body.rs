@@ -3,12 +3,11 @@
 //! 1. A [`Payload`] wraps the unread body. A request that is refused before its handler runs never has it read.
 //! 2. [`Payload::read`] takes the frames as they arrive. Each counts against the body's bound and against the bytes
 //!    that all bodies may have together, so a large announced length costs nothing.
-//! 3. [`parse`] reads the text as JSON, and names the field that is wrong.
+//! 3. [`parse`](super::json::parse) reads the text as JSON, and names the field that is wrong.
 //! 4. [`Payload::settle`] runs once the answer is known. It reads a small rest, or says that the connection must end.
 
 use std::{sync::Arc, time::Duration};
 
-use api::request::Object;
 use axum::{
     body::Body,
     http::{
@@ -20,11 +19,9 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
-use serde::de::DeserializeOwned;
 use state::kv;
 use tokio::time::{Instant, timeout_at};
 
-use super::ignored::{self, Noted};
 use crate::http::{
     error::Error,
     in_flight::{Pool, Reservation, ScopeInFlight},
@@ -113,7 +110,7 @@ impl Payload {
         self.ignored_fields.as_deref()
     }
 
-    /// Notes what [`parse`] has found.
+    /// Notes what [`parse`](super::json::parse) has found.
     pub(crate) fn note_ignored(&mut self, fields: Option<HeaderValue>) {
         self.ignored_fields = fields.map(Box::new);
     }
@@ -224,131 +221,11 @@ impl Payload {
     }
 }
 
-/// Takes a body as JSON. Answers also which of its fields are ignored, for a header.
-///
-/// # Errors
-/// 400, which names the field, and never repeats what the client sent.
-pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<(T, Option<HeaderValue>), Error> {
-    match serde_json::from_str::<Noted<T>>(text) {
-        Ok(Noted { body, has_ignored }) => Ok((body, if has_ignored { ignored::names::<T>(text) } else { None })),
-        Err(error) => Err(explain::<T>(text, &error)),
-    }
-}
-
-/// As [`parse`], and looks for ignored fields inside of the others too.
-///
-/// # Errors
-/// As [`parse`].
-pub(crate) fn parse_nested<T: DeserializeOwned>(text: &str) -> Result<(T, Option<HeaderValue>), Error> {
-    parse::<T>(text).map(|(body, _)| (body, ignored::names::<T>(text)))
-}
-
-/// Reads the text once more, slowly, to learn which field is wrong.
-fn explain<T: DeserializeOwned>(text: &str, error: &serde_json::Error) -> Error {
-    if !error.is_data() {
-        return Error::MalformedBody("The body is not JSON".into());
-    }
-    let mut deserializer = serde_json::Deserializer::from_str(text);
-    let Err(located) = serde_path_to_error::deserialize::<_, Object<T>>(&mut deserializer) else {
-        return Error::MalformedBody("The body is not JSON".into());
-    };
-    let path = located.path().to_string();
-    let message = located.inner().to_string();
-    if let Some((unknown, known)) =
-        message.strip_prefix("unknown field `").and_then(|rest| rest.rsplit_once(", expected "))
-    {
-        let known: Vec<&str> = known.split('`').skip(1).step_by(2).collect();
-        let nearest = nearest(unknown.trim_end_matches('`'), &known);
-        return Error::invalid(format!("A field is not known here: did you mean `{nearest}`?"));
-    }
-    // For missing and doubled fields serde quotes names of our own structs. Everything else in its message may be the
-    // client's text.
-    for (start, fault) in [("missing field `", "is missing"), ("duplicate field `", "is given twice")] {
-        if let Some(field) = message.strip_prefix(start).and_then(|rest| rest.split('`').next()) {
-            return Error::invalid(format!("Field `{field}` {fault}"));
-        }
-    }
-    match path.as_str() {
-        "." => Error::MalformedBody("The body is not a JSON object".into()),
-        field => Error::invalid(format!("Field `{field}` must be {}", expected(&message))),
-    }
-}
-
-/// The known name that is most like the client's.
-pub(super) fn nearest<'a>(unknown: &str, known: &[&'a str]) -> &'a str {
-    let unknown: String = unknown.chars().take(64).collect();
-    let likeness = |name: &&str| strsim::jaro_winkler(name, &unknown);
-    known.iter().copied().max_by(|one, other| likeness(one).total_cmp(&likeness(other))).unwrap_or_default()
-}
-
-/// What serde expected, in words for people.
-fn expected(message: &str) -> &'static str {
-    let expected = message.rsplit_once(", expected ").map_or("", |(_, expected)| expected);
-    match expected.split(" at line ").next().unwrap_or_default() {
-        "a string" => "a string",
-        "u64" => "a whole number, 0 or more",
-        "i64" => "a whole number",
-        "an object" => "an object",
-        "a boolean" => "true or false",
-        _ => "of another type",
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use api::request;
-
     use super::*;
     use crate::http::in_flight::Resource;
-
-    fn fault<T: DeserializeOwned>(text: &str) -> String {
-        parse::<T>(text).map(drop).unwrap_err().describe().text.into_owned()
-    }
-
-    #[test]
-    fn faults_name_the_field_and_never_its_value() {
-        for (text, expected) in [
-            ("", "The body is not JSON"),
-            ("{", "The body is not JSON"),
-            (r#"{"key":"a","value":"b"}x"#, "The body is not JSON"),
-            (r#"{"key":"\ud800","value":"b"}"#, "The body is not JSON"),
-            (r#"["a","b"]"#, "The body is not a JSON object"),
-            ("null", "The body is not a JSON object"),
-            (r#""secret""#, "The body is not a JSON object"),
-            (r#"{"key":"a"}"#, "Field `value` is missing"),
-            (r#"{"value":"b"}"#, "Field `key` is missing"),
-            (r#"{"key":null,"value":"b"}"#, "Field `key` must be a string"),
-            (r#"{"key":5,"value":"b"}"#, "Field `key` must be a string"),
-            (r#"{"key":"a","value":{"secret":1}}"#, "Field `value` must be a string"),
-            (r#"{"key":"a","key":"a","value":"b"}"#, "Field `key` is given twice"),
-        ] {
-            assert_eq!(fault::<request::Set>(text), expected, "{text}");
-        }
-        for (text, expected) in [
-            (r#"{"api_key":"a"}"#, "Field `limits` is missing"),
-            (r#"{"api_key":"a","limits":[1,2,3]}"#, "Field `limits` must be an object"),
-            (
-                r#"{"api_key":"a","limits":{"bytes_on_disk":"9"}}"#,
-                "Field `limits.bytes_on_disk` must be a whole number",
-            ),
-            (
-                r#"{"api_key":"a","limits":{"bytes_on_disk":null}}"#,
-                "Field `limits.bytes_on_disk` must be a whole number",
-            ),
-            (r#"{"api_key":"a","key":"a","limits":{}}"#, "Field `api_key` is given twice"),
-        ] {
-            assert_eq!(fault::<request::SetLimits>(text), expected, "{text}");
-        }
-        assert_eq!(fault::<request::Iterate>(r#"{"limit":-1}"#), "Field `limit` must be a whole number, 0 or more");
-        assert_eq!(fault::<request::Iterate>(r#"{"prefix":null}"#), "Field `prefix` must be a string");
-    }
-
-    #[test]
-    fn all_text_is_legal() {
-        let (set, _) = parse::<request::Set>(r#" {"x":{"y":[1]},"key":"\u0000€\ud83d\ude00","value":""} "#).unwrap();
-        assert_eq!((set.key.as_str(), set.value.as_str()), ("\0€😀", ""));
-    }
 
     fn payload(body: Body, pool: &Arc<Pool>) -> Payload {
         Payload::new(&HeaderMap::new(), body, pool)

@@ -4,7 +4,7 @@ use std::{borrow::Cow, str::FromStr};
 
 use percent_encoding::percent_decode_str;
 
-use crate::http::{error::Error, request::body::nearest};
+use crate::http::{error::Error, request::json::nearest};
 
 /// A request's parameters, decoded. Unknown ones are there and never asked for.
 #[derive(Debug, Default)]
