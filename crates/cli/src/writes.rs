@@ -100,7 +100,7 @@ pub(crate) async fn run_batch<S: Keyspace>(
         stdin.text()?
     } else {
         text::file::read(Path::new(&batch.file))
-            .map_err(|error| Failure::usage(format!("cannot read {}: {error}", batch.file), "name a file of JSON"))?
+            .map_err(|error| Failure::usage(format!("{}: {error}", batch.file), "name a file of JSON"))?
     };
     let answer = store.batch(&parse(&text)?.into_iter().collect()).await?;
     let refused = answer.value.as_ref().err().map(|unmet| unmet.write);
