@@ -11,7 +11,7 @@ use state::{
 
 use crate::{
     host::{DiskHost, Host, MemoryHost, PlainHost},
-    random::{batch, position},
+    random::{batch, crowding_batch, position},
 };
 
 proptest! {
@@ -24,6 +24,12 @@ proptest! {
         prop_assert_eq!(&one_by_one, &run::<PlainHost>(keyspace, &entries, group_entries));
         prop_assert_eq!(&one_by_one, &run::<MemoryHost>(keyspace, &entries, group_entries));
         prop_assert_eq!(&one_by_one, &run::<DiskHost>(keyspace, &entries, group_entries));
+    }
+
+    #[test]
+    fn replicas_evict_the_same_keys(entries in vec(crowding_batch(), 20..30), group_entries in 2..9_usize) {
+        let one_by_one = run::<PlainHost>(Keyspace::Cache, &entries, 1);
+        prop_assert_eq!(one_by_one, run::<MemoryHost>(Keyspace::Cache, &entries, group_entries));
     }
 
     /// A scope's commands that stand together in an entry share its account: that must not show.

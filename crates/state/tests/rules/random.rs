@@ -55,9 +55,19 @@ fn cache_on_the_disk_engine() {
     follow_random::<DiskHost>(Keyspace::Cache, 64);
 }
 
+#[test]
+fn a_crowded_cache() {
+    follow_batches::<MemoryHost>(Keyspace::Cache, 128, crowding_batch());
+    follow_batches::<DiskHost>(Keyspace::Cache, 32, crowding_batch());
+}
+
 fn follow_random<H: Host>(keyspace: Keyspace, cases: u32) {
+    follow_batches::<H>(keyspace, cases, batch());
+}
+
+fn follow_batches<H: Host>(keyspace: Keyspace, cases: u32, batch: impl Strategy<Value = Vec<Command>>) {
     let config = Config { cases, failure_persistence: None, ..Config::default() };
-    TestRunner::new(config).run(&vec(step(), 1..40), |steps| follow::<H>(keyspace, &steps)).unwrap();
+    TestRunner::new(config).run(&vec(step(batch), 1..40), |steps| follow::<H>(keyspace, &steps)).unwrap();
 }
 
 /// The time from one entry to the next: three to a slot of deadlines, about.
@@ -179,9 +189,9 @@ fn scopes() -> impl Iterator<Item = ScopeId> {
     (0..4).map(|n| ScopeId(Uuid::from_u128(n))) // the first is the root scope
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step(batch: impl Strategy<Value = Vec<Command>>) -> impl Strategy<Value = Step> {
     prop_oneof![
-        10 => batch().prop_map(Step::Apply),
+        10 => batch.prop_map(Step::Apply),
         1 => Just(Step::Checkpoint),
         1 => Just(Step::Crash),
         1 => Just(Step::Snapshot),
@@ -191,6 +201,18 @@ fn step() -> impl Strategy<Value = Step> {
 /// The commands of one entry.
 pub(crate) fn batch() -> impl Strategy<Value = Vec<Command>> {
     vec(command(), 0..6)
+}
+
+/// The commands of an entry for a Cache that is always full. Those of [`batch`] rarely evict twice in one scope.
+pub(crate) fn crowding_batch() -> impl Strategy<Value = Vec<Command>> {
+    let scope = ScopeId(Uuid::from_u128(1));
+    let set = (key(), value(), expiry()).prop_map(move |(key, value, expiry)| {
+        let writes = vec![Write::PutExpiring { key, value, condition: Condition::Always, expiry }];
+        let data = Data { scope, api_key: ApiKeyId::ROOT, request: None, quota_bytes: Some(30), writes };
+        Command::Execute(Box::new(Execute { data, control_index: 0, once: None, makes_room: true }))
+    });
+    let read = vec(key(), 1..4).prop_map(move |keys| Command::Sighted(Sighted { scope, keys }));
+    vec(prop_oneof![4 => set, 1 => read], 1..6)
 }
 
 fn command() -> impl Strategy<Value = Command> {
