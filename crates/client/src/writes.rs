@@ -149,17 +149,20 @@ impl<S: Keyspace> Store<S> {
     /// Does all writes or none. [`Unmet`] says whose condition does not hold.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`]. If one write is at fault, the refusal's text names it, counting from 1.
     pub async fn batch(&self, batch: &Batch) -> Result<Answer<Result<Vec<Outcome>, Unmet>>, Error> {
         let call = self.call(Effect::Write, Method::POST, path::BATCH).json(&batch.body());
         let mut headers = HeaderMap::new();
         let success = match self.client().write_noting(call, true, &mut headers).await {
             Ok(success) => success,
-            Err(Error::Refused(refusal)) if matches!(refusal.status, 404 | 409) => {
-                return match number(&headers, header::FAILED_WRITE).and_then(|write| usize::try_from(write).ok()) {
-                    Some(write) => Ok(refusal.standing.map(|()| Err(Unmet { write }))),
-                    None => Err(Error::Refused(refusal)),
-                };
+            Err(Error::Refused(mut refusal)) => {
+                if let Some(write) = number(&headers, header::FAILED_WRITE).and_then(|at| usize::try_from(at).ok()) {
+                    if matches!(refusal.status, 404 | 409) {
+                        return Ok(refusal.standing.map(|()| Err(Unmet { write })));
+                    }
+                    refusal.detail = format!("{} (write {} of the batch)", refusal.detail, write.saturating_add(1));
+                }
+                return Err(Error::Refused(refusal));
             }
             Err(error) => return Err(error),
         };

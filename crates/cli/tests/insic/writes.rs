@@ -88,6 +88,13 @@ fn a_batch_comes_from_a_file_however_it_was_saved() {
 }
 
 #[test]
+fn a_refused_batch_names_the_write_at_fault() {
+    let server = Server::of_this_release([Reply::problem(400, "key_empty").with("x-insidb-failed-write", 1)]);
+    let writes = br#"[{"op":"delete","key":"a"},{"op":"delete","key":""}]"#;
+    Insic::of(&server).pipe(writes, &["batch", "-"]).is(2, "").says("(write 2 of the batch)");
+}
+
+#[test]
 fn entries_are_listed_and_cleared() {
     let page = r#"{"entries":[{"key":"a","value":"12345","revision":3,"ttl_ms":90500},{"key":"b","value_base64":"/w==","revision":12}]}"#;
     let cleared =
