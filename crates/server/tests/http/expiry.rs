@@ -43,13 +43,13 @@ POST /STORE {"key":"a","value":"5","ttl_ms":0}
 POST /STORE {"key":"a","value":"5","ttl_ms":315360000001}
   400 Field `ttl_ms` must be 1 to 315360000000
 POST /STORE {"key":"a","value":"5","ttl_ms":-1}
-  400 Field `ttl_ms` must be a whole number, 0 or more
+  400 Field `ttl_ms` must be a whole number, 1 or more
 POST /STORE {"key":"a","value":"5","ttl_ms":1.5}
-  400 Field `ttl_ms` must be a whole number, 0 or more
+  400 Field `ttl_ms` must be a whole number, 1 or more
 POST /STORE {"key":"a","value":"5","ttl_ms":"60"}
-  400 Field `ttl_ms` must be a whole number, 0 or more
+  400 Field `ttl_ms` must be a whole number, 1 or more
 POST /STORE {"key":"a","value":"5","ttl_ms":null}
-  400 Field `ttl_ms` must be a whole number, 0 or more
+  400 Field `ttl_ms` must be a whole number, 1 or more
 POST /STORE {"key":"a","value":"5","ttl_ms":5,"keep_ttl":true}
   400 Give `ttl_ms` or `keep_ttl`, not both
 POST /STORE {"key":"a","value":"5","keep_ttl":"yes"}

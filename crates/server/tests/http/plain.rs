@@ -43,6 +43,7 @@ fn any_bytes_are_put_and_got_back() {
             ("?key=k", "Content-Range: bytes 0-1/9\r\n", "without Content-Range"),
             ("?key=k&ttl=5", "", "did you mean `ttl_ms`?"),
             ("?key=k&ttl_ms=0", "", "must be 1 to"),
+            ("?key=k&ttl_ms=-1", "", "must be a whole number, 1 or more"),
             ("?key=k&ttl_ms=5&keep_ttl=true", "", "not both"),
             ("", "", "`key` is missing"),
             ("?key=k", "If-Match: 17\r\n", "revisions in quotes"),

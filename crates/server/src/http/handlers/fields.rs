@@ -40,7 +40,7 @@ pub(super) fn parse(
     let conditions = Conditions { if_revision, if_value: bytes("if_value", if_value, if_value_base64)?, precondition };
     let ttl_ms = match (op, ttl_ms) {
         (Op::Touch, ttl_ms) => required("ttl_ms", ttl_ms)?,
-        (_, Some(None)) => return Err(Error::invalid("Field `ttl_ms` must be a whole number, 0 or more")),
+        (_, Some(None)) => return Err(Error::invalid("Field `ttl_ms` must be a whole number, 1 or more")),
         (_, ttl_ms) => ttl_ms.flatten(),
     };
     match op {

@@ -58,7 +58,7 @@ fn explain<T: DeserializeOwned>(text: &str, error: &serde_json::Error) -> Error 
     match path.as_str() {
         "." => Error::MalformedBody("The body is not a JSON object".into()),
         field if lacks_name => Error::invalid(format!("Field `{field}` must be a string")),
-        field => Error::invalid(format!("Field `{field}` must be {}", expected(&message))),
+        field => Error::invalid(format!("Field `{field}` must be {}", expected(field, &message))),
     }
 }
 
@@ -70,11 +70,11 @@ pub(super) fn nearest<'a>(unknown: &str, known: &[&'a str]) -> &'a str {
 }
 
 /// What serde expected, in words for people.
-fn expected(message: &str) -> &str {
+fn expected<'a>(field: &str, message: &'a str) -> &'a str {
     let expected = message.rsplit_once(", expected ").map_or("", |(_, expected)| expected);
     match expected.split(" at line ").next().unwrap_or_default() {
         "a string" => "a string",
-        "u64" => "a whole number, 0 or more",
+        "u64" => expected_number(field),
         "i64" => "a whole number",
         "an object" => "an object",
         "a boolean" => "true or false",
@@ -84,6 +84,11 @@ fn expected(message: &str) -> &str {
         other if other.starts_with("struct ") => "an object",
         _ => "of another type",
     }
+}
+
+/// What an unsigned field or parameter takes. A time to live cannot be 0.
+pub(super) fn expected_number(name: &str) -> &'static str {
+    if name.rsplit('.').next() == Some("ttl_ms") { "a whole number, 1 or more" } else { "a whole number, 0 or more" }
 }
 
 #[cfg(test)]
@@ -143,6 +148,7 @@ mod tests {
             (r#"{"writes":["set"]}"#, "Field `writes[0]` must be an object"),
             (r#"{"writes":[{"op":5}]}"#, "Field `writes[0].op` must be a string"),
             (r#"{"writes":[{"op":null}]}"#, "Field `writes[0].op` must be a string"),
+            (r#"{"writes":[{"ttl_ms":-1}]}"#, "Field `writes[0].ttl_ms` must be a whole number, 1 or more"),
             (r#"{"writes":[{"op":set}]}"#, "The body is not JSON"),
             (r#"{"writes":[{"op":"put"}]}"#, ops),
             (r#"{"writes":[{"op":"`, expected secret"}]}"#, ops),

@@ -4,7 +4,10 @@ use std::{borrow::Cow, str::FromStr};
 
 use percent_encoding::percent_decode_str;
 
-use crate::http::{error::Error, request::json::nearest};
+use crate::http::{
+    error::Error,
+    request::json::{expected_number, nearest},
+};
 
 /// A request's parameters, decoded. Unknown ones are there and never asked for.
 #[derive(Debug, Default)]
@@ -104,7 +107,7 @@ fn whole_number(text: &str) -> Option<u64> {
 }
 
 fn not_a_number(name: &str) -> Error {
-    Error::invalid(format!("Parameter `{name}` must be a whole number, 0 or more"))
+    Error::invalid(format!("Parameter `{name}` must be {}", expected_number(name)))
 }
 
 fn decode(text: &str) -> Result<Cow<'_, str>, Error> {
