@@ -137,10 +137,15 @@ pub trait Transaction: Read + Send {
     /// Sets `key` to `value`. Both are copied to where they belong, as a rule into memory that is there already.
     fn put(&mut self, key: &[u8], value: &[u8]);
 
+    /// Sets `keys`, which ascend, to the empty value, as the rows of an index have it. Costs little where they lie side by side.
+    fn put_empty_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        keys.iter().for_each(|key| self.put(key.as_ref(), &[]));
+    }
+
     /// Removes `key`; no change when it is absent.
     fn delete(&mut self, key: &[u8]);
 
-    /// Removes `keys`, which are there, and ascend. Costs little where they lie side by side.
+    /// Removes `keys`, which ascend. Costs little where they lie side by side.
     fn delete_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
         keys.iter().for_each(|key| self.delete(key.as_ref()));
     }

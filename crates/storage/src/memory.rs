@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use crate::{
     engine::{Backlog, Bytes, Engine, Error, KeyRange, Pause, Read, Result, Row, Transaction, View},
     movable_lock::{MovableGuard, MovableLock},
-    tree::{Change, Tree},
+    tree::{Change, Mark, Tree},
 };
 
 /// An ordered map in memory.
@@ -121,6 +121,10 @@ impl Transaction for MemoryTransaction<'_> {
 
     fn put(&mut self, key: &[u8], value: &[u8]) {
         self.rows.insert(key, Some(value));
+    }
+
+    fn put_empty_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        self.rows.mark_run(keys, Mark::Empty);
     }
 
     fn delete(&mut self, key: &[u8]) {

@@ -9,7 +9,7 @@
 //!    split the parent, up to the root, above which a new root grows.
 //! 5. A leaf that has shrunk is *joined* with a neighbour once both have room in one; an empty one is dropped. A root with
 //!    one child gives way to it.
-//! 6. Rows that go in their thousands go [leaf by leaf](run).
+//! 6. Runs of rows are removed or marked [leaf by leaf](run).
 //! 7. A range remembers the way to its leaf, and goes from leaf to leaf.
 //! 8. A tree whose rows are changes to what lies below it can note where nothing lives any more ([`cleared`]), by whole leaves
 //!    and branches.
@@ -36,7 +36,7 @@ use self::{
     leaf::Leaf,
     node::{Edges, Node, Sibling},
 };
-pub(crate) use self::{part::Part, range::Range};
+pub(crate) use self::{part::Part, range::Range, run::Mark};
 use crate::engine::{Bytes, KeyRange};
 
 /// What a row holds: a value, or the knowledge that there is none.

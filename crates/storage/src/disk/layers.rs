@@ -5,7 +5,7 @@ use std::{iter::Peekable, sync::Arc, task::Poll};
 use super::floor::{Floor, FloorScan, Found, Held};
 use crate::{
     engine::{Bytes, Error, KeyRange, Read, Result, Row, View},
-    tree::{Change, Range, Tree},
+    tree::{Change, Mark, Range, Tree},
 };
 
 mod key_filter;
@@ -52,12 +52,12 @@ impl Layer {
         }
     }
 
-    /// Notes that `keys`, which ascend, are absent.
-    pub(super) fn hide_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+    /// Gives each of `keys`, which ascend, a row that holds `mark`.
+    pub(super) fn mark_run<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) {
         if let Some(filter) = &self.filter {
             keys.iter().for_each(|key| filter.insert(key.as_ref()));
         }
-        let former = self.changes.hide_run(keys);
+        let former = self.changes.mark_run(keys, mark);
         self.bytes += keys.iter().map(|key| key.as_ref().len() as u64).sum::<u64>();
         self.bytes -= former.bytes;
         self.rows += keys.len() as u64 - former.rows;

@@ -10,6 +10,7 @@ use crate::{
     engine::{Bytes, KeyRange, Read, Result, Row, Transaction},
     movable_lock::MovableGuard,
     prefetch::Prefetched,
+    tree::Mark,
 };
 
 /// The open transaction of a [`DiskEngine`].
@@ -68,12 +69,16 @@ impl Transaction for DiskTransaction<'_> {
         self.layers.active.set(key, Some(value));
     }
 
+    fn put_empty_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        self.layers.active.mark_run(keys, Mark::Empty);
+    }
+
     fn delete(&mut self, key: &[u8]) {
         self.layers.active.set(key, None);
     }
 
     fn delete_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
-        self.layers.active.hide_run(keys);
+        self.layers.active.mark_run(keys, Mark::Removed);
     }
 
     fn savepoint(&self) -> DiskSavepoint {

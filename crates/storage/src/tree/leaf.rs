@@ -7,7 +7,7 @@
 use std::{ops::Range, slice, sync::Arc};
 
 use super::{
-    Bounds, Change, Cut,
+    Bounds, Change, Cut, Mark,
     cells::{Cells, Pieces},
     page::Page,
 };
@@ -137,9 +137,9 @@ impl Leaf {
         Self { page: self.page.remove(slots.clone()), outside: self.outside_with(slots, None) }
     }
 
-    /// The leaf with removals of `keys`, at least one, in place of the rows at `slots`.
-    pub(super) fn hide<K: AsRef<[u8]>>(&self, slots: Range<usize>, keys: &[K]) -> Self {
-        let page = self.page.splice(slots.clone(), keys, [REMOVED, &[]]);
+    /// The leaf with `keys`, at least one, in place of the rows at `slots`. Each holds `mark`.
+    pub(super) fn mark<K: AsRef<[u8]>>(&self, slots: Range<usize>, keys: &[K], mark: Mark, bounds: &Bounds) -> Self {
+        let page = self.page.splice(slots.clone(), keys, encode(mark.change(), bounds));
         Self { page, outside: self.outside_with(slots, None) }
     }
 

@@ -1,4 +1,4 @@
-//! Many rows that are removed at once: each leaf is written once for all that it has of them, not once for each.
+//! Many rows that are removed or marked at once: each leaf is written once for all that it has of them, not once for each.
 
 use std::{ops::Range, sync::Arc};
 
@@ -8,6 +8,27 @@ use super::{
     cells::Cells,
     node::{self, Node, Sibling},
 };
+
+/// A leaf takes fewer keys than this one by one. To take them together it is packed anew, key by key.
+const SPLICED_KEYS_MIN: usize = 4;
+
+/// What a row holds that takes no bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Mark {
+    /// The key is known to be absent.
+    Removed,
+    /// The empty value.
+    Empty,
+}
+
+impl Mark {
+    pub(super) fn change(self) -> Option<&'static [u8]> {
+        match self {
+            Self::Removed => None,
+            Self::Empty => Some(&[]),
+        }
+    }
+}
 
 /// What was known of the keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,10 +45,10 @@ impl Tree {
         self.lower();
     }
 
-    /// Notes that `keys`, which ascend, are absent.
-    pub(crate) fn hide_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) -> Former {
+    /// Gives each of `keys`, which ascend, a row that holds `mark`.
+    pub(crate) fn mark_run<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) -> Former {
         let mut former = Former::default();
-        let siblings = self.root.hide_run(keys, &mut former, self.bounds);
+        let siblings = self.root.mark_run(keys, mark, &mut former, self.bounds);
         self.grow(siblings);
         former
     }
@@ -57,21 +78,34 @@ impl Node {
     }
 
     /// Answers what has split off, for the parent to take up.
-    fn hide_run<K: AsRef<[u8]>>(&mut self, mut keys: &[K], former: &mut Former, bounds: &Bounds) -> Vec<Sibling> {
+    fn mark_run<K: AsRef<[u8]>>(
+        &mut self,
+        mut keys: &[K],
+        mark: Mark,
+        former: &mut Former,
+        bounds: &Bounds,
+    ) -> Vec<Sibling> {
         match self {
             Self::Leaf(leaf) => {
                 for stretch in stretches(leaf.cells(), keys).into_iter().rev() {
                     former.rows += stretch.slots.len() as u64;
                     let bytes = |slot| leaf.cells().key_bytes(slot) + leaf.value_bytes(slot);
                     former.bytes += stretch.slots.clone().map(bytes).sum::<usize>() as u64;
-                    *leaf = leaf.hide(stretch.slots, &keys[stretch.keys]);
+                    let keys = &keys[stretch.keys];
+                    if keys.len() >= SPLICED_KEYS_MIN {
+                        *leaf = leaf.mark(stretch.slots, keys, mark, bounds);
+                        continue;
+                    }
+                    for key in keys.iter().map(AsRef::as_ref) {
+                        *leaf = leaf.set(leaf.cells().search(key), key, mark.change(), bounds);
+                    }
                 }
                 node::split_leaf(leaf, Cut::Middle, bounds)
             }
             Self::Branch(branch) => {
                 let branch = Arc::make_mut(branch);
                 while let Some((slot, others, own)) = last_child(branch, keys) {
-                    let siblings = branch.child_mut(slot).hide_run(own, former, bounds);
+                    let siblings = branch.child_mut(slot).mark_run(own, mark, former, bounds);
                     branch.adopt(slot, siblings);
                     keys = others;
                 }

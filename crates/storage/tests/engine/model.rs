@@ -37,6 +37,8 @@ enum Phase {
 enum Step {
     Put(Bytes, Bytes),
     Delete(Bytes),
+    PutEmptyRun(Vec<Bytes>),
+    DeleteRun(Vec<Bytes>),
     Get(Bytes),
     Prefetch(Vec<Bytes>, usize),
     Savepoint,
@@ -61,6 +63,10 @@ fn ranges() -> impl Strategy<Value = KeyRange> {
     (keys(), proptest::option::of(keys())).prop_map(|(start, end)| KeyRange { start, end })
 }
 
+fn runs() -> impl Strategy<Value = Vec<Bytes>> {
+    proptest::collection::btree_set(keys(), 0..12).prop_map(Vec::from_iter)
+}
+
 fn models() -> impl Strategy<Value = Model> {
     proptest::collection::btree_map(keys(), values(), 0..30)
 }
@@ -69,6 +75,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         8 => (keys(), values()).prop_map(|(key, value)| Step::Put(key, value)),
         4 => keys().prop_map(Step::Delete),
+        1 => runs().prop_map(Step::PutEmptyRun),
+        1 => runs().prop_map(Step::DeleteRun),
         4 => keys().prop_map(Step::Get),
         1 => (vec(keys(), 0..30), 0usize..20_000).prop_map(|(keys, bytes_max)| Step::Prefetch(keys, bytes_max)),
         1 => Just(Step::Savepoint),
@@ -163,6 +171,14 @@ impl<E: Engine> History<E> {
                 Step::Delete(key) => {
                     transaction.delete(key);
                     model.remove(key);
+                }
+                Step::PutEmptyRun(keys) => {
+                    transaction.put_empty_run(keys);
+                    model.extend(keys.iter().map(|key| (key.clone(), Bytes::from(&[][..]))));
+                }
+                Step::DeleteRun(keys) => {
+                    transaction.delete_run(keys);
+                    model.retain(|key, _| !keys.contains(key));
                 }
                 Step::Get(key) => assert_eq!(transaction.get(key).unwrap().as_ref(), model.get(key)),
                 Step::Prefetch(keys, bytes_max) => {

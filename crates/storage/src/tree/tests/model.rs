@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::{collection::vec, prelude::*};
 
 use super::{
-    super::{Bounds, run::Former},
+    super::{Bounds, Mark, run::Former},
     Bytes, Change, KeyRange, Tree, check,
 };
 
@@ -24,8 +24,7 @@ enum Step {
     RemoveRange(KeyRange),
     /// Removes so many rows at once, beside keys that are not there.
     RemoveRun(Vec<Bytes>),
-    /// Notes that these keys are absent.
-    HideRun(Vec<Bytes>),
+    MarkRun(Vec<Bytes>, Mark),
     /// Remembers a clone, which must stay as it is.
     Keep,
     /// Goes on from the oldest clone, if there is one, and forgets it.
@@ -60,7 +59,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         20 => keys().prop_map(Step::Remove),
         1 => ranges().prop_map(Step::RemoveRange),
         2 => runs().prop_map(Step::RemoveRun),
-        2 => runs().prop_map(Step::HideRun),
+        2 => runs().prop_map(|keys| Step::MarkRun(keys, Mark::Removed)),
+        2 => runs().prop_map(|keys| Step::MarkRun(keys, Mark::Empty)),
         3 => Just(Step::Keep),
         1 => Just(Step::Return),
         4 => ranges().prop_map(Step::Range),
@@ -87,7 +87,7 @@ impl History {
                 keys.iter().for_each(|key| drop(self.model.remove(key)));
                 self.tree.remove_run(keys);
             }
-            Step::HideRun(keys) => self.hide(keys),
+            Step::MarkRun(keys, mark) => self.mark(keys, *mark),
             Step::Keep => self.kept.push((self.tree.clone(), self.model.clone())),
             Step::Return if self.kept.is_empty() => {}
             Step::Return => (self.tree, self.model) = self.kept.remove(0),
@@ -107,15 +107,15 @@ impl History {
         assert_eq!(self.tree.get(key), Some(change.clone()));
     }
 
-    fn hide(&mut self, keys: &[Bytes]) {
+    fn mark(&mut self, keys: &[Bytes], mark: Mark) {
         let mut former = Former::default();
         for key in keys {
-            if let Some(change) = self.model.insert(key.clone(), None) {
+            if let Some(change) = self.model.insert(key.clone(), mark.change().map(Bytes::from)) {
                 former.rows += 1;
                 former.bytes += (key.len() + change.map_or(0, |value| value.len())) as u64;
             }
         }
-        assert_eq!(self.tree.hide_run(keys), former);
+        assert_eq!(self.tree.mark_run(keys, mark), former);
     }
 
     fn remove(&mut self, key: &Bytes) {
