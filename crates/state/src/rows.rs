@@ -1,7 +1,10 @@
 //! The rows under change: an engine's transaction with the state's hash and totals, which every row passes through.
 
+mod deadlines;
+
 use storage::{Bytes, KeyRange, Row, Transaction};
 
+use self::deadlines::{Deadlines, Queue};
 use crate::{
     applied::Totals,
     hash::StateHash,
@@ -52,6 +55,7 @@ pub(crate) struct Rows<T: Transaction> {
     transaction: T,
     hash: StateHash,
     totals: Totals,
+    deadlines: Deadlines,
 }
 
 /// A point to come back to.
@@ -59,11 +63,12 @@ pub(crate) struct Savepoint<T: Transaction> {
     transaction: T::Savepoint,
     hash: StateHash,
     totals: Totals,
+    deadlines: Queue,
 }
 
 impl<T: Transaction> Rows<T> {
     pub(crate) fn new(transaction: T, hash: StateHash, totals: Totals) -> Self {
-        Self { transaction, hash, totals }
+        Self { transaction, hash, totals, deadlines: Deadlines::default() }
     }
 
     pub(crate) fn hash(&self) -> StateHash {
@@ -74,7 +79,7 @@ impl<T: Transaction> Rows<T> {
         self.totals
     }
 
-    /// The rows as they are now, to look at.
+    /// The rows as they are now, to look at. For the index of deadlines there is [`Rows::deadlines`].
     pub(crate) fn read(&self) -> &T {
         &self.transaction
     }
@@ -158,17 +163,20 @@ impl<T: Transaction> Rows<T> {
     }
 
     pub(crate) fn savepoint(&self) -> Savepoint<T> {
-        Savepoint { transaction: self.transaction.savepoint(), hash: self.hash, totals: self.totals }
+        let (transaction, deadlines) = (self.transaction.savepoint(), self.deadlines.savepoint());
+        Savepoint { transaction, hash: self.hash, totals: self.totals, deadlines }
     }
 
     pub(crate) fn rollback(&mut self, savepoint: Savepoint<T>) {
         self.transaction.rollback(savepoint.transaction);
         self.hash = savepoint.hash;
         self.totals = savepoint.totals;
+        self.deadlines.rollback(savepoint.deadlines);
     }
 
     /// Writes the applied row, which the hash leaves out, and commits.
     pub(crate) fn commit(mut self, applied: &[u8]) -> Result<(), Fault> {
+        self.deadlines.flush(&mut self.transaction);
         self.transaction.put(&layout::APPLIED_KEY, applied);
         Ok(self.transaction.commit()?)
     }

@@ -63,7 +63,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
                 let stored = layout::decode_value(value)?;
                 opened.account.usage.replace(scope, Some(size_bytes(client_key, stored.value)), None, None)?;
                 if let Some(at_ms) = stored.expires_at_ms {
-                    rows.remove(&layout::deadline_key(Deadline { scope, at_ms, key: client_key }), &[]);
+                    rows.remove_deadline(Deadline { scope, at_ms, key: client_key });
                 }
                 if keyspace == Keyspace::Cache {
                     rows.discard(&layout::sightings_key(scope, client_key))?;

@@ -41,15 +41,15 @@ pub(super) fn apply<T: Transaction>(
         opened.store_changed(rows)?;
     }
     if layout::has_passed(slot.last_ms(), now_ms) && is_empty(rows, scope, slot)? {
-        rows.discard(&layout::slot_key(slot, scope))?;
+        rows.remove_slot(slot, scope)?;
     }
     Ok(Done::Expired { keys, done })
 }
 
 /// Whether nothing of a scope expires up to the end of the slot.
-fn is_empty<T: Transaction>(rows: &Rows<T>, scope: ScopeId, slot: Slot) -> Result<bool, Fault> {
-    if let Some(row) = rows.scan(layout::deadlines_left(rows.read(), scope)?).next()
-        && layout::deadline_of(&row?.0)?.at_ms <= slot.last_ms()
+fn is_empty<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, slot: Slot) -> Result<bool, Fault> {
+    if let Some(row_key) = rows.deadlines(scope)?.next()
+        && layout::deadline_of(&row_key?)?.at_ms <= slot.last_ms()
     {
         return Ok(false);
     }
@@ -100,10 +100,10 @@ impl Writer {
     }
 
     /// The deadlines that have passed, as their rows' keys, and whether they are all.
-    fn overdue<T: Transaction>(&self, rows: &Rows<T>, keys_max: u32) -> Result<(Vec<Bytes>, bool), Fault> {
+    fn overdue<T: Transaction>(&self, rows: &mut Rows<T>, keys_max: u32) -> Result<(Vec<Bytes>, bool), Fault> {
         let mut due = Vec::new();
-        for row in rows.scan(layout::deadlines_left(rows.read(), self.scope)?) {
-            let (row_key, _) = row?;
+        for row_key in rows.deadlines(self.scope)? {
+            let row_key = row_key?;
             if !layout::has_passed(layout::deadline_of(&row_key)?.at_ms, self.now_ms) {
                 break;
             }

@@ -59,10 +59,7 @@ impl Memory {
         let mut listed: RememberedIds = rows.load(&row_key)?.unwrap_or_default();
         listed.ids.extend(ids);
         rows.store(&row_key, &RememberedIds { at_ms: self.now_ms, revision: self.revision, ids: listed.ids })?;
-        let slot_key = layout::slot_key(Slot::of(self.now_ms + REQUEST_KEPT_MS), self.scope);
-        if !rows.contains(&slot_key)? {
-            rows.replace(&slot_key, None, &[]);
-        }
+        rows.add_slot(Slot::of(self.now_ms + REQUEST_KEPT_MS), self.scope)?;
         self.forget(rows, forgotten_max)?;
         Ok(())
     }

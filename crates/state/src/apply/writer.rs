@@ -10,7 +10,7 @@ use storage::{Bytes, Read, Transaction};
 use super::evict;
 use crate::{
     command::{Condition, Expiry, Write},
-    ids::{Keyspace, ScopeId, Slot},
+    ids::{Keyspace, ScopeId},
     kv::Key,
     layout::{self, Deadline, StoredValue},
     outcome::{Fault, Rejection},
@@ -213,20 +213,11 @@ impl Writer {
         if old_ms == new_ms {
             return Ok(());
         }
-        let scope = self.scope;
-        let row_key = |at_ms| layout::deadline_key(Deadline { scope, at_ms, key: key.as_bytes() });
+        let deadline = |at_ms| Deadline { scope: self.scope, at_ms, key: key.as_bytes() };
         if let Some(at_ms) = old_ms {
-            rows.remove(&row_key(at_ms), &[]);
+            rows.remove_deadline(deadline(at_ms));
         }
-        if let Some(at_ms) = new_ms {
-            rows.replace(&row_key(at_ms), None, &[]);
-            // The old slot's row stays until its time comes: other keys may need it.
-            let slot_key = layout::slot_key(Slot::of(at_ms), scope);
-            if !rows.contains(&slot_key)? {
-                rows.replace(&slot_key, None, &[]);
-            }
-        }
-        Ok(())
+        new_ms.map_or(Ok(()), |at_ms| rows.add_deadline(deadline(at_ms)))
     }
 
     /// Counts an accepted write, or the end of a key.

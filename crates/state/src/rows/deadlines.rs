@@ -1,0 +1,199 @@
+//! The index of deadlines under change.
+//!
+//! Keys that are written together mostly expire together, so their rows of the index lie side by side. An engine writes such a run
+//! much faster than each row alone. So changes are queued until the index is read, or the transaction ends. The state's hash
+//! counts them at once.
+
+use storage::{Bytes, Transaction};
+
+use super::Rows;
+use crate::{
+    ids::{ScopeId, Slot},
+    layout::{self, Deadline},
+    outcome::Fault,
+};
+
+/// The queue is written when its keys have so many bytes. That bounds what the engine takes in at once.
+const QUEUED_BYTES_MAX: usize = 32 << 10;
+
+/// One transaction's changes of the index.
+#[derive(Default)]
+pub(super) struct Deadlines {
+    /// In order, also those that are written: a rollback may take them out of the engine's transaction again.
+    changes: Vec<Change>,
+    queue: Queue,
+}
+
+struct Change {
+    row_key: Vec<u8>,
+    exists: bool,
+}
+
+/// The changes that the engine's transaction does not have yet.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Queue {
+    start: usize,
+    end: usize,
+    bytes: usize,
+    /// The slot that was last found to have its row. Most deadlines are in the same slot as the one before.
+    known_slot: Option<(Slot, ScopeId)>,
+}
+
+impl Deadlines {
+    pub(super) fn savepoint(&self) -> Queue {
+        self.queue
+    }
+
+    pub(super) fn rollback(&mut self, savepoint: Queue) {
+        self.changes.truncate(savepoint.end);
+        self.queue = savepoint;
+    }
+
+    fn push(&mut self, change: Change, transaction: &mut impl Transaction) {
+        self.queue.end += 1;
+        self.queue.bytes += change.row_key.len();
+        self.changes.push(change);
+        if self.queue.bytes >= QUEUED_BYTES_MAX {
+            self.flush(transaction);
+        }
+    }
+
+    /// Writes the queue. Of several changes of one row, the last counts.
+    pub(super) fn flush(&mut self, transaction: &mut impl Transaction) {
+        let Queue { start, end, .. } = self.queue;
+        if start == end {
+            return;
+        }
+        let mut queued: Vec<&Change> = self.changes[start..end].iter().collect();
+        queued.sort_by_key(|change| &change.row_key);
+        let (mut removed, mut added) = (Vec::new(), Vec::new());
+        for last in queued.chunk_by(|a, b| a.row_key == b.row_key).filter_map(<[_]>::last) {
+            if last.exists { &mut added } else { &mut removed }.push(&last.row_key);
+        }
+        transaction.delete_run(&removed);
+        transaction.put_empty_run(&added);
+        (self.queue.start, self.queue.bytes) = (end, 0);
+    }
+}
+
+impl<T: Transaction> Rows<T> {
+    /// Adds a deadline that the index does not have, and its slot.
+    pub(crate) fn add_deadline(&mut self, deadline: Deadline<'_>) -> Result<(), Fault> {
+        let row_key = layout::deadline_key(deadline);
+        self.hash.insert(&row_key, &[]);
+        self.deadlines.push(Change { row_key, exists: true }, &mut self.transaction);
+        self.add_slot(Slot::of(deadline.at_ms), deadline.scope)
+    }
+
+    /// Removes a deadline that the index has. Its slot stays until its time comes: other keys may need it.
+    pub(crate) fn remove_deadline(&mut self, deadline: Deadline<'_>) {
+        let row_key = layout::deadline_key(deadline);
+        self.hash.remove(&row_key, &[]);
+        self.deadlines.push(Change { row_key, exists: false }, &mut self.transaction);
+    }
+
+    /// The rows' keys of a scope's deadlines, the earliest first. No other scan sees the queued changes.
+    pub(crate) fn deadlines(&mut self, scope: ScopeId) -> Result<impl Iterator<Item = Result<Bytes, Fault>>, Fault> {
+        self.deadlines.flush(&mut self.transaction);
+        let range = layout::deadlines_left(&self.transaction, scope)?;
+        Ok(self.scan(range).map(|row| Ok(row?.0)))
+    }
+
+    /// Notes that something of the scope expires in the slot.
+    pub(crate) fn add_slot(&mut self, slot: Slot, scope: ScopeId) -> Result<(), Fault> {
+        if self.deadlines.queue.known_slot.replace((slot, scope)) != Some((slot, scope)) {
+            let row_key = layout::slot_key(slot, scope);
+            if !self.contains(&row_key)? {
+                self.replace(&row_key, None, &[]);
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a scope's slot, if it has it.
+    pub(crate) fn remove_slot(&mut self, slot: Slot, scope: ScopeId) -> Result<(), Fault> {
+        self.deadlines.queue.known_slot = None;
+        self.discard(&layout::slot_key(slot, scope))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::{collection::vec, prelude::*};
+    use storage::{Engine, KeyRange, MemoryEngine, Read};
+
+    use super::*;
+    use crate::{applied::Totals, hash::StateHash};
+
+    const SCOPE: ScopeId = ScopeId::ROOT;
+
+    #[derive(Clone, Debug)]
+    enum Step {
+        /// Adds the deadline of a key of this length, or removes it if it is there.
+        Toggle(u64, usize),
+        RemoveSlot(u64),
+        Read,
+        Savepoint,
+        Rollback,
+    }
+
+    fn steps() -> impl Strategy<Value = Vec<Step>> {
+        let times = || prop::sample::select(&[1, 2, 1 << 20][..]);
+        let lengths = prop_oneof![9 => 1..4_usize, 1 => Just(QUEUED_BYTES_MAX / 2)];
+        let step = prop_oneof![
+            10 => (times(), lengths).prop_map(|(at_ms, bytes)| Step::Toggle(at_ms, bytes)),
+            1 => times().prop_map(Step::RemoveSlot),
+            1 => Just(Step::Read),
+            2 => Just(Step::Savepoint),
+            2 => Just(Step::Rollback),
+        ];
+        vec(step, 0..60)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn queued_changes_leave_the_rows_and_the_hash_that_single_ones_would(steps in steps()) {
+            let engine = MemoryEngine::new();
+            let mut rows = Rows::new(engine.begin(), StateHash::default(), Totals::default());
+            let (mut model, mut savepoints) = (BTreeSet::new(), Vec::new());
+            for step in steps {
+                match step {
+                    Step::Toggle(at_ms, bytes) => {
+                        let deadline = Deadline { scope: SCOPE, at_ms, key: &vec![b'k'; bytes] };
+                        if model.remove(&layout::deadline_key(deadline)) {
+                            rows.remove_deadline(deadline);
+                        } else {
+                            rows.add_deadline(deadline).unwrap();
+                            model.extend([layout::deadline_key(deadline), layout::slot_key(Slot::of(at_ms), SCOPE)]);
+                        }
+                    }
+                    Step::RemoveSlot(at_ms) => {
+                        rows.remove_slot(Slot::of(at_ms), SCOPE).unwrap();
+                        model.remove(&layout::slot_key(Slot::of(at_ms), SCOPE));
+                    }
+                    Step::Read => {
+                        let expected = model.iter().filter(|key| key.starts_with(&layout::DEADLINE_PREFIX)).cloned();
+                        prop_assert!(rows.deadlines(SCOPE).unwrap().map(|key| key.unwrap().to_vec()).eq(expected));
+                    }
+                    Step::Savepoint => savepoints.push((rows.savepoint(), model.clone())),
+                    Step::Rollback => {
+                        let Some((savepoint, then)) = savepoints.pop() else { continue };
+                        rows.rollback(savepoint);
+                        model = then;
+                    }
+                }
+            }
+            let mut hash = StateHash::default();
+            model.iter().for_each(|key| hash.insert(key, &[]));
+            prop_assert_eq!(rows.hash(), hash);
+            rows.commit(b"applied").unwrap();
+            model.insert(layout::APPLIED_KEY.to_vec());
+            prop_assert!(engine.view().scan(KeyRange::prefix(&[])).map(|row| row.unwrap().0.to_vec()).eq(model));
+        }
+    }
+}
