@@ -16,4 +16,5 @@ mod peers;
 mod rates;
 mod requests;
 mod sdk;
+mod upgrade;
 mod upkeep;

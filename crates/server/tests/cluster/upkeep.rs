@@ -1,6 +1,4 @@
-//! What operators do to a whole cluster: found it from one configuration, change its secret, upgrade it, take a node out.
-
-use std::path::PathBuf;
+//! What operators do to a whole cluster: found it from one configuration, change its secret, take a node out.
 
 use serde_json::json;
 
@@ -62,31 +60,4 @@ fn a_removed_node_asks_not_to_be_restarted() {
     let body = json!({"node": cluster.id(2)}).to_string();
     assert_eq!(cluster.admin(0, "POST", "/admin/cluster/remove", &body).status, 200);
     assert_eq!(cluster.await_end(2), Some(3));
-}
-
-#[test]
-#[ignore = "needs the insid of the release before, in EARLIER_INSID"]
-fn the_release_before_is_upgraded_under_traffic_and_refuses_to_come_back() {
-    let [old, new] = [&std::env::var("EARLIER_INSID").unwrap(), env!("CARGO_BIN_EXE_insid")].map(PathBuf::from);
-    let mut cluster = Cluster::start_by(3, &old);
-    let (key, _) = cluster.create_key(0, "tenant");
-    let traffic = Traffic::start(&cluster, &key);
-    let grant = |cluster: &Cluster| cluster.client(0, &key).post("/alias/grant", json!({"read": [""]}));
-    for (node, program, outdated) in [(0, &new, 2), (1, &new, 1), (1, &old, 2), (1, &new, 1), (2, &new, 0)] {
-        assert_eq!(cluster.stop(node), Some(0));
-        cluster.program.clone_from(program);
-        cluster.restart(node);
-        cluster.await_voters();
-        traffic.await_writes(100);
-        assert_eq!(cluster.status(0)["outdated_nodes"].as_array().unwrap().len(), outdated);
-        assert_eq!(grant(&cluster).text().contains("runs an earlier release"), outdated > 0);
-    }
-    assert_eq!(grant(&cluster).status, 200);
-    traffic.end_and_check(&mut cluster);
-
-    cluster.stop(1);
-    cluster.program = old;
-    cluster.spawn(1);
-    assert_eq!(cluster.await_end(1), Some(1));
-    assert!(cluster.log_text(1).contains("Use the program that wrote it"));
 }

@@ -69,6 +69,8 @@ pub(crate) struct Cluster {
     pub(crate) root_key: String,
     /// The `insid` that nodes on loopback are started with from now on.
     pub(crate) program: PathBuf,
+    /// Whether the nodes listen for Redis clients. Early releases do not know the setting.
+    has_resp: bool,
     settings: String,
     secret: String,
     has_founded: bool,
@@ -147,6 +149,7 @@ impl Cluster {
             nodes,
             root_key,
             program: INSID.into(),
+            has_resp: true,
             settings,
             secret,
             has_founded: false,
@@ -174,6 +177,8 @@ impl Cluster {
     pub(crate) fn start_by(count: usize, program: &Path) -> Self {
         let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
         program.clone_into(&mut cluster.program);
+        cluster.has_resp = false;
+        (0..count).for_each(|number| cluster.configure(number));
         Self::found(cluster)
     }
 
@@ -228,9 +233,10 @@ impl Cluster {
         let Node { dir, public, private, peer, resp, .. } = &self.nodes[number];
         let advertised = self.names.is_some().then(|| format!("peer_advertise = \"{}\"\n", self.advertised(number)));
         let advertise = advertised.unwrap_or_default();
+        let resp = if self.has_resp { format!("resp_address = \"{resp}\"\n") } else { String::new() };
         let toml = format!(
             "data_dir = \"{}\"\npublic_address = \"{public}\"\nprivate_address = \"{private}\"\n\
-             peer_address = \"{peer}\"\nresp_address = \"{resp}\"\n{advertise}join = [{join}]\n{}\n",
+             peer_address = \"{peer}\"\n{resp}{advertise}join = [{join}]\n{}\n",
             dir.display(),
             self.settings
         );
