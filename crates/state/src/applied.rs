@@ -17,8 +17,10 @@ pub const FEATURE_LEVEL_ONCE: u32 = 3;
 pub const FEATURE_LEVEL_REDIS: u32 = 4;
 /// Rights, rotated keys, operators, notes of backups, and writes that depend on which keys there are.
 pub const FEATURE_LEVEL_ACCESS: u32 = 5;
+/// Deletes of many keys in one step, eviction by age, and changes of an API key's expiry.
+pub const FEATURE_LEVEL_BULK: u32 = 6;
 /// What this release knows.
-pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_ACCESS;
+pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_BULK;
 
 /// How far a state machine has come, kept in the engine beside the data and changed with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

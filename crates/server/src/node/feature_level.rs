@@ -79,7 +79,7 @@ impl PeerService {
         if level > FEATURE_LEVEL {
             return Err(format!("this program does not know feature level {level}"));
         }
-        self.format.raise().map_err(|error| format!("{error:#}"))
+        self.format.raise(level).map_err(|error| format!("{error:#}"))
     }
 
     async fn pin_everywhere(&self, level: u32) -> Result<(), String> {

@@ -5,7 +5,9 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use super::identity::{FORMAT, Identity};
+use state::applied::FEATURE_LEVEL_ACCESS;
+
+use super::identity::{FORMAT, FORMAT_WITH_RIGHTS, Identity};
 
 /// The format of an open data directory.
 pub(crate) struct Format {
@@ -14,13 +16,14 @@ pub(crate) struct Format {
 }
 
 impl Format {
-    /// Raises it to that of this release, durably. Blocks for two syncs, once in the life of a directory.
-    pub(crate) fn raise(&self) -> anyhow::Result<()> {
+    /// Raises the format so that releases without this feature level refuse the directory. Blocks for two syncs if it changes.
+    pub(crate) fn raise(&self, level: u32) -> anyhow::Result<()> {
+        let format = if level <= FEATURE_LEVEL_ACCESS { FORMAT_WITH_RIGHTS } else { FORMAT };
         let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
-        if identity.format < FORMAT {
-            Identity { format: FORMAT, ..*identity }.write(&self.dir)?;
-            identity.format = FORMAT;
-            tracing::info!(format = FORMAT, "all nodes run this release: earlier ones refuse this data directory now");
+        if identity.format < format {
+            Identity { format, ..*identity }.write(&self.dir)?;
+            identity.format = format;
+            tracing::info!(format, "all nodes are upgraded: earlier releases refuse this data directory now");
         }
         Ok(())
     }

@@ -11,9 +11,11 @@ use uuid::Uuid;
 use crate::files::{sync_dir, write_durably};
 
 /// The format of this release. Since 5 the store consists of sorted runs, since 6 keys may expire, since 7 answers to
-/// requests are kept, and since 9 API keys have rights. There are no formats 4 and 8: one flipped bit would turn those
-/// digits into [`HANDOVER_UNDER_WAY`].
-pub(crate) const FORMAT: u32 = 9;
+/// requests are kept, since 9 API keys have rights, and since 10 the log may hold the commands of feature level 6. There
+/// are no formats 4 and 8: one flipped bit would turn those digits into [`HANDOVER_UNDER_WAY`].
+pub(crate) const FORMAT: u32 = 10;
+/// The format of feature level 5.
+pub(crate) const FORMAT_WITH_RIGHTS: u32 = 9;
 /// The format that opening raises an older directory to. The directory keeps it until all nodes run this release, so that a
 /// node can go back to the release before.
 pub(crate) const FORMAT_DURING_UPGRADE: u32 = 7;
