@@ -33,6 +33,10 @@ pub struct Head {
     pub cluster_id: String,
     /// The version of the program that made it.
     pub version: String,
+    /// The node's wall clock minus the store's time when the backup began, in milliseconds. Expiries are stored in the
+    /// store's time; adding this gives their time of day. Backups of releases that did not tell the two apart have none.
+    #[serde(default)]
+    pub unix_offset_ms: i64,
 }
 
 #[cfg(test)]

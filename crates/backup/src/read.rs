@@ -124,7 +124,7 @@ impl<R: Read> Read for Counted<R> {
 }
 
 /// Reads one API key's part of a backup: see [`snapshot::visit_entries`]. `wanted` is its name or its public id; `root` is the
-/// root key's.
+/// root key's. Expiries are converted to milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// As [`check`], also when some keys were visited before. What `visit` fails with is an [`Error::Source`].
@@ -133,11 +133,12 @@ pub fn visit_entries(
     wanted: &str,
     mut visit: impl FnMut(snapshot::Entry<'_>) -> io::Result<()>,
 ) -> Result<Vec<String>, Error> {
-    let mut pieces = Backup::open(source)?.pieces;
+    let Backup { head, mut pieces } = Backup::open(source)?;
     let mut failed = None;
     let is_wanted = |id: ApiKeyId, name: &str| name == wanted || id.0.to_string() == wanted;
     let found = snapshot::visit_entries(&mut pieces, is_wanted, |entry| {
-        visit(entry).map_err(|error| {
+        let expires_at_ms = entry.expires_at_ms.map(|at_ms| at_ms.saturating_add_signed(head.unix_offset_ms));
+        visit(snapshot::Entry { expires_at_ms, ..entry }).map_err(|error| {
             failed = Some(error);
             snapshot::Error::Source(io::ErrorKind::Other.into())
         })

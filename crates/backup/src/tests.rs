@@ -11,7 +11,12 @@ use storage::MemoryEngine;
 use super::*;
 
 fn head() -> Head {
-    Head { created: "2026-01-02T03:04:05Z".to_owned(), cluster_id: "a".to_owned(), version: "0.1.0".to_owned() }
+    Head {
+        created: "2026-01-02T03:04:05Z".to_owned(),
+        cluster_id: "a".to_owned(),
+        version: "0.1.0".to_owned(),
+        unix_offset_ms: -7,
+    }
 }
 
 type Machine = StateMachine<MemoryEngine>;

@@ -43,8 +43,21 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     fn boottime(&self) -> Duration;
     /// The wall clock, in milliseconds since the Unix epoch.
     fn unix_ms(&self) -> u64;
+    /// The machine's present boot; none where the operating system does not identify it.
+    fn boot(&self) -> Option<Boot> {
+        None
+    }
     /// A random number that nobody outside can guess.
     fn random_u64(&self) -> u64;
+}
+
+/// One boot of a machine. Two processes that see the same id share the boot clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Boot {
+    /// Differs from that of every other boot, of any machine.
+    pub id: u128,
+    /// The time since the boot, suspensions included.
+    pub uptime: Duration,
 }
 
 /// Runs `work` on a thread where it blocks no task, and returns its result. It begins at once, and goes on when nobody

@@ -96,7 +96,7 @@ struct Inner<E: Engine> {
     follower_reads: FollowerReads,
     backpressure: Arc<Backpressure>,
     memory_limit: MemoryLimit,
-    tasks: [AbortHandle; 3],
+    tasks: [AbortHandle; 4],
     checkpoints: watch::Receiver<CheckpointStatus>,
     /// Why the group must stop, when that is not for openraft to say.
     fault: FirstFault,
@@ -161,9 +161,15 @@ impl<E: Engine> Group<E> {
         self.inner.time.now_ms()
     }
 
-    /// Notes that the group's time has come this far, from somebody who knows more of it than this member.
-    pub fn note_time(&self, time_ms: u64) {
-        self.inner.time.note(time_ms);
+    /// The same; none until this member has heard the time from a leader, in this process or before a restart.
+    pub fn measured_time_ms(&self) -> Option<u64> {
+        self.inner.time.measured_ms()
+    }
+
+    /// What to add to a time of the group to get the time of day by this machine's wall clock, in milliseconds since the
+    /// Unix epoch. Call it after a linearizable read: the member may not know the time before.
+    pub fn unix_offset_ms(&self) -> i64 {
+        self.inner.time.unix_offset_ms()
     }
 
     /// The state as far as this member has applied it.
@@ -309,6 +315,10 @@ impl<E: Engine> Group<E> {
 
     pub(crate) fn lease_read(&self) -> &LeaseRead {
         &self.inner.lease_read
+    }
+
+    pub(crate) fn time(&self) -> &GroupTime {
+        &self.inner.time
     }
 
     pub(crate) fn follower_reads(&self) -> &FollowerReads {

@@ -1,112 +1,259 @@
 //! The time by which keys expire: one for all members of a group.
 //!
-//! It is elapsed time. The leader stamps each entry with it, and each member notes by its own clock when it heard of that
-//! stamp. So whoever leads next goes on from there, at most as far behind as the last stamp was old when it arrived. A wall
-//! clock counts only for a group that has no time yet, and where somebody who knows that all members were down says so
-//! ([`Group::note_time`](crate::Group::note_time)). So neither a clock that is set wrong nor a change of leader makes a key
-//! expire early.
+//! It is elapsed time, not the time of day. Each leader runs the group's time on its own boot clock, from a starting point
+//! that is fixed for its term, and stamps every entry with it. A key would expire early if a leader started ahead of an
+//! earlier one. So whatever a member knows of the time is a lower bound, and is labelled with the term that it holds for.
 //!
-//! One leader may be behind the one before it: a process that has just started learns the time late by as long as the answer
-//! was on its way. What is written then expires by that time, and so the next leader must not go on from an earlier one that
-//! was ahead: what was heard in former terms is forgotten with the first stamp of a new one. Little is lost by that, since
-//! while keys are to expire, a leader stamps an entry a second at least.
+//! 1. Followers measure the leader's time every second, and with each linearizable read (`keeper.rs`).
+//! 2. A durable member saves its measurement beside the readings of its own clocks (`file.rs`). After a restart it adds the
+//!    downtime, which it takes from the boot clock, or from the wall clock if the machine has rebooted.
+//! 3. A new leader collects the readings of a quorum and starts from the best one (`reading.rs`). It serves no read before.
+//! 4. It stamps entries once a quorum has measured and saved the new term's time, so that the next leader finds it.
+//!
+//! A change of leader thus delays the time by the transit of one or two messages.
+
+mod file;
+mod keeper;
+mod reading;
 
 use std::{
-    ops::RangeInclusive,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use tokio::{sync::watch, time::timeout};
+
+pub use self::file::TimeFile;
+use self::{
+    file::Record,
+    reading::{Source, Stamp},
+};
+pub(crate) use self::{keeper::Keeper, reading::Reading};
 use crate::env::Env;
+
+/// The clocks of two members differ in speed by at most one part in this many.
+const DRIFT_DIVISOR: i64 = 500;
+/// A measurement counts only if its answer took no longer. Also bounds each wait for a new leader's time.
+const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// One member's knowledge of its group's time.
 #[derive(Debug)]
 pub(crate) struct GroupTime {
     env: Arc<dyn Env>,
-    /// How far the group's time is ahead of this machine's clock; 0 while nothing is known.
-    ahead_ms: AtomicU64,
-    heard: Mutex<Heard>,
+    known: Mutex<Known>,
+    progress: watch::Sender<Progress>,
+    /// The greater offset of [`Known`], for readers that take no lock.
+    offset_us: AtomicI64,
+    /// The newest term in which this member has started the time as the leader.
+    leading_term: AtomicU64,
+    /// The last result of [`GroupTime::unix_offset_ms`].
+    unix_offset_ms: AtomicI64,
 }
 
-/// What a member hears of the time is old by then, so that the greatest lead that it hears of is nearest to the truth. Only
-/// that of late counts: a clock that runs fast would make an old lead too great.
+/// Offsets are the group's time minus this member's boot clock.
 #[derive(Debug, Default)]
-struct Heard {
-    /// Whose stamps these are.
-    term: u64,
-    /// When the present window began, by this machine's clock.
-    began_ms: u64,
-    /// The greatest lead of the present window, and of the one before.
-    present_ms: u64,
-    former_ms: u64,
-    /// The first and the last stamp that this member made since it heard of another's. They tell it nothing.
-    own: Option<RangeInclusive<u64>>,
+struct Known {
+    /// The newest applied stamp. It may have been old when it was applied.
+    stamp: Stamp,
+    stamp_offset_us: i64,
+    measured: Option<Measurement>,
+    /// What this member saved before its machine rebooted.
+    before_reboot: Option<Record>,
 }
 
-/// How long a lead counts at least, while others are heard.
-const WINDOW_MS: u64 = 60_000;
+#[derive(Clone, Copy, Debug)]
+struct Measurement {
+    term: u64,
+    offset_us: i64,
+    /// When it was taken, by this member's boot clock.
+    at_us: i64,
+}
+
+/// The newest term that has reached each step on this member.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    measured: u64,
+    saved: u64,
+    /// As the leader: it has finished steps 3 and 4, or was deposed meanwhile.
+    announced: u64,
+}
 
 impl GroupTime {
     pub(crate) fn new(env: Arc<dyn Env>) -> Self {
-        Self { env, ahead_ms: AtomicU64::new(0), heard: Mutex::default() }
+        Self {
+            env,
+            known: Mutex::default(),
+            progress: watch::Sender::default(),
+            offset_us: AtomicI64::new(0),
+            leading_term: AtomicU64::new(0),
+            unix_offset_ms: AtomicI64::new(0),
+        }
     }
 
-    /// Notes that the group's time has come this far.
-    pub(crate) fn note(&self, time_ms: u64) {
-        self.take(&mut self.heard(), time_ms);
+    /// The group's time as this member knows it. Where another member leads, it may be a moment later there.
+    pub(crate) fn now_ms(&self) -> u64 {
+        to_ms(self.clock_us().saturating_add(self.offset_us.load(Ordering::Relaxed)))
     }
 
-    /// Notes the stamp of an applied entry. They come in the order of the log.
+    /// This member's wall clock minus the group's time.
+    ///
+    /// Both are rounded to milliseconds. The result ignores that jitter, so that an expiry always converts to the same time
+    /// of day.
+    pub(crate) fn unix_offset_ms(&self) -> i64 {
+        let offset_ms = self.env.unix_ms().cast_signed().wrapping_sub_unsigned(self.now_ms());
+        let former_ms = self.unix_offset_ms.load(Ordering::Relaxed);
+        if former_ms.abs_diff(offset_ms) <= 1 {
+            return former_ms;
+        }
+        self.unix_offset_ms.store(offset_ms, Ordering::Relaxed);
+        offset_ms
+    }
+
+    /// Notes the state's time after entries of `term` were applied.
     pub(crate) fn note_stamp(&self, term: u64, time_ms: u64) {
-        let mut heard = self.heard();
-        if heard.own.as_ref().is_some_and(|own| own.contains(&time_ms)) {
+        let mut known = self.known();
+        known.stamp = Stamp { term, time_ms };
+        known.stamp_offset_us = to_us(time_ms) - self.clock_us();
+        self.publish(&known);
+    }
+
+    /// Notes the time that the leader of `term` gave in answer to a question sent at `asked_at`, by [`GroupTime::clock`].
+    pub(crate) fn measure(&self, term: u64, time_ms: u64, asked_at: Duration) {
+        let mut known = self.known();
+        let now = self.env.boottime();
+        let (at_us, is_slow) = (micros(now), now.saturating_sub(asked_at) > ANSWER_WAIT_MAX);
+        let mut offset_us = to_us(time_ms) - at_us;
+        match known.measured {
+            Some(former) if former.term > term || self.leading_term() == term => return,
+            // The answer with the shortest transit has the greatest offset. An old one loses what a fast clock may gain.
+            Some(former) if former.term == term => {
+                offset_us = offset_us.max(former.offset_us - 1 - (at_us - former.at_us) / DRIFT_DIVISOR);
+            }
+            _ if is_slow => {
+                // Good enough for the read that asked, but no leader may start from it.
+                self.offset_us.fetch_max(offset_us, Ordering::Relaxed);
+                return;
+            }
+            _ => {}
+        }
+        known.measured = Some(Measurement { term, offset_us, at_us });
+        self.publish(&known);
+    }
+
+    /// The time as the member knows it without a wall clock; none before it has measured it.
+    pub(crate) fn measured_ms(&self) -> Option<u64> {
+        self.known().measured.map(|_| self.now_ms())
+    }
+
+    pub(crate) fn leading_term(&self) -> u64 {
+        self.leading_term.load(Ordering::Acquire)
+    }
+
+    /// Waits for step 3, and returns whether this member runs the time of `term`.
+    pub(crate) async fn await_leading(&self, term: u64) -> bool {
+        if self.leading_term() != term {
+            self.await_progress(ANSWER_WAIT_MAX, |progress| progress.measured >= term).await;
+        }
+        self.leading_term() == term
+    }
+
+    /// Waits for step 4, and returns whether this member may stamp entries of `term`.
+    pub(crate) async fn await_stamping(&self, term: u64) -> bool {
+        let is_announced = |progress: &Progress| progress.announced >= term;
+        let is_done = is_announced(&self.progress.borrow());
+        (is_done || self.await_progress(ANSWER_WAIT_MAX, is_announced).await) && self.leading_term() == term
+    }
+
+    /// This member's reading, once it has saved the time of `term` or has waited for that in vain.
+    pub(crate) async fn reading_after(&self, term: u64) -> Option<Reading> {
+        self.await_progress(ANSWER_WAIT_MAX * 3 / 4, |progress| progress.saved >= term).await;
+        self.reading()
+    }
+
+    fn reading(&self) -> Option<Reading> {
+        let known = self.known();
+        let Some(Measurement { term, offset_us, at_us }) = known.measured else {
+            // Converted only now: a wall clock is often corrected shortly after a boot.
+            return known.before_reboot.map(|record| record.by_wall_clock(self.env.unix_ms()));
+        };
+        let now_us = self.clock_us();
+        let at_us = if self.leading_term() == term { now_us } else { at_us };
+        let (time_ms, measured_ms) = (to_ms(now_us + offset_us), to_ms(at_us + offset_us));
+        Some(Reading { term, time_ms, measured_ms, source: Source::BootClock })
+    }
+
+    /// Takes up what an earlier process has saved.
+    fn resume(&self, record: Record) {
+        let mut known = self.known();
+        match self.env.boot().and_then(|boot| record.since(boot)) {
+            Some(downtime) => {
+                let offset_us = to_us(record.time_ms) + micros(downtime) - self.clock_us();
+                let at_us = to_us(record.measured_ms) - offset_us;
+                known.measured = Some(Measurement { term: record.term, offset_us, at_us });
+                self.publish(&known);
+            }
+            None => known.before_reboot = Some(record),
+        }
+    }
+
+    /// Starts the time of `term` at `time_ms`, or at the last stamp if that is later.
+    fn lead(&self, term: u64, time_ms: u64) {
+        let mut known = self.known();
+        if known.measured.is_some_and(|measured| measured.term > term) {
             return;
         }
-        if heard.term != term {
-            *heard = Heard { term, began_ms: self.clock_ms(), ..Heard::default() };
+        let at_us = self.clock_us();
+        let offset_us = (to_us(time_ms) - at_us).max(known.stamp_offset_us);
+        known.measured = Some(Measurement { term, offset_us, at_us });
+        self.offset_us.store(offset_us, Ordering::Relaxed);
+        self.leading_term.store(term, Ordering::Release);
+        self.publish(&known);
+    }
+
+    fn publish(&self, known: &Known) {
+        let measured_us = known.measured.map_or(i64::MIN, |measured| measured.offset_us);
+        self.offset_us.store(known.stamp_offset_us.max(measured_us), Ordering::Relaxed);
+        let term = known.measured.map_or(0, |measured| measured.term);
+        if self.progress.borrow().measured != term {
+            self.progress.send_modify(|progress| progress.measured = term);
         }
-        heard.own = None;
-        self.take(&mut heard, time_ms);
     }
 
-    /// What time it is at least. Where another member leads, it may be a moment later there.
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.clock_ms() + self.ahead_ms.load(Ordering::Relaxed)
+    async fn await_progress(&self, wait_max: Duration, is_reached: impl FnMut(&Progress) -> bool) -> bool {
+        // Rare. Without the box, every read and every entry would carry the timer.
+        Box::pin(async { timeout(wait_max, self.progress.subscribe().wait_for(is_reached)).await.is_ok() }).await
     }
 
-    /// The time for an entry that this member proposes.
-    pub(crate) fn stamp_ms(&self) -> u64 {
-        let mut heard = self.heard();
-        if self.ahead_ms.load(Ordering::Relaxed) == 0 {
-            self.take(&mut heard, self.env.unix_ms());
-        }
-        let now_ms = self.now_ms();
-        let first_ms = heard.own.as_ref().map_or(now_ms, |own| *own.start());
-        heard.own = Some(first_ms..=now_ms);
-        now_ms
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take(&self, heard: &mut Heard, time_ms: u64) {
-        let clock_ms = self.clock_ms();
-        if clock_ms >= heard.began_ms + WINDOW_MS {
-            (heard.former_ms, heard.present_ms) = (heard.present_ms, 0);
-            heard.began_ms = clock_ms;
-        }
-        heard.present_ms = heard.present_ms.max(time_ms.saturating_sub(clock_ms));
-        self.ahead_ms.store(heard.present_ms.max(heard.former_ms), Ordering::Relaxed);
+    /// This member's boot clock.
+    pub(crate) fn clock(&self) -> Duration {
+        self.env.boottime()
     }
 
-    fn heard(&self) -> MutexGuard<'_, Heard> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    fn clock_us(&self) -> i64 {
+        micros(self.clock())
     }
+}
 
-    fn clock_ms(&self) -> u64 {
-        let since: Duration = self.env.boottime();
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-    }
+/// Later than any real time, and small enough for sums of such times in microseconds.
+const TIME_MAX_MS: u64 = 1 << 50;
+
+fn to_us(time_ms: u64) -> i64 {
+    (time_ms.min(TIME_MAX_MS) * 1_000).cast_signed()
+}
+
+fn to_ms(time_us: i64) -> u64 {
+    time_us.max(0).cast_unsigned() / 1_000
+}
+
+fn micros(duration: Duration) -> i64 {
+    to_us(duration.as_secs().saturating_mul(1_000)) + i64::from(duration.subsec_micros())
 }
 
 #[cfg(test)]
@@ -114,62 +261,81 @@ mod tests {
     use super::*;
     use crate::env::Suspendable;
 
-    #[test]
-    fn it_begins_with_the_wall_clock_and_goes_on_by_what_was_heard() {
+    const HOUR: Duration = Duration::from_secs(3_600);
+    const HOUR_MS: u64 = 3_600_000;
+
+    fn member() -> (Arc<Suspendable>, GroupTime) {
         let env = Arc::new(Suspendable::default());
-        let time = GroupTime::new(env.clone());
-        let began_ms = time.stamp_ms();
-        assert!(began_ms.abs_diff(env.unix_ms()) < 60_000);
-        time.note(began_ms - 5_000);
-        assert!(time.now_ms() >= began_ms, "what is old news changes nothing");
-        time.note(began_ms + 3_600_000);
-        assert!(time.stamp_ms() >= began_ms + 3_600_000);
-        env.suspend(Duration::from_secs(60));
-        assert!(time.now_ms() >= began_ms + 3_660_000, "it goes on while the machine is suspended");
+        (env.clone(), GroupTime::new(env))
+    }
+
+    /// The real clock runs beside the test, so times are compared in whole hours.
+    fn hours(time_ms: u64) -> u64 {
+        (time_ms + HOUR_MS / 2) / HOUR_MS
+    }
+
+    /// A question sent "in the future" is never slow, however long the test takes.
+    fn measure(time: &GroupTime, term: u64, at_hours: u64) {
+        time.measure(term, at_hours * HOUR_MS, Duration::MAX);
+    }
+
+    fn reading(time: &GroupTime) -> Option<(u64, u64)> {
+        time.reading().map(|reading| (reading.term, hours(reading.time_ms)))
     }
 
     #[test]
-    fn a_member_that_has_heard_of_it_asks_no_wall_clock() {
-        let time = GroupTime::new(Arc::new(Suspendable::default()));
-        time.note(1_000_000);
-        assert!((1_000_000..1_060_000).contains(&time.stamp_ms()));
-    }
-
-    /// The second leader has learned the time late. What it wrote must not end early under the third.
-    #[test]
-    fn a_leader_goes_on_from_the_one_before_it() {
-        let time = GroupTime::new(Arc::new(Suspendable::default()));
-        time.note_stamp(1, 1_005_000);
-        time.note_stamp(2, 1_000_000);
-        assert!((1_000_000..1_004_000).contains(&time.stamp_ms()));
+    fn a_stale_stamp_of_a_new_term_does_not_erase_a_measurement() {
+        let (env, time) = member();
+        measure(&time, 1, 100);
+        env.suspend(5 * HOUR);
+        time.note_stamp(2, 101 * HOUR_MS);
+        assert_eq!(hours(time.now_ms()), 105);
+        assert_eq!(reading(&time), Some((1, 105)));
     }
 
     #[test]
-    fn a_leader_takes_no_time_from_its_own_stamps() {
-        let env = Arc::new(Suspendable::default());
-        let time = GroupTime::new(env.clone());
-        time.note_stamp(1, 1_000_000);
-        let stamps = [time.stamp_ms(), time.stamp_ms()];
-        // They are applied late, since the disk is slow.
-        env.suspend(Duration::from_secs(5));
-        stamps.iter().for_each(|stamp_ms| time.note_stamp(2, *stamp_ms));
-        assert!(time.now_ms() >= 1_005_000);
-        time.note_stamp(3, 1_001_000);
-        assert!(time.now_ms() < 1_005_000, "another leads");
+    fn a_measurement_of_a_newer_term_wins_even_if_it_is_behind() {
+        let (_, time) = member();
+        measure(&time, 1, 100);
+        measure(&time, 2, 90);
+        measure(&time, 1, 100);
+        assert_eq!((reading(&time), hours(time.now_ms())), (Some((2, 90)), 90));
     }
 
-    /// A clock that gains a second in each minute, as no real one does, is at most two windows ahead.
     #[test]
-    fn a_clock_that_runs_fast_does_not_run_away() {
-        let env = Arc::new(Suspendable::default());
-        let time = GroupTime::new(env.clone());
-        let began_ms = 1_000_000_000;
-        time.note(began_ms);
-        for minute in 1..=60 {
-            env.suspend(Duration::from_secs(61));
-            time.note(began_ms + minute * 60_000);
+    fn an_answer_that_arrives_after_a_pause_is_no_measurement() {
+        let (env, time) = member();
+        let asked_at = env.boottime();
+        env.suspend(HOUR);
+        time.measure(1, 100 * HOUR_MS, asked_at);
+        assert_eq!((reading(&time), hours(time.now_ms())), (None, 100));
+    }
+
+    #[test]
+    fn a_leader_never_moves_the_time_of_its_term() {
+        let (_, time) = member();
+        time.note_stamp(1, 100 * HOUR_MS);
+        time.lead(2, 90 * HOUR_MS);
+        assert_eq!(hours(time.now_ms()), 100, "it starts no earlier than the last stamp");
+        measure(&time, 2, 200);
+        measure(&time, 1, 200);
+        assert_eq!(hours(time.now_ms()), 100);
+    }
+
+    #[test]
+    fn a_fast_clock_does_not_run_away() {
+        let (env, time) = member();
+        for thousands in 0..=10 {
+            measure(&time, 1, thousands * 1_000);
+            env.suspend(1_001 * HOUR);
         }
-        let gained_ms = time.now_ms() - (began_ms + 60 * 60_000);
-        assert!(gained_ms <= 5_000, "{gained_ms}");
+        assert_eq!(hours(time.now_ms()), 11_001);
+    }
+
+    #[test]
+    fn the_offset_to_the_time_of_day_follows_the_wall_clock() {
+        let (env, time) = member();
+        time.lead(1, env.unix_ms() - 2 * HOUR_MS);
+        assert_eq!(hours(time.unix_offset_ms().cast_unsigned()), 2);
     }
 }

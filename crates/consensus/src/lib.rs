@@ -44,5 +44,6 @@ pub use checkpoint::{checkpointer::CheckpointStatus, policy::CheckpointPolicy};
 pub use disk_space::DiskFull;
 pub use error::Error;
 pub use group::{Group, Status, options::Options};
+pub use group_time::TimeFile;
 pub use membership::{Basis, ChangeError, Member, MemberChange, Members};
 pub use propose::submit::OnFollower;

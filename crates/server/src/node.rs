@@ -11,7 +11,6 @@ pub(crate) mod cache_group;
 pub(crate) mod data_dir;
 mod expiry;
 mod feature_level;
-mod group_time;
 pub(crate) mod health;
 pub(crate) mod lease;
 pub(crate) mod members;

@@ -79,6 +79,9 @@ pub(crate) struct Host {
     suspended_ms: u64,
     drift_ppm: i64,
     wall_offset_ms: i64,
+    /// Whether the wall clock was ever set wrong, and whether the machine has rebooted since its node last served.
+    was_clock_wrong: bool,
+    has_rebooted: bool,
     random: Random,
     starts: u64,
     process: Option<Process>,
@@ -97,13 +100,15 @@ impl Host {
             home: home.to_owned(),
             node: 1 + place as u64,
             wipes: 0,
-            clocks: Arc::default(),
+            clocks: Arc::new(Clocks { boot_id: ((place as u64) << 32).into(), ..Clocks::default() }),
             // Clocks of different machines begin anywhere.
             local_ns: (place as u64 + 1) * 1_000_000 * MS_NS,
             given_ms: (place as u64 + 1) * 1_000_000,
             suspended_ms: 0,
             drift_ppm,
             wall_offset_ms: 0,
+            was_clock_wrong: false,
+            has_rebooted: false,
             random,
             starts: 0,
             process: None,
@@ -270,6 +275,11 @@ impl Host {
     /// Ends the process where it is: by itself, or with its machine and all that was not synced.
     pub(crate) fn end(&mut self, net: &Net, torn: Option<u64>) {
         let Some(process) = self.process.take() else { return };
+        self.has_rebooted &= !process.has_served.load(Ordering::Relaxed);
+        if torn.is_some() || process.life.is_dead() {
+            self.has_rebooted = true;
+            self.clocks.boot_id.fetch_add(1, Ordering::Relaxed);
+        }
         // What was to fail was this process's.
         self.disk.fail_sync_at(u64::MAX, io::ErrorKind::Other);
         match torn {
@@ -348,6 +358,12 @@ impl Host {
     /// Sets the wall clock this far from the true time.
     pub(crate) fn set_wall_clock(&mut self, offset_ms: i64) {
         self.wall_offset_ms = offset_ms;
+        self.was_clock_wrong |= offset_ms != 0;
+    }
+
+    /// Whether the node may count its downtime by a wall clock that is or was wrong.
+    pub(crate) fn may_misjudge_downtime(&self) -> bool {
+        self.was_clock_wrong && self.has_rebooted && !self.has_served()
     }
 }
 

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use consensus::env::{Body, Env, Join, Signal};
+use consensus::env::{Body, Boot, Env, Join, Signal};
 use insidb_testkit::Random;
 use tokio::runtime::Handle;
 
@@ -39,6 +39,8 @@ pub(crate) struct Clocks {
     pub(crate) boot_ns: AtomicU64,
     /// The wall clock, in milliseconds since the Unix epoch.
     pub(crate) unix_ms: AtomicU64,
+    /// Changes whenever the machine loses its power.
+    pub(crate) boot_id: AtomicU64,
 }
 
 /// The world of one process: its threads, clocks and randomness.
@@ -266,6 +268,10 @@ impl Env for Threads {
 
     fn unix_ms(&self) -> u64 {
         self.0.clocks.unix_ms.load(Ordering::Relaxed)
+    }
+
+    fn boot(&self) -> Option<Boot> {
+        Some(Boot { id: self.0.clocks.boot_id.load(Ordering::Relaxed).into(), uptime: self.boottime() })
     }
 
     fn random_u64(&self) -> u64 {

@@ -126,7 +126,7 @@ struct World {
     rotten: Option<Place>,
     /// Whose removal was asked for, once in a run.
     removed: Option<Place>,
-    /// When so many nodes were down that the others may have asked a wall clock how late it is.
+    /// When a leader may have taken the downtime from a wrong wall clock.
     clocks_asked_ns: Vec<u64>,
     _home: tempfile::TempDir,
 }
@@ -265,7 +265,8 @@ impl World {
 
     fn mind_clocks(&mut self) {
         let knows = |host: &&Host| host.is_up() && host.has_served() && !host.is_paused && !host.is_suspended;
-        if 2 * self.hosts.iter().filter(knows).count() <= self.hosts.len() {
+        let is_majority_away = 2 * self.hosts.iter().filter(knows).count() <= self.hosts.len();
+        if is_majority_away && self.hosts.iter().any(Host::may_misjudge_downtime) {
             self.clocks_asked_ns.push(self.now_ns);
         }
     }

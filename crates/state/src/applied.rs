@@ -33,7 +33,8 @@ pub struct Applied {
     pub membership: Option<Membership>,
     /// Which commands the log may hold, in the `values` group, which decides it for both.
     pub feature_level: u32,
-    /// The latest leader's time seen in a batch, in milliseconds since the Unix epoch; 0 before the first.
+    /// The latest stamp of a batch, in milliseconds; 0 before the first. It is elapsed time: it starts at the Unix time of
+    /// the group's first leader, and is not the time of day.
     pub time_unix_ms: u64,
     /// The hash of all rows but this one.
     pub state_hash: StateHash,

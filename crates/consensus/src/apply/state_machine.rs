@@ -157,17 +157,17 @@ impl<E: Engine> Machine<E> {
         let mut answers = Vec::with_capacity(chunk.len());
         let mut applied = Vec::with_capacity(chunk.len());
         let mut bytes = 0;
-        let mut last_stamp = None;
+        let mut stamped_term = None;
         for (entry, responder) in chunk {
             bytes += entry_bytes(&entry) as u64;
-            last_stamp = stamp(&entry).or(last_stamp);
+            stamped_term = batch(&entry).map(|_| entry.log_id.leader_id.term).or(stamped_term);
             let outcomes = apply_entry(&mut transaction, &entry)?;
             applied.push((entry.log_id.index, transaction.state_hash()));
             answers.extend(responder.map(|responder| (responder, Reply(outcomes))));
         }
         transaction.commit()?;
-        if let Some((term, time_ms)) = last_stamp {
-            self.time.note_stamp(term, time_ms);
+        if let Some(term) = stamped_term {
+            self.time.note_stamp(term, self.inner.applied().time_unix_ms);
         }
         self.recent_hashes.extend(applied.into_iter());
         self.backpressure.applied(bytes, &self.inner.engine().backlog());
@@ -211,11 +211,6 @@ fn apply_entry<E: Engine>(transaction: &mut Applying<'_, E>, entry: &Entry) -> R
 pub(super) fn batch(entry: &Entry) -> Option<&Batch> {
     let EntryPayload::Normal(proposal) = &entry.payload else { return None };
     Some(&proposal.0)
-}
-
-/// When an entry was proposed, and in which term.
-fn stamp(entry: &Entry) -> Option<(u64, u64)> {
-    Some((entry.log_id.leader_id.term, batch(entry)?.time_unix_ms))
 }
 
 fn meta_of<V: View>(reader: &Reader<V>) -> io::Result<SnapshotMeta> {

@@ -107,6 +107,7 @@ mod tests {
             quiet: Duration::ZERO,
             spool: None,
             state_bytes_max: u64::MAX,
+            time_file: None,
         }
     }
 

@@ -9,19 +9,20 @@ use std::{
 
 use rustix::time::{ClockId, clock_gettime};
 
-use super::{Body, Env, Join, Signal};
+use super::{Body, Boot, Env, Join, Signal};
 
 /// The real world.
 #[derive(Debug)]
 pub struct System {
     started: Instant,
     started_at_boottime: Duration,
+    boot_id: Option<u128>,
 }
 
 impl System {
     /// The real world, its clocks starting now.
     pub fn new() -> Self {
-        Self { started: Instant::now(), started_at_boottime: since_boot() }
+        Self { started: Instant::now(), started_at_boottime: since_boot(), boot_id: boot_id() }
     }
 }
 
@@ -82,6 +83,10 @@ impl Env for System {
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }
 
+    fn boot(&self) -> Option<Boot> {
+        self.boot_id.map(|id| Boot { id, uptime: since_boot() })
+    }
+
     fn random_u64(&self) -> u64 {
         getrandom::u64().expect("the operating system always has randomness once it has started")
     }
@@ -93,6 +98,12 @@ impl Env for System {
 const BOOT_CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
 const BOOT_CLOCK: ClockId = ClockId::Monotonic;
+
+/// Linux draws a UUID at each boot. Containers see that of their host.
+fn boot_id() -> Option<u128> {
+    let uuid = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    u128::from_str_radix(&uuid.trim().replace('-', ""), 16).ok()
+}
 
 fn since_boot() -> Duration {
     Duration::try_from(clock_gettime(BOOT_CLOCK)).expect("it counts up from zero")

@@ -2,7 +2,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use crate::{checkpoint::policy::CheckpointPolicy, disk_space::DiskFull, transport::wire::GroupId, types::MemberId};
+use crate::{
+    checkpoint::policy::CheckpointPolicy, disk_space::DiskFull, group_time::TimeFile, transport::wire::GroupId,
+    types::MemberId,
+};
 
 /// What a group is started with.
 #[derive(Clone)]
@@ -27,6 +30,8 @@ pub struct Options {
     /// The most bytes of keys and values that the leader lets the state hold: past it, writes that need room are
     /// refused. `u64::MAX` is no bound.
     pub state_bytes_max: u64,
+    /// Where the group's time is saved across restarts; `None` for a member that does not survive one.
+    pub time_file: Option<TimeFile>,
 }
 
 impl Options {

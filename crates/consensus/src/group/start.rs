@@ -39,6 +39,7 @@ use crate::{
         vote_hold::{self, VoteHold},
     },
     env::Env,
+    group_time::Keeper,
     log::LocalLog,
     propose::{backpressure::Backpressure, forward::Forwarder, memory_limit::MemoryLimit, queues::ProposalQueues},
     read::{follower::FollowerReads, lease_read::LeaseRead, quiet_period::QuietPeriod},
@@ -117,6 +118,9 @@ impl<E: Engine> Group<E> {
             .await
             .map_err(|error| format!("the {} group cannot start: {error}", options.name()))?;
         let (recent_hashes, installs, time) = (machine.recent_hashes(), machine.installs(), machine.time());
+        if let Some(file) = &options.time_file {
+            time.load(file, vote.as_ref().map_or(0, |vote| vote.leader_id.term));
+        }
         let clock = Arc::new(Clock::new(env.clone()));
         let contact = Arc::new(Contact::new(clock.clone()));
         let lease_read = Arc::new(LeaseRead::new(options.lease(), clock.clone()));
@@ -166,8 +170,10 @@ impl<E: Engine> Group<E> {
         });
         let forwarder = Forwarder::new(peers.clone(), raft.server_metrics());
         let proposals = ProposalQueues::start(raft.clone(), forwarder, backpressure.clone(), time.clone());
-        let tasks = [checkpointer.abort_handle(), compactor.abort_handle(), watchdog];
-        let follower_reads = FollowerReads::start(raft.clone(), peers, backpressure.clone(), time.clone());
+        let follower_reads = FollowerReads::start(raft.clone(), peers.clone(), backpressure.clone(), time.clone());
+        let (reads, file) = (follower_reads.clone(), options.time_file.clone());
+        let keeper = tokio::spawn(Keeper { raft: raft.clone(), peers, reads, time: time.clone(), file }.run());
+        let tasks = [checkpointer.abort_handle(), compactor.abort_handle(), watchdog, keeper.abort_handle()];
         let (id, lease) = (options.group, options.lease());
         let quiet_period = QuietPeriod::new(Instant::now() + options.quiet);
         let memory_limit = MemoryLimit::new(options.state_bytes_max);

@@ -3,12 +3,12 @@
 //! 1. While earlier entries are in flight, commands queue up. The next entry takes them together, up to
 //!    `BATCH_COMMANDS_MAX` commands or `BATCH_BYTES_MAX` bytes, and scopes take turns (`fair_queue.rs`). No timer is
 //!    involved: an idle group proposes a lone command at once.
-//! 2. The entry is stamped with the group's time (`group_time.rs`).
+//! 2. The entry is stamped with the group's time (`group_time.rs`). A new leader first waits until it knows the time.
 //! 3. When the entry is applied, each proposer gets the outcome of its own command.
 
 use std::sync::Arc;
 
-use openraft::{Raft, errors::ClientWriteError, raft::ClientWriteResult};
+use openraft::{Raft, async_runtime::watch::WatchReceiver as _, errors::ClientWriteError, raft::ClientWriteResult};
 use state::command::{Batch, Command};
 use storage::Engine;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -23,7 +23,7 @@ use crate::{
     apply::state_machine::Machine,
     disk_space::is_vital,
     group_time::GroupTime,
-    types::{Callback, Proposal, TypeConfig},
+    types::{Callback, CommittedLeaderId, Proposal, TypeConfig},
 };
 
 /// The task that proposes entries.
@@ -42,15 +42,30 @@ impl<E: Engine> Batcher<E> {
         while self.queue.wait().await {
             let permit = self.in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
             let room = self.backpressure.await_room().await;
+            let term = self.stamping_term().await;
             let mut entry = self.queue.take();
             if room == EngineRoom::DiskFull {
                 entry = refuse_what_needs_room(entry);
             }
-            self.propose(entry, permit).await;
+            match term {
+                Some(term) => self.propose(term, entry, permit).await,
+                // A receiver that is gone gave up waiting.
+                None => entry.into_iter().for_each(|it| drop(it.answer.send(Err(not_appended(&it.command))))),
+            }
         }
     }
 
-    async fn propose(&mut self, entry: Vec<PendingCommand>, permit: OwnedSemaphorePermit) {
+    /// The term in which this member leads, once it may stamp entries with that term's time.
+    async fn stamping_term(&self) -> Option<u64> {
+        let term = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.current_leader == Some(metrics.id)).then_some(metrics.current_term)?
+        };
+        self.time.await_stamping(term).await.then_some(term)
+    }
+
+    async fn propose(&mut self, term: u64, entry: Vec<PendingCommand>, permit: OwnedSemaphorePermit) {
         let mut commands = Vec::with_capacity(entry.len());
         let mut answers = Vec::with_capacity(entry.len());
         for pending in entry {
@@ -63,7 +78,7 @@ impl<E: Engine> Batcher<E> {
         if commands.is_empty() {
             return;
         }
-        let batch = Arc::new(Batch { time_unix_ms: self.time.stamp_ms(), commands });
+        let batch = Arc::new(Batch { time_unix_ms: self.time.now_ms(), commands });
         let proposed = batch.clone();
         let callback = Callback::new(move |result| {
             drop(permit);
@@ -71,7 +86,7 @@ impl<E: Engine> Batcher<E> {
         });
         // A group that has stopped drops the callback, and the answers with it: their receivers read that as an unknown
         // outcome.
-        drop(self.raft.write(Proposal(batch)).responder(callback).await);
+        drop(self.raft.write(Proposal(batch)).with_leader(CommittedLeaderId::new(term)).responder(callback).await);
     }
 }
 

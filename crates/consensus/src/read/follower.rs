@@ -33,6 +33,7 @@ pub(crate) type ReadIndex = Result<Option<LogId>, Error>;
 type PendingRead = oneshot::Sender<Result<(), Error>>;
 
 /// The queue of reads that wait for the leader.
+#[derive(Clone)]
 pub(crate) struct FollowerReads(mpsc::UnboundedSender<PendingRead>);
 
 impl FollowerReads {
@@ -106,6 +107,7 @@ impl<E: Engine> Follower<E> {
         loop {
             let asks_time = self.of_earlier_release != Some(leader);
             let question = if asks_time { Question::ReadIndexAndTime } else { Question::ReadIndex };
+            let asked_at = self.time.clock();
             let answer = tokio::select! {
                 answer = self.peers.ask(leader, &peer, &question, INDEX_WAIT_MAX) => answer,
                 () = deposed(&self.raft, leader) => return Err(Error::NoLeader),
@@ -117,7 +119,8 @@ impl<E: Engine> Follower<E> {
                 }
                 Ok(Answer::ReadIndex(index)) => index,
                 Ok(Answer::ReadIndexAndTime(answer)) => answer.map(|(index, time_ms)| {
-                    self.time.note(time_ms);
+                    // A leader's read index is always of its own term.
+                    self.time.measure(index.map_or(0, |index| index.leader_id.term), time_ms, asked_at);
                     index
                 }),
                 Err(WireError::Refused(reason)) if asks_time && reason.contains(message::UNDECODABLE) => {

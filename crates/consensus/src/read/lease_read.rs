@@ -74,9 +74,10 @@ impl LeaseRead {
     }
 
     /// Whether this member's applied state, looked at from now on, holds everything that was acknowledged before this
-    /// call.
-    pub(crate) fn may_answer(&self) -> bool {
-        self.metrics.get().is_some_and(|metrics| self.proves_it(&metrics.borrow_watched()))
+    /// call. `term` is the newest term whose time the member has started (`group_time.rs`).
+    pub(crate) fn may_answer(&self, term: u64) -> bool {
+        let metrics = self.metrics.get().map(|metrics| metrics.borrow_watched());
+        metrics.is_some_and(|metrics| metrics.current_term == term && self.proves_it(&metrics))
     }
 
     fn proves_it(&self, metrics: &RaftMetrics<TypeConfig>) -> bool {
@@ -187,6 +188,6 @@ mod tests {
 
     #[test]
     fn before_the_group_runs_nothing_is_proved() {
-        assert!(!new_leading().may_answer());
+        assert!(!new_leading().may_answer(0));
     }
 }

@@ -46,7 +46,7 @@ impl<E: Engine> Group<E> {
     /// Whether this member's state, looked at from now on, holds everything that was acknowledged before this call. It
     /// is proved here and now, without a question to anybody.
     pub(crate) fn may_read_at_once(&self) -> bool {
-        self.quiet_period().is_over() && self.lease_read().may_answer()
+        self.quiet_period().is_over() && self.lease_read().may_answer(self.time().leading_term())
     }
 
     /// Returns once this member's applied state is fit for a linearizable read.
@@ -76,8 +76,15 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// On the leader: the index up to which a read that begins now must have applied.
+    /// On the leader: the index up to which a read that begins now must have applied. A new leader answers once it knows
+    /// the time, since no reader can tell before whether a key has expired.
     pub(crate) async fn read_index(&self) -> ReadIndex {
+        let index = self.confirmed_index().await?;
+        let term = index.map_or(0, |index| index.leader_id.term);
+        if self.time().await_leading(term).await { Ok(index) } else { Err(Error::NoLeader) }
+    }
+
+    async fn confirmed_index(&self) -> ReadIndex {
         tokio::time::sleep_until(self.quiet_period().until()).await;
         let (raft, asked_at) = (self.raft(), Moment::now());
         let leased = read_index_under(raft, ReadPolicy::LeaseRead).await;

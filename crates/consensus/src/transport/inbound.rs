@@ -63,6 +63,7 @@ impl<E: Engine> Group<E> {
             Question::ReadIndexAndTime => {
                 Answer::ReadIndexAndTime(self.read_index().await.map(|index| (index, self.now_ms())))
             }
+            Question::Time { saved_term } => Answer::Time(self.time().reading_after(saved_term).await),
         };
         Ok(message::encode(&answer))
     }

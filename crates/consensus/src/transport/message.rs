@@ -14,6 +14,7 @@ use state::{command::Command, outcome::Outcome};
 
 use crate::{
     error::Error,
+    group_time::Reading,
     transport::wire::Refusal,
     types::{LogId, TypeConfig},
 };
@@ -42,6 +43,11 @@ pub(crate) enum Question {
     ReadIndex,
     /// The same, and what time is it for the group? Releases before feature level 2 do not know this question.
     ReadIndexAndTime,
+    /// What do you know of the group's time? Releases before feature level 6 do not know this question.
+    Time {
+        /// The member first waits briefly until it has saved the time of this term.
+        saved_term: u64,
+    },
 }
 
 /// Whether a question may be asked twice without doing more. This holds for all questions but those that carry
@@ -78,6 +84,8 @@ pub(crate) enum Answer {
     Stopped,
     /// To [`Question::ReadIndexAndTime`]: the time is in milliseconds.
     ReadIndexAndTime(Result<(Option<LogId>, u64), Error>),
+    /// To [`Question::Time`].
+    Time(Option<Reading>),
 }
 
 /// The first frame of a stream says which of the two it is.

@@ -50,6 +50,7 @@ pub fn options(id: u64) -> Options {
         quiet: Duration::ZERO,
         spool: None,
         state_bytes_max: u64::MAX,
+        time_file: None,
     }
 }
 

@@ -115,6 +115,7 @@ async fn start(
         quiet: Duration::ZERO,
         spool: None,
         state_bytes_max: u64::MAX,
+        time_file: None,
     };
     let group = Group::start(options, MemoryLog::default(), Solitary, machine, Arc::new(System::new())).await.unwrap();
     group.found([(group.member(), Peer::default())].into()).await.unwrap();

@@ -36,6 +36,7 @@ fn options(checkpoints: CheckpointPolicy) -> Options {
         quiet: Duration::ZERO,
         spool: None,
         state_bytes_max: u64::MAX,
+        time_file: None,
     }
 }
 

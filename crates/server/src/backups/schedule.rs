@@ -96,7 +96,7 @@ impl Schedule {
         }
         let stem = format!("insidb-{}-", backups.cluster_id);
         let name = format!("{stem}{}", timestamp(created_unix_ms).strftime(NAME_END));
-        let pieces = backups.begin(turn, state);
+        let pieces = backups.begin(turn, state, values.unix_offset_ms());
         let bytes = self.destination.store(&stem, &name, pieces, applied.totals).await?;
         tracing::info!(name, bytes, "a scheduled backup is stored");
         *unnoted = Some(LastBackup { created_unix_ms, bytes, node: values.member().node });

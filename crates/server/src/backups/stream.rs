@@ -52,14 +52,19 @@ pub(crate) struct Backups {
 }
 
 impl Backups {
-    /// Begins a backup of this view.
-    pub(crate) fn begin(self: &Arc<Self>, turn: OwnedSemaphorePermit, reader: Reader<impl View>) -> Pieces {
+    /// Begins a backup of this view. `unix_offset_ms` converts the store's time to the time of day.
+    pub(crate) fn begin(
+        self: &Arc<Self>,
+        turn: OwnedSemaphorePermit,
+        reader: Reader<impl View>,
+        unix_offset_ms: i64,
+    ) -> Pieces {
         let (made, from_thread) = mpsc::channel(1);
         let (to_reader, pieces) = mpsc::channel(1);
         let backups = self.clone();
         self.env.run_in_background(Box::new(move || {
             let send = |piece| block_on(&*backups.env, made.send(piece)).is_ok();
-            let end = backups.compress(reader, |piece| send(Ok(Some(piece))));
+            let end = backups.compress(reader, unix_offset_ms, |piece| send(Ok(Some(piece))));
             drop(turn);
             send(end.map(|()| None));
         }));
@@ -68,11 +73,12 @@ impl Backups {
     }
 
     /// Calls `send` with each piece, until it answers false.
-    fn compress(&self, reader: Reader<impl View>, send: impl Fn(Bytes) -> bool) -> io::Result<()> {
+    fn compress(&self, reader: Reader<impl View>, unix_offset_ms: i64, send: impl Fn(Bytes) -> bool) -> io::Result<()> {
         let head = Head {
             created: timestamp(self.env.unix_ms()).to_string(),
             cluster_id: self.cluster_id.to_string(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            unix_offset_ms,
         };
         let feature_level = reader.applied().map_err(io::Error::other)?.feature_level;
         for piece in Writer::new(&head, feature_level, reader.export())? {

@@ -30,7 +30,7 @@ pub(crate) fn recover(arguments: &Recover) -> Result<(), Failure> {
     let recovery = runtime.block_on(Recovery::open(&dir))?;
     match recovery.findings() {
         Some(findings) => {
-            say(&description(&dir, recovery.former(), findings));
+            say(&description(&dir, recovery.former(), findings, recovery.unix_offset_ms()));
             if !arguments.yes {
                 ask()?;
             }
@@ -81,7 +81,7 @@ fn say(text: &str) {
     drop(stderr().write_all(text.as_bytes()));
 }
 
-fn description(dir: &Path, former: Identity, findings: &Findings) -> String {
+fn description(dir: &Path, former: Identity, findings: &Findings, unix_offset_ms: i64) -> String {
     let Identity { cluster_id, node_id, .. } = former;
     let own = MemberId { node: node_id, incarnation: 0 };
     let others: Vec<&str> =
@@ -97,7 +97,7 @@ fn description(dir: &Path, former: Identity, findings: &Findings) -> String {
         dir.display(),
         last.term,
         last.index,
-        time(findings.time_unix_ms),
+        time(findings.time_unix_ms, unix_offset_ms),
         totals.keys,
         totals.bytes,
         totals.entities,
@@ -110,8 +110,9 @@ fn description(dir: &Path, former: Identity, findings: &Findings) -> String {
 }
 
 /// A moment as people read it; the log has none before the first write.
-fn time(unix_ms: u64) -> String {
-    let time = i64::try_from(unix_ms).ok().filter(|ms| *ms > 0).and_then(|ms| Timestamp::from_millisecond(ms).ok());
+fn time(time_ms: u64, unix_offset_ms: i64) -> String {
+    let unix_ms = (time_ms > 0).then(|| unix_offset_ms.saturating_add_unsigned(time_ms));
+    let time = unix_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok());
     time.map_or_else(|| "never".to_owned(), |time| time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string())
 }
 

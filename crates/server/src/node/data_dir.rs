@@ -7,6 +7,7 @@
 //! DIR/joining      of a node that founds nothing: exists until its first start, which asks to be taken in
 //! DIR/starts.json  how often the directory was started, and as what: tells it from its copies
 //! DIR/peers.json   the process of each other node that this one has accepted
+//! DIR/time         the time by which keys expire, beside the readings of this machine's clocks
 //! DIR/log/         the log of the `values` group
 //! DIR/store/       its checkpoints
 //! ```
@@ -38,6 +39,7 @@ use crate::{
 
 const BOOTSTRAP: &str = "bootstrap";
 const JOINING: &str = "joining";
+pub(super) const TIME: &str = "time";
 
 /// What a new data directory is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,6 +142,10 @@ impl DataDir {
 
     pub(crate) fn log(&self) -> PathBuf {
         self.path.join("log")
+    }
+
+    pub(crate) fn time(&self) -> PathBuf {
+        self.path.join(TIME)
     }
 
     pub(crate) fn store(&self) -> PathBuf {

@@ -1,8 +1,8 @@
 //! Removes keys whose time has passed, in both stores, in bounded steps.
 //!
 //! Reads and writes do not wait for this: they do not see such keys any more. It gives back what they use. While keys are to
-//! expire and nothing else is written, an empty step a second tells the other members how late it is, so that a member that
-//! has just started can lead without delaying any expiry.
+//! expire and nothing else is written, an empty step a second puts the time into the log. A leader continues from that
+//! stamp if no member has a better reading of the time.
 
 use std::{sync::Arc, time::Duration};
 

@@ -24,10 +24,7 @@ use consensus::{
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use state::{applied::FEATURE_LEVEL, ids::NodeId};
 use storage::disk::DiskEngine;
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout},
-};
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use super::{
@@ -62,8 +59,6 @@ pub(crate) struct PeerService {
     /// Held while a removal is under way. A removal first waits for its node's lease, and decides after that. Two at a
     /// time would each be decided as if the other were not there.
     pub(super) removal: Arc<tokio::sync::Mutex<()>>,
-    /// Whether this process has found out the group's time since its start.
-    pub(super) knows_time: watch::Sender<bool>,
     cluster_id: Arc<OnceLock<Uuid>>,
     address: String,
     suspicions: Mutex<SuspicionReports>,
@@ -106,7 +101,6 @@ impl PeerService {
             handshakes,
             format,
             removal: Arc::default(),
-            knows_time: watch::Sender::new(false),
             cluster_id,
             address,
             suspicions,
@@ -213,7 +207,7 @@ impl PeerService {
             Ask::TransferCache { node } => self.transfer_cache(node).await,
             Ask::Handshake(hello) => self.greet(hello).await,
             Ask::Process => Told::Process { node: self.node, process: self.process },
-            Ask::Time => self.time(),
+            Ask::Time => Told::Time { now_ms: self.values.measured_time_ms() },
             Ask::FeatureLevel => Told::FeatureLevel(FEATURE_LEVEL),
             Ask::PinLevel(level) => self.pin_level(level).map_or_else(Told::Refused, |()| Told::Done),
             Ask::Program => Told::Program(program::own()),

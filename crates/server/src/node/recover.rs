@@ -11,6 +11,7 @@ use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, anyhow, ensure};
 use consensus::{
+    TimeFile,
     env::{Env, System},
     log::disk::{CACHE_BYTES_DEFAULT, DiskLog, SEGMENT_BYTES_DEFAULT, Setup},
     recover::{self, Findings, Survivor},
@@ -75,6 +76,11 @@ impl Recovery {
     /// Who the directory belonged to.
     pub(crate) fn former(&self) -> Identity {
         self.handover.data_dir.identity()
+    }
+
+    /// What to add to a time of the store to get the time of day.
+    pub(crate) fn unix_offset_ms(&self) -> i64 {
+        TimeFile::new(Arc::new(OsDisk), self.handover.data_dir.time()).unix_offset_ms().unwrap_or(0)
     }
 
     /// What the directory holds. None when an earlier attempt has begun to change it: then it can only be finished.

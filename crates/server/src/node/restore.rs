@@ -7,6 +7,7 @@ use std::{fs, io::Read, path::Path, sync::Arc};
 use anyhow::{Context, anyhow, ensure};
 use backup::{Backup, Head};
 use consensus::{
+    TimeFile,
     env::{Env, System},
     recover,
 };
@@ -18,7 +19,10 @@ use state::{
 use storage::{disk::DiskEngine, fs::OsDisk};
 
 use super::{
-    data_dir::identity::{FORMAT, Identity},
+    data_dir::{
+        TIME,
+        identity::{FORMAT, Identity},
+    },
     recover::{PAGE_CACHE_BYTES, member, open_log},
 };
 use crate::{
@@ -79,6 +83,8 @@ async fn fill(source: impl Read, path: &Path) -> anyhow::Result<Restored> {
     let position = machine.applied().position.context("the backup is that of a node without data")?;
     recover::hand_over(&mut machine, member(identity)).map_err(|error| anyhow!(error))?;
     let totals = machine.applied().totals;
+    let time = TimeFile::new(Arc::new(OsDisk), path.join(TIME));
+    time.create(machine.applied().time_unix_ms, head.unix_offset_ms).context("saving the backup's time")?;
     let mut log = open_log(&path.join("log"), identity, &env)?;
     recover::begin_log(&mut log, member(identity), position).await.context("beginning the log")?;
     log.close().context("closing the log")?;

@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context, bail};
 use arc_swap::ArcSwapOption;
 use consensus::{
-    Group,
+    Group, TimeFile,
     log::disk::{CACHE_BYTES_DEFAULT, DiskLog, Setup},
     transport::wire::GroupId,
     types::{MemberId, Peer},
@@ -32,7 +32,7 @@ use super::{
         suspicion::{OwnSuspicion, SuspicionExchange},
     },
     data_dir::{DataDir, damage},
-    expiry, feature_level, group_time,
+    expiry, feature_level,
     health::disk_full_watch,
     lease::{held::HeldLease, holder::Renewer},
     members::{
@@ -237,7 +237,6 @@ impl Node {
             tokio::spawn(reconcile::run(self.values.clone(), self.peer_service.leadership())),
             tokio::spawn(peer_probe::run(self.values.clone(), self.peer_service.peers().clone())),
             tokio::spawn(scope_cleanup::run(self.values.clone(), self.cache.clone())),
-            tokio::spawn(group_time::find_out(self.peer_service.clone())),
             tokio::spawn(feature_level::raise(self.peer_service.clone())),
             tokio::spawn(expiry::of_values(self.values.clone())),
             tokio::spawn(expiry::of_cache(self.cache.clone())),
@@ -279,6 +278,7 @@ async fn start_values(
         quiet: Duration::ZERO,
         spool: Some(data_dir.spool()),
         state_bytes_max: u64::MAX,
+        time_file: Some(TimeFile::new(options.disk.clone(), data_dir.time())),
     };
     let (its_log, env) = (log.clone(), options.env.clone());
     let starting = async move {

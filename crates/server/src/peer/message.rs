@@ -60,7 +60,7 @@ pub enum Ask {
     Handshake(Hello),
     /// Which process are you?
     Process,
-    /// What time is it for the `values` group (`node/group_time.rs`)?
+    /// What time is it for the `values` group? Only releases before feature level 6 ask this.
     Time,
     /// Which feature level does your program know?
     FeatureLevel,
@@ -114,7 +114,7 @@ pub enum Told {
     },
     /// To [`Ask::Time`].
     Time {
-        /// The time, in milliseconds; none while the process has not found it out since its start.
+        /// The time, in milliseconds; none while the node does not know it.
         now_ms: Option<u64>,
     },
     /// To [`Ask::FeatureLevel`].

@@ -70,6 +70,14 @@ impl Service {
         }
     }
 
+    /// What to add to a store's time to get the time of day on this node, in milliseconds. Valid after a linearizable read.
+    pub(crate) fn unix_offset_ms(&self, keyspace: Keyspace) -> Result<i64, Error> {
+        match keyspace {
+            Keyspace::Values => Ok(self.values().unix_offset_ms()),
+            Keyspace::Cache => Ok(self.cache().ok_or(Error::NoLeader)?.group.unix_offset_ms()),
+        }
+    }
+
     /// Lets the log know how late it is, and removes what has expired in a slot of a scope.
     pub(crate) async fn log_time(
         &self,

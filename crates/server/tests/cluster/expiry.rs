@@ -62,3 +62,38 @@ fn a_key_ends_once_and_in_time_while_its_leader_is_killed() {
         assert_eq!(answer, 404, "{store}: it is back after another change of leader");
     }
 }
+
+/// Compares what a key has left with the time that has passed. The bounds hold however slow the machine is.
+#[test]
+fn the_time_goes_on_while_a_majority_and_then_all_nodes_are_down() {
+    const TTL: Duration = Duration::from_secs(3_600);
+    let mut cluster = Cluster::start(3);
+    let (key, _) = cluster.create_key(0, "tenant");
+    let called = Instant::now();
+    let body = json!({"key": "k", "value": "v", "ttl_ms": TTL.as_millis() as u64});
+    assert_eq!(cluster.client(0, &key).post("/vs", body).status, 200);
+    let written = Instant::now();
+    let leader = cluster.leader();
+    restart_after_a_while(&mut cluster, &[leader, (leader + 1) % 3]);
+    restart_after_a_while(&mut cluster, &[0, 1, 2]);
+    cluster.await_whole();
+    for number in 0..3 {
+        let (asked, left_ms) = wait_for("an answer", || {
+            let asked = Instant::now();
+            let answer = cluster.connect(number, &key)?.try_request("GET", "/vs?key=k", "").ok()?;
+            Some((asked, answer.header("x-insidb-ttl-ms")?.parse().unwrap()))
+        });
+        let counted = TTL - Duration::from_millis(left_ms);
+        assert!(counted <= called.elapsed() + Duration::from_millis(1), "node {number} has counted {counted:?}");
+        let passed = asked - written;
+        assert!(counted + Duration::from_secs(2) >= passed, "node {number} has counted {counted:?} of {passed:?}");
+    }
+}
+
+fn restart_after_a_while(cluster: &mut Cluster, numbers: &[usize]) {
+    numbers.iter().for_each(|number| cluster.kill(*number));
+    let killed = Instant::now();
+    wait_for("the downtime to pass", || (killed.elapsed() > Duration::from_secs(3)).then_some(()));
+    numbers.iter().for_each(|number| cluster.spawn(*number));
+    numbers.iter().for_each(|number| cluster.await_ready(*number));
+}

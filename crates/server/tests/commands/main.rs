@@ -15,3 +15,4 @@ mod reload;
 mod schedule;
 mod service;
 mod tour;
+mod wrong_clock;

@@ -10,6 +10,7 @@ pub(crate) mod books;
 pub(crate) mod cluster;
 pub(crate) mod history;
 pub(crate) mod names;
+pub(crate) mod preload;
 
 use std::{
     io::{BufRead, BufReader, Read, Write},

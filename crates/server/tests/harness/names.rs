@@ -1,9 +1,9 @@
 //! Names for nodes that are real processes. A `getaddrinfo` of the tests' own is loaded before the system's and reads a file,
-//! so that names fail or take long when a test says so. It is compiled with `cc`, which links these tests too.
+//! so that names fail or take long when a test says so.
 
 use std::{
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
     time::Duration,
 };
 
@@ -22,14 +22,7 @@ impl Names {
     /// Nodes 0 to `count` - 1, all at the loopback address.
     pub(crate) fn new(dir: &Path, count: usize) -> Self {
         let names = Self { library: dir.join("names.so"), file: dir.join("names") };
-        let mut compiler = Command::new("cc")
-            .args(["-shared", "-fPIC", "-x", "c", "-", "-ldl", "-o"])
-            .arg(&names.library)
-            .stdin(Stdio::piped())
-            .spawn()
-            .unwrap();
-        std::io::Write::write_all(&mut compiler.stdin.take().unwrap(), include_bytes!("names.c")).unwrap();
-        assert!(compiler.wait().unwrap().success());
+        super::preload::compile(include_str!("names.c"), &names.library);
         names.resolve(count, Duration::ZERO);
         names
     }

@@ -1,8 +1,8 @@
 //! What the judge is told of values that expire.
 //!
-//! A value that was written with an expiry ends between two moments: so long after the write was called, less what the fastest
-//! clock gains, and some time after it was answered. When all nodes were down, a wall clock says how late it is, and that may
-//! be wrong by an hour here: the value may end at any time since.
+//! A value with a time to live ends between two moments: that long after its write was called, and that long and a second
+//! after the write was answered, give or take the drift of the clocks. There is one excuse. When a majority was down and a
+//! machine whose wall clock was set wrong has rebooted, the value may end at any time from then on.
 
 use insidb_oracle::{Answer, Operation, Outcome, Request};
 
@@ -16,11 +16,11 @@ pub(super) struct Expiring {
 
 /// How much of a time to live a clock may gain, in parts of a thousand, and then some.
 const GAIN_PER_MILLE: u64 = 3;
-/// How late a value may end: as long as nobody leads, and as long as the nodes take to come back behind all faults.
-const LATE_MAX_NS: u64 = 40_000 * MS_NS;
+/// How late a value may end. `docs/api.md` allows this much for each change of leader; the simulator allows it once.
+const LATE_MAX_NS: u64 = 1_000 * MS_NS;
 
 impl Clients {
-    /// Tells the judge when values end. `clocks_asked_ns`: when a wall clock may have been asked.
+    /// Tells the judge when values end. `clocks_asked_ns`: when a wrong wall clock may have been asked.
     pub(crate) fn note_expiries(&mut self, clocks_asked_ns: &[u64]) {
         for Expiring { write, ttl_ms } in std::mem::take(&mut self.expiring) {
             let (Request::Set(value) | Request::SetNx(value) | Request::Cas { new: value, .. }) = write.request else {
@@ -32,10 +32,13 @@ impl Clients {
                 Outcome::Unknown => (None, None),
             };
             let ttl_ns = ttl_ms * MS_NS;
-            let due_ns = write.called_ns + ttl_ns - ttl_ns * GAIN_PER_MILLE / 1_000;
+            let drift_ns = ttl_ns * GAIN_PER_MILLE / 1_000;
+            let due_ns = write.called_ns + ttl_ns - drift_ns;
             let asked_ns = clocks_asked_ns.iter().copied().find(|at| *at >= write.called_ns);
             let called_ns = asked_ns.map_or(due_ns, |at| at.min(due_ns));
-            let returned_ns = written_ns.map_or(u64::MAX, |at| at.max(called_ns) + ttl_ns + LATE_MAX_NS);
+            let latest_ns = written_ns.map(|at| at + ttl_ns + drift_ns + LATE_MAX_NS);
+            // A clock that was set back counts no downtime, and the leader may ask it long after the value's time.
+            let returned_ns = latest_ns.filter(|_| asked_ns.is_none()).unwrap_or(u64::MAX);
             if self.is_replaced(&write, called_ns) {
                 continue;
             }

@@ -39,3 +39,9 @@ fn seeds_from_1000() {
 fn seeds_from_2000() {
     sim(&["--seed", "2000", "--seeds", "24", "--duration-ms", "4000"]);
 }
+
+/// Every wall clock is right in these runs, so nothing excuses a key that expires early or late.
+#[test]
+fn keys_expire_on_time_through_restarts_and_pauses() {
+    sim(&["--seed", "3000", "--seeds", "8", "--duration-ms", "6000", "--faults", "crash-all,kill,pause,transfer"]);
+}

@@ -15,7 +15,7 @@ pub struct Entry<'a> {
     pub key: &'a [u8],
     /// Its value.
     pub value: &'a [u8],
-    /// When it expires, in milliseconds since the Unix epoch.
+    /// When it expires, in milliseconds of the store's time.
     pub expires_at_ms: Option<u64>,
 }
 

@@ -42,6 +42,7 @@ async fn start(id: u64, spool: Option<PathBuf>) -> Member {
         quiet: Duration::ZERO,
         spool,
         state_bytes_max: u64::MAX,
+        time_file: None,
     };
     let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap();
     Group::start(options, MemoryLog::default(), Solitary, machine, Arc::new(System::new())).await.unwrap()

@@ -17,7 +17,8 @@ pub(crate) async fn backup(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let turn = app.backups.turn.clone().try_acquire_owned().map_err(|_| Error::Overloaded)?;
     let reader = app.service.values().read(call.call.deadline()).await.map_err(service::Error::from)?;
     call.renew_caller()?;
-    let mut response = Response::new(Body::from_stream(app.backups.begin(turn, reader)));
+    let pieces = app.backups.begin(turn, reader, app.service.values().unix_offset_ms());
+    let mut response = Response::new(Body::from_stream(pieces));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/zstd"));
     Ok(response)
 }

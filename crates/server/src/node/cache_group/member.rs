@@ -70,6 +70,7 @@ pub(super) async fn start<W: Wire>(
         quiet: if start.former_may_serve { timing::RAFT_LEASE_AND_MARGIN } else { Duration::ZERO },
         spool: None,
         state_bytes_max: limits.bytes_max,
+        time_file: None,
     };
     let group = Group::start_in_memory(options, MemoryLog::new(LOG_TAIL_BYTES), wire, machine, env)
         .await

@@ -19,10 +19,6 @@ use crate::{
 
 impl PeerService {
     pub(crate) async fn renew(&self, renewal: Renewal) -> Told {
-        // Until then nobody can tell whether a key has expired.
-        if !self.await_time().await {
-            return Told::Unknown;
-        }
         let Some(confirmed) = self.leadership.confirm(RENEWAL_WAIT_MAX).await else { return self.leader() };
         let process = NodeProcess { node: renewal.node, id: renewal.process };
         // A group judges only its own members. A copied directory may have founded a group under this node's name, and

@@ -3,14 +3,27 @@
 use super::{Args, Call, is, options::Unit};
 use crate::redis::{errors::Error, views::Stop};
 
+impl Call<'_> {
+    /// The store's time from which a unit counts: now, or the Unix epoch by this node's wall clock.
+    pub(super) fn origin_ms(&self, unit: Unit) -> Result<i64, Stop> {
+        // This asks for a view, and the node knows the store's time only once it has one.
+        let now_ms = self.transaction.now_ms()?;
+        if unit.is_absolute {
+            Ok(self.redis.app.service.unix_offset_ms(self.transaction.database)?.saturating_neg())
+        } else {
+            Ok(i64::try_from(now_ms).unwrap_or(i64::MAX))
+        }
+    }
+}
+
 /// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`. A time that has passed deletes the key, and counts as set.
 pub(super) fn expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let only = Only::parse(&args[3..])?;
     let units = [("expire", false, false), ("pexpire", true, false), ("expireat", false, true)];
     let found = units.into_iter().find(|(name, ..)| is(args[0], name));
     let (name, in_ms, is_absolute) = found.unwrap_or(("pexpireat", true, true));
-    let at_ms = Unit { in_ms, is_absolute }.moment(args[2], call.transaction.now_ms()?, name)?;
-    let at_ms = u64::try_from(at_ms).unwrap_or(0);
+    let unit = Unit { in_ms, is_absolute };
+    let at_ms = unit.moment(args[2], call.origin_ms(unit)?, name)?;
     let key = call.key(args[1])?;
     let entry = call.transaction.get(&key)?;
     let is_set = entry.is_some_and(|entry| only.allows(entry.expires_at_ms, at_ms));
@@ -77,21 +90,20 @@ const NEVER: i64 = -1;
 
 /// `TTL` and `PTTL`.
 pub(super) fn time_left(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
-    let now_ms = call.transaction.now_ms()?;
-    tell_time(call, args, is(args[0], "PTTL"), |at_ms| at_ms.saturating_sub(now_ms))
+    tell_time(call, args, Unit { in_ms: is(args[0], "PTTL"), is_absolute: false })
 }
 
 /// `EXPIRETIME` and `PEXPIRETIME`.
 pub(super) fn expires_at(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
-    tell_time(call, args, is(args[0], "PEXPIRETIME"), |at_ms| at_ms)
+    tell_time(call, args, Unit { in_ms: is(args[0], "PEXPIRETIME"), is_absolute: true })
 }
 
 /// Seconds are rounded to the nearest one.
-fn tell_time(call: &mut Call<'_>, args: Args<'_>, in_ms: bool, time_ms: impl Fn(u64) -> u64) -> Result<(), Stop> {
+fn tell_time(call: &mut Call<'_>, args: Args<'_>, unit: Unit) -> Result<(), Stop> {
     let Some(entry) = call.transaction.get(&call.key(args[1])?)? else { return call.integer(ABSENT) };
     let Some(at_ms) = entry.expires_at_ms else { return call.integer(NEVER) };
-    let time_ms = time_ms(at_ms);
-    call.integer(if in_ms { time_ms } else { time_ms.saturating_add(500) / 1_000 })
+    let time_ms = at_ms.saturating_add_signed(call.origin_ms(unit)?.saturating_neg());
+    call.integer(if unit.in_ms { time_ms } else { time_ms.saturating_add(500) / 1_000 })
 }
 
 pub(super) fn persist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {

@@ -19,26 +19,30 @@ impl Unit {
         found.map(|(_, in_ms, is_absolute)| Self { in_ms, is_absolute })
     }
 
-    /// The moment that `text` says, in milliseconds of the store's time. It may have passed.
+    /// The moment that `text` says, in milliseconds of the store's time; 0 if it is before that. It may have passed.
+    /// `origin_ms` is the store's time from which the unit counts (`Call::origin_ms`).
     ///
     /// # Errors
     /// When it is no integer, or too far away for one.
-    pub(super) fn moment(self, text: &[u8], now_ms: u64, command: &str) -> Result<i64, Error> {
+    pub(super) fn moment(self, text: &[u8], origin_ms: i64, command: &str) -> Result<u64, Error> {
         let time = integer::argument(text)?;
         let time_ms = if self.in_ms { Some(time) } else { time.checked_mul(1_000) };
-        let from_ms = if self.is_absolute { 0 } else { i64::try_from(now_ms).unwrap_or(i64::MAX) };
-        time_ms.and_then(|time_ms| time_ms.checked_add(from_ms)).ok_or_else(|| Error::expire_time(command))
+        let at_ms = match time_ms {
+            Some(time_ms) if self.is_absolute => Some(time_ms.saturating_add(origin_ms)),
+            _ => time_ms.and_then(|time_ms| time_ms.checked_add(origin_ms)),
+        };
+        Ok(at_ms.ok_or_else(|| Error::expire_time(command))?.max(0).cast_unsigned())
     }
 
     /// As [`Unit::moment`], for commands that take no time before now, or before the beginning of time.
     ///
     /// # Errors
     /// Also for a time that is not above 0.
-    pub(super) fn positive(self, text: &[u8], now_ms: u64, command: &str) -> Result<u64, Error> {
+    pub(super) fn positive(self, text: &[u8], origin_ms: i64, command: &str) -> Result<u64, Error> {
         if integer::argument(text)? <= 0 {
             return Err(Error::expire_time(command));
         }
-        Ok(self.moment(text, now_ms, command)?.unsigned_abs())
+        self.moment(text, origin_ms, command)
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let expires_at_ms = match options.expiry {
         Expiry::Unsaid | Expiry::Removed => None,
         Expiry::Kept => old.as_ref().and_then(|old| old.expires_at_ms),
-        Expiry::At(unit, time) => Some(unit.positive(time, call.transaction.now_ms()?, "set")?),
+        Expiry::At(unit, time) => Some(unit.positive(time, call.origin_ms(unit)?, "set")?),
     };
     let holds = options.condition.holds(old.as_ref().map(|old| old.value()));
     if holds {
@@ -66,9 +66,9 @@ pub(super) fn set_as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Opt
 /// How long a key lives, unless that depends on the clock.
 fn time_to_live_ms(unit: Unit, time: &[u8], command: &str) -> Result<Option<u64>, Error> {
     /// Later than any clock.
-    const LATEST_MS: u64 = 1 << 50;
+    const LATEST_MS: i64 = 1 << 50;
     let ttl_ms = unit.positive(time, LATEST_MS, command)?;
-    Ok((!unit.is_absolute).then(|| ttl_ms - LATEST_MS))
+    Ok((!unit.is_absolute).then(|| ttl_ms - LATEST_MS.cast_unsigned()))
 }
 
 pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
@@ -89,7 +89,7 @@ pub(super) fn set_if_absent_as_write(args: Args<'_>, value_bytes_max: usize) -> 
 /// `SETEX` and `PSETEX`.
 pub(super) fn set_expiring(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let (unit, name) = unit_of_set(args);
-    let at_ms = unit.positive(args[2], call.transaction.now_ms()?, name)?;
+    let at_ms = unit.positive(args[2], call.origin_ms(unit)?, name)?;
     let (key, value) = (call.key(args[1])?, call.value(args[3])?);
     call.transaction.put(key, value, Some(at_ms))?;
     call.ok()
@@ -133,7 +133,7 @@ pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), 
         Expiry::Removed if entry.expires_at_ms.is_none() => {}
         Expiry::Removed => call.transaction.expire(&key, None)?,
         Expiry::At(unit, time) => {
-            let at_ms = unit.positive(time, call.transaction.now_ms()?, "getex")?;
+            let at_ms = unit.positive(time, call.origin_ms(unit)?, "getex")?;
             call.transaction.expire(&key, Some(at_ms))?;
         }
     }

@@ -1,0 +1,221 @@
+//! The task that keeps one member's time: it measures and saves it, and starts it when the member becomes the leader.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use openraft::{Raft, RaftMetrics, async_runtime::watch::WatchReceiver as _};
+use storage::Engine;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    ANSWER_WAIT_MAX, GroupTime, TimeFile,
+    file::Record,
+    reading::{self, Reading, Source},
+};
+use crate::{
+    apply::state_machine::Machine,
+    env,
+    read::follower::FollowerReads,
+    transport::{
+        message::{Answer, Question, UNDECODABLE},
+        peer_client::PeerClient,
+        wire::WireError,
+    },
+    types::{MemberId, Peer, TypeConfig},
+};
+
+/// How often a follower measures the time.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause before a failed measurement or a poll of the voters is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(25);
+/// How long a leader that would have to trust a wall clock waits for silent voters, which may know better.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// How often the time is saved. An older record counts for less (`reading::best`).
+const SAVE_INTERVAL_MS: u64 = 10_000;
+/// The time is also saved when the wall clock has been set by this much.
+const CLOCK_STEP_MS: u64 = 100;
+
+/// What the task works with.
+pub(crate) struct Keeper<E: Engine> {
+    pub(crate) raft: Raft<TypeConfig, Machine<E>>,
+    pub(crate) peers: PeerClient,
+    pub(crate) reads: FollowerReads,
+    pub(crate) time: Arc<GroupTime>,
+    pub(crate) file: Option<TimeFile>,
+}
+
+/// The readings of a quorum of voters, as of now.
+struct Poll {
+    readings: Vec<Reading>,
+    /// Whether every voter has answered.
+    is_complete: bool,
+}
+
+/// The last attempt to save the time.
+struct Saved {
+    record: Record,
+    has_failed: bool,
+}
+
+impl GroupTime {
+    /// Takes up the time that `file` holds, after the log was applied again. `term` is that of the member's vote.
+    pub(crate) fn load(&self, file: &TimeFile, term: u64) {
+        match file.load() {
+            // A recovered directory continues from its last entry, whose term may be older than the record's.
+            Ok(Some(record)) => self.resume(record.at_most(term)),
+            Ok(None) if self.known().stamp.time_ms > 0 => self.resume(Record::of_earlier_release()),
+            Ok(None) => {}
+            Err(error) => {
+                let file = file.path().display();
+                tracing::warn!(%file, %error, "cannot read the saved time: this node cannot count its downtime");
+            }
+        }
+    }
+}
+
+impl<E: Engine> Keeper<E> {
+    /// Runs until the group stops.
+    pub(crate) async fn run(self) {
+        let (mut metrics, mut saved) = (self.raft.server_metrics(), None);
+        loop {
+            let (term, leader) = {
+                let metrics = metrics.borrow_and_update();
+                (metrics.vote.leader_id.term, metrics.current_leader)
+            };
+            let leads = leader == Some(*self.raft.node_id());
+            let is_elected = leads && self.time.leading_term() < term;
+            if is_elected {
+                self.while_leading(term, self.start_term(term)).await;
+            } else if leader.is_some() && !leads {
+                self.measure(term).await;
+            }
+            self.save(&mut saved).await;
+            if is_elected {
+                self.while_leading(term, self.poll_voters(term, |_| true)).await;
+                self.time.progress.send_modify(|progress| progress.announced = term);
+            }
+            let is_behind = leader.is_some() && self.time.progress.borrow().measured < term;
+            let pause = if is_behind { RETRY_PAUSE } else { MEASURE_INTERVAL };
+            if let Ok(Err(_stopped)) = timeout(pause, metrics.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// Asks the leader for the time, as each linearizable read does.
+    async fn measure(&self, term: u64) {
+        let Ok(read) = self.reads.enqueue() else { return };
+        // A new leader waits for this member, which therefore does not wait until it has applied the log.
+        let is_awaited = self.time.progress.borrow().measured < term;
+        tokio::select! {
+            _ = timeout(ANSWER_WAIT_MAX, read) => {}
+            _ = self.time.await_progress(ANSWER_WAIT_MAX, |progress| progress.measured >= term), if is_awaited => {}
+        }
+    }
+
+    /// Saves the time if that is due. A failure does not stop the member: the others save the time too.
+    async fn save(&self, saved: &mut Option<Saved>) {
+        let Some(reading) = self.time.reading().filter(|reading| reading.source == Source::BootClock) else { return };
+        let record = Record::new(reading, &*self.time.env);
+        let is_due = saved.as_ref().is_none_or(|Saved { record: former, has_failed }| {
+            *has_failed
+                || former.term != record.term
+                || former.time_ms + SAVE_INTERVAL_MS <= record.time_ms
+                || former.unix_offset_ms().abs_diff(record.unix_offset_ms()) >= CLOCK_STEP_MS
+        });
+        if let Some(file) = self.file.as_ref().filter(|_| is_due) {
+            let own = file.clone();
+            let written = env::blocking(&*self.time.env, move || own.save(&record)).await;
+            if let Err(error) = &written
+                && saved.as_ref().is_none_or(|saved| !saved.has_failed)
+            {
+                tracing::warn!(file = %file.path().display(), %error, "cannot save the time");
+            }
+            *saved = Some(Saved { record, has_failed: written.is_err() });
+        }
+        self.time.progress.send_modify(|progress| progress.saved = record.term);
+    }
+
+    /// Runs `work` until it is done, or this member no longer leads in `term`.
+    async fn while_leading(&self, term: u64, work: impl Future) {
+        let mut metrics = self.raft.server_metrics();
+        let deposed = async {
+            loop {
+                let leads = {
+                    let metrics = metrics.borrow_watched();
+                    metrics.vote.leader_id.term == term && metrics.current_leader == Some(metrics.id)
+                };
+                if !leads || metrics.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            _ = work => {}
+            () = deposed => {}
+        }
+    }
+
+    /// Starts the time of this member's term from what a quorum knows.
+    async fn start_term(&self, term: u64) {
+        // The entries of earlier terms hold the last stamp.
+        let has_applied = |it: &RaftMetrics<TypeConfig>| it.last_applied.is_some_and(|id| id.leader_id.term >= term);
+        if self.raft.wait(None).metrics(has_applied, "an entry of this term").await.is_err() {
+            return;
+        }
+        let (env, last) = (&self.time.env, self.time.known().stamp);
+        let silent_until = env.boottime() + SILENCE_MAX;
+        let is_enough = |readings: &[Reading]| reading::suffice(readings, last) || env.boottime() >= silent_until;
+        let readings = loop {
+            match self.poll_voters(0, is_enough).await {
+                Some(poll) if poll.is_complete || is_enough(&poll.readings) => break poll.readings,
+                _ => sleep(RETRY_PAUSE).await,
+            }
+        };
+        // A new group starts at the time of day. Without a reading, any other continues from its last stamp.
+        let otherwise_ms = if last.time_ms == 0 { env.unix_ms() } else { last.time_ms };
+        self.time.lead(term, reading::best(&readings, last).map_or(otherwise_ms, |best| best.time_ms));
+    }
+
+    /// Asks each voter for its reading, which it gives once it has saved the time of `saved_term`. Returns early when a
+    /// quorum has answered and `is_enough` accepts their readings. None without a quorum.
+    async fn poll_voters(&self, saved_term: u64, is_enough: impl Fn(&[Reading]) -> bool) -> Option<Poll> {
+        let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let (membership, own) = (stored.membership(), *self.raft.node_id());
+        let others = membership.voter_ids().filter(|id| *id != own);
+        let mut asked: FuturesUnordered<_> =
+            others.filter_map(|id| Some(self.ask(id, membership.get_node(&id)?, saved_term))).collect();
+        let (mut answered, mut arrived) = (BTreeSet::from([own]), Vec::new());
+        loop {
+            let is_majority = |voters: &BTreeSet<MemberId>| 2 * voters.intersection(&answered).count() > voters.len();
+            let has_quorum = membership.get_joint_config().iter().all(is_majority);
+            let now = self.time.env.boottime();
+            let advance = |&(reading, at): &(Reading, Duration)| {
+                let since_ms = u64::try_from(now.saturating_sub(at).as_millis()).unwrap_or(u64::MAX);
+                Reading { time_ms: reading.time_ms.saturating_add(since_ms), ..reading }
+            };
+            let readings: Vec<Reading> = arrived.iter().map(advance).chain(self.time.reading()).collect();
+            if asked.is_empty() || (has_quorum && is_enough(&readings)) {
+                let is_complete = membership.voter_ids().all(|id| answered.contains(&id));
+                return has_quorum.then_some(Poll { readings, is_complete });
+            }
+            if let Some((id, reading)) = asked.next().await.flatten() {
+                answered.insert(id);
+                arrived.extend(reading.map(|reading| (reading, self.time.env.boottime())));
+            }
+        }
+    }
+
+    /// One voter's answer; none if it does not come in time.
+    async fn ask(&self, id: MemberId, peer: &Peer, saved_term: u64) -> Option<(MemberId, Option<Reading>)> {
+        let asked_at = self.time.env.boottime();
+        let reading = match self.peers.ask(id, peer, &Question::Time { saved_term }, ANSWER_WAIT_MAX).await {
+            Ok(Answer::Time(reading)) => reading,
+            // The voter runs an earlier release.
+            Err(WireError::Refused(reason)) if reason.contains(UNDECODABLE) => None,
+            Ok(_) | Err(_) => return None,
+        };
+        // This process may have been paused while the answer waited for it.
+        (self.time.env.boottime().saturating_sub(asked_at) <= ANSWER_WAIT_MAX).then_some((id, reading))
+    }
+}

@@ -1,0 +1,118 @@
+//! What a member knows of the time, and where a new leader starts from the readings of a quorum.
+
+use serde::{Deserialize, Serialize};
+
+use super::DRIFT_DIVISOR;
+
+/// A reading is ignored if another one was measured so much closer to the last stamp.
+const STALE_MS: u64 = 60_000;
+
+/// A lower bound on the time of one term's leader. Members send it to each other: the order of fields is a format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reading {
+    pub(crate) term: u64,
+    /// The group's time now.
+    pub(crate) time_ms: u64,
+    /// The group's time when the member last heard it from the leader.
+    pub(crate) measured_ms: u64,
+    pub(crate) source: Source,
+}
+
+/// Which of the member's clocks has counted the time since its measurement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Source {
+    BootClock,
+    /// The machine has rebooted. Somebody may have set this clock meanwhile.
+    WallClock,
+}
+
+/// The time of the last applied entry; 0 in a group that has never stamped one.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Stamp {
+    pub(super) term: u64,
+    pub(super) time_ms: u64,
+}
+
+/// The reading that a new leader starts from.
+///
+/// Readings of the last stamp's term or a later one are lower bounds on the time by which all stored keys expire. Older
+/// terms may be ahead of it, and count only if no member has anything newer. Of boot clocks the greatest is nearest to the
+/// truth. Of wall clocks the least is safest, and they count only if there is no boot clock.
+pub(super) fn best(readings: &[Reading], last: Stamp) -> Option<Reading> {
+    let term = readings.iter().map(|reading| reading.term).max()?.min(last.term);
+    let current = || readings.iter().filter(|reading| reading.term >= term);
+    // Until the last stamp, the member's clock ran beside the leader's without being compared, and may have gained.
+    let unchecked_ms = |reading: &Reading| last.time_ms.saturating_sub(reading.measured_ms);
+    let unchecked_max_ms = current().map(unchecked_ms).min()?.saturating_add(STALE_MS);
+    let of = |source| {
+        current().filter(move |it| it.source == source && unchecked_ms(it) <= unchecked_max_ms).map(|it| {
+            let gain_ms = unchecked_ms(it).div_ceil(DRIFT_DIVISOR.cast_unsigned());
+            Reading { time_ms: it.time_ms.saturating_sub(gain_ms), ..*it }
+        })
+    };
+    let time_ms = |reading: &Reading| reading.time_ms;
+    of(Source::BootClock).max_by_key(time_ms).or_else(|| of(Source::WallClock).min_by_key(time_ms))
+}
+
+/// Whether these readings are good enough, or the leader should wait for the voters that have not answered.
+pub(super) fn suffice(readings: &[Reading], last: Stamp) -> bool {
+    last.time_ms == 0 || best(readings, last).is_some_and(|it| it.source == Source::BootClock && it.term >= last.term)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Source::*, *};
+
+    const LAST: Stamp = Stamp { term: 5, time_ms: 1_000_000 };
+
+    fn reading(term: u64, time_ms: u64, source: Source) -> Reading {
+        Reading { term, time_ms, measured_ms: LAST.time_ms, source }
+    }
+
+    fn start(readings: &[Reading]) -> (Option<u64>, bool) {
+        (best(readings, LAST).map(|best| best.time_ms), suffice(readings, LAST))
+    }
+
+    #[test]
+    fn the_bytes_between_members_are_stable() {
+        use crate::transport::message::{Answer, Question, encode};
+        assert_eq!(encode(&Question::Time { saved_term: 3 })[..], [1, 7, 3]);
+        let reading = Reading { term: 3, time_ms: 300, measured_ms: 5, source: WallClock };
+        assert_eq!(encode(&Answer::Time(Some(reading)))[..], [1, 7, 1, 3, 0xac, 2, 5, 1]);
+    }
+
+    #[test]
+    fn the_latest_boot_clock_wins_over_any_wall_clock() {
+        let readings =
+            [reading(5, 1_004_000, BootClock), reading(6, 1_003_990, BootClock), reading(6, 9_000_000, WallClock)];
+        assert_eq!(start(&readings), (Some(1_004_000), true));
+    }
+
+    #[test]
+    fn of_wall_clocks_the_earliest_wins() {
+        let readings = [reading(5, 9_000_000, WallClock), reading(5, 1_004_000, WallClock)];
+        assert_eq!(start(&readings), (Some(1_004_000), false));
+    }
+
+    /// The leader of term 5 started late. The keys that it wrote must not expire by the time of term 4.
+    #[test]
+    fn a_term_before_the_last_stamp_counts_only_as_a_last_resort() {
+        let older = [reading(3, 1_900_000, BootClock), reading(4, 1_800_000, BootClock)];
+        assert_eq!(start(&[older[0], older[1], reading(5, 1_004_000, WallClock)]), (Some(1_004_000), false));
+        assert_eq!(start(&older), (Some(1_800_000), false));
+    }
+
+    #[test]
+    fn a_member_that_was_cut_off_loses_what_its_clock_may_have_gained() {
+        let cut_off = |for_ms| Reading { measured_ms: LAST.time_ms - for_ms, ..reading(5, 1_004_050, BootClock) };
+        assert_eq!(start(&[cut_off(50_000)]), (Some(1_003_950), true));
+        assert_eq!(start(&[cut_off(50_000), reading(5, 1_004_000, BootClock)]), (Some(1_004_000), true));
+        assert_eq!(start(&[cut_off(900_000), reading(5, 1_004_000, WallClock)]), (Some(1_004_000), false));
+    }
+
+    #[test]
+    fn only_a_group_without_a_stamp_needs_no_reading() {
+        assert_eq!(start(&[]), (None, false));
+        assert!(suffice(&[], Stamp::default()));
+    }
+}

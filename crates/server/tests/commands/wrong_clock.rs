@@ -1,0 +1,78 @@
+//! The store's time is elapsed time. A wall clock that was wrong at the first start loses no key and shifts no time of day.
+
+use std::{
+    fs,
+    path::Path,
+    process::Command,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use serde_json::Value;
+use tempfile::tempdir;
+
+use crate::{
+    backup::restore,
+    harness::{Server, preload},
+    tour::programs,
+};
+
+const HOUR_MS: i64 = 3_600_000;
+
+fn unix_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis().try_into().unwrap()
+}
+
+/// A span in whole hours: the clock is off by two, and no test takes half of one.
+fn hours(ms: i64) -> i64 {
+    (ms + HOUR_MS / 2).div_euclid(HOUR_MS)
+}
+
+fn redis<T: redis_rs::FromRedisValue>(server: &Server, database: u8, command: &str) -> T {
+    let client = redis_rs::Client::open(format!("redis://{}", server.resp.unwrap())).unwrap();
+    let mut pipeline = redis_rs::pipe();
+    pipeline.cmd("AUTH").arg(&server.root_key).ignore().cmd("SELECT").arg(database).ignore();
+    let (name, arguments) = command.split_once(' ').unwrap();
+    pipeline.cmd(name).arg(arguments.split(' ').collect::<Vec<_>>());
+    pipeline.query::<(T,)>(&mut client.get_connection().unwrap()).unwrap().0
+}
+
+/// Runs `insic backup`, and returns what it prints.
+fn backup(server: &Server, dir: &Path, arguments: &[&str]) -> Vec<u8> {
+    let mut command = Command::new(programs().join("insic"));
+    command.args(["--admin-url", &format!("http://{}", server.private), "backup"]).args(arguments);
+    let output = command.env("INSIDB_API_KEY", &server.root_key).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
+}
+
+#[test]
+fn keys_keep_their_time_after_the_clock_is_corrected() {
+    let home = tempdir().unwrap();
+    let [data, restored, library, wrong] = ["data", "restored", "clock.so", "wrong"].map(|name| home.path().join(name));
+    preload::compile(include_str!("wrong_clock.c"), &library);
+    fs::write(&wrong, "").unwrap();
+    let environment = [("LD_PRELOAD", library.to_str().unwrap()), ("WRONG_CLOCK", wrong.to_str().unwrap())];
+    let server = Server::start_with(&data, &[], &environment);
+    fs::remove_file(&wrong).unwrap();
+
+    for database in [0, 1] {
+        // In the Cache this is the first write of its generation.
+        redis::<()>(&server, database, &format!("SET session v PXAT {}", unix_ms() + HOUR_MS));
+        assert_eq!(hours(redis(&server, database, "PTTL session")), 1);
+        assert_eq!(hours(redis::<i64>(&server, database, "PEXPIRETIME session") - unix_ms()), 1);
+        redis::<()>(&server, database, "SET past v");
+        redis::<()>(&server, database, &format!("PEXPIREAT past {}", unix_ms() - HOUR_MS));
+        assert_eq!(redis::<i64>(&server, database, "EXISTS past"), 0);
+    }
+
+    backup(&server, home.path(), &["backup.zst"]);
+    let extracted = backup(&server, home.path(), &["extract", "backup.zst", "--key", "root"]);
+    let record: Value = serde_json::from_slice(&extracted).unwrap();
+    assert_eq!(hours(record["expires_at_ms"].as_i64().unwrap() - unix_ms()), 1);
+    let (code, said) = restore(&home.path().join("backup.zst"), &restored);
+    assert_eq!(code, Some(0), "{said}");
+    assert_eq!(hours(redis(&Server::start(&restored), 0, "PTTL session")), 1, "after a restore");
+
+    server.kill();
+    assert_eq!(hours(redis(&Server::start(&data), 0, "PTTL session")), 1, "after a restart");
+}
