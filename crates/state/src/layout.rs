@@ -98,6 +98,8 @@ pub(crate) const SLOT_PREFIX: [u8; 1] = [TAG_SLOT];
 pub(crate) const SIGHTINGS_PREFIX: [u8; 1] = [TAG_SIGHTINGS];
 /// What the keys of all answers that are kept begin with.
 pub(crate) const REMEMBERED_PREFIX: [u8; 1] = [TAG_REMEMBERED];
+/// What the keys of all [`RememberedIds`] begin with.
+pub(crate) const REMEMBERED_IDS_PREFIX: [u8; 1] = [TAG_REMEMBERED_IDS];
 
 /// What the keys of all of a keyspace's values begin with.
 pub(crate) fn values_prefix(keyspace: Keyspace) -> [u8; 1] {

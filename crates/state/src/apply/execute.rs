@@ -33,6 +33,8 @@ impl Run {
                 return Err(Stop::from(Rejection::RequestReused).into());
             }
             let Remembered { revision, was_absent, writes, .. } = first;
+            // A restore raises the record's own revision. The last write still has the one of the first answer.
+            let revision = writes.last().map_or(revision, |last| last.revision);
             return Ok(Executed { revision, is_replay: true, was_absent, result: Ok(writes) });
         }
         if let Some(listing) = listing

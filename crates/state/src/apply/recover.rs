@@ -1,17 +1,25 @@
 //! A state that another group goes on from.
 
-use storage::{Engine, KeyRange};
+use storage::{Engine, KeyRange, Transaction};
 
 use super::StateMachine;
-use crate::{applied::Membership, ids::NodeId, layout, outcome::Fault, registry::RegistryState, usage::Account};
+use crate::{
+    applied::Membership,
+    ids::NodeId,
+    layout::{self, Record, Remembered, RememberedIds},
+    outcome::Fault,
+    registry::RegistryState,
+    rows::Rows,
+    usage::Account,
+};
 
 /// More than a scope can have written since the state, and so few that after a million recoveries a revision is still exact in
 /// a JSON number.
 const REVISIONS_LEFT_OUT: u64 = 1 << 32;
 
 impl<E: Engine> StateMachine<E> {
-    /// Hands the state to a new group that begins with `node` alone, under this membership, in one transaction. Keys, values
-    /// and limits stay; the Cache begins anew. A state that nothing was applied to stays as it is.
+    /// Hands the state to a new group that begins with `node` alone, under this membership, in one transaction. Keys, values,
+    /// limits and idempotency records stay; the Cache begins anew. A state that nothing was applied to stays as it is.
     ///
     /// The former group may have gone on after this state. So revisions go on above all that it can have given, and no client
     /// takes a new value for one that it has seen.
@@ -22,13 +30,25 @@ impl<E: Engine> StateMachine<E> {
         let registry: RegistryState = transaction.rows.load(&layout::REGISTRY_KEY)?.unwrap_or_default();
         transaction.rows.store(&layout::REGISTRY_KEY, &registry.successor(node))?;
         transaction.rows.discard(&layout::LAST_BACKUP_KEY)?;
-        let accounts =
-            transaction.rows.scan(KeyRange::prefix(&layout::ACCOUNT_PREFIX)).collect::<Result<Vec<_>, _>>()?;
-        for (key, row) in accounts {
-            let mut account: Account = layout::decode(&row)?;
-            account.usage.revision += REVISIONS_LEFT_OUT;
-            transaction.rows.replace(&key, Some(&row), &layout::encode(&account));
-        }
+        let rows = &mut transaction.rows;
+        raise_revisions(rows, &layout::ACCOUNT_PREFIX, |account: &mut Account| &mut account.usage.revision)?;
+        // The age of an idempotency record is its distance from the account's revision, which must not change.
+        raise_revisions(rows, &layout::REMEMBERED_PREFIX, |record: &mut Remembered| &mut record.revision)?;
+        raise_revisions(rows, &layout::REMEMBERED_IDS_PREFIX, |list: &mut RememberedIds| &mut list.revision)?;
         transaction.commit()
     }
+}
+
+/// Adds [`REVISIONS_LEFT_OUT`] to the revision of each record under `prefix`.
+fn raise_revisions<T: Transaction, R: Record>(
+    rows: &mut Rows<T>,
+    prefix: &[u8],
+    revision: impl Fn(&mut R) -> &mut u64,
+) -> Result<(), Fault> {
+    for (key, row) in rows.scan(KeyRange::prefix(prefix)).collect::<Result<Vec<_>, _>>()? {
+        let mut record: R = layout::decode(&row)?;
+        *revision(&mut record) += REVISIONS_LEFT_OUT;
+        rows.replace(&key, Some(&row), &layout::encode(&record));
+    }
+    Ok(())
 }

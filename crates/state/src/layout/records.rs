@@ -118,7 +118,7 @@ pub(crate) struct Remembered {
     pub(crate) index: u64,
     /// The state's time at that entry.
     pub(crate) at_ms: u64,
-    /// The scope's counter behind the request's writes.
+    /// The scope's counter after the request's writes. A restore raises it together with the counter.
     pub(crate) revision: u64,
     pub(crate) was_absent: bool,
     pub(crate) writes: Vec<WriteOutcome>,
