@@ -86,8 +86,11 @@ impl<R: Read> Pieces<R> {
         self.counted().error
     }
 
-    /// An error behind what was read so far.
+    /// The error for a failure after what was read so far. If the source has failed, the backup itself may be intact.
     pub fn damaged(&self, detail: &impl ToString) -> Error {
+        if let Some(kind) = self.source_error() {
+            return Error::Source(io::Error::new(kind, detail.to_string()));
+        }
         let place = format!("within its first {} bytes", self.counted().bytes);
         Error::Damaged { place, detail: detail.to_string() }
     }

@@ -178,17 +178,25 @@ fn open(file: &Path) -> Result<Box<dyn Read>, Failure> {
 }
 
 fn unusable(file: &Path, error: &::backup::Error) -> Failure {
-    let message = format!("{} is no good: {error}", file.display());
-    Failure::Unserved { message, hint: Some("take another backup".to_owned()), exit: Exit::Negative }
+    let (message, hint) = if let ::backup::Error::Source(error) = error {
+        (format!("cannot read {}: {error}", file.display()), "check the path, and the disk that holds the file")
+    } else {
+        (format!("{} is no good: {error}", file.display()), "take another backup")
+    };
+    Failure::Unserved { message, hint: Some(hint.to_owned()), exit: Exit::Negative }
 }
 
 fn extract(file: &Path, whose: &str, session: &mut Session) -> Result<Exit, Failure> {
     let out = &mut session.out;
+    let mut has_output_failed = false;
     let found = ::backup::visit_entries(open(file)?, whose, |entry| {
         let key = std::str::from_utf8(entry.key).map_err(io::Error::other)?;
-        out.json(&Record::new(key, entry.value, entry.expires_at_ms))
+        out.json(&Record::new(key, entry.value, entry.expires_at_ms)).inspect_err(|_| has_output_failed = true)
     });
-    let found = found.map_err(|error| unusable(file, &error))?;
+    let found = found.map_err(|error| match error {
+        ::backup::Error::Source(error) if has_output_failed => Failure::Output(error),
+        error => unusable(file, &error),
+    })?;
     let list = "`insic keys list` shows names and public ids";
     match &found[..] {
         [_] => Ok(Exit::Done),
