@@ -8,6 +8,9 @@ spec:
   serviceName: insidb-peers
   # No node is ready without a majority, so none may wait for another one's readiness.
   podManagementPolicy: Parallel
+  # With Parallel, a rolling update deletes a pod even while another one is down. Use kubernetes-rollout.sh instead.
+  # The null clears what Kubernetes has filled in if the StatefulSet had rolling updates before.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: insidb}

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The last stage of CI: runs the named checks of deploy/checks, or all. Needs root, and install-tools.sh before it.
+# The last stage of CI: runs the named checks of deploy/checks, or all but `rollout`. Needs root,
+# and install-tools.sh before it.
 #
 #   PROGRAMS       the directory with insid and insic (target/debug)
 #   OLD_PROGRAMS   those of the release before, which the package is upgraded from (the same)

@@ -10,6 +10,8 @@ sed s/startupProbe/startProbe/ deploy/kubernetes.yaml >"$WORK/misspelled.yaml"
 fails_with startProbe kubernetes-validate --strict "$WORK/misspelled.yaml"
 
 spec=$(python3 -c 'import json, sys, yaml; print(json.dumps(next(yaml.safe_load_all(sys.stdin))["spec"]))' <deploy/kubernetes.yaml)
+# A rolling update could delete a second pod while one is down. The check `rollout` shows the safe way.
+prints OnDelete jq -r .updateStrategy.type <<<"$spec"
 service=$(jq -r .serviceName <<<"$spec")
 container() { jq -r ".template.spec.containers[0] | $1" <<<"$spec"; }
 

@@ -95,7 +95,7 @@ ends_for_good 3
 
 echo "A backup is restored as docs/install.md says."
 inside find /var/lib/insidb -mindepth 1 -delete
-inside runuser -u insidb -- insid restore - --data-dir /var/lib/insidb <"$(has_backup | tail -n 1)"
+inside insid restore - --data-dir /var/lib/insidb <"$(has_backup | tail -n 1)"
 inside systemctl start insid
 prints hello client get greeting
 

@@ -139,6 +139,36 @@ tests:
         exp_samples:
           - {labels: '{alertname="InsiDBBackupFails"}', value: 1}
 
+  - name: backups keep failing, with long pauses and a restart of the node
+    interval: 1m
+    input_series:
+      - {series: 'insidb_scheduled_backup_failures_total{job="insidb", instance="a"}', values: 0x60 1+1x4 5x59 6x99 0x14}
+      - series: 'insidb_scheduled_backup_failure_timestamp_seconds{job="insidb", instance="a", step="store"}'
+        values: 0x60 3660+60x4 3900x59 7560x99 0x14
+      - {series: 'insidb_scheduled_backup_timestamp_seconds{job="insidb", instance="a"}', values: 60x240}
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 4h
+        exp_samples:
+          - {labels: '{alertname="InsiDBBackupFails"}', value: 1}
+
+  - name: backups fail on one node and then succeed on another, which cannot delete old ones later
+    interval: 1m
+    input_series:
+      - {series: 'insidb_scheduled_backup_failures_total{job="insidb", instance="a"}', values: 0+1x20 20x219}
+      - series: 'insidb_scheduled_backup_failure_timestamp_seconds{job="insidb", instance="a", step="store"}'
+        values: 0+60x20 1200x219
+      - series: 'insidb_scheduled_backup_failure_timestamp_seconds{job="insidb", instance="b", step="retention"}'
+        values: 0x119 7205x120
+      - {series: 'insidb_scheduled_backup_timestamp_seconds{job="insidb", instance="b"}', values: 0x29 1800x89 7200x117 14280x2}
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 4h
+        exp_samples:
+          - {labels: '{alertname="InsiDBBackupRetentionFails"}', value: 1}
+
   - name: hourly backups stop, beside a cluster without a schedule
     interval: 1m
     input_series:

@@ -69,11 +69,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses more than 80 % of the files that it may open. Raise the limit."
 
+      # Failures may be hours apart, so only a newer backup resolves this alert.
       - alert: InsiDBBackupFails
-        expr: sum by (job) (increase(insidb_scheduled_backup_failures_total[1h])) > 2.5
+        expr: |
+          sum by (job) (increase(insidb_scheduled_backup_failures_total[1d])) > 2.5
+            unless max by (job) (max_over_time(insidb_scheduled_backup_timestamp_seconds[1d]))
+              >= max by (job) (max_over_time(insidb_scheduled_backup_failure_timestamp_seconds{step="store"}[1d]))
+        for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Backups of {{ $labels.job }} have failed repeatedly. The leader's log says why."
+
+      # The 15 minutes bridge the time from a new backup to the end of its retention pass.
+      - alert: InsiDBBackupRetentionFails
+        expr: |
+          max_over_time((
+            max by (job) (insidb_scheduled_backup_failure_timestamp_seconds{step="retention"})
+              >= max by (job) (insidb_scheduled_backup_timestamp_seconds > 0)
+          )[15m:1m])
+        labels: {severity: warning}
+        annotations:
+          summary: "Old backups of {{ $labels.job }} cannot be listed or deleted. The leader's log says why."
 
       - alert: InsiDBBackupOverdue
         expr: |
