@@ -153,7 +153,7 @@ pub(crate) struct Restore {
     /// The backup, as `insic backup` has made it; `-` reads it from standard input
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// The data directory to make, which must not exist or be empty
+    /// The data directory to make: missing, empty, or from `insid init` and not yet started
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
 }

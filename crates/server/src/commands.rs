@@ -30,6 +30,8 @@ pub(crate) use run::run;
 use crate::{
     config::ConfigError,
     files::{self, create_private_dir},
+    node::data_dir::WRITTEN_OFFLINE,
+    owner::Owner,
     server::attention::NeedsAttention,
 };
 
@@ -64,6 +66,15 @@ impl From<anyhow::Error> for Failure {
 fn prepare_data_dir(path: &Path) -> Result<(), Failure> {
     create_dir(path)?;
     files::lock(path).map(drop).map_err(unusable)
+}
+
+/// Runs a command that writes a data directory, and `other_files` in it. If root runs it, the files go to the directory's
+/// owner, also after a failure.
+fn for_owner<T>(dir: &Path, other_files: &[&str], command: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+    let owner = Owner::of(dir);
+    let done = command();
+    let adopted = owner.map_or(Ok(()), |owner| owner.adopt(&[&WRITTEN_OFFLINE[..], other_files].concat()));
+    done.and_then(|done| Ok(adopted.map(|()| done)?))
 }
 
 /// Makes a directory where it is missing.

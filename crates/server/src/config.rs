@@ -19,7 +19,7 @@ mod setting;
 
 pub(crate) use environment::{ENVIRONMENT_PREFIX, Environment};
 use setting::Setting;
-pub(crate) use setting::{ADDRESS, Bytes, LogFormat, OnFollowerWrite, Raw, TimeOfDay, address};
+pub(crate) use setting::{ADDRESS, BucketAddressing, Bytes, LogFormat, OnFollowerWrite, Raw, TimeOfDay, address};
 
 macro_rules! settings {
     ($($(#[doc = $doc:expr])* $name:ident: $type:ty = $default:expr;)*) => {
@@ -163,6 +163,8 @@ settings! {
     backup_bucket: String = String::new();
     /// URL of the bucket's service, as in "https://s3.example:9000". Empty: Amazon S3.
     backup_endpoint: String = String::new();
+    /// Where requests name the bucket: "path" (s3.example/name) or "virtual-host" (name.s3.example).
+    backup_addressing: BucketAddressing = BucketAddressing::Path;
     /// The bucket's region.
     backup_region: String = "us-east-1".to_owned();
     /// File that sets aws_access_key_id and aws_secret_access_key, as for the AWS tools. It is read for each backup.

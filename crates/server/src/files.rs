@@ -9,7 +9,8 @@ use std::{
 
 use anyhow::{Context, bail};
 
-const LOCK: &str = "lock";
+/// The file that [`lock`] creates.
+pub(crate) const LOCK: &str = "lock";
 
 /// Locks a directory against other processes until the answer is dropped.
 pub(crate) fn lock(path: &Path) -> anyhow::Result<File> {

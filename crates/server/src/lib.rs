@@ -24,6 +24,7 @@ mod files;
 mod http;
 mod listen;
 mod node;
+mod owner;
 pub mod peer;
 #[cfg(not(test))]
 mod program;

@@ -25,6 +25,8 @@ use crate::{
 
 /// How often the certificates' files are read. Their times of change say too little where links are swapped.
 const LOOK: Duration = Duration::from_secs(1);
+/// After how many reads a refused certificate is tried again. One that was not valid yet may be valid by then.
+const RETRY_AFTER_LOOKS: u32 = 60;
 
 /// Reads the settings as a start would.
 pub(crate) type Source = Box<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
@@ -137,28 +139,33 @@ impl Reloader {
     }
 
     /// Renews the certificates when their files change, for as long as the task lives. Certificate and key are replaced one
-    /// after the other, so it waits until two looks find the same.
+    /// after the other, so it waits until two looks find the same. The first read counts as a change, so the log names a
+    /// certificate that was not valid at the start.
     pub(crate) async fn follow_files(self: Arc<Self>, env: Arc<dyn Env>) {
-        let (mut seen, mut is_pending) = ([None, None, None], false);
+        // `due_in` counts the reads until the next renewal.
+        let (mut seen, mut due_in) = ([None, None, None], None::<u32>);
         loop {
             sleep(LOOK).await;
             let reloader = self.clone();
             let look = move || {
                 let config = reloader.in_force();
                 let found = certificates::contents(&config);
-                if found == seen && is_pending {
-                    reloader.renew_certificates(&config);
-                }
-                (found != seen, found)
+                let due_in = match due_in {
+                    _ if found != seen => Some(0),
+                    Some(0) => reloader.renew_certificates(&config).is_err().then_some(RETRY_AFTER_LOOKS),
+                    later => later.map(|looks| looks - 1),
+                };
+                (due_in, found)
             };
-            (is_pending, seen) = env::blocking(&*env, look).await;
+            (due_in, seen) = env::blocking(&*env, look).await;
         }
     }
 
-    fn renew_certificates(&self, config: &Config) {
-        for listener in self.note(self.certificates.renew(config)).unwrap_or_default() {
+    fn renew_certificates(&self, config: &Config) -> Result<(), ConfigError> {
+        for listener in self.note(self.certificates.renew(config))? {
             tracing::info!(listener, "a new certificate is in force");
         }
+        Ok(())
     }
 
     fn in_force(&self) -> MutexGuard<'_, Config> {

@@ -4,6 +4,7 @@ pub(crate) mod acceptor;
 pub(crate) mod certificates;
 pub(crate) mod identity;
 pub(crate) mod pem;
+mod validity;
 
 /// Makes ring the cryptography of the HTTP clients, which take the process's default.
 pub(crate) fn install_provider() {

@@ -2,25 +2,21 @@
 //!
 //! The client always gets credentials from the file, so it never looks for any in the environment or at a metadata address.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use anyhow::{Context, anyhow, ensure};
-use bytes::BytesMut;
-use futures_util::TryStreamExt;
+use anyhow::{Context, ensure};
 use object_store::{
-    Certificate, ClientOptions, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
+    Certificate, ClientOptions, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
     aws::{AmazonS3, AmazonS3Builder},
-    path::Path,
+    list::{PaginatedListOptions, PaginatedListStore},
+    path::{DELIMITER, Path},
 };
+use reqwest::Url;
 use state::applied::Totals;
-use tokio::time::timeout;
 
-use super::{
-    credentials,
-    stream::{Pieces, TOO_LONG},
-};
+use super::{credentials, retry::Retrier, stream::Pieces, upload::Upload};
 use crate::{
-    config::Config,
+    config::{BucketAddressing, Config},
     tls::{self, pem},
 };
 
@@ -30,12 +26,8 @@ const PART_BYTES_MIN: u64 = 8 << 20;
 const PARTS: u64 = 5_000;
 /// What a key takes in a backup beside its bytes, at most.
 const KEY_OVERHEAD_BYTES: u64 = 80;
-/// How long one request may take.
-const REQUEST_TIME_MAX: Duration = Duration::from_secs(300);
-/// How often a request that has failed is sent again.
-const RETRIES_MAX: usize = 4;
-/// How long giving up an upload may take.
-const ABORT_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long a request that lists or deletes backups is retried.
+const RETENTION_BUDGET: Duration = Duration::from_secs(10);
 
 pub(super) struct Bucket {
     /// Everything but the credentials.
@@ -58,11 +50,13 @@ impl Bucket {
             .with_bucket_name(name)
             .with_region(&config.backup_region)
             .with_client_options(client_options(config).context("`backup_ca_file`")?)
-            .with_retry(RetryConfig { max_retries: RETRIES_MAX, ..RetryConfig::default() })
+            .with_virtual_hosted_style_request(config.backup_addressing == BucketAddressing::VirtualHost)
+            // `Retrier` does this.
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             // Not every service has it.
             .with_disable_bulk_delete(true);
         if !config.backup_endpoint.is_empty() {
-            builder = builder.with_endpoint(config.backup_endpoint.trim_end_matches('/'));
+            builder = builder.with_endpoint(endpoint(config, name)?.trim_end_matches('/'));
         }
         let bucket = Self {
             builder,
@@ -83,54 +77,67 @@ impl Bucket {
     }
 
     pub(super) async fn store(&self, name: &str, pieces: Pieces, totals: Totals) -> anyhow::Result<u64> {
-        let (client, path) = (self.client()?, self.folder.clone().join(name));
         let part_bytes = PART_BYTES_MIN.max((totals.bytes + totals.keys * KEY_OVERHEAD_BYTES) / PARTS);
-        let mut upload = None;
-        let storing = async {
-            let begun = upload.insert(client.put_multipart(&path).await?);
-            let bytes = send(&mut **begun, pieces, usize::try_from(part_bytes)?).await?;
-            // A proxy may answer 200 to anything.
-            let found = client.head(&path).await?.size;
-            ensure!(found == bytes, "the bucket holds {found} of its {bytes} bytes");
-            Ok(bytes)
+        let upload = Upload {
+            client: self.client()?,
+            retrier: Retrier::new(self.time_max),
+            path: self.folder.clone().join(name),
+            part_bytes: usize::try_from(part_bytes)?,
         };
-        let stored = timeout(self.time_max, storing).await.unwrap_or_else(|_| Err(anyhow!(TOO_LONG)));
-        if let (Err(_), Some(upload)) = (&stored, &mut upload) {
-            // The first failure is the one to report.
-            drop(timeout(ABORT_TIME_MAX, upload.abort()).await);
-        }
-        stored
+        upload.run(pieces, self.time_max).await
     }
 
-    pub(super) async fn list(&self) -> anyhow::Result<Vec<String>> {
-        let objects = self.client()?.list_with_delimiter(Some(&self.folder)).await?.objects;
-        Ok(objects.iter().filter_map(|object| object.location.filename()).map(str::to_owned).collect())
+    /// Asks only for names that begin with `stem`. The client fails a whole listing that holds one key which it cannot parse,
+    /// such as another program's `folder//file`.
+    pub(super) async fn list(&self, stem: &str) -> anyhow::Result<Vec<String>> {
+        let (client, prefix) = (self.client()?, self.folder.clone().join(stem));
+        let (mut retrier, mut names) = (Retrier::new(self.time_max), Vec::new());
+        let mut options = PaginatedListOptions { delimiter: Some(DELIMITER.into()), ..PaginatedListOptions::default() };
+        loop {
+            let list = || client.list_paginated(Some(prefix.as_ref()), options.clone());
+            let page = retrier.send("list the backups", RETENTION_BUDGET, list).await?;
+            names.extend(page.result.objects.iter().filter_map(|object| object.location.filename()).map(str::to_owned));
+            options.page_token = page.page_token.filter(|token| !token.is_empty());
+            if options.page_token.is_none() {
+                return Ok(names);
+            }
+        }
     }
 
     pub(super) async fn delete(&self, name: &str) -> anyhow::Result<()> {
-        Ok(self.client()?.delete(&self.folder.clone().join(name)).await?)
+        let (client, path) = (self.client()?, self.folder.clone().join(name));
+        let delete = || async {
+            match client.delete(&path).await {
+                // An earlier attempt has deleted it, and its answer was lost.
+                Err(object_store::Error::NotFound { .. }) => Ok(()),
+                deleted => deleted,
+            }
+        };
+        Retrier::new(self.time_max).send(&format!("delete {name}"), RETENTION_BUDGET, delete).await
     }
 }
 
-/// Sends parts of equal size, as some services demand, and returns the size of all.
-async fn send(upload: &mut dyn MultipartUpload, mut pieces: Pieces, part_bytes: usize) -> anyhow::Result<u64> {
-    let (mut part, mut bytes) = (BytesMut::new(), 0);
-    while let Some(piece) = pieces.try_next().await? {
-        bytes += piece.len() as u64;
-        part.extend_from_slice(&piece);
-        while part.len() > part_bytes {
-            upload.put_part(part.split_to(part_bytes).freeze().into()).await?;
+/// The URL that the client takes as its endpoint. For a virtual host, the client expects the bucket's name in it.
+fn endpoint(config: &Config, bucket: &str) -> anyhow::Result<String> {
+    match config.backup_addressing {
+        BucketAddressing::Path => Ok(config.backup_endpoint.clone()),
+        BucketAddressing::VirtualHost => {
+            let mut url = Url::parse(&config.backup_endpoint).context("`backup_endpoint`")?;
+            let host = url.host_str().unwrap_or_default().to_owned();
+            ensure!(
+                host.trim_matches(['[', ']']).parse::<IpAddr>().is_err(),
+                "`backup_addressing = \"virtual-host\"` needs a host name in `backup_endpoint`, not an IP address"
+            );
+            url.set_host(Some(&format!("{bucket}.{host}"))).context("`backup_bucket` cannot be part of a host name")?;
+            Ok(url.into())
         }
     }
-    upload.put_part(part.freeze().into()).await?;
-    upload.complete().await?;
-    Ok(bytes)
 }
 
 fn client_options(config: &Config) -> anyhow::Result<ClientOptions> {
     let is_plain = config.backup_endpoint.starts_with("http://");
     let mut options = ClientOptions::new()
-        .with_timeout(REQUEST_TIME_MAX)
+        .with_timeout_disabled()
         .with_allow_http(is_plain)
         .with_no_system_certificates(is_plain || config.backup_ca_file.is_some());
     if let Some(path) = &config.backup_ca_file {

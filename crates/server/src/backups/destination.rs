@@ -28,11 +28,11 @@ impl Destination {
         }
     }
 
-    /// The names of everything that is there.
-    pub(super) async fn list(&self) -> anyhow::Result<Vec<String>> {
+    /// The names of the files or objects that begin with `stem`.
+    pub(super) async fn list(&self, stem: &str) -> anyhow::Result<Vec<String>> {
         match self {
-            Self::Directory(directory) => block_in_place(|| directory.list()),
-            Self::Bucket(bucket) => bucket.list().await,
+            Self::Directory(directory) => block_in_place(|| directory.list(stem)),
+            Self::Bucket(bucket) => bucket.list(stem).await,
         }
     }
 

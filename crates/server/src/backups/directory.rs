@@ -12,7 +12,7 @@ use futures_util::TryStreamExt;
 use storage::fs::{Disk, OsDisk};
 use tokio::runtime::Handle;
 
-use super::stream::Pieces;
+use super::{cause, stream::Pieces};
 use crate::files::{create_private_dir, sync_dir};
 
 /// What the name of an unfinished backup ends with.
@@ -34,15 +34,23 @@ impl Directory {
 
     pub(super) fn store(&self, stem: &str, name: &str, pieces: Pieces) -> anyhow::Result<u64> {
         create_private_dir(&self.path)?;
-        for left_behind in self.list()?.iter().filter(|name| name.starts_with(stem) && name.ends_with(PARTIAL)) {
-            self.delete(left_behind)?;
-        }
+        self.delete_unfinished(stem);
         let (partial, whole) = (self.path.join(format!("{name}{PARTIAL}")), self.path.join(name));
         let written = self.write(&partial, pieces).inspect_err(|_| drop(fs::remove_file(&partial)));
         let bytes = written.with_context(|| format!("cannot write {}", whole.display()))?;
         fs::rename(&partial, &whole).with_context(|| format!("cannot rename {}", partial.display()))?;
-        sync_dir(&self.path)?;
+        // A failed backup is made again under a new name, so it must leave no file.
+        sync_dir(&self.path).inspect_err(|_| drop(fs::remove_file(&whole)))?;
         Ok(bytes)
+    }
+
+    /// Frees the disk space of backups that a crash has interrupted. A failure here must not prevent the next backup.
+    fn delete_unfinished(&self, stem: &str) {
+        // Retention reports a directory that cannot be listed.
+        let names = self.list(stem).unwrap_or_default();
+        for error in names.iter().filter(|name| name.ends_with(PARTIAL)).filter_map(|name| self.delete(name).err()) {
+            tracing::warn!(reason = cause::describe(&error), "an unfinished backup was not deleted");
+        }
     }
 
     fn write(&self, path: &Path, mut pieces: Pieces) -> anyhow::Result<u64> {
@@ -60,9 +68,12 @@ impl Directory {
         Ok(file.metadata()?.len())
     }
 
-    pub(super) fn list(&self) -> anyhow::Result<Vec<String>> {
+    pub(super) fn list(&self, stem: &str) -> anyhow::Result<Vec<String>> {
         let entries = fs::read_dir(&self.path).with_context(|| format!("cannot list {}", self.path.display()))?;
-        entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+        let mut names = names.collect::<anyhow::Result<Vec<_>>>()?;
+        names.retain(|name| name.starts_with(stem));
+        Ok(names)
     }
 
     pub(super) fn delete(&self, name: &str) -> anyhow::Result<()> {

@@ -2,14 +2,13 @@
 //!
 //! 1. Time is cut into periods. A backup is due when the present period has none, so one that was missed is made up for.
 //! 2. The leader of the `values` group makes it, and notes it in the log. The next leader goes by that note.
-//! 3. Old backups are deleted only after a new one is whole, and only those of this cluster.
+//! 3. Old backups are deleted only after a new one is whole, and only those of this cluster. If that fails, the new backup
+//!    still counts, and the failure is reported separately.
 //! 4. A failure is logged and counted, and tried again after growing pauses. No write ever waits for a backup.
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::Context;
 use consensus::Group;
-use jiff::civil::DateTime;
 use state::{
     applied::FEATURE_LEVEL_ACCESS,
     command::{Command, LastBackup},
@@ -18,7 +17,9 @@ use storage::disk::DiskEngine;
 use tokio::time::{Instant, sleep};
 
 use super::{
+    cause,
     destination::Destination,
+    retention::{self, NAME_END},
     stream::{Backups, timestamp},
 };
 use crate::config::{Config, ConfigError};
@@ -30,10 +31,6 @@ const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(1_800);
 /// How long a read of the state, or the note in the log, may take.
 const GROUP_WAIT_MAX: Duration = Duration::from_secs(10);
-/// What follows the cluster's id in a backup's name. Names sort by time.
-const NAME_END: &str = "%Y%m%dT%H%M%SZ.zst";
-/// Characters of a failure that are logged: a bucket may answer with a whole page.
-const REASON_CHARS_MAX: usize = 600;
 
 /// When backups are made, and where they go.
 pub(crate) struct Schedule {
@@ -68,9 +65,8 @@ impl Schedule {
             match self.make_if_due(&backups, &values, &mut unnoted).await {
                 Ok(()) => retry = RETRY_MIN,
                 Err(error) => {
-                    backups.counted.observe_scheduled_failure();
-                    let reason: String = format!("{error:#}").chars().take(REASON_CHARS_MAX).collect();
-                    tracing::error!(reason, "a scheduled backup has failed");
+                    backups.counted.observe_scheduled_failure(backups.env.unix_ms());
+                    tracing::error!(reason = cause::describe(&error), "a scheduled backup has failed");
                     sleep(retry.min(Duration::from_millis(self.periods.every_ms))).await;
                     retry = RETRY_MAX.min(2 * retry);
                 }
@@ -101,18 +97,9 @@ impl Schedule {
         tracing::info!(name, bytes, "a scheduled backup is stored");
         *unnoted = Some(LastBackup { created_unix_ms, bytes, node: values.member().node });
         note(values, unnoted).await;
-        self.prune(&stem, &name).await.context("the backup is stored, but old ones cannot be deleted")
-    }
-
-    /// The newest backup stays whatever its name, since a clock may have been set back.
-    async fn prune(&self, stem: &str, newest: &str) -> anyhow::Result<()> {
-        let is_backup =
-            |name: &str| name.strip_prefix(stem).is_some_and(|end| DateTime::strptime(NAME_END, end).is_ok());
-        let mut others = self.destination.list().await?;
-        others.retain(|name| is_backup(name) && name != newest);
-        others.sort_unstable();
-        for name in others.iter().rev().skip(self.keep - 1) {
-            self.destination.delete(name).await?;
+        if let Err(error) = retention::prune(&self.destination, &stem, &name, self.keep).await {
+            backups.counted.observe_retention_failure(backups.env.unix_ms());
+            tracing::error!(reason = cause::describe(&error), "old backups cannot be deleted");
         }
         Ok(())
     }

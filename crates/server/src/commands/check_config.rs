@@ -36,5 +36,5 @@ fn check_files(config: &Config, environment: &Environment) -> Result<(), ConfigE
         let message = format!("`data_dir`: {} is no directory", config.data_dir.display());
         return Err(ConfigError { place: String::new(), message });
     }
-    Certificates::read(config).map(drop)
+    Certificates::check(config)
 }

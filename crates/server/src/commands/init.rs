@@ -4,6 +4,8 @@
 //! directory holds all that its node needs and names its files relative to itself, so it can be moved to the node's
 //! machine. The first one's data directory carries the permission to found the cluster, once. All configurations name
 //! all peers in `join`.
+//!
+//! If `insid restore` has already made the first node's data directory, that directory is kept.
 
 use std::{
     collections::BTreeSet,
@@ -22,21 +24,22 @@ use super::{
         Authority, CERTIFICATE_FILE, KEY_FILE, PEER_CA_FILE, PEER_CA_KEY_FILE, PEER_CERTIFICATE_FILE, PEER_KEY_FILE,
         Pair,
     },
-    create_dir, prepare_data_dir,
+    create_dir, for_owner, prepare_data_dir,
     shell::quoted,
 };
 use crate::{
     cli::Init,
-    config::{Config, Environment},
+    config::{Config, Environment, file::CONFIG_FILE},
     files::{create_private_dir, write_durably},
+    node::data_dir::DataDir,
     secret::{self, InstanceSecret},
     server,
 };
 
-/// The file that `init` writes for a node.
-pub(crate) const CONFIG_FILE: &str = "insid.toml";
 /// Where a node of several keeps its data, beside its configuration.
 const DATA_DIR: &str = "data";
+/// The files that a single node gets beside its data.
+const NODE_FILES: [&str; 4] = [CONFIG_FILE, secret::SECRET_FILE, CERTIFICATE_FILE, KEY_FILE];
 /// Most nodes that are set up.
 const NODES_MAX: usize = 7;
 /// Where tenants' requests are taken when nothing else is asked for.
@@ -53,7 +56,7 @@ pub(crate) fn init(arguments: &Init) -> Result<(), Failure> {
         None if arguments.peer_tls => {
             return Err(Failure::Usage("--peer-tls is for several nodes: give --nodes or --node too".to_owned()));
         }
-        None => init_node(&dir, arguments)?,
+        None => for_owner(&dir, &NODE_FILES, || init_node(&dir, arguments))?,
     };
     std::io::stdout().write_all(said.as_bytes()).context("cannot write to standard output")?;
     Ok(())
@@ -74,7 +77,9 @@ fn init_node(dir: &Path, arguments: &Init) -> Result<String, Failure> {
     refuse_existing(&path)?;
     prepare_data_dir(dir)?;
     let env = System::new();
-    server::create_data_dir(dir, &env)?;
+    if !DataDir::is_freshly_restored(dir) {
+        server::create_data_dir(dir, &env)?;
+    }
     InstanceSecret::read_or_make(dir, &env)?;
     if let Some(pair) = listeners {
         pair.write(dir, CERTIFICATE_FILE, KEY_FILE)?;
@@ -150,12 +155,27 @@ fn remote(arguments: &Init, hosts: &[String]) -> Result<Vec<Member>, Failure> {
 
 fn init_cluster(dir: &Path, arguments: &Init, members: &[Member]) -> Result<String, Failure> {
     let join: Vec<String> = members.iter().map(|member| member.advertised.clone()).collect();
+    let first_data_dir = dir.join("node1").join(DATA_DIR);
+    if DataDir::is_freshly_restored(dir) {
+        return Err(Failure::Usage(format!(
+            "{} holds restored data, which the nodes would not use; nothing was changed. For several nodes, restore into \
+             DIR/node1/{DATA_DIR}, and run `insid init` with --data-dir DIR",
+            dir.display()
+        )));
+    }
+    let restored_cluster =
+        if DataDir::is_freshly_restored(&first_data_dir) { DataDir::cluster_id(&first_data_dir)? } else { None };
     let mut nodes = Vec::new();
     let mut listeners = None;
     for (number, member) in (1..).zip(members) {
         let path = dir.join(format!("node{number}"));
-        refuse_existing(&path)?;
-        let mut config = config(member, &join, arguments.peer_tls);
+        if number == 1 && restored_cluster.is_some() {
+            refuse_existing(&path.join(CONFIG_FILE))?;
+            refuse_existing(&path.join(secret::SECRET_FILE))?;
+        } else {
+            refuse_existing(&path)?;
+        }
+        let mut config = Config { cluster_id: restored_cluster, ..config(member, &join, arguments.peer_tls) };
         // One certificate for all of them, since it bears the names of all.
         let made = listener_certificate(&mut config, &arguments.certificate_for)?;
         listeners = listeners.or(made);
@@ -181,7 +201,9 @@ fn init_cluster(dir: &Path, arguments: &Init, members: &[Member]) -> Result<Stri
         }
         write_durably(path, CONFIG_FILE, config.to_toml().as_bytes())?;
     }
-    server::create_data_dir(&nodes[0].0.join(DATA_DIR), &env)?;
+    if restored_cluster.is_none() {
+        server::create_data_dir(&first_data_dir, &env)?;
+    }
     Ok(instructions(dir, members, &nodes, authority.is_some()))
 }
 
@@ -257,8 +279,12 @@ fn instructions(dir: &Path, members: &[Member], nodes: &[(PathBuf, Config)], has
             _ => said += &format!("  insid run --config {}\n", quoted(&config.to_string_lossy())),
         }
     }
-    said += "\nnode1 founds the cluster at its first start, once. Move its directory, do not copy it: a second copy is one\n\
-             permission too many.\n";
+    said += if nodes.iter().any(|(_, config)| config.cluster_id.is_some()) {
+        "\nnode1 holds the restored data, and the other nodes copy it from there. Move its directory, do not copy it.\n"
+    } else {
+        "\nnode1 founds the cluster at its first start, once. Move its directory, do not copy it: a second copy is one\n\
+         permission too many.\n"
+    };
     if has_authority {
         said +=
             &format!("{shown}/{PEER_CA_KEY_FILE} signs certificates for further nodes: keep it away from the nodes.\n");

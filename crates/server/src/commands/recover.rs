@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use crate::{
     cli::Recover,
-    commands::{Failure, prepare_data_dir},
+    commands::{Failure, for_owner, prepare_data_dir},
     node::{
         data_dir::{DataDir, identity::Identity},
         recover::Recovery,
@@ -25,21 +25,26 @@ const AGREED: &str = "yes";
 pub(crate) fn recover(arguments: &Recover) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     refuse_other_paths(&dir)?;
-    prepare_data_dir(&dir)?;
+    let successor = for_owner(&dir, &[], || hand_over(&dir, arguments.yes))?;
+    stdout().write_all(instructions(&dir, successor).as_bytes()).context("cannot write to standard output")?;
+    Ok(())
+}
+
+/// Returns the directory's new identity.
+fn hand_over(dir: &Path, is_agreed: bool) -> Result<Identity, Failure> {
+    prepare_data_dir(dir)?;
     let runtime = tokio::runtime::Builder::new_current_thread().build().context("cannot start a runtime")?;
-    let recovery = runtime.block_on(Recovery::open(&dir))?;
+    let recovery = runtime.block_on(Recovery::open(dir))?;
     match recovery.findings() {
         Some(findings) => {
-            say(&description(&dir, recovery.former(), findings, recovery.unix_offset_ms()));
-            if !arguments.yes {
+            say(&description(dir, recovery.former(), findings, recovery.unix_offset_ms()));
+            if !is_agreed {
                 ask()?;
             }
         }
         None => say(&format!("The recovery of {} was begun before, and goes on.\n", dir.display())),
     }
-    let successor = runtime.block_on(recovery.finish())?;
-    stdout().write_all(instructions(&dir, successor).as_bytes()).context("cannot write to standard output")?;
-    Ok(())
+    Ok(runtime.block_on(recovery.finish())?)
 }
 
 /// Takes a data directory alone, and names the one that was probably meant.

@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{Read, Write, stdin, stdout},
+    io::{Read, Write, stderr, stdin, stdout},
     path::Path,
 };
 
@@ -10,8 +10,9 @@ use anyhow::Context;
 
 use crate::{
     cli::Restore,
-    commands::{Failure, recover::instructions, unusable},
+    commands::{Failure, for_owner, recover::instructions, shell::quoted, unusable},
     node::restore::{Restored, restore as make},
+    owner::Owner,
 };
 
 /// Makes the data directory, and says what to do with it.
@@ -24,7 +25,7 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
         Box::new(file.map_err(unusable)?)
     };
     let runtime = tokio::runtime::Builder::new_current_thread().build().context("cannot start a runtime")?;
-    let Restored { head, totals, identity } = runtime.block_on(make(source, &dir))?;
+    let Restored { head, totals, identity } = for_owner(&dir, &[], || Ok(runtime.block_on(make(source, &dir))?))?;
     let said = format!(
         "Restored {} keys, {} bytes and {} API keys of cluster {}, as of {}.\n\n{}",
         totals.keys,
@@ -35,5 +36,9 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
         instructions(&dir, identity)
     );
     stdout().write_all(said.as_bytes()).context("cannot write to standard output")?;
+    if Owner::of(&dir).is_some_and(|owner| owner.is_root()) {
+        let dir = quoted(&dir.to_string_lossy());
+        drop(writeln!(stderr(), "\nThe files belong to root. If another user runs the node: chown -R USER: {dir}"));
+    }
     Ok(())
 }

@@ -305,6 +305,34 @@ impl Setting for OnFollowerWrite {
     }
 }
 
+/// Where a request to an S3-compatible service names the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BucketAddressing {
+    /// In the first segment of the path.
+    Path,
+    /// In front of the host name.
+    VirtualHost,
+}
+
+impl Setting for BucketAddressing {
+    const EXPECTED: &'static str = "\"path\" or \"virtual-host\"";
+
+    fn from_text(text: &str) -> Option<Self> {
+        match text {
+            "path" => Some(Self::Path),
+            "virtual-host" => Some(Self::VirtualHost),
+            _ => None,
+        }
+    }
+
+    fn to_toml(&self) -> String {
+        quoted(match self {
+            Self::Path => "path",
+            Self::VirtualHost => "virtual-host",
+        })
+    }
+}
+
 /// How log events are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogFormat {

@@ -16,6 +16,7 @@ pub(crate) mod damage;
 pub(crate) mod format;
 pub(crate) mod handover;
 pub(crate) mod identity;
+pub(crate) mod restore_target;
 pub(crate) mod starts;
 
 use std::{
@@ -33,13 +34,17 @@ use self::{
     identity::{FORMAT, FORMAT_DURING_UPGRADE, IDENTITY, Identity, sync_identity},
 };
 use crate::{
-    files::{create_private_dir, lock, sync_dir, write_durably},
+    files::{LOCK, create_private_dir, lock, sync_dir, write_durably},
     peer::{fence::Accepted, starts::Starts},
 };
 
 const BOOTSTRAP: &str = "bootstrap";
 const JOINING: &str = "joining";
 pub(super) const TIME: &str = "time";
+const LOG: &str = "log";
+const STORE: &str = "store";
+/// The entries that `insid init`, `restore` and `recover` write into a data directory.
+pub(crate) const WRITTEN_OFFLINE: [&str; 6] = [LOG, STORE, TIME, LOCK, BOOTSTRAP, IDENTITY];
 
 /// What a new data directory is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,13 +82,18 @@ impl DataDir {
         Self::exists(path) && path.join(BOOTSTRAP).exists()
     }
 
+    /// Whether `path` holds a data directory that `insid restore` or `insid recover` has made, and that no node has run in.
+    pub(crate) fn is_freshly_restored(path: &Path) -> bool {
+        Self::exists(path) && path.join(STORE).exists() && !path.join(starts::STARTS).exists()
+    }
+
     /// Makes a data directory. That of the first node of a new cluster gets the marker that lets its first start found
     /// the cluster, once.
     pub(crate) fn create(path: &Path, cluster_id: Uuid, node_id: NodeId, role: Role) -> anyhow::Result<()> {
         ensure!(!Self::exists(path), "{} is a data directory already; nothing was changed", path.display());
         create_private_dir(path)?;
         let _lock = lock(path)?;
-        let leftovers = ["log", "store"].map(|name| path.join(name));
+        let leftovers = [LOG, STORE].map(|name| path.join(name));
         if let Some(leftover) = leftovers.iter().find(|leftover| leftover.exists()) {
             bail!(
                 "{} exists, but {IDENTITY} beside it does not: a part of a data directory is missing. Restore it, or \
@@ -141,7 +151,7 @@ impl DataDir {
     }
 
     pub(crate) fn log(&self) -> PathBuf {
-        self.path.join("log")
+        self.path.join(LOG)
     }
 
     pub(crate) fn time(&self) -> PathBuf {
@@ -149,7 +159,7 @@ impl DataDir {
     }
 
     pub(crate) fn store(&self) -> PathBuf {
-        self.path.join("store")
+        self.path.join(STORE)
     }
 
     /// Where snapshots on their way in are kept.

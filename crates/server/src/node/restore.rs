@@ -1,10 +1,10 @@
 //! Makes a data directory out of a backup: that of the first node of a new cluster.
 //!
-//! The identity is written last. Until then the directory is no node's, and after an error nothing is left in it.
+//! The identity is written last. Until then the directory is no node's, and after an error it is as before.
 
-use std::{fs, io::Read, path::Path, sync::Arc};
+use std::{io::Read, path::Path, sync::Arc};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow};
 use backup::{Backup, Head};
 use consensus::{
     TimeFile,
@@ -22,13 +22,11 @@ use super::{
     data_dir::{
         TIME,
         identity::{FORMAT, Identity},
+        restore_target::RestoreTarget,
     },
     recover::{PAGE_CACHE_BYTES, member, open_log},
 };
-use crate::{
-    files::{create_private_dir, lock, sync_dir},
-    secret::recovered_cluster_id,
-};
+use crate::{files::sync_dir, secret::recovered_cluster_id};
 
 /// What a directory was made of.
 pub(crate) struct Restored {
@@ -38,36 +36,22 @@ pub(crate) struct Restored {
     pub(crate) identity: Identity,
 }
 
-/// Makes the directory at `path`, which is missing or empty.
+/// Restores the backup into the directory at `path`.
 ///
 /// # Errors
-/// When the backup is damaged, the directory holds anything, or the disk fails or is full.
+/// When the backup is damaged, the directory is no [`RestoreTarget`], or the disk fails or is full.
 pub(crate) async fn restore(source: impl Read, path: &Path) -> anyhow::Result<Restored> {
-    let existed = path.exists();
-    create_private_dir(path)?;
-    ensure!(fs::read_dir(path)?.next().is_none(), "{} is not empty; nothing was changed", path.display());
+    let target = RestoreTarget::claim(path)?;
     let restored = fill(source, path).await;
-    if restored.is_err() {
-        let cleared = if existed { clear(path) } else { fs::remove_dir_all(path) };
-        cleared.with_context(|| format!("cannot remove what a failed restore has left in {}", path.display()))?;
+    if let Err(error) = &restored {
+        target
+            .roll_back()
+            .with_context(|| format!("{error:#}; and the restore has left files in {}", path.display()))?;
     }
     restored
 }
 
-fn clear(path: &Path) -> std::io::Result<()> {
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            fs::remove_dir_all(entry.path())?;
-        } else {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
 async fn fill(source: impl Read, path: &Path) -> anyhow::Result<Restored> {
-    let _lock = lock(path)?;
     let env: Arc<dyn Env> = Arc::new(System::new());
     let identity =
         Identity { format: FORMAT, cluster_id: recovered_cluster_id(&*env), node_id: NodeId(env.random_u64()) };

@@ -29,7 +29,7 @@ impl PeerTls {
     /// # Errors
     /// When one cannot be read or holds no such thing, or certificate and key do not fit together.
     pub fn read(certificate: &Path, key: &Path, ca: &Path) -> anyhow::Result<Self> {
-        Identity::read(Files { certificate, key, ca: Some(ca) }).map(Acceptor::new).map(Self)
+        Identity::read(Files { certificate, key, ca: Some(ca) }, None).map(Acceptor::new).map(Self)
     }
 
     /// The present certificates. They are gone once a reload has replaced them.

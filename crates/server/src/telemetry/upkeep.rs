@@ -19,6 +19,8 @@ pub(crate) struct BackupMetrics {
     ended: [Counter; 2],
     last: Gauge,
     scheduled_failures: Counter,
+    last_store_failure: Gauge,
+    last_retention_failure: Gauge,
 }
 
 impl BackupMetrics {
@@ -33,7 +35,16 @@ impl BackupMetrics {
         );
         registry.register("scheduled_backup_failures", "Scheduled backups that failed here", failures.clone());
         let ended = ["whole", "cut off"].map(|outcome| ended.get_or_create(&[("outcome", outcome)]).clone());
-        Self { ended, last, scheduled_failures: failures }
+        let failed = Family::<Label, Gauge>::default();
+        registry.register_with_unit(
+            "scheduled_backup_failure_timestamp",
+            "When storing a scheduled backup, or deleting old ones, last failed here",
+            Unit::Seconds,
+            failed.clone(),
+        );
+        let [last_store_failure, last_retention_failure] =
+            ["store", "retention"].map(|step| failed.get_or_create(&[("step", step)]).clone());
+        Self { ended, last, scheduled_failures: failures, last_store_failure, last_retention_failure }
     }
 
     /// Counts one that has ended at `unix_ms`.
@@ -44,8 +55,13 @@ impl BackupMetrics {
         }
     }
 
-    pub(crate) fn observe_scheduled_failure(&self) {
+    pub(crate) fn observe_scheduled_failure(&self, unix_ms: u64) {
         self.scheduled_failures.inc();
+        self.last_store_failure.set((unix_ms / 1_000).cast_signed());
+    }
+
+    pub(crate) fn observe_retention_failure(&self, unix_ms: u64) {
+        self.last_retention_failure.set((unix_ms / 1_000).cast_signed());
     }
 }
 

@@ -1,8 +1,11 @@
 //! The certificates that the settings name. All are read and checked before any is used.
+//!
+//! A certificate that clients or peers would refuse fails `insid check-config`, and never replaces one that is in force. It
+//! does not prevent a start, because the node's other listeners still work. The log then has a warning.
 
 use std::path::PathBuf;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 
 use super::{
     acceptor::Acceptor,
@@ -37,20 +40,28 @@ impl Certificates {
         Ok(Self { public, private, peers: peers.map(PeerTls) })
     }
 
+    /// Checks the files that the settings name.
+    ///
+    /// # Errors
+    /// As [`Certificates::read`], and for a certificate that clients or peers would refuse.
+    pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
+        let mut identities = LISTENERS.into_iter().zip(identities(config)?);
+        identities.try_for_each(|(listener, identity)| identity.map_or(Ok(()), |it| accepted(listener, &it)))
+    }
+
     /// Reads the files again, for the listeners that have TLS. Returns the listeners whose files have changed.
     ///
     /// # Errors
-    /// As [`Certificates::read`], and for a certificate that would cut the node off its cluster. Nothing has changed then.
+    /// As [`Certificates::read`], and for a new certificate that clients or peers would refuse. Nothing has changed then.
     pub(crate) fn renew(&self, config: &Config) -> Result<Vec<&'static str>, ConfigError> {
         let pairs = self.acceptors().zip(identities(config)?);
-        let mut changed: Vec<_> =
-            pairs.filter_map(|((listener, acceptor), new)| Some((listener, acceptor?, new?))).collect();
-        changed.retain(|(_, acceptor, new)| acceptor.identity().pems != new.pems);
-        if let Some(refusal) = changed.iter().find_map(|(.., new)| new.refusal.as_ref()) {
-            return Err(ConfigError::of_file(&anyhow!(
-                "`peer_tls_ca` does not accept `peer_tls_certificate`: {refusal}"
-            )));
+        let (changed, unchanged): (Vec<_>, Vec<_>) = pairs
+            .filter_map(|((listener, acceptor), new)| Some((listener, acceptor?, new?)))
+            .partition(|(_, acceptor, new)| acceptor.identity().pems != new.pems);
+        for reason in unchanged.iter().filter_map(|(listener, _, same)| accepted(listener, same).err()) {
+            tracing::warn!(%reason, "a certificate in force is not valid");
         }
+        changed.iter().try_for_each(|(listener, _, new)| accepted(listener, new))?;
         let listeners = changed.iter().map(|(listener, ..)| *listener).collect();
         changed.into_iter().for_each(|(_, acceptor, new)| acceptor.replace(new));
         Ok(listeners)
@@ -77,13 +88,27 @@ pub(crate) fn contents(config: &Config) -> [Option<Pems>; 3] {
 }
 
 fn identities(config: &Config) -> Result<[Option<Identity>; 3], ConfigError> {
+    let host = peer_host(config);
     let read = |at: usize| {
-        let identity = files(config)[at].map(Identity::read).transpose();
+        let identity = files(config)[at].map(|files| Identity::read(files, host.as_deref())).transpose();
         identity
             .with_context(|| format!("`{}_tls_certificate`", LISTENERS[at]))
             .map_err(|error| ConfigError::of_file(&error))
     };
     Ok([read(0)?, read(1)?, read(2)?])
+}
+
+fn accepted(listener: &str, identity: &Identity) -> Result<(), ConfigError> {
+    let Some(refusal) = &identity.refusal else { return Ok(()) };
+    Err(ConfigError { place: String::new(), message: format!("`{listener}_tls_certificate`: {refusal}") })
+}
+
+/// The name or IP address by which the other nodes call this one.
+fn peer_host(config: &Config) -> Option<String> {
+    match config.peer_advertise.rsplit_once(':') {
+        Some((host, _port)) => Some(host.trim_matches(['[', ']']).to_owned()),
+        None => config.peer_address.map(|address| address.ip().to_string()),
+    }
 }
 
 fn files<'a>(config: &'a Config) -> [Option<Files<'a>>; 3] {

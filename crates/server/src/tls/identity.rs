@@ -5,9 +5,11 @@ use std::{path::Path, sync::Arc};
 use anyhow::{Context, ensure};
 use rustls::{RootCertStore, ServerConfig, server::WebPkiClientVerifier};
 use rustls_pki_types::UnixTime;
-use yasna::{ASN1Result, BERReader, Tag, tags::TAG_UTCTIME};
 
-use super::pem;
+use super::{
+    pem,
+    validity::{PeerChecks, Period},
+};
 
 /// The PEM files of one listener.
 #[derive(Clone, Copy)]
@@ -40,31 +42,38 @@ pub(crate) struct Identity {
     pub(super) config: Arc<ServerConfig>,
     /// When the certificate ends, in seconds since the Unix epoch.
     pub(super) expires_unix_s: Option<i64>,
-    /// Why nodes with the same authorities would refuse this certificate now.
-    pub(super) refusal: Option<rustls::Error>,
+    /// Why clients, or nodes with the same authorities, would have refused this certificate when it was read.
+    pub(super) refusal: Option<String>,
 }
 
 impl Identity {
+    /// `peer_host` is the name or IP address by which other nodes call this one, if it is known.
+    ///
     /// # Errors
     /// When a file cannot be read or holds no such thing, or certificate and key do not fit together.
-    pub(crate) fn read(files: Files<'_>) -> anyhow::Result<Self> {
+    pub(crate) fn read(files: Files<'_>, peer_host: Option<&str>) -> anyhow::Result<Self> {
         let pems = files.read()?;
         let chain = pem::certificates(&pems.certificate, files.certificate)?;
         let key = pem::private_key(&pems.key, files.key)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let (verifier, refusal, protocol) = match files.ca {
+        let (period, now) = (Period::of(&chain[0]), UnixTime::now());
+        let (verifier, peers_refusal, protocol) = match files.ca {
             None => (WebPkiClientVerifier::no_client_auth(), None, "http/1.1"),
             Some(path) => {
                 let mut authorities = RootCertStore::empty();
                 let (added, _) = authorities.add_parsable_certificates(pem::certificates(&pems.ca, path)?);
                 ensure!(added > 0, "{} holds no authority's certificate that can be read", path.display());
-                let verifier =
-                    WebPkiClientVerifier::builder_with_provider(authorities.into(), provider.clone()).build()?;
-                let refusal = verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).err();
-                (verifier, refusal, "h2")
+                let authorities = Arc::new(authorities);
+                let client_verifier =
+                    WebPkiClientVerifier::builder_with_provider(authorities.clone(), provider.clone()).build()?;
+                let checks = PeerChecks { provider: &provider, authorities, client_verifier, host: peer_host };
+                let refusal = checks.refusal(&chain, now);
+                (checks.client_verifier, refusal, "h2")
             }
         };
-        let expires_unix_s = not_after(&chain[0]);
+        let refusal = period.and_then(|period| period.refusal(now)).or(peers_refusal);
+        let refusal = refusal.map(|reason| format!("{} {reason}", files.certificate.display()));
+        let expires_unix_s = period.map(|period| period.not_after);
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier)
@@ -74,38 +83,5 @@ impl Identity {
             })?;
         config.alpn_protocols = vec![protocol.into()];
         Ok(Self { pems, config: Arc::new(config), expires_unix_s, refusal })
-    }
-}
-
-/// The end of a certificate's validity (RFC 5280, section 4.1), which rustls does not tell.
-fn not_after(certificate: &[u8]) -> Option<i64> {
-    let fields = |der: &[u8]| yasna::parse_der(der, |it| it.collect_sequence_of(|field| field.read_der())).ok();
-    let signed = fields(fields(certificate)?.first()?)?;
-    let has_version = yasna::parse_der(signed.first()?, |it| it.read_tagged_der()).ok()?.tag() == Tag::context(0);
-    // After the serial number, the algorithm and the issuer.
-    let validity = fields(signed.get(3 + usize::from(has_version))?)?;
-    yasna::parse_der(validity.get(1)?, unix_s).ok()
-}
-
-fn unix_s(time: BERReader<'_, '_>) -> ASN1Result<i64> {
-    if time.lookahead_tag()? == TAG_UTCTIME {
-        Ok(time.read_utctime()?.datetime().unix_timestamp())
-    } else {
-        Ok(time.read_generalized_time()?.datetime().unix_timestamp())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_end_is_read_in_both_forms_of_time() {
-        for (year, unix_s) in [(2030, 1_893_456_000), (2100, 4_102_444_800)] {
-            let mut params = rcgen::CertificateParams::default();
-            params.not_after = rcgen::date_time_ymd(year, 1, 1);
-            let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
-            assert_eq!(not_after(certificate.der()), Some(unix_s));
-        }
     }
 }

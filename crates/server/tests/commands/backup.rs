@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Runs `insic` against a private listener with the root key.
-fn insic(private: impl std::fmt::Display, root_key: &str, arguments: &[&str]) -> Output {
+pub(crate) fn insic(private: impl std::fmt::Display, root_key: &str, arguments: &[&str]) -> Output {
     let mut command = Command::new(programs().join("insic"));
     command.args(["--admin-url", &format!("http://{private}"), "backup"]).args(arguments);
     command.env("INSIDB_API_KEY", root_key).output().unwrap()
@@ -191,6 +191,13 @@ fn one_tenant_is_brought_back_out_of_a_backup() {
 
     let (code, _, errors) = run("", &["backup", "extract", file.to_str().unwrap(), "--key", "nobody"]);
     assert!(code == Some(2) && errors.contains("no API key in the backup is called nobody"), "{errors}");
+    let mut extract = Command::new(programs().join("insic"));
+    extract.args(["backup", "extract", file.to_str().unwrap(), "--key", "shop"]);
+    let full = extract.stdout(fs::File::options().write(true).open("/dev/full").unwrap()).output().unwrap();
+    let errors = String::from_utf8(full.stderr).unwrap();
+    assert!(!full.status.success() && errors.starts_with("error: cannot write to standard output"), "{errors}");
+    let (code, _, errors) = run("", &["backup", "--check", home.path().to_str().unwrap()]);
+    assert!(code == Some(1) && errors.starts_with("error: cannot read "), "{errors}");
     fs::write(&extracted, "key,value\r\na,1\r\n,2\r\n").unwrap();
     let (code, _, errors) = run(&new, &["import", extracted.to_str().unwrap()]);
     assert!(code != Some(0) && errors.contains("line 3: "), "{errors}");

@@ -6,6 +6,7 @@ use std::{
     net::TcpListener,
     path::Path,
     process::{Child, Command, Stdio},
+    sync::OnceLock,
     thread,
 };
 
@@ -14,12 +15,14 @@ use tempfile::tempdir;
 
 use crate::{
     backup::restore,
-    harness::{Server, backups::fill, events, metric, self_signed, wait_for},
-    schedule::{FAILURES, LAST_SUCCESS, STORED},
+    harness::{Server, backups::fill, events, metric, names::Names, self_signed, wait_for},
+    mock_bucket::{Fault, MockBucket, Operation},
+    schedule::{FAILURES, LAST_FAILURE, LAST_RETENTION_FAILURE, LAST_SUCCESS, RETENTION_FAILED, STORED},
     tour::programs,
 };
 
 const SECRET: &str = "the-buckets-secret";
+const YEARLY: (&str, &str) = ("INSIDB_BACKUP_EVERY", "365d");
 
 /// Starts a node that makes a backup every second, and logs to `log` in `home`.
 fn start(home: &Path, endpoint: &str, more: &[(&str, &str)]) -> Server {
@@ -37,6 +40,15 @@ fn start(home: &Path, endpoint: &str, more: &[(&str, &str)]) -> Server {
         ("NO_PROXY", "127.0.0.1,localhost"),
     ];
     Server::start_with_log(&home.join("data"), &home.join("log"), &[&settings, more].concat())
+}
+
+/// Waits for the first event with this message, and returns one of its fields.
+fn first(home: &Path, message: &str, field: &str) -> String {
+    wait_for(message, || Some(events(&home.join("log"), message).first()?[field].as_str()?.to_owned()))
+}
+
+fn first_failure(home: &Path) -> String {
+    first(home, "a scheduled backup has failed", "reason")
 }
 
 /// A service that answers every request with this status and a long page, or never. Returns its URL.
@@ -74,9 +86,101 @@ fn a_bucket_that_fails_costs_no_write_and_is_counted() {
         let reason = failure["reason"].as_str().unwrap();
         assert!(reason.len() < 1_000 && !reason.contains(SECRET), "{reason}");
         assert!(metric(server.private, FAILURES) > 0.0 && metric(server.private, LAST_SUCCESS) == 0.0, "{status:?}");
+        assert!(metric(server.private, LAST_FAILURE) > 0.0);
         server.signal("TERM");
         assert_eq!(server.wait(), Some(0));
     }
+}
+
+#[test]
+fn the_log_names_the_cause_of_a_failure() {
+    let home = tempdir().unwrap();
+    let bucket = MockBucket::start(|operation, _, _| (operation == Operation::Part).then_some(Fault::Refuse(403)));
+    let _server = start(home.path(), &bucket.url(), &[]);
+    let reason = first_failure(home.path());
+    assert!(reason.starts_with("cannot upload part 1: ") && reason.contains("<Code>Refused403</Code>"), "{reason}");
+    assert!(bucket.contents().count(Operation::Abort) > 0);
+
+    // Another node's HTTPS listener plays a service whose certificate is not trusted.
+    let (home, other) = (tempdir().unwrap(), tempdir().unwrap());
+    let ([trusted, _], [certificate, key]) = (self_signed(home.path()), self_signed(other.path()));
+    let tls = [
+        ("INSIDB_PUBLIC_TLS_CERTIFICATE", certificate.to_str().unwrap()),
+        ("INSIDB_PUBLIC_TLS_KEY", key.to_str().unwrap()),
+    ];
+    let service = Server::start_with(&other.path().join("data"), &[], &tls);
+    let url = format!("https://{}", service.public);
+    let _server = start(home.path(), &url, &[("INSIDB_BACKUP_CA_FILE", trusted.to_str().unwrap())]);
+    let reason = first_failure(home.path());
+    assert!(reason.contains("invalid peer certificate"), "{reason}");
+}
+
+#[test]
+fn an_upload_goes_on_after_a_stall_an_outage_and_a_lost_answer() {
+    let home = tempdir().unwrap();
+    let bucket = MockBucket::start(|operation, _, earlier| match (operation, earlier) {
+        (Operation::Part, 1) => Some(Fault::Stall),
+        (Operation::Part, 2) => Some(Fault::Refuse(400)),
+        (Operation::Part, 3..=5) => Some(Fault::Refuse(503)),
+        (Operation::Complete, 0) => Some(Fault::LoseAnswer),
+        _ => None,
+    });
+    fill(&Server::start(&home.path().join("data")), 9);
+    // The first timeout of a request is a sixteenth of this time.
+    let server = start(home.path(), &bucket.url(), &[YEARLY, ("INSIDB_BACKUP_TIME_MAX_MS", "40000")]);
+    let name = first(home.path(), STORED, "name");
+    assert_eq!((bucket.contents().count(Operation::Begin), metric(server.private, FAILURES)), (1, 0.0));
+    let (_, contents) = ::backup::check(&bucket.contents().objects[&format!("db/{name}")][..]).unwrap();
+    assert_eq!(contents.totals.keys, 9);
+}
+
+#[test]
+fn a_backup_that_counts_as_failed_leaves_no_object() {
+    let home = tempdir().unwrap();
+    // The first upload is stored short. After that, the credentials may not read.
+    let bucket = MockBucket::start(|operation, _, earlier| match (operation, earlier) {
+        (Operation::Part, 0) => Some(Fault::Truncate),
+        (Operation::Head, 1..) => Some(Fault::Refuse(403)),
+        _ => None,
+    });
+    let server = start(home.path(), &bucket.url(), &[YEARLY]);
+    assert!(first_failure(home.path()).starts_with("the bucket has stored "));
+    let name = first(home.path(), STORED, "name");
+    assert_eq!(bucket.contents().objects.keys().collect::<Vec<_>>(), [&format!("db/{name}")]);
+    assert_eq!(metric(server.private, FAILURES), 1.0);
+}
+
+#[test]
+fn retention_goes_past_objects_that_cannot_be_deleted_or_listed() {
+    let home = tempdir().unwrap();
+    let locked = OnceLock::new();
+    let bucket = MockBucket::start(move |operation, key, _| {
+        (operation == Operation::Delete && locked.get_or_init(|| key.to_owned()) == key).then_some(Fault::Refuse(403))
+    });
+    // The S3 client cannot parse this key.
+    bucket.contents().objects.insert("db//notes".to_owned(), Vec::new());
+    let server = start(home.path(), &bucket.url(), &[("INSIDB_BACKUP_KEEP", "1")]);
+    let (oldest, reason) = (first(home.path(), STORED, "name"), first(home.path(), RETENTION_FAILED, "reason"));
+    assert!(reason.contains(&format!("cannot delete {oldest}")), "{reason}");
+    let is_stored = |name: &str| bucket.contents().objects.contains_key(&format!("db/{name}"));
+    wait_for("the second backup to be deleted", || {
+        let stored = events(&home.path().join("log"), STORED);
+        (!is_stored(stored[1]["name"].as_str().unwrap())).then_some(())
+    });
+    assert!(is_stored(&oldest) && is_stored("/notes"));
+    assert!(metric(server.private, LAST_RETENTION_FAILURE) > 0.0 && metric(server.private, FAILURES) == 0.0);
+}
+
+#[test]
+fn a_virtual_host_address_names_the_bucket_in_the_host() {
+    let home = tempdir().unwrap();
+    let (bucket, names) = (MockBucket::start(|_, _, _| None), Names::new(home.path(), 0));
+    names.resolve_only("backups.s3.localhost");
+    let settings = [[YEARLY, ("INSIDB_BACKUP_ADDRESSING", "virtual-host")], names.variables()].concat();
+    let _server = start(home.path(), &format!("http://s3.localhost:{}/", bucket.port), &settings);
+    let name = first(home.path(), STORED, "name");
+    let contents = bucket.contents();
+    assert_eq!(contents.urls[0], format!("backups.s3.localhost:{}/db/{name}", bucket.port));
 }
 
 /// Killed when dropped.
@@ -123,8 +227,8 @@ fn backups_go_into_a_bucket_in_parts_and_come_back() {
         &[("INSIDB_BACKUP_KEEP", "2"), ("INSIDB_BACKUP_CA_FILE", certificate.to_str().unwrap())],
     );
     let stored = || events(&home.path().join("log"), STORED);
-    let first = wait_for("three backups", || Some(stored()).filter(|all| all.len() >= 3)).remove(0);
-    wait_for("the first one to go", || (!listed().contains(first["name"].as_str().unwrap())).then_some(()));
+    let oldest = wait_for("three backups", || Some(stored()).filter(|all| all.len() >= 3)).remove(0);
+    wait_for("the first one to go", || (!listed().contains(oldest["name"].as_str().unwrap())).then_some(()));
     let value = server.client(&server.root_key).get("/vs/raw?key=noise9").body;
     assert_eq!(metric(server.private, FAILURES), 0.0);
     server.kill();

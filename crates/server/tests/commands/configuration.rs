@@ -10,7 +10,7 @@ fn insid(arguments: &[&str]) -> Command {
     command
 }
 
-fn output(arguments: &[&str], environment: &[(&str, &str)]) -> (Option<i32>, String, String) {
+pub(crate) fn output(arguments: &[&str], environment: &[(&str, &str)]) -> (Option<i32>, String, String) {
     let Output { status, stdout, stderr } = insid(arguments).envs(environment.iter().copied()).output().unwrap();
     (status.code(), String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
 }

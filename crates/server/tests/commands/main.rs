@@ -11,7 +11,9 @@ mod dev_cluster;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod lifecycle;
+mod mock_bucket;
 mod reload;
+mod restore;
 mod schedule;
 mod service;
 mod tour;

@@ -7,11 +7,14 @@ use std::{
     thread,
 };
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use serde_json::json;
 use tempfile::tempdir;
 
-use crate::harness::{Client, Server, cluster::Cluster, events, https, metric, wait_for};
+use crate::{
+    configuration::output,
+    harness::{Client, Server, cluster::Cluster, events, https, metric, wait_for},
+};
 
 const RELOAD: &str = "/admin/reload";
 const SUCCESSFUL: &str = "insidb_last_reload_successful";
@@ -25,8 +28,12 @@ fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
 
 /// Writes `crt` and `key` into the folder, and returns when the certificate ends.
 fn issue(authority: &CertifiedIssuer<'_, KeyPair>, year: i32, dir: &Path) -> f64 {
+    issue_with(authority, dir, |params| params.not_after = rcgen::date_time_ymd(year, 1, 1))
+}
+
+fn issue_with(authority: &CertifiedIssuer<'_, KeyPair>, dir: &Path, change: impl Fn(&mut CertificateParams)) -> f64 {
     let mut params = CertificateParams::new(["localhost", "127.0.0.1"].map(str::to_owned)).unwrap();
-    params.not_after = rcgen::date_time_ymd(year, 1, 1);
+    change(&mut params);
     let key = KeyPair::generate().unwrap();
     fs::write(dir.join("crt"), params.signed_by(&key, authority).unwrap().pem()).unwrap();
     fs::write(dir.join("key"), key.serialize_pem()).unwrap();
@@ -120,6 +127,54 @@ fn the_nodes_change_their_authority_under_load_without_a_failed_write() {
     cluster.kill(follower);
     cluster.restart(follower);
     cluster.await_whole();
+}
+
+#[test]
+fn a_certificate_that_would_be_refused_is_named_at_the_check_and_at_a_reload() {
+    type Flaw = fn(&mut CertificateParams);
+    let (home, own) = (tempdir().unwrap(), authority("own"));
+    let [public, peer] = ["public", "peer"].map(|listener| home.path().join(listener));
+    let mut settings = format!("peer_tls_ca = {:?}\n", home.path().join("ca"));
+    fs::write(home.path().join("ca"), own.pem()).unwrap();
+    for (listener, dir) in [("public", &public), ("peer", &peer)] {
+        fs::create_dir(dir).unwrap();
+        issue(&own, 2100, dir);
+        settings += &format!(
+            "{listener}_tls_certificate = {:?}\n{listener}_tls_key = {:?}\n",
+            dir.join("crt"),
+            dir.join("key")
+        );
+    }
+    let mut cluster = Cluster::start_with(1, &settings);
+    let check = |cluster: &Cluster| output(&["check-config", cluster.config(0).to_str().unwrap()], &[]);
+    assert_eq!(check(&cluster).0, Some(0));
+
+    let expired: Flaw = |it| it.not_after = rcgen::date_time_ymd(2020, 1, 1);
+    let flaws: [(&Path, _, Flaw, &str); 7] = [
+        (&public, &own, expired, "expired at 2020-01-01T00:00:00Z"),
+        (&public, &own, |it| it.not_before = rcgen::date_time_ymd(2999, 1, 1), "not valid before 2999-01-01"),
+        (&peer, &own, expired, "expired at 2020-01-01T00:00:00Z"),
+        (&peer, &own, |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth], "serverAuth,clientAuth"),
+        (&peer, &own, |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth], "serverAuth,clientAuth"),
+        (&peer, &own, |it| it.subject_alt_names.truncate(1), "subjectAltName"),
+        (&peer, &authority("foreign"), |_| (), "no authority in `peer_tls_ca`"),
+    ];
+    for (dir, authority, flaw, expected) in flaws {
+        issue_with(authority, dir, flaw);
+        let is_named = |said: &str| said.contains(dir.join("crt").to_str().unwrap()) && said.contains(expected);
+        let ((code, _, said), reloaded) = (check(&cluster), cluster.admin(0, "POST", RELOAD, ""));
+        assert!(code == Some(2) && is_named(&said), "{expected}: {said}");
+        assert!(reloaded.status == 400 && is_named(reloaded.text()), "{expected}: {}", reloaded.text());
+        issue(&own, 2100, dir);
+    }
+
+    // An expired certificate prevents neither a start nor a reload of other settings.
+    cluster.stop(0);
+    issue_with(&own, &public, expired);
+    cluster.restart(0);
+    let warning = wait_for("the warning", || events(&cluster.log(0), "a certificate in force is not valid").pop());
+    assert!(warning["reason"].as_str().unwrap().contains("expired at 2020"), "{warning}");
+    assert_eq!(cluster.admin(0, "POST", RELOAD, "").status, 200);
 }
 
 #[test]

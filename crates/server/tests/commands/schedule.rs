@@ -13,6 +13,9 @@ use crate::{
 
 pub(crate) const FAILURES: &str = "insidb_scheduled_backup_failures_total";
 pub(crate) const LAST_SUCCESS: &str = "insidb_scheduled_backup_timestamp_seconds";
+pub(crate) const LAST_FAILURE: &str = "insidb_scheduled_backup_failure_timestamp_seconds{step=\"store\"}";
+pub(crate) const LAST_RETENTION_FAILURE: &str = "insidb_scheduled_backup_failure_timestamp_seconds{step=\"retention\"}";
+pub(crate) const RETENTION_FAILED: &str = "old backups cannot be deleted";
 pub(crate) const STORED: &str = "a scheduled backup is stored";
 
 fn names(dir: &Path) -> Vec<String> {
@@ -82,6 +85,26 @@ fn old_backups_go_once_new_ones_are_whole_and_other_files_stay() {
 }
 
 #[test]
+fn files_that_cannot_be_deleted_stop_neither_backups_nor_retention() {
+    let home = tempdir().unwrap();
+    let [data, log, backups] = ["data", "log", "backups"].map(|name| home.path().join(name));
+    let directory = ("INSIDB_BACKUP_DIRECTORY", backups.to_str().unwrap());
+    let server =
+        Server::start_with_log(&data, &log, &[("INSIDB_BACKUP_EVERY", "1s"), ("INSIDB_BACKUP_KEEP", "1"), directory]);
+    let newest = || Some(events(&log, STORED).pop()?["name"].as_str()?.to_owned());
+    let first = wait_for("a backup", newest);
+    let stem = first.rsplit_once('-').unwrap().0;
+    // Not even root can delete a directory as a file.
+    for end in ["20000101T000000Z.zst.part", "20000101T000000Z.zst", "29990101T000000Z.zst"] {
+        fs::create_dir(backups.join(format!("{stem}-{end}"))).unwrap();
+    }
+    wait_for("the report", || events(&log, RETENTION_FAILED).pop());
+    let later = newest().unwrap();
+    wait_for("a later backup to be deleted", || (!backups.join(&later).exists()).then_some(()));
+    assert!(metric(server.private, LAST_RETENTION_FAILURE) > 0.0 && metric(server.private, FAILURES) == 0.0);
+}
+
+#[test]
 fn a_wrong_schedule_is_refused_with_its_cause() {
     let home = tempdir().unwrap();
     let file = home.path().join("insid.toml");
@@ -97,6 +120,8 @@ fn a_wrong_schedule_is_refused_with_its_cause() {
         ("every = '1d'\ndirectory = 'empty'", "is no directory"),
         ("every = '1d'\ndirectory = 's3://b'", "set `backup_bucket`"),
         ("at = '3am'", "`backup_at` must be a time of day"),
+        ("addressing = 'dns'", "`backup_addressing` must be \"path\" or \"virtual-host\""),
+        (&format!("{bucket} = 'b'\ncredentials_file = 'empty'\naddressing = 'virtual-host'"), "not an IP address"),
         ("kepe = 3", "the nearest is `backup_keep`"),
         ("log_level = 'warn'", "move it above"),
         (&format!("{bucket} = 'b'"), "it needs `backup_credentials_file`"),

@@ -35,8 +35,18 @@ impl Names {
         std::fs::rename(&new, &self.file).unwrap();
     }
 
+    /// From now on this name alone resolves.
+    pub(crate) fn resolve_only(&self, name: &str) {
+        std::fs::write(&self.file, format!("0\n{name} 127.0.0.1\n")).unwrap();
+    }
+
+    /// The variables that make a process look its names up here.
+    pub(crate) fn variables(&self) -> [(&str, &str); 2] {
+        [("LD_PRELOAD", self.library.to_str().unwrap()), ("NAMES", self.file.to_str().unwrap())]
+    }
+
     /// Has a node look its names up here.
     pub(crate) fn serve(&self, node: &mut Command) {
-        node.env("LD_PRELOAD", &self.library).env("NAMES", &self.file);
+        node.envs(self.variables());
     }
 }

@@ -6,8 +6,8 @@ use std::{
 };
 
 use crate::{
-    commands::{NEW_API_KEY_RATE_PER_SECOND, addresses::NodeAddresses, init::CONFIG_FILE},
-    config::Config,
+    commands::{NEW_API_KEY_RATE_PER_SECOND, addresses::NodeAddresses},
+    config::{Config, file::CONFIG_FILE},
     files::{create_private_dir, write_durably},
     secret,
 };

@@ -15,8 +15,8 @@ use super::{
     watch::all_vote,
 };
 use crate::{
-    commands::{init::CONFIG_FILE, shell::quoted},
-    config::Environment,
+    commands::shell::quoted,
+    config::{Environment, file::CONFIG_FILE},
     files, secret,
     server::{addresses::ADDRESSES_FILE, signals::Signals},
 };
