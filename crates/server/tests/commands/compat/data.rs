@@ -274,5 +274,5 @@ fn directories_keep_their_format_until_the_last_node_is_upgraded() {
     assert_eq!(formats(&cluster), [7; 3]);
     cluster.spawn(2);
     wait_for("the new level", || (create(&cluster).status == 200).then_some(()));
-    assert_eq!(formats(&cluster), [9; 3]);
+    assert_eq!(formats(&cluster), [10; 3]);
 }
