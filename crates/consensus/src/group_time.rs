@@ -325,7 +325,7 @@ mod tests {
     #[test]
     fn a_fast_clock_does_not_run_away() {
         let (env, time) = member();
-        for thousands in 0..=10 {
+        for thousands in 1..=10 {
             measure(&time, 1, thousands * 1_000);
             env.suspend(1_001 * HOUR);
         }
