@@ -1,15 +1,25 @@
 //! Keys and values in files: JSON lines, and tables as spreadsheets save them.
+//!
+//! 1. [`lines`] decodes the file and splits it into lines.
+//! 2. The first line that is not blank decides the format. A JSON object starts JSON lines, and anything else a table.
+//! 3. [`cells`] splits a table's lines into rows, and [`table`] turns the rows into records.
+//!
+//! A file that could be read in two ways is refused with the number of the line, or reported in [`Records::warnings`].
+
+mod cells;
+mod lines;
+mod table;
 
 use std::{
-    io::{self, BufRead, Read},
+    io::BufRead,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use insidb_client::Value;
+use insidb_client::{Value, request::Object};
 use serde::{Deserialize, Serialize};
-use text::file::BYTE_ORDER_MARK;
 
+use self::{lines::Lines, table::Table};
 use crate::failure::Failure;
 
 /// A key with what it holds, as a line of JSON.
@@ -41,10 +51,11 @@ impl Record {
         match (&self.value, &self.value_base64) {
             (Some(text), None) => Ok(text.as_str().into()),
             (None, Some(base64)) => {
-                let bytes = STANDARD.decode(base64).map_err(|error| format!("value_base64 is no Base64: {error}"))?;
+                let bytes =
+                    STANDARD.decode(base64).map_err(|error| format!("`value_base64` is not valid base64: {error}"))?;
                 Ok(bytes.into())
             }
-            _ => Err("it has not one of value and value_base64".to_owned()),
+            _ => Err("exactly one of `value` and `value_base64` must be given".to_owned()),
         }
     }
 
@@ -65,68 +76,74 @@ pub(crate) fn unix_ms() -> u64 {
 /// A record, and the line of the file on which it begins.
 pub(crate) type Numbered = (u64, Record);
 
-const HINT: &str =
-    "take JSON lines as `insic export` writes them, or a table whose first line names the columns key and value";
+const FORMAT_HINT: &str =
+    "import JSON lines as `insic export` writes them, or a CSV file whose header names the columns key and value";
 
-fn refused(line: u64, what: impl std::fmt::Display) -> Failure {
-    Failure::usage(format!("line {line}: {what}"), HINT)
+fn refused(line: u64, cause: impl std::fmt::Display, hint: &str) -> Failure {
+    Failure::usage(format!("line {line}: {cause}"), hint)
 }
 
-/// Reads a file as people have it: JSON lines, or a table with commas, semicolons or tabs; in UTF-8, or in UTF-16 with a
-/// byte-order mark.
-pub(crate) fn read(mut file: Box<dyn BufRead>) -> Result<Box<dyn Iterator<Item = Result<Numbered, Failure>>>, Failure> {
-    let unreadable = |error: io::Error| Failure::usage(format!("it cannot be read: {error}"), HINT);
-    let begin = file.fill_buf().map_err(unreadable)?;
-    if begin.starts_with(&[0xff, 0xfe]) || begin.starts_with(&[0xfe, 0xff]) {
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).map_err(unreadable)?;
-        let text = text::file::decode(&bytes).map_err(|error| Failure::usage(error, HINT))?;
-        file = Box::new(io::Cursor::new(text.into_bytes()));
-    } else if begin.starts_with(BYTE_ORDER_MARK.encode_utf8(&mut [0; 3]).as_bytes()) {
-        file.consume(BYTE_ORDER_MARK.len_utf8());
+/// The records of a file, read one at a time.
+pub(crate) struct Records {
+    lines: Lines,
+    /// `None` for JSON lines, and for an empty file.
+    table: Option<Table>,
+}
+
+impl Records {
+    /// Recognizes the encoding and the format of a file.
+    pub(crate) fn open(file: Box<dyn BufRead>) -> Result<Self, Failure> {
+        let mut lines = Lines::open(file)?;
+        let Some(first) = lines.next_filled()? else { return Ok(Self { lines, table: None }) };
+        let mut start = first.text.chars().filter(|c| !c.is_whitespace());
+        let is_json = match (start.next(), start.next()) {
+            (Some('{'), _) => true,
+            (Some('['), None | Some('{' | ']')) => {
+                let hint = "write one object on each line: jq -c '.[]' FILE | insic import -";
+                return Err(refused(first.number, "the file is a JSON array", hint));
+            }
+            _ => false,
+        };
+        lines.unread(first);
+        let table = if is_json { None } else { Some(Table::open(&mut lines)?) };
+        Ok(Self { lines, table })
     }
-    let begin = file.fill_buf().map_err(unreadable)?;
-    let is_json = begin.iter().find(|byte| !byte.is_ascii_whitespace()).is_some_and(|byte| *byte == b'{');
-    if is_json { Ok(Box::new(json_lines(file))) } else { Ok(Box::new(table(file)?)) }
-}
 
-fn json_lines(file: Box<dyn BufRead>) -> impl Iterator<Item = Result<Numbered, Failure>> {
-    let lines = (1..).zip(file.lines());
-    lines.filter_map(|(number, line)| match line {
-        Ok(line) if line.trim().is_empty() => None,
-        Ok(line) => {
-            Some(serde_json::from_str(&line).map(|record| (number, record)).map_err(|error| refused(number, error)))
+    /// The next record, or `None` at the end of the file.
+    pub(crate) fn read(&mut self) -> Result<Option<Numbered>, Failure> {
+        match &mut self.table {
+            Some(table) => table.read(&mut self.lines),
+            None => read_json(&mut self.lines),
         }
-        Err(error) => Some(Err(refused(number, error))),
-    })
+    }
+
+    /// Describes the parts of the file that were skipped so far, or that may have been meant differently.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.table.as_ref().map(Table::warnings).unwrap_or_default()
+    }
 }
 
-/// What stands between the columns: whatever of these is most often in the first line.
-fn separator(line: &[u8]) -> u8 {
-    let count = |separator: &u8| line.iter().filter(|byte| *byte == separator).count();
-    *b",;\t".iter().rev().max_by_key(|separator| count(separator)).expect("there are three")
-}
-
-fn table(mut file: Box<dyn BufRead>) -> Result<impl Iterator<Item = Result<Numbered, Failure>>, Failure> {
-    let mut first = Vec::new();
-    file.read_until(b'\n', &mut first).map_err(|error| refused(1, error))?;
-    let separator = separator(&first);
-    // The reader counts a line once it has seen what follows a carriage return.
-    let uncounted = u64::from(first.ends_with(b"\r\n"));
-    let whole = io::Cursor::new(first).chain(file);
-    let mut reader = csv::ReaderBuilder::new().delimiter(separator).from_reader(whole);
-    let names = reader.headers().map_err(|error| refused(1, error))?;
-    let column = |name: &str| names.iter().position(|found| found.trim().eq_ignore_ascii_case(name));
-    let (Some(key), Some(value)) = (column("key"), column("value")) else {
-        return Err(refused(1, "it does not name the columns key and value"));
-    };
-    Ok(reader.into_records().map(move |row| {
-        let line = |position: Option<&csv::Position>| position.map_or(1, csv::Position::line) + uncounted;
-        let row = row.map_err(|error| refused(line(error.position()), &error))?;
-        let line = line(row.position());
-        let field = |column: usize| row.get(column).unwrap_or_default().to_owned();
-        Ok((line, Record { key: field(key), value: Some(field(value)), ..Record::default() }))
-    }))
+/// Reads one object. It may span several lines, as in the output of `jq`.
+fn read_json(lines: &mut Lines) -> Result<Option<Numbered>, Failure> {
+    let Some(first) = lines.next_filled()? else { return Ok(None) };
+    // Each of several concatenated files may start with a byte-order mark.
+    let mut text = first.text.trim_start_matches(text::file::BYTE_ORDER_MARK).to_owned();
+    loop {
+        let error = match serde_json::from_str(&text) {
+            Ok(Object(record)) => return Ok(Some((first.number, record))),
+            Err(error) => error,
+        };
+        match if error.is_eof() { lines.next_filled()? } else { None } {
+            Some(line) => text += &line.text,
+            None => {
+                // The parser counts its lines from the start of the object.
+                let message = error.to_string();
+                let cause = message.rsplit_once(" at line ").map_or(&*message, |(cause, _)| cause);
+                let hint = r#"each line must be one complete object of strings: {"key":"a","value":"1"}"#;
+                return Err(refused(first.number, cause, hint));
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -135,42 +152,126 @@ mod tests {
 
     use super::*;
 
-    fn all(bytes: &[u8]) -> Result<Vec<(u64, String, String)>, String> {
-        let records = read(Box::new(io::Cursor::new(bytes.to_vec()))).map_err(|error| error.to_string())?;
-        let record = |record: Result<Numbered, Failure>| {
-            let (line, record) = record.map_err(|error| error.to_string())?;
-            Ok((line, record.key.clone(), record.value.unwrap_or_default()))
-        };
-        records.map(record).collect()
+    fn records(bytes: &[u8]) -> Result<(Vec<Numbered>, Vec<String>), Failure> {
+        // A pipe may deliver a single byte at a time.
+        let file = std::io::BufReader::with_capacity(1, std::io::Cursor::new(bytes.to_vec()));
+        let mut records = Records::open(Box::new(file))?;
+        let all = std::iter::from_fn(|| records.read().transpose()).collect::<Result<_, _>>()?;
+        Ok((all, records.warnings()))
+    }
+
+    /// The records as `line:key=value`, then the warnings; or the error.
+    fn outcome(bytes: impl AsRef<[u8]>) -> String {
+        let show = |(line, record): Numbered| format!("{line}:{}={}", record.key, record.value.unwrap());
+        match records(bytes.as_ref()) {
+            Ok((all, warnings)) => all.into_iter().map(show).chain(warnings).collect::<Vec<_>>().join(" | "),
+            Err(error) => format!("error: {error}"),
+        }
     }
 
     #[test]
     fn tables_are_read_however_they_were_saved() {
-        let expected = Ok(vec![(2, "a;b".to_owned(), "x\ny".to_owned()), (4, "c".to_owned(), "\"q\", é".to_owned())]);
-        let rows = "\"a;b\";\"x\ny\"\nc;\"\"\"q\"\", é\"\n";
-        for ends in ["\n", "\r\n"] {
-            for mark in ["", "\u{feff}"] {
-                let text = format!("{mark}key;value\n{rows}").replace('\n', ends).replace(&format!("x{ends}y"), "x\ny");
-                assert_eq!(all(text.as_bytes()), expected, "{text:?}");
-                let commas = text.replace("key;value", "Value,KEY").replace("\"a;b\";\"x\ny\"", "\"x\ny\",\"a;b\"");
-                let commas = commas.replace("c;\"\"\"q\"\", é\"", "\"\"\"q\"\", é\",c");
-                assert_eq!(all(commas.as_bytes()), expected, "{commas:?}");
+        let expected = "2:a;b=x\ny | 4:c=\"q\", é";
+        for table in [
+            "key;value\n\"a;b\";\"x\ny\"\nc;\"\"\"q\"\", é\"\n",
+            "\"Value\",\"KEY\"\n\"x\ny\",a;b\n\"\"\"q\"\", é\",c",
+            "key\tvalue\t\na;b\t\"x\ny\"\t\nc\t\"\"\"q\"\", é\"\t\n",
+        ] {
+            for end in ["\n", "\r\n", "\r"] {
+                let text = table.replace('\n', end).replace(&format!("x{end}y"), "x\ny");
+                let marked = format!("\u{feff}{text}");
+                let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
+                for bytes in [text.into(), marked.clone().into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+                    assert_eq!(outcome(&bytes), expected, "{bytes:?}");
+                }
             }
         }
-        let utf16: Vec<u8> = "\u{feff}key\tvalue\r\na\tb\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert_eq!(all(&utf16), Ok(vec![(2, "a".to_owned(), "b".to_owned())]));
     }
 
     #[test]
-    fn what_cannot_be_read_is_named_with_its_line() {
+    fn ordinary_files_are_accepted() {
         for (text, expected) in [
-            ("", "line 1: it does not name the columns"),
-            ("name;value\na;b\n", "line 1: it does not name the columns"),
-            ("key,value\na,b,c\n", "line 2: "),
-            ("{\"key\":\"a\",\"value\":\"b\"}\n{\"key\":\"a\",\"val\":\"b\"}\n", "line 2: unknown field `val`"),
+            ("", ""),
+            ("\u{feff} \r\n\n", ""),
+            ("key,value\n", ""),
+            ("key;value\r\na;1\r\n;\r\nb;\r\n\"\";\"\"\r\n", "2:a=1 | 4:b="),
+            ("sep=;\r\nkey;value\r\na;1\r\n", "3:a=1"),
+            ("sep=:\nkey:value\na:1\n", "3:a=1"),
+            ("\n;\nkey;value\na;1\n  \n\u{1a}", "4:a=1"),
+            ("key|value\na|27\" screen\n", "2:a=27\" screen"),
+            ("\u{feff}key,value\na,1\n\u{feff}key,value\nb,2\n", "2:a=1 | 4:b=2"),
+            (
+                "\n{\"key\":\"a\",\"value\":\"1\"}\r\n\u{feff}{\n  \"key\": \"b\",\n  \"value\": \"2\"\n}",
+                "2:a=1 | 3:b=2",
+            ),
         ] {
-            let error = all(text.as_bytes()).unwrap_err();
-            assert!(error.starts_with(expected), "{error}");
+            assert_eq!(outcome(text), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn skipped_and_doubtful_parts_are_reported() {
+        for (text, expected) in [
+            ("Prices\n\nkey,value\na,1\n", "4:a=1 | line 1: text above the header was skipped"),
+            (
+                "key,value,note\na,1,\nb,2,x\nc,3,y\n",
+                "2:a=1 | 3:b=2 | 4:c=3 | line 3 and 1 more: column `note` was not imported",
+            ),
+            ("key,value,\na,4,50\n", "2:a=4 | line 2: column 3 has no name, and was not imported"),
+            (
+                "key, value\na , \" 1,5\" \n",
+                "2:a= 1,5 | line 1: the header has spaces after its separators, so spaces around all cells were removed",
+            ),
+            ("key,value\na ,1\n", "2:a =1 | line 2: a key or value starts or ends with a space, which was kept"),
+            ("key,value\nkey,value\n", "2:key=value | line 2: a row repeats the header, and was imported as data"),
+            (
+                "key,value\na,\"x\nb,2\nc,27\"\n",
+                "2:a=x\nb,2\nc,27 | line 2: a quoted cell contains lines that look like rows; check its quotation marks",
+            ),
+        ] {
+            assert_eq!(outcome(text), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn columns_for_expiry_and_base64_are_used() {
+        let before_ms = unix_ms();
+        let text = b"Key,Value,Value Base64,expires_at_ms,TTL-ms\na,,/wA=,7,\nb,,,,60000\nc,x,,,\n";
+        let (all, warnings) = records(text).unwrap();
+        let [(_, a), (_, b), (_, c)] = &all[..] else { panic!("{all:?}") };
+        assert_eq!((a, c), (&Record::new("a", b"\xff\0", Some(7)), &Record::new("c", b"x", None)));
+        assert_eq!((b.value.as_deref(), warnings.len()), (Some(""), 0));
+        assert!((before_ms..=unix_ms()).contains(&(b.expires_at_ms.unwrap() - 60_000)));
+        assert_eq!(records(b"key,value_base64\na,/wA=\n").unwrap().0, [(2, Record::new("a", b"\xff\0", None))]);
+    }
+
+    #[test]
+    fn errors_name_the_line_and_the_cause() {
+        for (bytes, expected) in [
+            (&b"name;value\na;b\n"[..], "line 1: no header names the columns"),
+            (b"key,value\na,b,c\n", "line 2: the row has 3 cells, but the header has 2"),
+            (b"key,value\r\na,1\r\nb", "line 3: the row has 1 cell, but the header has 2"),
+            (b"key,value\na,1\nb,\"two\nc,3\n", "line 3: a quotation mark is never closed"),
+            (b"key\tvalue\na\t\"Hi\nb\t2\nc\t27\" screen\n", "line 2: a quoted cell ends on line 4, and text follows"),
+            (b"key,value\na,\"Hi\" she said\n", "line 2: a quoted cell ends on line 2, and text follows"),
+            (b"key,value,Value\n", "line 1: the header names the column `value` twice"),
+            (b"key,value,ttl\n", "line 1: the unit of column `ttl` is unknown"),
+            (b"key,value,Expires At\n", "line 1: the unit of column `Expires At` is unknown"),
+            (b"key,value,base64\n", "line 1: the meaning of column `base64` is unknown"),
+            (b"key,value,expires_at_ms\na,1,1.8E+12\n", "line 2: `expires_at_ms` must be a whole number"),
+            (b"key,value,ttl_ms\na,1,0\n", "line 2: `ttl_ms` must be a whole number"),
+            (b"key,value,ttl_ms,expires_at_ms\na,1,5,5\n", "line 2: the row has both"),
+            (b"key,value\na,1\ncaf\xe9,2\n", "line 3: the text is not UTF-8"),
+            (b"{\"key\":\"caf\xe9\"}", "line 1: the text is not UTF-8"),
+            (b"k\0e\0y\0", "the file cannot be imported: it holds NUL characters"),
+            (b"PK\x03\x04\x14\0", "the file is a spreadsheet or a ZIP archive"),
+            (b"[{\"key\":\"a\",\"value\":\"b\"}]", "line 1: the file is a JSON array"),
+            (b"{\"key\":\"a\",\"value\":\"b\"}\n{\"key\":\"a\",\"val\":\"b\"}\n", "line 2: unknown field `val`"),
+            (b"{\"key\":\"a\",\"value\":\"b\"}\n[\"a\",\"b\",null,null]\n", "line 2: invalid type: sequence"),
+            (b"{\"key\":\"a\",\"value\":\"b\"}\n{\"key\":\"a\",\n", "line 2: EOF while parsing"),
+        ] {
+            let found = outcome(bytes);
+            assert!(found.starts_with(&format!("error: {expected}")), "{found}");
         }
     }
 

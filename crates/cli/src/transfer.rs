@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
-use crate::records::{self, Numbered, Record, unix_ms};
+use crate::records::{Numbered, Record, Records, unix_ms};
 
 #[derive(Args)]
 pub(crate) struct Export {
@@ -52,7 +52,8 @@ const IMPORT: &str = "\
 Set all keys that a file holds
 
 The file has a JSON object on each line, as `insic export` writes them, or it is a table, as a spreadsheet saves it as CSV:
-the first line names the columns `key` and `value`. Keys that exist are replaced; others stay.";
+its header names the columns `key` and `value`, and optionally `value_base64`, `ttl_ms` or `expires_at_ms`. Keys that exist
+are replaced; others stay. Columns and lines that are skipped are reported on standard error.";
 
 #[derive(Args)]
 #[command(about = "Set all keys that a file holds", long_about = IMPORT)]
@@ -84,8 +85,8 @@ pub(crate) async fn import<S: Keyspace>(import: Import, store: &Store<S>, out: &
     };
     let mut imported = Imported::default();
     let (mut waiting, mut bytes) = (Vec::new(), 0);
-    for record in records::read(file)? {
-        let (line, record) = record.map_err(|failure| so_far(failure, &imported))?;
+    let mut records = Records::open(file)?;
+    while let Some((line, record)) = records.read().map_err(|failure| so_far(failure, &imported))? {
         bytes += record.key.len() + record.value.as_ref().or(record.value_base64.as_ref()).map_or(0, String::len);
         waiting.push((line, record));
         if waiting.len() == BATCH_KEYS || bytes > BATCH_BYTES {
@@ -94,6 +95,9 @@ pub(crate) async fn import<S: Keyspace>(import: Import, store: &Store<S>, out: &
         }
     }
     set_all(&waiting, store, &mut imported).await?;
+    for warning in records.warnings() {
+        out.notice(&format!("warning: {warning}"))?;
+    }
     if out.json {
         out.json(&imported)?;
     } else if imported.expired == 0 {

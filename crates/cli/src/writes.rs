@@ -6,8 +6,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
+use insidb_client::request::Object;
 use insidb_client::{BatchWrite, Keyspace, Store, WriteOptions};
 use serde::Serialize;
+use serde_path_to_error::Segment;
 use text::duration;
 
 use crate::failure::{Exit, Failure};
@@ -112,26 +114,40 @@ pub(crate) async fn run_batch<S: Keyspace>(
     Ok(if refused.is_none() { Exit::Done } else { Exit::Negative })
 }
 
-/// A list of writes, the body of the HTTP API, or a write a line.
+/// Reads a list of writes, the body of the HTTP API, or one write on each line. Unknown and repeated fields are refused.
 fn parse(text: &str) -> Result<Vec<BatchWrite>, Failure> {
     #[derive(serde::Deserialize)]
-    #[serde(untagged)]
-    enum Whole {
-        List(Vec<serde_json::Value>),
-        Body { writes: Vec<serde_json::Value> },
+    #[serde(deny_unknown_fields)]
+    struct Body {
+        writes: Vec<Object<BatchWrite>>,
     }
     let hint = "each write is an object: {\"op\":\"set\",\"key\":\"a\",\"value\":\"1\"}";
-    let writes = match serde_json::from_str(text) {
-        Ok(Whole::List(writes) | Whole::Body { writes }) => writes,
-        Err(_) => serde_json::Deserializer::from_str(text)
-            .into_iter()
-            .collect::<Result<_, _>>()
-            .map_err(|error| Failure::usage(format!("the writes are no JSON: {error}"), hint))?,
+    let refused = |index: Option<usize>, error: &serde_json::Error| {
+        let place = index.map_or("the batch".to_owned(), |index| format!("write {}", index + 1));
+        Failure::usage(format!("{place}: {error}"), hint)
     };
-    let writes = (1..).zip(writes).map(|(place, write)| {
-        serde_json::from_value(write).map_err(|error| Failure::usage(format!("write {place}: {error}"), hint))
-    });
-    writes.collect()
+    let located = |error: serde_path_to_error::Error<serde_json::Error>| {
+        let index =
+            error.path().iter().find_map(|step| if let Segment::Seq { index } = step { Some(*index) } else { None });
+        refused(index, error.inner())
+    };
+    let json = || serde_json::Deserializer::from_str(text);
+    // This pass only finds the form: a `Value` keeps the last of two fields with the same name.
+    let documents = json().into_iter().collect::<Result<Vec<serde_json::Value>, _>>();
+    let documents = documents.map_err(|error| Failure::usage(format!("the writes are no JSON: {error}"), hint))?;
+    let writes: Vec<Object<BatchWrite>> = match &documents[..] {
+        [list] if list.is_array() => serde_path_to_error::deserialize(&mut json()).map_err(located)?,
+        [body] if body.get("writes").is_some() => {
+            serde_path_to_error::deserialize::<_, Body>(&mut json()).map_err(located)?.writes
+        }
+        _ => {
+            let writes = json().into_iter().enumerate();
+            writes
+                .map(|(index, write)| write.map_err(|error| refused(Some(index), &error)))
+                .collect::<Result<_, _>>()?
+        }
+    };
+    Ok(writes.into_iter().map(|Object(write)| write).collect())
 }
 
 #[derive(Args)]
@@ -184,5 +200,19 @@ mod tests {
         let refused = |text: &str| parse(text).unwrap_err().to_string();
         assert!(refused("[").contains("no JSON"));
         assert!(refused(&format!("[{write},{{\"op\":\"set\",\"ttl\":5}}]")).contains("write 2: unknown field `ttl`"));
+    }
+
+    #[test]
+    fn no_part_of_a_batch_is_dropped() {
+        for (text, expected) in [
+            (r#"{"writes":[{"op":"delete","key":"a"}],"if_revision":3}"#, "the batch: unknown field `if_revision`"),
+            (r#"{"writes":[{"op":"delete","key":"a"}],"writes":[]}"#, "the batch: duplicate field `writes`"),
+            (r#"[{"op":"delete","key":"a","key":"b"}]"#, "write 1: duplicate field `key`"),
+            (r#"{"op":"check"} {"if_value":"a","if_value":"b"}"#, "write 2: duplicate field `if_value`"),
+            (r#"[["delete","a"]]"#, "write 1: invalid type: sequence"),
+        ] {
+            let error = parse(text).unwrap_err().to_string();
+            assert!(error.starts_with(expected), "{error}");
+        }
     }
 }

@@ -132,3 +132,17 @@ fn lock_runs_a_command_that_nobody_else_runs() {
     insic.run(&["lock", "report"]).is(2, "");
     insic.run(&["lock", "report", "--ttl", "5ms", "--", "true"]).is(2, "");
 }
+
+#[test]
+fn import_sends_every_column_that_it_knows_and_warns_of_the_others() {
+    let server = Server::of_this_release([Reply::json(200, r#"{"revision":1,"results":[{"revision":1}]}"#)]);
+    let insic = Insic::of(&server);
+    insic.pipe(b"", &["import", "-"]).is(0, "0 keys imported\n");
+    insic.pipe(b"key,value\na,\"1\nb,2\n", &["import", "-"]).is(2, "").says("line 2: a quotation mark is never closed");
+    insic.pipe(b"key;value\r\ncaf\xe9;1\r\n", &["import", "-"]).is(2, "").says("line 2").says("WINDOWS-1252");
+    assert!(server.requests().is_empty());
+    let run = insic.pipe(b"key,value_base64,ttl_ms,owner\na,/wA=,600000,ada\n", &["import", "-"]);
+    run.is(0, "1 keys imported\n").says("warning: line 2: column `owner` was not imported");
+    let sent = &server.requests()[0].body;
+    assert!(sent.starts_with(r#"{"writes":[{"op":"set","key":"a","value_base64":"/wA=","ttl_ms":"#), "{sent}");
+}
