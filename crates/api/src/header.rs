@@ -14,7 +14,7 @@ pub const FAILED_WRITE: &str = "x-insidb-failed-write";
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// `true` where the answer is the one that the request got the first time.
 pub const IDEMPOTENT_REPLAYED: &str = "idempotent-replayed";
-/// Names of the body's fields that the route does not know, and has ignored.
+/// Names of the body's fields, URL parameters and conditional headers that the route has ignored.
 pub const IGNORED_FIELDS: &str = "x-insidb-ignored-fields";
 /// The request's id, on every answer and in the log.
 pub const REQUEST_ID: &str = "x-request-id";

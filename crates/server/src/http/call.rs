@@ -66,7 +66,7 @@ impl<'a> Call<'a> {
     /// See [`json::parse`].
     pub(crate) async fn parse<T: DeserializeOwned + Send + 'static>(&mut self, text: String) -> Result<T, Error> {
         let (body, ignored) = self.app.long_texts.work(text.len(), move || json::parse(&text)).await?;
-        if ignored.is_some() {
+        if !ignored.is_empty() {
             self.payload.note_ignored(ignored);
         }
         Ok(body)

@@ -6,7 +6,7 @@
 //! 3. The routing table must have its path (404) and its method (405, or 501 for a method that HTTP does not have).
 //! 4. Its caller is checked: the API key (401, 403), what the caller's scope has in flight already (503), and its rate
 //!    limit (429). Up to here no byte of the body is read, and no store is asked.
-//! 5. The handler runs. A panic in it becomes a 500.
+//! 5. The names of its URL's parameters are checked (400), and the handler runs. A panic in it becomes a 500.
 //! 6. The rest of the body is read, the common headers are added, and the request is logged and counted.
 //!
 //! A request that its connection refuses passes 1 and 6 alone, so that its answer keeps the same contract.
@@ -41,7 +41,7 @@ use crate::{
         in_flight::Reservation,
         layers::request_log::RequestEvent,
         path::Path,
-        request::{body::Payload, id::RequestId},
+        request::{body::Payload, id::RequestId, parameters},
         routes::{Class, Permission, standard_method},
     },
     service,
@@ -72,8 +72,8 @@ pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission,
     if !payload.settle().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    if let Some(fields) = payload.ignored_fields() {
-        response.headers_mut().insert(IGNORED_FIELDS.clone(), fields.clone());
+    if let Some(ignored) = payload.ignored() {
+        response.headers_mut().insert(IGNORED_FIELDS.clone(), ignored.header());
     }
     finish(app, class, &id, &parts.method, &mut response);
     event.record(&payload, &response);
@@ -134,6 +134,9 @@ async fn walk(
     }
     if row.class != Class::System {
         known.take_token(boottime_ns(&*app.env))?;
+    }
+    if let Some(query) = parts.uri.query() {
+        parameters::check(query, row.operation, payload)?;
     }
     let call = Call { app, uri: &parts.uri, headers: &parts.headers, payload, audit: event.audit.as_deref_mut() };
     operate(row.operation, KnownCall { call, known }).await

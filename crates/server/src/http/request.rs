@@ -3,7 +3,8 @@
 pub(crate) mod body;
 pub(crate) mod id;
 pub(crate) mod idempotency;
-mod ignored;
+pub(crate) mod ignored;
 pub(crate) mod json;
+pub(crate) mod parameters;
 pub(crate) mod precondition;
 pub(crate) mod query;

@@ -15,6 +15,7 @@ mod keys;
 mod late_body;
 mod many;
 mod operators;
+mod parameters;
 mod plain;
 mod requests;
 mod room;

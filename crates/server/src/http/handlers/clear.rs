@@ -11,7 +11,7 @@ use super::{
     write::{add_replay, write_many},
 };
 use crate::{
-    http::{KnownCall, error::Error, response::json::json},
+    http::{KnownCall, error::Error, request::query::agree, response::json::json},
     service::{Consistency, permit},
 };
 
@@ -22,13 +22,14 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     if prefix.is_empty() {
         return Err(Error::invalid("Field `prefix` must not be empty"));
     }
+    let up_to_revision = agree("up_to_revision", call.call.query()?.number("up_to_revision")?, body.up_to_revision)?;
     let app = call.call.app;
     let reader = app.service.reader(keyspace, Consistency::Linearizable, call.call.deadline()).await?;
     call.renew_caller()?;
     permit(call.known.caller.rights.may_write(prefix.as_bytes()))?;
     let scope = call.known.scope();
     let now = reader.revision(scope)?;
-    let revision = body.up_to_revision.map_or(now, |revision| revision.min(now));
+    let revision = up_to_revision.map_or(now, |revision| revision.min(now));
     let permit = app.scans.acquire().await.expect("the semaphore is never closed");
     let doomed = env::blocking(&*app.env, move || reader.doomed(scope, prefix, revision)).await?;
     drop(permit);

@@ -14,7 +14,11 @@ use state::{
 };
 
 use crate::{
-    http::{Call, error::Error},
+    http::{
+        Call,
+        error::Error,
+        request::query::{Query, agree},
+    },
     service,
 };
 
@@ -83,6 +87,26 @@ pub(super) fn parse(
         },
         _ => Err(Error::invalid("Field `op` is not known")),
     }
+}
+
+/// Adds the conditions and the time to live in a URL to the fields of its body. Parameters that the route does not take
+/// have been [refused](crate::http::request::parameters) already.
+///
+/// # Errors
+/// 400 when a parameter is malformed, or differs from the field of the same name.
+pub(super) fn add_parameters(query: &Query<'_>, fields: &mut BatchWrite) -> Result<(), Error> {
+    fields.ttl_ms = agree("ttl_ms", query.number("ttl_ms")?.map(Some), fields.ttl_ms)?;
+    fields.keep_ttl = agree("keep_ttl", query.truth("keep_ttl")?, fields.keep_ttl)?;
+    fields.if_revision = agree("if_revision", query.number("if_revision")?, fields.if_revision)?;
+    for (name, field) in [
+        ("if_value", &mut fields.if_value),
+        ("if_value_base64", &mut fields.if_value_base64),
+        ("old_value", &mut fields.old_value),
+        ("old_value_base64", &mut fields.old_value_base64),
+    ] {
+        *field = agree(name, query.text(name)?.map(str::to_owned), field.take())?;
+    }
+    Ok(())
 }
 
 /// A field that must be there.

@@ -72,7 +72,6 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> 
 /// `GET /{store}/raw`: the value as it is.
 pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let query = call.call.query()?;
-    query.only(&["key", "consistency"])?;
     let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
     let found = find(&mut call, keyspace, consistency(&query)?, &key).await?;
     // Afterwards, so that nothing has to be kept meanwhile.

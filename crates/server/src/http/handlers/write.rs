@@ -8,7 +8,7 @@ use axum::{
     body::Body,
     http::{
         HeaderMap, HeaderName, HeaderValue, StatusCode,
-        header::{CONTENT_RANGE, ETAG},
+        header::{CONTENT_RANGE, ETAG, IF_MATCH, IF_NONE_MATCH},
     },
     response::Response,
 };
@@ -70,8 +70,8 @@ async fn by_body<B>(mut call: KnownCall<'_>, keyspace: Keyspace, op: Op) -> Resu
 where
     B: DeserializeOwned + Into<BatchWrite> + Send + 'static,
 {
-    let fields: BatchWrite = call.call.json::<B>().await?.into();
-    let precondition = precondition(&call.call, fields.key.as_deref())?;
+    let mut fields: BatchWrite = call.call.json::<B>().await?.into();
+    let precondition = read_url(&mut call.call, &mut fields)?;
     let write = fields::parse(&call.call, keyspace, op, fields, precondition.clone())?;
     let written = write_one(&mut call, keyspace, write, false).await;
     respond(&call, op, written, precondition.is_some())
@@ -84,7 +84,7 @@ pub(crate) async fn delete(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resul
     // With a key in the URL, the body need not repeat it. What the body says must still be well formed.
     let body = if has_body { call.call.parse::<Delete>(text).await? } else { Delete::default() };
     let mut fields = BatchWrite::from(body);
-    let precondition = precondition(&call.call, fields.key.as_deref())?;
+    let precondition = read_url(&mut call.call, &mut fields)?;
     if fields.key.is_none() {
         let in_query = call.call.query()?.text("key")?.map(str::to_owned);
         fields.key = Some(in_query.ok_or_else(|| if has_body { Error::missing_field("key") } else { missing_key() })?);
@@ -100,7 +100,6 @@ pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
         return Err(Error::invalid("A value is replaced as a whole: send it without Content-Range"));
     }
     let query = call.call.query()?;
-    query.only(&["key", "ttl_ms", "keep_ttl"])?;
     let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
     let expiry = expiry(query.number("ttl_ms")?, query.truth("keep_ttl")?)?;
     let precondition = Precondition::parse(call.call.headers)?.map(Precondition::into_condition);
@@ -118,7 +117,6 @@ pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
 /// `DELETE /{store}/raw`.
 pub(crate) async fn delete_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let query = call.call.query()?;
-    query.only(&["key"])?;
     let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
     let precondition = Precondition::parse(call.call.headers)?.map(Precondition::into_condition);
     let write = Write::Delete { key, condition: precondition.clone().unwrap_or(Condition::Always) };
@@ -128,17 +126,30 @@ pub(crate) async fn delete_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> R
     Ok(response)
 }
 
-/// What the headers ask of the key, which the URL must name for that. Where the body names it too, the two must agree.
-fn precondition(call: &Call<'_>, in_body: Option<&str>) -> Result<Option<Condition>, Error> {
-    if call.uri.query().is_none() {
-        return Ok(None);
+/// Adds the URL's conditions and time to live to the body's fields. Returns the condition of the headers, which applies only
+/// if the URL names the key.
+fn read_url(call: &mut Call<'_>, fields: &mut BatchWrite) -> Result<Option<Condition>, Error> {
+    if call.uri.query().is_some() {
+        let query = call.query()?;
+        fields::add_parameters(&query, fields)?;
+        if let Some(key) = query.text("key")? {
+            agree("key", Some(key), fields.key.as_deref())?;
+            return Ok(Precondition::parse(call.headers)?.map(Precondition::into_condition));
+        }
     }
-    let query = call.query()?;
-    let in_query = query.text("key")?;
-    agree("key", in_query, in_body)?;
-    match in_query {
-        Some(_) => Ok(Precondition::parse(call.headers)?.map(Precondition::into_condition)),
-        None => Ok(None),
+    ignore_preconditions(call);
+    Ok(None)
+}
+
+/// Names `If-Match` and `If-None-Match` as ignored, for a request whose URL names no key.
+fn ignore_preconditions(call: &mut Call<'_>) {
+    // Requests have few headers: going through them costs less than hashing two names.
+    for name in call.headers.keys() {
+        if name == IF_MATCH {
+            call.payload.note_ignored(["If-Match"]);
+        } else if name == IF_NONE_MATCH {
+            call.payload.note_ignored(["If-None-Match"]);
+        }
     }
 }
 
@@ -175,6 +186,7 @@ pub(super) async fn write_many(
     writes: Vec<Write>,
     may_come_again: bool,
 ) -> Result<Transacted, Error> {
+    ignore_preconditions(&mut call.call);
     let once = if may_come_again { idempotency::once(call.call.headers, &writes)? } else { None };
     let service = &call.call.app.service;
     let store = service.store(keyspace)?;

@@ -76,7 +76,8 @@ impl<'a> RequestEvent<'a> {
         let method = standard_method(&self.parts.method).unwrap_or("other");
         let route = self.path.map_or("unknown", Path::text);
         let bytes_in = payload.bytes_read();
-        let ignored_fields = payload.ignored_fields().and_then(|fields| fields.to_str().ok());
+        let ignored_fields = payload.ignored().and_then(|ignored| ignored.loggable());
+        let ignored_fields = ignored_fields.as_deref();
         let bytes_out = response.body().size_hint().exact();
         let duration_us = micros(took);
         let caller = self.caller.as_ref().map(tracing::field::display);

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 use axum::{
     body::Body,
     http::{
-        HeaderMap, HeaderValue,
+        HeaderMap,
         header::{CONTENT_ENCODING, EXPECT, TRANSFER_ENCODING},
     },
 };
@@ -22,6 +22,7 @@ use hyper::body::Body as _;
 use state::kv;
 use tokio::time::{Instant, timeout_at};
 
+use super::ignored::Ignored;
 use crate::http::{
     error::Error,
     in_flight::{Pool, Reservation, ScopeInFlight},
@@ -65,7 +66,7 @@ pub(crate) struct Payload {
     progress: Progress,
     reservation: Reservation,
     bytes_read: u64,
-    ignored_fields: Option<Box<HeaderValue>>,
+    ignored: Option<Box<Ignored>>,
 }
 
 /// How far a body has been read.
@@ -96,7 +97,7 @@ impl Payload {
             progress: Progress::Untouched,
             reservation: Reservation::new(pool, None),
             bytes_read: 0,
-            ignored_fields: None,
+            ignored: None,
         }
     }
 
@@ -105,14 +106,21 @@ impl Payload {
         self.reservation.charge_to(scope_in_flight)
     }
 
-    /// The names of the fields that the route has ignored, for a header.
-    pub(crate) fn ignored_fields(&self) -> Option<&HeaderValue> {
-        self.ignored_fields.as_deref()
+    /// The names that the route has ignored, if any.
+    pub(crate) fn ignored(&self) -> Option<&Ignored> {
+        self.ignored.as_deref()
     }
 
-    /// Notes what [`parse`](super::json::parse) has found.
-    pub(crate) fn note_ignored(&mut self, fields: Option<HeaderValue>) {
-        self.ignored_fields = fields.map(Box::new);
+    /// Notes fields of the body, or headers, that the route ignores.
+    pub(crate) fn note_ignored(&mut self, names: impl IntoIterator<Item = impl AsRef<str>>) {
+        for name in names {
+            self.ignored.get_or_insert_default().add_field(name.as_ref());
+        }
+    }
+
+    /// Notes a URL parameter that the route ignores.
+    pub(super) fn note_ignored_parameter(&mut self, name: &str) {
+        self.ignored.get_or_insert_default().add_parameter(name);
     }
 
     /// How many bytes have been read.

@@ -1,5 +1,5 @@
-//! Fields of a body that its route does not know. They are ignored, as they always were, but named in the answer: who sends
-//! `ttl` or `expires_in` wanted something.
+//! Fields and parameters that a route does not know. They are ignored, and the answer names them: a client that sends `ttl`
+//! or `expires_in` expects an effect.
 
 use std::{cell::Cell, fmt, marker::PhantomData};
 
@@ -16,6 +16,39 @@ const NAMES_MAX: usize = 8;
 const NAME_LENGTH_MAX: usize = 64;
 /// A name is the client's text. In a header only these characters stand for themselves.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
+
+/// The names that a request's answer reports as ignored.
+#[derive(Debug, Default)]
+pub(crate) struct Ignored {
+    names: Vec<String>,
+    /// How many of the first names are parameters.
+    parameters: usize,
+}
+
+impl Ignored {
+    pub(super) fn add_field(&mut self, name: &str) {
+        if self.names.len() < NAMES_MAX {
+            let name: String = name.chars().take(NAME_LENGTH_MAX).collect();
+            self.names.push(utf8_percent_encode(&name, ESCAPED).to_string());
+        }
+    }
+
+    /// Parameters are added before any field.
+    pub(super) fn add_parameter(&mut self, name: &str) {
+        self.add_field(name);
+        self.parameters = self.names.len();
+    }
+
+    /// All names, for the answer.
+    pub(crate) fn header(&self) -> HeaderValue {
+        HeaderValue::from_str(&self.names.join(", ")).expect("the names are percent-encoded")
+    }
+
+    /// The names for the log. Parameters are left out: in `?key=a&b`, the name `b` may be the rest of a stored key.
+    pub(crate) fn loggable(&self) -> Option<String> {
+        Some(self.names[self.parameters..].join(", ")).filter(|names| !names.is_empty())
+    }
+}
 
 /// An object, and whether it had fields that were ignored. That costs nothing where there are none.
 pub(super) struct Noted<T> {
@@ -68,19 +101,17 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Fields<'_, A> {
     }
 }
 
-/// The names of the fields that are ignored where `text` is taken as a `T`, for a header. Those inside of other fields are
+/// The names of the fields that are ignored where `text` is taken as a `T`. Those inside of other fields are
 /// found too.
-pub(super) fn names<T: DeserializeOwned>(text: &str) -> Option<HeaderValue> {
+pub(super) fn names<T: DeserializeOwned>(text: &str) -> Vec<String> {
     let mut names = Vec::new();
     let mut note = |path: serde_ignored::Path<'_>| {
         if names.len() < NAMES_MAX {
-            let name: String = path.to_string().chars().take(NAME_LENGTH_MAX).collect();
-            names.push(utf8_percent_encode(&name, ESCAPED).to_string());
+            names.push(path.to_string());
         }
     };
     let mut json = serde_json::Deserializer::from_str(text);
-    serde_ignored::deserialize::<_, _, T>(&mut json, &mut note).ok()?;
-    if names.is_empty() { None } else { HeaderValue::from_str(&names.join(", ")).ok() }
+    if serde_ignored::deserialize::<_, _, T>(&mut json, &mut note).is_ok() { names } else { Vec::new() }
 }
 
 #[cfg(test)]
@@ -97,10 +128,20 @@ mod tests {
         let text = r#"{"key":"a","ttl":5,"value":"b","expires in":{"ttl_ms":5}}"#;
         assert!(noted(text).has_ignored);
         assert_eq!(noted(text).body.value.as_deref(), Some("b"));
-        assert_eq!(names::<Set>(text).unwrap(), "ttl, expires%20in");
-        assert_eq!(names::<Set>(r#"{"a\r\nX: y":1}"#).unwrap(), "a%0D%0AX%3A%20y");
+        assert_eq!(names::<Set>(text), ["ttl", "expires in"]);
         let nested = r#"{"key_uuid":"a","limits":{"byte_on_disk":5}}"#;
-        assert_eq!(names::<SetLimits>(nested).unwrap(), "limits.byte_on_disk");
-        assert_eq!(names::<SetLimits>(r#"{"limits":{"bytes_on_disk":5}}"#), None);
+        assert_eq!(names::<SetLimits>(nested), ["limits.byte_on_disk"]);
+        assert!(names::<SetLimits>(r#"{"limits":{"bytes_on_disk":5}}"#).is_empty());
+    }
+
+    #[test]
+    fn the_header_is_escaped_and_bounded() {
+        let mut ignored = Ignored::default();
+        ["expires in", "a\r\nX: y", &"n".repeat(99)]
+            .into_iter()
+            .chain(["x"; 9])
+            .for_each(|name| ignored.add_field(name));
+        let expected = format!("expires%20in, a%0D%0AX%3A%20y, {}, x, x, x, x, x", "n".repeat(64));
+        assert_eq!(ignored.header(), expected);
     }
 }

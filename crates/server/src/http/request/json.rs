@@ -1,7 +1,6 @@
 //! Reads a body's text as JSON, and names the field that is wrong.
 
 use api::request::Object;
-use axum::http::HeaderValue;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::ignored::{self, Noted};
@@ -11,9 +10,9 @@ use crate::http::error::Error;
 ///
 /// # Errors
 /// 400, which names the field, and never repeats what the client sent.
-pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<(T, Option<HeaderValue>), Error> {
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), Error> {
     match serde_json::from_str::<Noted<T>>(text) {
-        Ok(Noted { body, has_ignored }) => Ok((body, if has_ignored { ignored::names::<T>(text) } else { None })),
+        Ok(Noted { body, has_ignored }) => Ok((body, if has_ignored { ignored::names::<T>(text) } else { Vec::new() })),
         Err(error) => Err(explain::<T>(text, &error)),
     }
 }
@@ -22,7 +21,7 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<(T, Option<Header
 ///
 /// # Errors
 /// As [`parse`].
-pub(crate) fn parse_nested<T: DeserializeOwned>(text: &str) -> Result<(T, Option<HeaderValue>), Error> {
+pub(crate) fn parse_nested<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), Error> {
     parse::<T>(text).map(|(body, _)| (body, ignored::names::<T>(text)))
 }
 

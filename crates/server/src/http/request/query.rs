@@ -4,12 +4,9 @@ use std::{borrow::Cow, str::FromStr};
 
 use percent_encoding::percent_decode_str;
 
-use crate::http::{
-    error::Error,
-    request::json::{expected_number, nearest},
-};
+use crate::http::{error::Error, request::json::expected_number};
 
-/// A request's parameters, decoded. Unknown ones are there and never asked for.
+/// A request's parameters, decoded. [`parameters::check`](super::parameters::check) deals with unknown ones.
 #[derive(Debug, Default)]
 pub(crate) struct Query<'a> {
     pairs: Vec<(Cow<'a, str>, Cow<'a, str>)>,
@@ -44,15 +41,6 @@ impl<'a> Query<'a> {
             Some(_) => Err(Error::invalid(format!("Parameter `{name}` is given twice"))),
             None => Ok(value),
         }
-    }
-
-    /// Refuses parameters that the route does not know. For routes that always did.
-    ///
-    /// # Errors
-    /// 400 with the name that is nearest.
-    pub(crate) fn only(&self, known: &[&str]) -> Result<(), Error> {
-        let Some((unknown, _)) = self.pairs.iter().find(|(name, _)| !known.contains(&&**name)) else { return Ok(()) };
-        Err(Error::invalid(format!("A parameter is not known here: did you mean `{}`?", nearest(unknown, known))))
     }
 
     /// The parameter's value as true or false, when it is there.
