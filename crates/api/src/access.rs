@@ -106,6 +106,20 @@ request! {
     }
 }
 request! {
+    /// Changes when an API key expires.
+    SetExpiry {
+        /// The key's text.
+        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+        key: Option<String>,
+        /// The key's public id, or its name.
+        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+        key_uuid: Option<String>,
+        /// The new expiry, as RFC 3339; `null` for never. The field is required.
+        #[serde(deserialize_with = "Option::deserialize")]
+        expires_at: Option<String>,
+    }
+}
+request! {
     /// Makes an operator's key.
     CreateOperator {
         /// A name that no other operator has.

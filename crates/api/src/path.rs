@@ -49,6 +49,8 @@ pub const ADMIN_CREATE: &str = "/admin/api/create";
 pub const ADMIN_DELETE: &str = "/admin/api/delete";
 /// Gives an API key a new secret.
 pub const ADMIN_ROTATE: &str = "/admin/api/rotate";
+/// Changes when an API key expires.
+pub const ADMIN_EXPIRY: &str = "/admin/api/expiry";
 /// Changes a key's rights.
 pub const ADMIN_RIGHTS_SET: &str = "/admin/rights/set";
 /// What a key and its aliases may do.

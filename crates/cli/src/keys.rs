@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use insidb_client::{ApiKey, Client, access, response};
+use insidb_client::{Admin, ApiKey, Client, access, response};
 use text::duration;
 
 use crate::args::is_secret;
@@ -24,6 +24,8 @@ pub(crate) enum Command {
         /// When it stops being valid, as RFC 3339: 2030-12-31T00:00:00Z
         #[arg(long, value_name = "TIME")]
         expires_at: Option<String>,
+        #[command(flatten)]
+        once: Once,
     },
 
     /// Delete an API key, its aliases and all its data
@@ -39,6 +41,17 @@ pub(crate) enum Command {
         /// Delete its aliases too: whoever had a leaked key may have made some
         #[arg(long)]
         delete_aliases: bool,
+        #[command(flatten)]
+        once: Once,
+    },
+
+    /// Change when an API key expires; an expired key works again, with its data
+    Expiry {
+        #[command(flatten)]
+        which: Which,
+        /// The new expiry, as RFC 3339: 2030-12-31T00:00:00Z; or `never`
+        #[arg(value_name = "TIME|never")]
+        expires_at: String,
     },
 
     /// Show what an API key and its aliases may do; with options, replace the key's rights
@@ -57,6 +70,28 @@ pub(crate) enum Command {
 
     /// Show one API key
     Show(Show),
+}
+
+/// Makes a command that prints a new secret safe to repeat.
+#[derive(Args)]
+pub(crate) struct Once {
+    /// A random text, such as a UUID. Repeated with the same text within ten minutes, the command prints the same secret
+    #[arg(long, value_name = "TEXT", value_parser = idempotency_key)]
+    idempotency_key: Option<String>,
+}
+
+impl Once {
+    pub(crate) fn apply(self, admin: Admin) -> Admin {
+        match self.idempotency_key {
+            Some(key) => admin.idempotency_key(key),
+            None => admin,
+        }
+    }
+}
+
+fn idempotency_key(text: &str) -> Result<String, &'static str> {
+    let is_valid = (1..=64).contains(&text.len()) && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+    if is_valid { Ok(text.to_owned()) } else { Err("it must have 1 to 64 printable ASCII characters") }
 }
 
 /// Names an API key.
@@ -92,16 +127,22 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let client = session.settings.client(&mut session.stdin)?;
     let Session { stdin, out, .. } = session;
     match command {
-        Command::Create { name, expires_at } => {
-            let created = client.admin().create_key(name, expires_at).await?;
+        Command::Create { name, expires_at, once } => {
+            let created = once.apply(client.admin()).create_key(name, expires_at).await?;
             print_created(&created, out)?;
         }
         Command::Delete(which) => {
             client.admin().delete_key(which.resolve(stdin)?).await?;
             out.ok()?;
         }
-        Command::Rotate { which, grace, delete_aliases } => {
-            print_rotated(&client.admin().rotate_key(which.resolve(stdin)?, grace, delete_aliases).await?, out)?;
+        Command::Rotate { which, grace, delete_aliases, once } => {
+            let admin = once.apply(client.admin());
+            print_rotated(&admin.rotate_key(which.resolve(stdin)?, grace, delete_aliases).await?, out)?;
+        }
+        Command::Expiry { which, expires_at } => {
+            let expires_at = (!expires_at.eq_ignore_ascii_case("never")).then_some(expires_at);
+            client.admin().set_key_expiry(which.resolve(stdin)?, expires_at).await?;
+            out.ok()?;
         }
         Command::Rights { which, restriction, all } => {
             let key = which.resolve(stdin)?;

@@ -4,6 +4,7 @@ use clap::{Subcommand, ValueEnum};
 use insidb_client::access::{self, Operator};
 
 use crate::failure::{Exit, Failure};
+use crate::keys::Once;
 use crate::session::Session;
 
 #[derive(Subcommand)]
@@ -18,6 +19,8 @@ pub(crate) enum Command {
         /// When the key stops being valid, as RFC 3339: 2030-12-31T00:00:00Z
         #[arg(long, value_name = "TIME")]
         expires_at: Option<String>,
+        #[command(flatten)]
+        once: Once,
     },
 
     /// Delete an operator's key; needs the root key
@@ -42,12 +45,12 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let admin = session.settings.client(&mut session.stdin)?.admin();
     let out = &mut session.out;
     match command {
-        Command::Create { name, role, expires_at } => {
+        Command::Create { name, role, expires_at, once } => {
             let role = match role {
                 Role::Observer => access::Role::Observer,
                 Role::Admin => access::Role::Admin,
             };
-            let created = admin.create_operator(name, role, expires_at).await?;
+            let created = once.apply(admin).create_operator(name, role, expires_at).await?;
             if out.json { out.json(&created) } else { out.line(&created.key) }?;
             out.remark("The key is shown this once: keep it now.")?;
         }

@@ -14,6 +14,7 @@ use crate::error::Error;
 #[derive(Clone)]
 pub struct Admin {
     client: Client,
+    idempotency_key: Option<String>,
 }
 
 /// Names an API key.
@@ -41,7 +42,17 @@ impl ApiKey {
 
 impl Admin {
     pub(crate) fn new(client: Client) -> Self {
-        Self { client }
+        Self { client, idempotency_key: None }
+    }
+
+    /// Sets the idempotency key of [`Admin::create_key`], [`Admin::rotate_key`] and [`Admin::create_operator`]: 1 to 64
+    /// printable characters, such as a random UUID. A call that is repeated with the same key within ten minutes returns
+    /// the first secret and changes nothing.
+    ///
+    /// Without this, each call has a key of its own, which covers the retries within that call.
+    #[must_use]
+    pub fn idempotency_key(self, key: impl Into<String>) -> Self {
+        Self { idempotency_key: Some(key.into()), ..self }
     }
 
     /// Every node of the cluster, in both groups.
@@ -116,7 +127,7 @@ impl Admin {
         expires_at: Option<String>,
     ) -> Result<response::CreatedKey, Error> {
         let body = request::CreateKey { key_name: name.into(), expires_at };
-        self.client.read_json(&call(Effect::Write, path::ADMIN_CREATE).json(&body)).await
+        self.client.issue(call(Effect::Write, path::ADMIN_CREATE).json(&body), self.idempotency_key.clone()).await
     }
 
     /// Deletes an API key, its aliases and its data. It is dead on every node when this returns.
@@ -131,7 +142,7 @@ impl Admin {
     /// and rights stay, and so do the aliases unless `delete_aliases` is set.
     ///
     /// # Errors
-    /// `api_key_not_found`; see [`Error`].
+    /// `api_key_not_found`, `invalid_parameter` when the key has expired; see [`Error`].
     pub async fn rotate_key(
         &self,
         key: ApiKey,
@@ -142,7 +153,19 @@ impl Admin {
         (body.key, body.key_uuid) = key.parts();
         body.grace_ms = Some(u64::try_from(grace.as_millis()).unwrap_or(u64::MAX));
         body.delete_aliases = delete_aliases;
-        self.client.read_json(&call(Effect::Write, path::ADMIN_ROTATE).json(&body)).await
+        self.client.issue(call(Effect::Write, path::ADMIN_ROTATE).json(&body), self.idempotency_key.clone()).await
+    }
+
+    /// Sets when an API key and its aliases expire, as an RFC 3339 time. `None` means never. An expired key works again
+    /// once its expiry is in the future, and still has its data.
+    ///
+    /// # Errors
+    /// `api_key_not_found`, `invalid_parameter` when `expires_at` is not an RFC 3339 time; see [`Error`].
+    pub async fn set_key_expiry(&self, key: ApiKey, expires_at: Option<String>) -> Result<(), Error> {
+        let mut body = access::SetExpiry::default();
+        (body.key, body.key_uuid) = key.parts();
+        body.expires_at = expires_at;
+        self.client.send(&call(Effect::Write, path::ADMIN_EXPIRY).json(&body)).await.map(drop)
     }
 
     /// Says which keys an API key may read and write. Its aliases may do no more.
@@ -176,7 +199,7 @@ impl Admin {
     ) -> Result<access::CreatedOperator, Error> {
         let mut body = access::CreateOperator::default();
         (body.name, body.role, body.expires_at) = (name.into(), role, expires_at);
-        self.client.read_json(&call(Effect::Write, path::OPERATORS_CREATE).json(&body)).await
+        self.client.issue(call(Effect::Write, path::OPERATORS_CREATE).json(&body), self.idempotency_key.clone()).await
     }
 
     /// Ends an operator's key. Needs the root key.

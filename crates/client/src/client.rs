@@ -80,7 +80,7 @@ impl Client {
     /// `too_many_aliases` past 16, `alias_cannot_create` for an alias; see [`Error`].
     pub async fn create_alias(&self) -> Result<String, Error> {
         let call = Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_SET);
-        Ok(self.read_json::<response::Alias>(&call).await?.alias)
+        Ok(self.issue::<response::Alias>(call, None).await?.alias)
     }
 
     /// Makes an alias that may do only what `rights` allow.
@@ -88,7 +88,7 @@ impl Client {
     /// # Errors
     /// As [`Client::create_alias`].
     pub async fn grant_alias(&self, rights: &access::Rights) -> Result<access::GrantedAlias, Error> {
-        self.read_json(&Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_GRANT).json(rights)).await
+        self.issue(Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_GRANT).json(rights), None).await
     }
 
     /// What the caller and its aliases may do.
@@ -158,13 +158,28 @@ impl Client {
         if self.has_features().await { Ok(()) } else { Err(earlier_release()) }
     }
 
+    /// Sends a request that issues a secret. It is repeated after a lost answer only if the cluster is known to honour its
+    /// idempotency key, which is `given` or a new one.
+    pub(crate) async fn issue<T: DeserializeOwned>(&self, call: Call, given: Option<String>) -> Result<T, Error> {
+        let call = match (self.has_level(ISSUES_ONCE_LEVEL).await, given) {
+            (true, given) => call.once(given.unwrap_or_else(|| self.new_name())),
+            (false, Some(given)) => call.once(given).probe(),
+            (false, None) => call,
+        };
+        self.read_json(&call).await
+    }
+
     async fn has_features(&self) -> bool {
+        self.has_level(account::FEATURES_LEVEL).await
+    }
+
+    async fn has_level(&self, level: u32) -> bool {
         let ask = async {
             // Once: a write must not wait long for that.
             let call = Call::new(Listener::Public, Effect::Read, Method::GET, path::PING).probe();
             self.read_json::<account::Ping>(&call).await.ok()
         };
-        self.transport.once.has_features(ask).await
+        self.transport.once.has_level(level, ask).await
     }
 
     /// Sends, and takes the body as JSON.
@@ -180,6 +195,9 @@ impl Client {
         Ok(self.answer(call).await?.value)
     }
 }
+
+/// The feature level from which requests that issue a secret honour `Idempotency-Key`.
+const ISSUES_ONCE_LEVEL: u32 = 6;
 
 /// What a cluster of an earlier release would say, if it knew what it is asked.
 fn earlier_release() -> Error {

@@ -38,9 +38,9 @@ impl Default for Once {
 }
 
 impl Once {
-    /// Whether the cluster can do all that this release knows. `ask` is called when that is not known.
-    pub(crate) async fn has_features(&self, ask: impl Future<Output = Option<account::Ping>>) -> bool {
-        let knows = || self.level.load(Ordering::Relaxed) >= u64::from(account::FEATURES_LEVEL);
+    /// Whether the cluster has this feature level. `ask` is called when that is not known.
+    pub(crate) async fn has_level(&self, level: u32, ask: impl Future<Output = Option<account::Ping>>) -> bool {
+        let knows = || self.level.load(Ordering::Relaxed) >= u64::from(level);
         if knows() {
             return true;
         }

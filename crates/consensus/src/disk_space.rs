@@ -33,6 +33,7 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         Command::Registry(_) | Command::RaiseLevel(_) => true,
         Command::Data(_)
         | Command::Admin(_)
+        | Command::AdminOnce(_)
         | Command::Cleanup(_)
         | Command::Admitted(_)
         | Command::Fence(_)

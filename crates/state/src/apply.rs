@@ -9,6 +9,7 @@
 //!    an engine never holds an entry's change without its position, whatever it loses in a crash.
 
 mod admin;
+mod admin_once;
 mod cleanup;
 mod data;
 mod evict;
@@ -300,6 +301,11 @@ impl<'a, E: Engine> Applying<'a, E> {
             Command::Admin(admin) => {
                 let done = admin::apply(rows, keyspace, admin, self.next.time_unix_ms);
                 self.control_changed |= done.is_ok();
+                done
+            }
+            Command::AdminOnce(once) => {
+                let done = admin_once::apply(rows, keyspace, once, self.next.time_unix_ms);
+                self.control_changed |= matches!(done, Ok(Done::Accepted));
                 done
             }
             Command::Cleanup(cleanup) => cleanup::apply(rows, keyspace, cleanup),

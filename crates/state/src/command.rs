@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use self::{
-    admin::{Admin, KeyRef},
+    admin::{Admin, AdminOnce, KeyRef, Seed},
     write::{Condition, Expiry, Write},
 };
 use crate::{
@@ -63,6 +63,8 @@ pub enum Command {
     Guarded(Box<Guarded>),
     /// Notes that a scheduled backup was stored (`values` group only).
     NoteBackup(LastBackup),
+    /// A change that issues a secret, applied once however often it is sent (`values` group only).
+    AdminOnce(Box<AdminOnce>),
 }
 
 /// A tenant's write: all of `writes` or, when one is refused, none. Each write sees what those before it did, its quota
@@ -280,6 +282,7 @@ impl Command {
         match self {
             Self::Data(data) | Self::Admitted(Admitted { data, .. }) => data.conditional().is_some(),
             Self::Admin(_)
+            | Self::AdminOnce(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
             | Self::Fence(_)
@@ -306,6 +309,7 @@ impl Command {
             Self::Pipeline(pipeline) => Some(pipeline.data.scope),
             Self::Guarded(guarded) => Some(guarded.execute.data.scope),
             Self::Admin(_)
+            | Self::AdminOnce(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
             | Self::Fence(_)
@@ -338,6 +342,7 @@ impl Command {
                 let writes = &guarded.execute.data.writes;
                 OVERHEAD_BYTES + guarded.listing.weight_bytes() + writes.iter().map(Write::weight_bytes).sum::<usize>()
             }
+            Self::AdminOnce(once) => 2 * OVERHEAD_BYTES + once.admin.weight_bytes(),
             Self::Admin(admin) => OVERHEAD_BYTES + admin.weight_bytes(),
             Self::NoteBackup(_)
             | Self::Cleanup(_)

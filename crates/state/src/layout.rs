@@ -27,6 +27,7 @@
 //! | `15` | entity key's id | [`FormerSecret`] |
 //! | `16` | SHA-256 of an operator's key | [`Operator`] |
 //! | `17` | | [`LastBackup`](crate::command::LastBackup) |
+//! | `20` | period (8 bytes, big-endian), request's id (16 bytes) | [`AdminRecord`] |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The value
 //! of a record is a version byte, then postcard. The value of a client's value is described at [`encode_value`].
@@ -66,6 +67,7 @@ const TAG_RIGHTS: u8 = 0x14;
 const TAG_FORMER_SECRET: u8 = 0x15;
 const TAG_OPERATOR: u8 = 0x16;
 const TAG_LAST_BACKUP: u8 = 0x17;
+const TAG_ADMIN_RECORD: u8 = 0x20;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -300,6 +302,16 @@ pub(crate) fn rights_key(id: ApiKeyId) -> IdKey {
 /// The key of an entity's [`FormerSecret`].
 pub(crate) fn former_secret_key(id: ApiKeyId) -> IdKey {
     id_key(TAG_FORMER_SECRET, id.0.as_bytes())
+}
+
+/// The key of an [`AdminRecord`].
+pub(crate) fn admin_record_key(period: u64, request: RequestId) -> Vec<u8> {
+    [&[TAG_ADMIN_RECORD][..], &period.to_be_bytes(), &request.0].concat()
+}
+
+/// The [`AdminRecord`]s of all periods before this one.
+pub(crate) fn admin_records_before(period: u64) -> KeyRange {
+    KeyRange { end: Some(admin_record_key(period, RequestId([0; 16])).into()), ..KeyRange::prefix(&[TAG_ADMIN_RECORD]) }
 }
 
 fn id_key(tag: u8, id: &[u8; 16]) -> IdKey {

@@ -4,7 +4,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{NodeId, ScopeId};
+use crate::{
+    command::Seed,
+    ids::{NodeId, ScopeId},
+};
 
 /// The answer to one [`crate::command::Command`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,6 +133,8 @@ pub enum Done {
         /// Bytes of the keys and values that it removed.
         bytes: u64,
     },
+    /// An [`AdminOnce`](crate::command::AdminOnce) was applied before, with this seed. Nothing has changed.
+    Repeated(Seed),
 }
 
 /// A deterministic refusal: the command was applied and changed nothing.

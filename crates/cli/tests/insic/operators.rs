@@ -154,3 +154,37 @@ fn aliases() {
     insic.run(&["alias", "create"]).is(3, "").says("insic alias delete");
     assert_eq!(server.requests()[3].body, r#"{"alias":"a1"}"#);
 }
+
+#[test]
+fn the_expiry_of_a_key_is_set_and_removed() {
+    let server = Server::start(vec![Reply::json(200, ""); 2]);
+    let insic = Insic::of(&server);
+    insic.run(&["keys", "expiry", "shop", "2030-01-01T00:00:00Z"]).is(0, "");
+    insic.run(&["keys", "expiry", "shop", "never"]).is(0, "");
+    insic.run(&["keys", "expiry", "shop"]).is(2, "");
+    assert_eq!(server.lines(), ["POST /db/api/v1/admin/api/expiry"; 2]);
+    let bodies: Vec<_> = server.requests().into_iter().map(|request| request.body).collect();
+    assert_eq!(
+        bodies,
+        [r#"{"key_uuid":"shop","expires_at":"2030-01-01T00:00:00Z"}"#, r#"{"key_uuid":"shop","expires_at":null}"#]
+    );
+}
+
+/// An earlier release ignores the idempotency key, and a second rotation would end the secret in use.
+#[test]
+fn a_rotation_is_retried_only_where_its_idempotency_key_is_honoured() {
+    let rotated = Reply::json(200, r#"{"key":"insi_new","key_uuid":"u","former_expires_at":null,"aliases":[]}"#);
+    let keys = |server: &Server| -> Vec<_> {
+        server.requests().iter().map(|request| request.header("idempotency-key").map(str::to_owned)).collect()
+    };
+    let server = Server::of_this_release([Reply::HangUp, rotated.clone(), rotated.clone()]);
+    Insic::of(&server).run(&["keys", "rotate", "shop"]).is(0, "insi_new\n");
+    Insic::of(&server).run(&["keys", "rotate", "shop", "--idempotency-key", "mine"]).is(0, "insi_new\n");
+    let sent = keys(&server);
+    assert!(sent[0].is_some() && sent[0] == sent[1] && sent[2].as_deref() == Some("mine"), "{sent:?}");
+
+    let earlier = Server::start([Reply::HangUp, Reply::HangUp, rotated]);
+    Insic::of(&earlier).run(&["keys", "rotate", "shop"]).is(4, "");
+    Insic::of(&earlier).run(&["keys", "rotate", "shop", "--idempotency-key", "mine"]).is(4, "");
+    assert_eq!(keys(&earlier), [None, Some("mine".to_owned())]);
+}

@@ -119,7 +119,7 @@ impl Server {
     /// As [`Server::start`], of a cluster that can do all that this release knows.
     #[allow(dead_code, reason = "not all tests that share this file ask for it")]
     pub(crate) fn of_this_release(replies: impl IntoIterator<Item = Reply>) -> Self {
-        Self::start_at_level("http", replies, |stream| Box::new(stream), 3)
+        Self::start_at_level("http", replies, |stream| Box::new(stream), 6)
     }
 
     pub(crate) fn start_with(

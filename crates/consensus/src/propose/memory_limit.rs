@@ -50,6 +50,7 @@ impl MemoryLimit {
             Command::Pipeline(pipeline) => &pipeline.data,
             Command::Guarded(guarded) => &guarded.execute.data,
             Command::Admin(_)
+            | Command::AdminOnce(_)
             | Command::Cleanup(_)
             | Command::Registry(_)
             | Command::Fence(_)

@@ -14,6 +14,7 @@ use storage::View;
 
 use super::{
     caller::{address::Client, authentication::KnownCaller},
+    handlers::timestamp,
     routes::{Listener, Operation, Permission, Route},
 };
 use crate::{peer::message::Change, telemetry::AUDIT};
@@ -67,14 +68,26 @@ impl Audit {
             // Prefixes are parts of stored keys, which no log holds.
             Admin::CreateAlias { id, .. } | Admin::GrantAlias { id, .. } => (Some(id.to_string()), None),
             Admin::SetRights(key, _) => (id_of(key), None),
-            Admin::RotateKey { key, deletes_aliases, .. } => {
-                (id_of(key), Some(format!("delete_aliases: {deletes_aliases}")))
+            Admin::RotateKey { key, hash, deletes_aliases, .. } => {
+                // A repeated request may name the key by a secret that its first try has ended.
+                let id = id_of(key).or_else(|| id_of(&KeyRef::Hash(*hash)));
+                (id, Some(format!("delete_aliases: {deletes_aliases}")))
+            }
+            Admin::SetExpiry(key, at_unix_ms) => {
+                let expires_at = at_unix_ms.map_or_else(|| "never".to_owned(), timestamp::format);
+                (id_of(key), Some(format!("expires_at: {expires_at}")))
             }
             Admin::CreateOperator(_, operator) => {
                 (Some(operator.name.clone()), Some(format!("role: {:?}", operator.role)))
             }
             Admin::DeleteOperator(name) => (Some(name.clone()), None),
         };
+    }
+
+    /// Notes that the request repeated an earlier one, which made the change `first`.
+    pub(crate) fn note_replay(&mut self, first: &Admin, state: &Reader<impl View>) {
+        self.note_admin(first, state);
+        self.change = Some("none: the request was a replay".to_owned());
     }
 
     pub(crate) fn note_cluster(&mut self, change: &Change) {

@@ -140,12 +140,19 @@ impl KnownCall<'_> {
     /// # Errors
     /// As [`KnownCall::renew_caller`], and refusals of the state.
     pub(crate) async fn administer(&mut self, admin: Admin) -> Result<(), Error> {
-        let service = &self.call.app.service;
+        self.prepare_admin(&admin)?;
+        Ok(self.call.app.service.administer(admin, self.call.deadline()).await?)
+    }
+
+    /// Notes a change in the audit log and checks the caller again, before the change is proposed.
+    ///
+    /// # Errors
+    /// As [`KnownCall::renew_caller`].
+    pub(crate) fn prepare_admin(&mut self, admin: &Admin) -> Result<(), Error> {
         if let Some(audit) = &mut self.call.audit {
-            audit.note_admin(&admin, &service.values().local());
+            audit.note_admin(admin, &self.call.app.service.values().local());
         }
-        self.renew_caller()?;
-        Ok(service.administer(admin, self.call.deadline()).await?)
+        self.renew_caller()
     }
 
     /// Checks the caller again once the body has arrived. Meanwhile its API key may have been deleted, or its limits

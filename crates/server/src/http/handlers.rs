@@ -17,7 +17,8 @@ pub(crate) mod monitoring;
 pub(crate) mod operators;
 pub(crate) mod reload;
 pub(crate) mod rights;
-mod timestamp;
+mod secrets;
+pub(crate) mod timestamp;
 pub(crate) mod write;
 
 use axum::response::Response;
@@ -64,6 +65,7 @@ pub(crate) async fn operate(operation: Operation, call: KnownCall<'_>) -> Result
         Operation::AdminRightsSet => Box::pin(rights::admin_set(call)),
         Operation::AdminRightsGet => Box::pin(rights::admin_get(call)),
         Operation::AdminRotate => Box::pin(api_keys::admin_rotate(call)),
+        Operation::AdminExpiry => Box::pin(api_keys::admin_expiry(call)),
         Operation::OperatorsCreate => Box::pin(operators::create(call)),
         Operation::OperatorsDelete => Box::pin(operators::delete(call)),
         Operation::OperatorsList => Box::pin(operators::list(call)),

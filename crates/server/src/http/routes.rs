@@ -108,6 +108,7 @@ pub(crate) enum Operation {
     AdminCreate,
     AdminDelete,
     AdminRotate,
+    AdminExpiry,
     AdminRightsSet,
     AdminRightsGet,
     AdminLimitsSet,
@@ -229,6 +230,7 @@ fn system() -> Vec<Row> {
         (Method::POST, path::ADMIN_CREATE, Operation::AdminCreate),
         (Method::POST, path::ADMIN_DELETE, Operation::AdminDelete),
         (Method::POST, path::ADMIN_ROTATE, Operation::AdminRotate),
+        (Method::POST, path::ADMIN_EXPIRY, Operation::AdminExpiry),
         (Method::POST, path::ADMIN_RIGHTS_SET, Operation::AdminRightsSet),
         (Method::POST, path::ADMIN_RIGHTS_GET, Operation::AdminRightsGet),
         (Method::POST, path::ADMIN_LIMITS_SET, Operation::AdminLimitsSet),
@@ -332,6 +334,7 @@ fn attributes(operation: Operation) -> (Listener, Class, Permission) {
         Operation::AdminCreate
         | Operation::AdminDelete
         | Operation::AdminRotate
+        | Operation::AdminExpiry
         | Operation::AdminRightsSet
         | Operation::AdminLimitsSet
         | Operation::Backup

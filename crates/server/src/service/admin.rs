@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use state::{
     api_keys::LimitsPatch,
-    command::{Admin, Cleanup, Command, Fence, KeyRef},
+    command::{Admin, AdminOnce, Cleanup, Command, Fence, KeyRef, Once, Seed},
     ids::{Keyspace, ScopeId},
     outcome::{Done, Outcome},
 };
@@ -51,7 +51,7 @@ impl Takes {
             Admin::SetLimits(key, LimitsPatch { bytes_in_memory: Some(_), .. }) => Self::Part(key.clone()),
             // What may be evicted now may have to be refused then.
             Admin::SetCachePolicy(key, ..) => Self::Part(key.clone()),
-            Admin::SetRights(key, _) => Self::Part(key.clone()),
+            Admin::SetRights(key, _) | Admin::SetExpiry(key, _) => Self::Part(key.clone()),
             Admin::RotateKey { hash, .. } => Self::Part(KeyRef::Hash(*hash)),
             Admin::DeleteAlias { .. } => Self::Alias,
             Admin::DeleteKey(_) => Self::Scope,
@@ -64,10 +64,33 @@ impl Service {
     pub(crate) async fn administer(&self, admin: Admin, deadline: Instant) -> Result<(), Error> {
         self.await_level(admin.feature_level(), deadline).await?;
         let takes = Takes::of(&admin);
-        let done = match self.values().submit(Command::Admin(admin), deadline).await? {
-            Outcome::Done(done @ (Done::Accepted | Done::KeyDeleted { .. })) => done,
+        let done = self.commit_admin(Command::Admin(admin), deadline).await?;
+        self.enforce(takes, &done, deadline).await
+    }
+
+    /// As [`Service::administer`], for a change that is built from a seed and applied once per idempotency key. Returns the
+    /// seed of the first request if this one repeats it. The cluster must have the feature level of [`AdminOnce`].
+    pub(crate) async fn administer_once(
+        &self,
+        once: Once,
+        seed: Seed,
+        change: impl Fn(Seed) -> Admin,
+        deadline: Instant,
+    ) -> Result<Option<Seed>, Error> {
+        let command = Command::AdminOnce(Box::new(AdminOnce { once, seed, admin: change(seed) }));
+        let done = self.commit_admin(command, deadline).await?;
+        let first = if let Done::Repeated(first) = done { Some(first) } else { None };
+        // The first request may have ended before its change was in force, so a replay takes steps 2 and 3 too.
+        self.enforce(Takes::of(&change(first.unwrap_or(seed))), &done, deadline).await?;
+        Ok(first)
+    }
+
+    /// Step 1.
+    async fn commit_admin(&self, command: Command, deadline: Instant) -> Result<Done, Error> {
+        match self.values().submit(command, deadline).await? {
+            Outcome::Done(done @ (Done::Accepted | Done::KeyDeleted { .. } | Done::Repeated(_))) => Ok(done),
             Outcome::Refused(rejection) => {
-                return Err(Error::Refused { rejection, keyspace: Keyspace::Values, revision: None });
+                Err(Error::Refused { rejection, keyspace: Keyspace::Values, revision: None })
             }
             Outcome::Done(
                 done @ (Done::Purged { .. }
@@ -76,13 +99,17 @@ impl Service {
                 | Done::RegistryChanged
                 | Done::Expired { .. }
                 | Done::RoomMade { .. }),
-            ) => return Err(unexpected(&done)),
+            ) => Err(unexpected(&done)),
             Outcome::Data(_) | Outcome::Transaction(_) | Outcome::Executed(_) | Outcome::Pipeline(_) => {
-                return Err(Error::Internal("an admin command was answered as a write".to_owned()));
+                Err(Error::Internal("an admin command was answered as a write".to_owned()))
             }
-        };
+        }
+    }
+
+    /// Steps 2 and 3.
+    async fn enforce(&self, takes: Takes, done: &Done, deadline: Instant) -> Result<(), Error> {
         let control_index = self.await_in_force(deadline).await?;
-        let scope = match &done {
+        let scope = match done {
             Done::KeyDeleted { scope } => Some(*scope),
             _ => None,
         };

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{books::check_hashes, cluster::Cluster, wait_for};
+use crate::harness::{Client, books::check_hashes, cluster::Cluster, wait_for};
 
 /// A client that hears no answer asks another node under the same name. Every bump counts once.
 #[test]
@@ -34,6 +34,30 @@ fn a_request_counts_once_while_its_leader_is_killed() {
         cluster.await_whole();
     }
     check_hashes(&cluster);
+}
+
+#[test]
+fn every_node_answers_a_repeated_rotation_with_the_same_secret() {
+    let mut cluster = Cluster::start(3);
+    let (live, uuid) = cluster.create_key(0, "tenant");
+    let body = json!({"key_uuid": uuid}).to_string();
+    let rotate = |cluster: &Cluster, node: usize| {
+        wait_for("an answer", || {
+            let mut client = Client::connect(cluster.nodes[node].private).key(&cluster.root_key);
+            let answer = client.request_with("POST", "/admin/api/rotate", "Idempotency-Key: r\r\n", body.as_bytes());
+            (answer.status == 200).then(|| answer.json())
+        })
+    };
+    let leader = cluster.leader();
+    let first = rotate(&cluster, leader);
+    check_hashes(&cluster);
+    cluster.stop(leader);
+    for node in (0..3).filter(|node| *node != leader) {
+        assert_eq!(rotate(&cluster, node), first);
+        for secret in [&live, first["key"].as_str().unwrap()] {
+            wait_for("a valid secret", || (cluster.client(node, secret).get("/ping").status == 200).then_some(()));
+        }
+    }
 }
 
 /// What nodes read differs, and what they evict must not.

@@ -61,6 +61,7 @@ pub(crate) const PRIVATE: &[(&str, &str, &str)] = &[
     ("GET", "/admin/metrics/ops", ""),
     ("GET", "/admin/backup", ""),
     ("POST", "/admin/api/rotate", r#"{"key":"insi_none"}"#),
+    ("POST", "/admin/api/expiry", r#"{"key":"insi_none","expires_at":null}"#),
     ("POST", "/admin/rights/set", r#"{"key":"insi_none","rights":{"read":[""]}}"#),
     ("POST", "/admin/rights/get", r#"{"key":"insi_none"}"#),
     ("POST", "/admin/reload", ""),

@@ -62,6 +62,11 @@ pub(super) fn apply<T: Transaction>(
         }
         Admin::CreateOperator(hash, operator) => operators::create(rows, hash, operator),
         Admin::DeleteOperator(name) => operators::delete(rows, name),
+        Admin::SetExpiry(key, expires_at_unix_ms) => {
+            let (id, entity) = find_entity(rows, key)?;
+            rows.store(&layout::entity_key(id), &EntityRow { expires_at_unix_ms: *expires_at_unix_ms, ..entity })?;
+            Ok(Done::Accepted)
+        }
     }
 }
 

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Once;
 use crate::{
     api_keys::{Limits, LimitsPatch, Operator, WhenFull},
-    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
+    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     rights::Rights,
 };
@@ -86,6 +87,30 @@ pub enum Admin {
     CreateOperator(ApiKeyHash, Operator),
     /// Ends the operator of this name.
     DeleteOperator(String),
+    /// Sets when an entity key expires, in wall-clock milliseconds since the Unix epoch. `None` means never.
+    SetExpiry(KeyRef, Option<u64>),
+}
+
+/// A change that issues a secret, with the idempotency key of its request. Needs [`FEATURE_LEVEL_BULK`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdminOnce {
+    /// The request's idempotency key and fingerprint.
+    pub once: Once,
+    /// The seed that `admin` was built from. A repeated request is answered with the seed of the first.
+    pub seed: Seed,
+    /// The change.
+    pub admin: Admin,
+}
+
+/// The random bytes and the time that a proposer built a change from.
+///
+/// A seed is not a secret: deriving the issued secret also takes the caller's own secret, which is stored nowhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seed {
+    /// The random bytes.
+    pub nonce: [u8; 32],
+    /// The proposer's wall clock, in milliseconds since the Unix epoch.
+    pub unix_ms: u64,
 }
 
 impl Admin {
@@ -103,6 +128,7 @@ impl Admin {
             | Self::RotateKey { .. }
             | Self::CreateOperator(..)
             | Self::DeleteOperator(_) => FEATURE_LEVEL_ACCESS,
+            Self::SetExpiry(..) => FEATURE_LEVEL_BULK,
         }
     }
 
@@ -118,7 +144,8 @@ impl Admin {
             | Self::CreateAlias { .. }
             | Self::DeleteAlias { .. }
             | Self::SetCachePolicy(..)
-            | Self::RotateKey { .. } => 0,
+            | Self::RotateKey { .. }
+            | Self::SetExpiry(..) => 0,
         }
     }
 }

@@ -13,8 +13,8 @@ use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Expiry, Fence, Guarded,
-        KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Registry, Sighted, Transaction, Write,
+        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Expiry, Fence,
+        Guarded, KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Registry, Seed, Sighted, Transaction, Write,
     },
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
@@ -116,8 +116,12 @@ fn seeds() -> Vec<Vec<u8>> {
         Admin::SetRights(KeyRef::Id(entity), rights),
         Admin::CreateOperator(hash, operator),
         Admin::DeleteOperator("o".to_owned()),
+        Admin::SetExpiry(KeyRef::Id(entity), Some(9)),
     ];
-    let access = [create.clone()].into_iter().chain(access.map(Command::Admin)).collect();
+    let seed = Seed { nonce: [8; 32], unix_ms: 9 };
+    let repeated =
+        Command::AdminOnce(Box::new(AdminOnce { once: Once::new(b"r", &[]), seed, admin: access[0].clone() }));
+    let access = [create.clone(), repeated.clone(), repeated].into_iter().chain(access.map(Command::Admin)).collect();
     let ranges = vec![Range { prefix: b"a".into(), after: Vec::new(), last: Some(b"ab".into()) }];
     let guarded = Guarded {
         execute: Execute { data: root.clone(), control_index: 3, once: None, makes_room: false },

@@ -7,7 +7,7 @@ use super::{SCOPE_PREFIX_BYTES, damaged};
 use crate::{
     api_keys::{Operator, WhenFull},
     applied::Applied,
-    command::LastBackup,
+    command::{LastBackup, Seed},
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     outcome::{Fault, WriteOutcome},
     registry::RegistryState,
@@ -41,6 +41,16 @@ pub(crate) struct Credential {
 pub(crate) struct FormerSecret {
     pub(crate) hash: ApiKeyHash,
     pub(crate) until_unix_ms: u64,
+}
+
+/// The idempotency record of a change that issued a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AdminRecord {
+    /// See [`crate::command::Once`].
+    pub(crate) fingerprint: [u8; 16],
+    /// The state's time when the change was applied.
+    pub(crate) at_ms: u64,
+    pub(crate) seed: Seed,
 }
 
 /// An alias, found by its public id.
@@ -177,6 +187,9 @@ impl Record for Credential {
 }
 impl Record for AliasRow {
     const WHAT: &'static str = "an alias";
+}
+impl Record for AdminRecord {
+    const WHAT: &'static str = "the idempotency record of an admin request";
 }
 impl Record for FormerSecret {
     const WHAT: &'static str = "a former secret";

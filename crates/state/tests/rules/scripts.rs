@@ -11,8 +11,8 @@ use state::{
     api_keys::{Limits, LimitsPatch, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Fence, Guarded, KeyRef,
-        Once, Pipeline, Registry, Sighted, Transaction, Write,
+        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Fence, Guarded,
+        KeyRef, Once, Pipeline, Registry, Seed, Sighted, Transaction, Write,
     },
     ids::{ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Page, PageStart},
@@ -94,6 +94,7 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
             "set" | "setnx" | "cas" | "delete" | "bump" | "touch" | "write" | "transact" | "execute" | "pipeline"
             | "guarded" => self.data(&command.name, &mut args),
             "list" => self.list(&mut args),
+            "admin-records" => Ok(self.machine.engine().view().scan(KeyRange::prefix(&[0x20])).count().to_string()),
             "expire" => self.expire(&mut args),
             "seen" => {
                 let scope = scope(positional(&mut args)?);
@@ -108,7 +109,7 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
             "get" | "ls" | "usage" | "totals" | "rows" => self.query(&command.name, &mut args),
             "scope" | "quota" | "end" => self.tenant(&command.name, &mut args),
             "create-key" | "delete-key" | "set-limits" | "create-alias" | "delete-alias" | "grant" | "set-rights"
-            | "rotate" => self.admin(&command.name, &mut args),
+            | "rotate" | "set-expiry" => self.admin(&command.name, &mut args),
             "may" | "caller" | "entity" | "entity-by-alias" | "entities" | "deletions" => {
                 self.control_query(&command.name, &mut args)
             }
@@ -323,6 +324,7 @@ impl<H: Host> Runner<H> {
                 grace_until_unix_ms: args.take_key("until").map(str::parse).transpose()?,
                 deletes_aliases: args.take_key("aliases").is_some(),
             },
+            "set-expiry" => Admin::SetExpiry(key_ref(first), args.take_key("expires").map(str::parse).transpose()?),
             "delete-key" => Admin::DeleteKey(key_ref(first)),
             "set-limits" => {
                 let mut number = |name| args.take_key(name).map(str::parse).transpose();
@@ -345,9 +347,18 @@ impl<H: Host> Runner<H> {
             _ => Admin::DeleteAlias { owner: api_key(first), alias: key_ref(positional(args)?) },
         };
         let version = self.machine.shared().control_version();
-        let answer = self.apply(Command::Admin(admin))?;
+        let command = match args.take_key("once") {
+            Some(request) => {
+                let once = Once { fingerprint: *api_key(first).0.as_bytes(), ..Once::new(request.as_bytes(), &[]) };
+                let seed = Seed { nonce: [0; 32], unix_ms: self.time_unix_ms };
+                Command::AdminOnce(Box::new(AdminOnce { once, seed, admin }))
+            }
+            None => Command::Admin(admin),
+        };
+        let answer = self.apply(command)?;
         let changed = self.machine.shared().control_version() != version;
-        assert_eq!(changed, !answer.starts_with("refused"), "the control version follows the changes");
+        let is_change = !answer.starts_with("refused") && !answer.starts_with("Repeated");
+        assert_eq!(changed, is_change, "the control version follows the changes");
         Ok(answer)
     }
 

@@ -24,6 +24,7 @@ pub(crate) fn show_outcome(outcome: Outcome) -> String {
             }
         }
         Outcome::Done(Done::KeyDeleted { scope }) => format!("KeyDeleted {}", name_of(scope.0)),
+        Outcome::Done(Done::Repeated(seed)) => format!("Repeated from {}", seed.unix_ms),
         Outcome::Done(done) => format!("{done:?}"),
         Outcome::Refused(rejection) => format!("refused {rejection:?}"),
         Outcome::Executed(Executed { revision, is_replay, was_absent, result }) => {

@@ -279,7 +279,7 @@ pub(crate) fn hash_api_key(key: &str) -> ApiKeyHash {
 }
 
 /// The key's text in `Authorization: Bearer <key>` or `Authorization: <key>`.
-fn presented(headers: &HeaderMap) -> Result<&str, Error> {
+pub(crate) fn presented(headers: &HeaderMap) -> Result<&str, Error> {
     const BEARER: &str = "Bearer ";
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let value = values.next().ok_or(Error::Unauthorized(MISSING))?;

@@ -9,17 +9,17 @@ use axum::response::Response;
 use state::{
     applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
     command::Admin,
-    ids::ApiKeyId,
     outcome::Rejection,
     rights::Rights,
 };
 
 use super::{
-    api_keys::{Subject, id_or_hash, max_limits, new_api_key, new_id, subject_of},
+    api_keys::{Subject, id_or_hash, max_limits, subject_of},
     rights,
+    secrets::{Issued, issue},
 };
 use crate::{
-    http::{KnownCall, caller::authentication::hash_api_key, error::Error, response::json::json},
+    http::{KnownCall, error::Error, response::json::json},
     service,
 };
 
@@ -49,17 +49,18 @@ pub(crate) fn ping(call: &KnownCall<'_>) -> Result<Response, Error> {
 
 /// `/alias/set`.
 pub(crate) async fn alias_create(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let alias = make_alias(&mut call, Rights::All).await?.alias;
-    Ok(json(&response::Alias { alias }))
+    let issued = make_alias(&mut call, Rights::All).await?;
+    Ok(issued.respond(&response::Alias { alias: issued.secret.clone() }))
 }
 
 /// `POST /alias/grant`. It has a route of its own, because an earlier release would ignore rights in the body of the other.
 pub(crate) async fn alias_grant(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let rights = rights::parse(call.call.json().await?)?;
-    Ok(json(&make_alias(&mut call, rights).await?))
+    let issued = make_alias(&mut call, rights).await?;
+    Ok(issued.respond(&GrantedAlias::new(issued.secret.clone(), issued.id.to_string())))
 }
 
-async fn make_alias(call: &mut KnownCall<'_>, rights: Rights) -> Result<GrantedAlias, Error> {
+async fn make_alias(call: &mut KnownCall<'_>, rights: Rights) -> Result<Issued, Error> {
     if call.known.is_root() {
         return Err(Error::Forbidden("Cannot set alias for root key"));
     }
@@ -67,16 +68,16 @@ async fn make_alias(call: &mut KnownCall<'_>, rights: Rights) -> Result<GrantedA
         return Err(Error::AliasCannotCreate);
     }
     permit_aliases(call)?;
-    let app = call.call.app;
-    let alias = new_api_key(&*app.env);
-    let (id, hash) = (ApiKeyId(new_id(&*app.env)), hash_api_key(&alias));
-    let admin = if rights == Rights::All && !app.service.peer_service().has_level(FEATURE_LEVEL_ACCESS) {
-        Admin::CreateAlias { owner: call.known.caller.entity.id, id, hash }
-    } else {
-        Admin::GrantAlias { asked_by: call.known.hash, id, hash, rights }
+    let is_plain = rights == Rights::All && !call.call.app.service.peer_service().has_level(FEATURE_LEVEL_ACCESS);
+    let (owner, asked_by) = (call.known.caller.entity.id, call.known.hash);
+    let change = |&Issued { id, hash, .. }: &Issued| {
+        if is_plain {
+            Admin::CreateAlias { owner, id, hash }
+        } else {
+            Admin::GrantAlias { asked_by, id, hash, rights: rights.clone() }
+        }
     };
-    call.administer(admin).await?;
-    Ok(GrantedAlias::new(alias, id.to_string()))
+    issue(call, &rights, change).await
 }
 
 /// Only the present secret of a key with all rights makes and deletes aliases.

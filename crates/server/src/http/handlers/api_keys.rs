@@ -1,25 +1,22 @@
 //! API keys and their limits, for operators.
 
 use api::{
-    access::{GRACE_MS_DEFAULT, GRACE_MS_MAX, Rotate, Rotated},
+    access::{GRACE_MS_DEFAULT, GRACE_MS_MAX, Rotate, Rotated, SetExpiry},
     account::{self, CacheWhenFull, Entities, MaxLimits, OneEntity, SetLimits},
     request, response,
 };
 use axum::{body::Body, response::Response};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use consensus::env::Env;
 use state::{
     api_keys::{Entity, LimitsPatch, WhenFull},
     bounds,
     command::{Admin, KeyRef},
-    ids::{ApiKeyId, ScopeId},
+    ids::ApiKeyId,
 };
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::timestamp;
+use super::{secrets::issue, timestamp};
 use crate::{
-    env::random_bytes,
     http::{
         App, KnownCall,
         caller::authentication::{KnownCaller, hash_api_key},
@@ -29,11 +26,6 @@ use crate::{
     service::{self, BothStores},
 };
 
-/// What every API key begins with.
-pub(super) const API_KEY_PREFIX: &str = "insi_";
-/// The randomness of an API key: 256 bits.
-const API_KEY_RANDOM_BYTES: usize = 32;
-
 /// How routes name an API key, for their errors.
 pub(super) const KEY_NAMES: &str = "`key` or `key_uuid`";
 const API_KEY_NAMES: &str = "`api_key` or `key_uuid`";
@@ -41,24 +33,24 @@ const ROOT_API_KEY_NAMES: &str = "`root_api_key` or `key_uuid`";
 
 /// `POST /admin/api/create`.
 pub(crate) async fn admin_create(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let request::CreateKey { key_name, expires_at } = call.call.json().await?;
+    let body: request::CreateKey = call.call.json().await?;
+    let request::CreateKey { key_name, expires_at } = &body;
     if !(1..=bounds::KEY_NAME_BYTES_MAX).contains(&key_name.len()) {
         return Err(Error::invalid(format!("Field `key_name` must have 1 to {} bytes", bounds::KEY_NAME_BYTES_MAX)));
     }
     let expires_at_unix_ms = expires_at.as_deref().map(timestamp::parse).transpose()?;
-    let env = &*call.call.app.env;
-    let key = new_api_key(env);
-    let id = ApiKeyId(new_id(env));
-    let admin = Admin::CreateKey {
-        id,
-        scope: ScopeId(new_id(env)),
-        hash: hash_api_key(&key),
+    let limits = call.call.app.new_api_key_limits;
+    let issued = issue(&mut call, &body, |new| Admin::CreateKey {
+        id: new.id,
+        scope: new.scope,
+        hash: new.hash,
         name: key_name.clone(),
-        limits: call.call.app.new_api_key_limits,
+        limits,
         expires_at_unix_ms,
-    };
-    call.administer(admin).await?;
-    Ok(json(&response::CreatedKey { key_name, key, key_uuid: id.to_string() }))
+    });
+    let issued = issued.await?;
+    let (key, key_uuid) = (issued.secret.clone(), issued.id.to_string());
+    Ok(issued.respond(&response::CreatedKey { key_name: body.key_name, key, key_uuid }))
 }
 
 /// `POST /admin/api/delete`.
@@ -74,25 +66,51 @@ pub(crate) async fn admin_delete(mut call: KnownCall<'_>) -> Result<Response, Er
 
 /// `POST /admin/api/rotate`.
 pub(crate) async fn admin_rotate(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let Rotate { key, key_uuid, grace_ms, delete_aliases, .. } = call.call.json().await?;
-    let grace_ms = grace_ms.unwrap_or(GRACE_MS_DEFAULT);
+    let body: Rotate = call.call.json().await?;
+    let grace_ms = body.grace_ms.unwrap_or(GRACE_MS_DEFAULT);
     if grace_ms > GRACE_MS_MAX {
         return Err(Error::invalid(format!("Field `grace_ms` must be 0 to {GRACE_MS_MAX}, which is a year")));
     }
     let (app, deadline) = (call.call.app, call.call.deadline());
-    let entity = match subject(app, deadline, key, key_uuid, KEY_NAMES).await? {
+    let key = match subject(app, deadline, body.key.clone(), body.key_uuid.clone(), KEY_NAMES).await? {
         Subject::Root => return Err(Error::Forbidden("The root key changes with the instance secret")),
-        Subject::Key(which) => app.service.entity(&which, deadline).await?,
+        Subject::Key(which) => which,
     };
-    let (key, secret) = (KeyRef::Id(entity.id), new_api_key(&*app.env));
-    let grace_until_unix_ms = (grace_ms > 0).then(|| app.env.unix_ms() + grace_ms);
-    let hash = hash_api_key(&secret);
-    call.administer(Admin::RotateKey { key: key.clone(), hash, grace_until_unix_ms, deletes_aliases: delete_aliases })
-        .await?;
+    // The state refuses an unknown key. A replay may name the key by a secret that its first try has ended.
+    let before = app.service.values().read(deadline).await.map_err(service::Error::from)?.entity(&key)?;
+    let expires_at_unix_ms = before.as_ref().and_then(|entity| entity.expires_at_unix_ms);
+    if let Some(at) = expires_at_unix_ms.filter(|at| *at <= app.env.unix_ms()).map(timestamp::format) {
+        return Err(Error::invalid(format!(
+            "The API key expired at {at}, and a new secret would not work. Change the expiry first, with `insic keys expiry` or POST /admin/api/expiry"
+        )));
+    }
+    let grace_until = |unix_ms: u64| (grace_ms > 0).then_some(unix_ms + grace_ms);
+    let issued = issue(&mut call, &body, |new| Admin::RotateKey {
+        key: key.clone(),
+        hash: new.hash,
+        grace_until_unix_ms: grace_until(new.unix_ms),
+        deletes_aliases: body.delete_aliases,
+    });
+    let issued = issued.await?;
     // The former secret may have made an alias until a moment ago.
-    let aliases = app.service.values().local().entity(&key)?.map(|entity| entity.aliases).unwrap_or_default();
-    let aliases = aliases.iter().map(ToString::to_string).collect();
-    Ok(json(&Rotated::new(secret, entity.id.to_string(), grace_until_unix_ms.map(timestamp::format), aliases)))
+    let after = app.service.values().local().entity(&KeyRef::Hash(issued.hash))?;
+    let entity = after.or(before).ok_or(service::Error::OutcomeUnknown)?;
+    let aliases = entity.aliases.iter().map(ToString::to_string).collect();
+    let former_end = grace_until(issued.unix_ms).map(|until| until.min(entity.expires_at_unix_ms.unwrap_or(until)));
+    let rotated =
+        Rotated::new(issued.secret.clone(), entity.id.to_string(), former_end.map(timestamp::format), aliases);
+    Ok(issued.respond(&rotated))
+}
+
+/// `POST /admin/api/expiry`.
+pub(crate) async fn admin_expiry(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let SetExpiry { key, key_uuid, expires_at, .. } = call.call.json().await?;
+    let expires_at_unix_ms = expires_at.as_deref().map(timestamp::parse).transpose()?;
+    match subject(call.call.app, call.call.deadline(), key, key_uuid, KEY_NAMES).await? {
+        Subject::Root => return Err(Error::Forbidden("The root key never expires")),
+        Subject::Key(which) => call.administer(Admin::SetExpiry(which, expires_at_unix_ms)).await?,
+    }
+    Ok(Response::new(Body::empty()))
 }
 
 /// `POST /admin/limits/set`.
@@ -243,19 +261,10 @@ fn limit(name: &str, value: Option<i64>) -> Result<Option<u64>, Error> {
     value.map(u64::try_from).transpose().map_err(|_| Error::invalid(format!("Field `limits.{name}` must be 0 or more")))
 }
 
-/// An alias's text never parses as a UUID: it begins with [`API_KEY_PREFIX`].
+/// An alias's text never parses as a UUID: it begins with `insi_`.
 pub(crate) fn id_or_hash(alias: &str) -> KeyRef {
     match Uuid::try_parse(alias) {
         Ok(id) => KeyRef::Id(ApiKeyId(id)),
         Err(_) => KeyRef::Hash(hash_api_key(alias)),
     }
-}
-
-pub(crate) fn new_api_key(env: &dyn Env) -> String {
-    let random: [u8; API_KEY_RANDOM_BYTES] = random_bytes(env);
-    format!("{API_KEY_PREFIX}{}", URL_SAFE_NO_PAD.encode(random))
-}
-
-pub(crate) fn new_id(env: &dyn Env) -> Uuid {
-    uuid::Builder::from_random_bytes(random_bytes(env)).into_uuid()
 }

@@ -5,15 +5,14 @@ use axum::{body::Body, response::Response};
 use state::{
     api_keys::{Operator, Role},
     command::Admin,
-    ids::ApiKeyId,
 };
 
 use super::{
-    api_keys::{API_KEY_PREFIX, new_api_key, new_id},
+    secrets::{API_KEY_PREFIX, Issued, issue},
     timestamp,
 };
 use crate::{
-    http::{KnownCall, caller::authentication::hash_api_key, error::Error, response::json::json},
+    http::{KnownCall, error::Error, response::json::json},
     service,
 };
 
@@ -22,17 +21,17 @@ const NAME_BYTES_MAX: usize = 64;
 
 /// `POST /admin/operators/create`.
 pub(crate) async fn create(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let CreateOperator { name, role, expires_at, .. } = call.call.json().await?;
-    check_name(&name)?;
-    let role = if role == access::Role::Admin { Role::Admin } else { Role::Observer };
+    let body: CreateOperator = call.call.json().await?;
+    check_name(&body.name)?;
+    let role = if body.role == access::Role::Admin { Role::Admin } else { Role::Observer };
     let env = &*call.call.app.env;
-    let expires_at_unix_ms = expires_at.as_deref().map(timestamp::parse).transpose()?;
+    let expires_at_unix_ms = body.expires_at.as_deref().map(timestamp::parse).transpose()?;
     if expires_at_unix_ms.is_some_and(|at_unix_ms| at_unix_ms <= env.unix_ms()) {
         return Err(Error::invalid("Field `expires_at` is in the past"));
     }
-    let (key, operator) = (new_api_key(env), Operator { id: ApiKeyId(new_id(env)), name, role, expires_at_unix_ms });
-    call.administer(Admin::CreateOperator(hash_api_key(&key), operator.clone())).await?;
-    Ok(json(&CreatedOperator::new(describe(operator), key)))
+    let operator = |new: &Issued| Operator { id: new.id, name: body.name.clone(), role, expires_at_unix_ms };
+    let issued = issue(&mut call, &body, |new| Admin::CreateOperator(new.hash, operator(new))).await?;
+    Ok(issued.respond(&CreatedOperator::new(describe(operator(&issued)), issued.secret.clone())))
 }
 
 /// `POST /admin/operators/delete`.

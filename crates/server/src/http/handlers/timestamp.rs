@@ -30,7 +30,7 @@ fn unix_ms(text: &str) -> Option<u64> {
 }
 
 /// Writes a time as RFC 3339, in UTC. A time after the year 9999 is shown as the end of that year.
-pub(super) fn format(unix_ms: u64) -> String {
+pub(crate) fn format(unix_ms: u64) -> String {
     let since_epoch = SignedDuration::from_millis(i64::try_from(unix_ms).unwrap_or(i64::MAX));
     format!("{}Z", EPOCH.checked_add(since_epoch).unwrap_or(DateTime::MAX))
 }

@@ -16,6 +16,14 @@ const LENGTH_MAX: usize = 64;
 /// # Errors
 /// 400 when the header is there twice, or holds no name.
 pub(crate) fn once(headers: &HeaderMap, writes: &[Write]) -> Result<Option<Once>, Error> {
+    Ok(key(headers)?.map(|key| Once::new(key, writes)))
+}
+
+/// The request's idempotency key, if it has one.
+///
+/// # Errors
+/// As [`once`].
+pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, Error> {
     let Some(name) = headers.get(&IDEMPOTENCY_KEY) else { return Ok(None) };
     if headers.get_all(&IDEMPOTENCY_KEY).iter().nth(1).is_some() {
         return Err(Error::invalid("Header Idempotency-Key is given twice"));
@@ -25,7 +33,7 @@ pub(crate) fn once(headers: &HeaderMap, writes: &[Write]) -> Result<Option<Once>
     if !(1..=LENGTH_MAX).contains(&name.len()) || !name.iter().all(|byte| matches!(byte, b' '..=b'~')) {
         return Err(Error::invalid(format!("Header Idempotency-Key must have 1 to {LENGTH_MAX} printable characters")));
     }
-    Ok(Some(Once::new(name, writes)))
+    Ok(Some(name))
 }
 
 #[cfg(test)]

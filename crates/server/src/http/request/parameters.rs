@@ -104,6 +104,7 @@ fn known(operation: Operation) -> &'static [&'static str] {
         | Operation::AdminCreate
         | Operation::AdminDelete
         | Operation::AdminRotate
+        | Operation::AdminExpiry
         | Operation::AdminRightsSet
         | Operation::AdminRightsGet
         | Operation::AdminLimitsSet

@@ -1,0 +1,51 @@
+//! Idempotency records of the changes that issue a secret.
+//!
+//! Records are stored by period, each [`REQUEST_KEPT_MS`] long. A record that is still valid lies in the current period or
+//! in the one before, so a lookup reads two rows. Each new record deletes a few records of earlier periods.
+
+use storage::Transaction;
+
+use super::admin;
+use crate::{
+    bounds::REQUEST_KEPT_MS,
+    command::AdminOnce,
+    ids::Keyspace,
+    layout::{self, AdminRecord},
+    outcome::{Done, Fault, Rejection},
+    rows::{Rows, Stop},
+};
+
+/// How many outdated records a new record deletes. More than one, so that a burst is cleared away.
+const DELETED_MAX: usize = 16;
+
+pub(super) fn apply<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    command: &AdminOnce,
+    now_ms: u64,
+) -> Result<Done, Stop> {
+    let AdminOnce { once, seed, admin } = command;
+    let period = now_ms / REQUEST_KEPT_MS;
+    let previous = period.saturating_sub(1);
+    for period in [period, previous] {
+        let first = rows.load::<AdminRecord>(&layout::admin_record_key(period, once.request))?;
+        match first.filter(|first| now_ms.saturating_sub(first.at_ms) <= REQUEST_KEPT_MS) {
+            Some(first) if first.fingerprint == once.fingerprint => return Ok(Done::Repeated(first.seed)),
+            Some(_) => return Err(Rejection::RequestReused.into()),
+            None => {}
+        }
+    }
+    let done = admin::apply(rows, keyspace, admin, now_ms)?;
+    delete_before(rows, previous)?;
+    let record = AdminRecord { fingerprint: once.fingerprint, at_ms: now_ms, seed: *seed };
+    rows.store(&layout::admin_record_key(period, once.request), &record)?;
+    Ok(done)
+}
+
+fn delete_before<T: Transaction>(rows: &mut Rows<T>, period: u64) -> Result<(), Fault> {
+    let outdated = rows.scan(layout::admin_records_before(period)).take(DELETED_MAX);
+    for (row_key, row) in outdated.collect::<Result<Vec<_>, _>>()? {
+        rows.remove(&row_key, &row);
+    }
+    Ok(())
+}
