@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn columns_for_expiry_and_base64_are_used() {
         let before_ms = unix_ms();
-        let text = b"Key,Value,Value Base64,expires_at_ms,TTL-ms\na,,/wA=,7,\nb,,,,60000\nc,x,,,\n";
+        let text = b"Key,Value,Value Base64,expires_at_ms,TTL-ms\na,,/wA=,7,\nb,,,,60000.0\nc,x,,,\n";
         let (all, warnings) = records(text).unwrap();
         let [(_, a), (_, b), (_, c)] = &all[..] else { panic!("{all:?}") };
         assert_eq!((a, c), (&Record::new("a", b"\xff\0", Some(7)), &Record::new("c", b"x", None)));
@@ -249,6 +249,9 @@ mod tests {
     fn errors_name_the_line_and_the_cause() {
         for (bytes, expected) in [
             (&b"name;value\na;b\n"[..], "line 1: no header names the columns"),
+            (b"'key','value'\n'a','b'\n", "line 1: no header names the columns"),
+            (b"| key | value |\n|---|---|\n", "line 1: no header names the columns"),
+            (b"key,value,ttl_ms\na,1,600.000\n", "line 2: `ttl_ms` must be a whole number"),
             (b"key,value\na,b,c\n", "line 2: the row has 3 cells, but the header has 2"),
             (b"key,value\r\na,1\r\nb", "line 3: the row has 1 cell, but the header has 2"),
             (b"key,value\na,1\nb,\"two\nc,3\n", "line 3: a quotation mark is never closed"),

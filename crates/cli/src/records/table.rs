@@ -11,7 +11,7 @@ const HEADER_LINES_MAX: usize = 10;
 
 const NO_HEADER: &str = "no header names the columns key and value";
 const EXPIRY_HINT: &str = "use a column `ttl_ms` (milliseconds to live) or `expires_at_ms` (milliseconds since 1970), \
-    with an empty cell for a key that never expires";
+    in plain digits, and with an empty cell for a key that never expires";
 
 /// The columns that are imported.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,9 +36,9 @@ impl Column {
     }
 }
 
-/// A column's name without case, spaces and punctuation.
+/// A column's name without case, white space, underscores, hyphens and double quotes.
 fn letters(name: &str) -> String {
-    name.chars().filter(|c| c.is_alphanumeric()).map(|c| c.to_ascii_lowercase()).collect()
+    name.chars().filter(|c| !c.is_whitespace() && !"_-\"".contains(*c)).map(|c| c.to_ascii_lowercase()).collect()
 }
 
 pub(super) struct Table {
@@ -80,7 +80,8 @@ impl Table {
         while let Some(line) = lines.next_filled()? {
             let number = line.number;
             // The header of another file that was appended to this one.
-            if line.text.starts_with(BYTE_ORDER_MARK) && letters(&line.text) == letters(&self.names.concat()) {
+            let is_header = |text: &str| text.split(self.dialect.separator).map(Column::named).eq(self.columns.clone());
+            if line.text.strip_prefix(BYTE_ORDER_MARK).is_some_and(is_header) {
                 continue;
             }
             let cells = self.dialect.split(line, lines)?;
@@ -112,7 +113,7 @@ impl Table {
         let cell = |column| self.columns.iter().position(|it| *it == Some(column)).map_or("", |at| &*cells[at]);
         let milliseconds = |column, name| match cell(column).trim() {
             "" => Ok(None),
-            text => text.parse().ok().filter(|ms: &u64| *ms > 0).map(Some).ok_or_else(|| {
+            text => parse_ms(text).map(Some).ok_or_else(|| {
                 refused(line, format!("`{name}` must be a whole number of milliseconds, 1 or more"), EXPIRY_HINT)
             }),
         };
@@ -155,11 +156,17 @@ impl Table {
     }
 }
 
+/// A positive whole number. It may end with `.0`, as pandas writes the numbers of a column that has empty cells.
+fn parse_ms(text: &str) -> Option<u64> {
+    text.strip_suffix(".0").unwrap_or(text).parse().ok().filter(|ms| *ms > 0)
+}
+
 /// The table's dialect, if `line` is a header with this separator.
 fn header_dialect(line: &str, separator: char) -> Option<Dialect> {
     let columns: Vec<_> = line.split(separator).map(Column::named).collect();
     let is_padded = line.split(separator).skip(1).all(|name| name.starts_with(' '));
-    has_key_and_value(&columns).then_some(Dialect { separator, is_padded })
+    // A Markdown table is not CSV: its ruler would become a key.
+    (has_key_and_value(&columns) && !line.starts_with('|')).then_some(Dialect { separator, is_padded })
 }
 
 fn has_key_and_value(columns: &[Option<Column>]) -> bool {
