@@ -1,8 +1,7 @@
-//! Fixes the bytes of openraft's types.
+//! Pins the bytes of the peers' messages, and of the membership in a state.
 //!
-//! These bytes lie in every store and snapshot, and travel between nodes of different versions, in an encoding that
-//! openraft may change. If a test here fails after an update, running nodes and existing data would be misread. Then
-//! the types need an encoding of our own, or the messages another version.
+//! These bytes lie in every store and snapshot, and travel between nodes of different releases. If a test here fails,
+//! running nodes and existing data would be misread: change the code, never the expected bytes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,7 +12,8 @@ use std::{
 use openraft::{
     EntryPayload,
     raft::{
-        AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+        VoteResponse,
     },
     vote::leader_id_std::LeaderId,
 };
@@ -31,8 +31,8 @@ use crate::{
     Error,
     apply::{decode_applied, encode_membership},
     transport::message::{
-        Answer, Append, AppendResponse, Appended, Forwarded, Opening, Question, SnapshotAnswer, SnapshotFrame,
-        SnapshotOpening, decode, encode,
+        Answer, Append, Appended, Forwarded, Opening, Question, SnapshotAnswer, SnapshotFrame, SnapshotOpening, decode,
+        encode,
     },
     types::{self, Entry, LogId, MemberId, Membership, Peer, Proposal, SnapshotMeta, StoredMembership, Vote},
 };
@@ -59,6 +59,16 @@ fn assert_message<M: Serialize + DeserializeOwned + Debug>(message: &M, written:
     assert_eq!(encode(message)[..], expected, "{message:?} is {:02x?}", &encode(message)[..]);
     let decoded = decode::<M>(&expected).unwrap_or_else(|refusal| panic!("{message:?}: {}", refusal.0));
     assert_eq!(format!("{decoded:?}"), format!("{message:?}"));
+}
+
+/// Converts one of openraft's values to our type, and checks that the conversion back loses nothing.
+fn ours<Raft, Ours>(value: Raft) -> Ours
+where
+    Raft: Clone + Debug + From<Ours>,
+    Ours: From<Raft>,
+{
+    assert_eq!(format!("{:?}", Raft::from(Ours::from(value.clone()))), format!("{value:?}"));
+    value.into()
 }
 
 fn log_id() -> LogId {
@@ -136,14 +146,17 @@ fn questions() {
     let transfer = TransferLeaderRequest::new(vote(true), MemberId::from(2), Some(log_id()));
     let propose = format!("01 04 01 e807 01 {COMMAND}");
     for (question, written) in [
-        (Question::Vote(candidate.clone()), "01 00 03 01 0100 00 01 03 ac02 00"),
-        (Question::Vote(VoteRequest { leadership_transfer: true, ..candidate }), "01 00 03 01 0100 00 01 03 ac02 01"),
-        (Question::PreVote(VoteRequest::new(vote(false), None)), "01 01 03 01 0100 00 00 00"),
+        (Question::Vote(ours(candidate.clone())), "01 00 03 01 0100 00 01 03 ac02 00"),
         (
-            Question::Append(Append { request: heartbeat, quorum_age_ms: Some(40) }),
+            Question::Vote(ours(VoteRequest { leadership_transfer: true, ..candidate })),
+            "01 00 03 01 0100 00 01 03 ac02 01",
+        ),
+        (Question::PreVote(ours(VoteRequest::new(vote(false), None))), "01 01 03 01 0100 00 00 00"),
+        (
+            Question::Append(Append { request: ours(heartbeat), quorum_age_ms: Some(40) }),
             "01 02 03 01 0100 01 00 00 01 03 ac02 01 28",
         ),
-        (Question::Transfer(transfer), "01 03 03 01 0100 01 0200 01 03 ac02"),
+        (Question::Transfer(ours(transfer)), "01 03 03 01 0100 01 0200 01 03 ac02"),
         (Question::Propose(Forwarded { wait_ms: vec![1_000], commands: vec![command()] }), &*propose),
         (Question::ReadIndex, "01 05"),
         (Question::ReadIndexAndTime, "01 06"),
@@ -158,23 +171,32 @@ fn answers() {
     let changed = TransferLeaderError::VoteChanged { expected: vote(true), actual: vote(false) };
     let behind = TransferLeaderError::LogNotFlushed { expected: Some(log_id()), actual: None };
     for (answer, written) in [
-        (Answer::Vote(VoteResponse::new(vote(false), Some(log_id()), true)), "01 00 03 01 0100 00 01 01 03 ac02"),
-        (Answer::Appended(AppendResponse::Success), "01 01 00"),
-        (Answer::Appended(AppendResponse::PartialSuccess(Some(log_id()))), "01 01 01 01 03 ac02"),
-        (Answer::Appended(AppendResponse::Conflict), "01 01 02"),
-        (Answer::Appended(AppendResponse::HigherVote(vote(true))), "01 01 03 03 01 0100 01"),
+        (Answer::Vote(ours(VoteResponse::new(vote(false), Some(log_id()), true))), "01 00 03 01 0100 00 01 01 03 ac02"),
+        (Answer::Appended(ours(AppendEntriesResponse::Success)), "01 01 00"),
+        (Answer::Appended(ours(AppendEntriesResponse::PartialSuccess(Some(log_id())))), "01 01 01 01 03 ac02"),
+        (Answer::Appended(ours(AppendEntriesResponse::Conflict)), "01 01 02"),
+        (Answer::Appended(ours(AppendEntriesResponse::HigherVote(vote(true)))), "01 01 03 03 01 0100 01"),
         (Answer::Transfer(Ok(())), "01 02 00"),
-        (Answer::Transfer(Err(changed)), "01 02 01 00 03 01 0100 01 03 01 0100 00"),
-        (Answer::Transfer(Err(behind)), "01 02 01 01 01 03 ac02 00"),
+        (Answer::Transfer(Err(ours(changed))), "01 02 01 00 03 01 0100 01 03 01 0100 00"),
+        (Answer::Transfer(Err(ours(behind))), "01 02 01 01 01 03 ac02 00"),
         (Answer::Proposed(vec![Ok(refused), Err(Error::MemoryFull)]), "01 03 02 00 00 07 01 00 01 07"),
-        (Answer::ReadIndex(Ok(Some(log_id()))), "01 04 00 01 03 ac02"),
+        (Answer::ReadIndex(Ok(Some(AT))), "01 04 00 01 03 ac02"),
         (Answer::ReadIndex(Err(Error::NotLeader(Some(MemberId::from(2))))), "01 04 01 01 01 0200"),
         (Answer::Stopped, "01 05"),
-        (Answer::ReadIndexAndTime(Ok((Some(log_id()), 300))), "01 06 00 01 03 ac02 ac02"),
+        (Answer::ReadIndexAndTime(Ok((Some(AT), 300))), "01 06 00 01 03 ac02 ac02"),
         (Answer::ReadIndexAndTime(Err(Error::NoQuorum)), "01 06 01 02"),
     ] {
         assert_message(&answer, written);
     }
+}
+
+#[test]
+fn an_invalid_vote_or_membership_is_refused() {
+    assert!(decode::<Appended>(&bytes("01 02 03 00 01")).is_err(), "a vote for nobody");
+    let opening = |membership: &str| decode::<Opening>(&bytes(&format!("01 01 03 01 0100 01 00 00 {membership} 00")));
+    assert!(opening("01 01 0100 01 0100 00").is_ok());
+    assert!(opening("01 01 0100 00").is_err(), "a voter without an address");
+    assert!(opening("01 00 00").is_err(), "an empty set of voters");
 }
 
 /// Each kind of entry travels in one.
@@ -189,12 +211,12 @@ fn the_stream_of_entries() {
     let request = AppendEntriesRequest { vote: vote(true), prev_log_id: Some(log_id()), entries, leader_commit: None };
     let normal = format!("03 ac02 01 05 01 {COMMAND}");
     let written = format!("01 03 01 0100 01 01 03 ac02 03 03 ac02 00 {normal} 03 ac02 02 {written} 00 00");
-    assert_message(&Append { request, quorum_age_ms: None }, &written);
+    assert_message(&Append { request: ours(request), quorum_age_ms: None }, &written);
     for (answer, written) in [
-        (Appended::Matching(Some(log_id())), "01 00 01 03 ac02"),
+        (Appended::Matching(Some(AT)), "01 00 01 03 ac02"),
         (Appended::Matching(None), "01 00 00"),
-        (Appended::Conflict(log_id()), "01 01 03 ac02"),
-        (Appended::HigherVote(vote(true)), "01 02 03 01 0100 01"),
+        (Appended::Conflict(AT), "01 01 03 ac02"),
+        (Appended::HigherVote(ours(vote(true))), "01 02 03 01 0100 01"),
         (Appended::Stopped, "01 03"),
     ] {
         assert_message(&answer, written);
@@ -213,6 +235,6 @@ fn the_stream_of_a_snapshot() {
     assert_message(&SnapshotFrame::Piece(b"bytes".to_vec()), r#"01 00 05 "bytes""#);
     assert_message(&SnapshotFrame::End, "01 01");
     assert_message(&SnapshotAnswer::Have(300), "01 00 ac02");
-    assert_message(&SnapshotAnswer::Done(SnapshotResponse::new(vote(true))), "01 01 03 01 0100 01");
+    assert_message(&SnapshotAnswer::Done(ours(vote(true))), "01 01 03 01 0100 01");
     assert_message(&SnapshotAnswer::Failed("why".to_owned()), r#"01 02 03 "why""#);
 }

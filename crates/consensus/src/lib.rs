@@ -13,7 +13,7 @@
 //! | `election` | heartbeats, and the cases in which a member must not vote, campaign or lead |
 //! | `membership` | who belongs to a group, and changes of that |
 //! | `log` | the two logs: on disk and in memory |
-//! | `transport` | what members say to each other, and over what |
+//! | `transport` | what members say to each other, and over what; `encoding` has the types of Raft's messages |
 //!
 //! Beside them: `env` hands in clocks, threads and randomness; `clock` measures ages across suspensions of the machine;
 //! `group_time` is the time by which keys expire; `disk_space` knows whether there is room on the disks; `recover` makes a new group from the data that one
@@ -24,6 +24,7 @@ mod checkpoint;
 mod clock;
 mod disk_space;
 mod election;
+mod encoding;
 pub mod env;
 mod error;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The types that openraft is built with here, and their encoding in the log and between peers.
+//! The types that openraft is built with here.
 
 use std::{fmt, sync::Arc};
 
@@ -21,7 +21,7 @@ impl RaftTypeConfig for TypeConfig {
     type NodeId = MemberId;
     type Node = Peer;
     type Term = u64;
-    /// One leader a term, as in the Raft paper.
+    /// One leader a term, as in the Raft paper. The rule for a transfer's votes relies on it (`election/transfer.rs`).
     type LeaderId = leader_id_std::LeaderId<u64, MemberId>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
     type Payload = EntryPayload<Self::D, Self::NodeId, Self::Node>;

@@ -6,11 +6,15 @@ use std::io;
 
 use state::applied::{self, Applied};
 
-use crate::types::{LogId, Membership, StoredMembership, log_id};
+use crate::{
+    encoding,
+    types::{LogId, Membership, StoredMembership, log_id},
+};
 
 /// The bytes that the state holds.
 pub(crate) fn encode_membership(membership: &Membership) -> Vec<u8> {
-    postcard::to_stdvec(membership).expect("a membership is plain data: encoding cannot fail")
+    postcard::to_stdvec(&encoding::Membership(membership.clone()))
+        .expect("a membership is plain data: encoding cannot fail")
 }
 
 /// The last applied entry and the membership, as openraft asks for them.
@@ -18,7 +22,7 @@ pub(crate) fn decode_applied(applied: &Applied) -> io::Result<(Option<LogId>, St
     let membership = match &applied.membership {
         None => StoredMembership::default(),
         Some(applied::Membership { position, bytes }) => {
-            let membership: Membership = postcard::from_bytes(bytes).map_err(|error| {
+            let encoding::Membership(membership) = postcard::from_bytes(bytes).map_err(|error| {
                 io::Error::new(io::ErrorKind::InvalidData, format!("the stored membership cannot be decoded: {error}"))
             })?;
             StoredMembership::new(Some(log_id(*position)), membership)

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use openraft::{Raft, async_runtime::watch::WatchReceiver as _, metrics::WaitError};
+use state::ids::Position;
 use storage::Engine;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
@@ -16,7 +17,7 @@ use crate::{
         peer_client::PeerClient,
         wire::WireError,
     },
-    types::{LogId, MemberId, Peer, TypeConfig},
+    types::{MemberId, Peer, TypeConfig, log_id},
 };
 
 /// How long the leader may take to name an index before it is asked again.
@@ -27,7 +28,7 @@ const FULL_DISK_PATIENCE: Duration = Duration::from_millis(100);
 const ANSWERS_MAX: usize = 16;
 
 /// The entry up to which a read must have applied; none when nothing was ever committed.
-pub(crate) type ReadIndex = Result<Option<LogId>, Error>;
+pub(crate) type ReadIndex = Result<Option<Position>, Error>;
 
 /// A read that waits until its member's state is fit for it.
 type PendingRead = oneshot::Sender<Result<(), Error>>;
@@ -134,7 +135,7 @@ impl<E: Engine> Follower<E> {
 async fn tell<E: Engine>(
     raft: Raft<TypeConfig, Machine<E>>,
     backpressure: Arc<Backpressure>,
-    index: Option<LogId>,
+    index: Option<Position>,
     reads: Vec<PendingRead>,
     _place: OwnedSemaphorePermit,
 ) {
@@ -172,9 +173,10 @@ async fn deposed<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>, leader: MemberI
 /// for it.
 pub(super) async fn await_applied<E: Engine>(
     raft: &Raft<TypeConfig, Machine<E>>,
-    index: Option<LogId>,
+    index: Option<Position>,
     cannot: impl Fn() -> Option<Error>,
 ) -> Result<(), Error> {
+    let index = index.map(log_id);
     if raft.metrics().borrow_watched().last_applied >= index {
         return Ok(());
     }

@@ -11,7 +11,13 @@ use storage::Engine;
 use tokio::time::{Instant, timeout_at};
 
 use super::follower::{ReadIndex, await_applied};
-use crate::{Error, apply::state_machine::Machine, clock::Moment, group::Group, types::TypeConfig};
+use crate::{
+    Error,
+    apply::state_machine::Machine,
+    clock::Moment,
+    group::Group,
+    types::{TypeConfig, position},
+};
 
 /// How long a read looks for a leader.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -93,7 +99,7 @@ impl<E: Engine> Group<E> {
 
 async fn read_index_under<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>, policy: ReadPolicy) -> ReadIndex {
     match raft.get_read_linearizer(policy).await {
-        Ok(linearizer) => Ok(Some(*linearizer.read_log_id().log_id())),
+        Ok(linearizer) => Ok(Some(position(linearizer.read_log_id().log_id()))),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(Error::NoLeader),
         Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(Error::NoQuorum),
         Err(RaftError::Fatal(_)) => Err(Error::Stopped),

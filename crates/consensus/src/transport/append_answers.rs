@@ -19,7 +19,7 @@ use super::{
     rpc_error::{broken, rpc_error},
     wire::Frames,
 };
-use crate::types::{MemberId, TypeConfig};
+use crate::types::{MemberId, TypeConfig, log_id};
 
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 pub(super) type AppendResults = BoxStream<'static, AppendResult>;
@@ -82,9 +82,9 @@ fn refuse_lost_entries(contact: &Contact, from: MemberId, result: AppendResult) 
 
 fn decode_appended(frame: &[u8]) -> AppendResult {
     match message::decode(frame) {
-        Ok(Appended::Matching(log_id)) => Ok(Ok(log_id)),
-        Ok(Appended::Conflict(log_id)) => Ok(Err(StreamAppendError::Conflict(log_id))),
-        Ok(Appended::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(vote))),
+        Ok(Appended::Matching(last)) => Ok(Ok(last.map(log_id))),
+        Ok(Appended::Conflict(at)) => Ok(Err(StreamAppendError::Conflict(log_id(at)))),
+        Ok(Appended::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(vote.into()))),
         Ok(Appended::Stopped) => Err(broken("the peer's group has stopped").into()),
         Err(refusal) => Err(broken(refusal.0).into()),
     }

@@ -48,7 +48,8 @@ fn seeds() -> Vec<Vec<u8>> {
         leader_id: openraft::vote::leader_id_std::LeaderId { term: 3, voted_for: MemberId::from(1) },
         committed: true,
     };
-    let log_id = types::log_id(Position { term: 3, index: 300 });
+    let at = Position { term: 3, index: 300 };
+    let log_id = types::log_id(at);
     let write = Write::Put {
         key: Key::new("key", 10).expect("it is short"),
         value: Value::new("value", 10).expect("it is short"),
@@ -65,27 +66,28 @@ fn seeds() -> Vec<Vec<u8>> {
             prev_log_id: Some(log_id),
             entries: vec![entry.clone()],
             leader_commit: Some(log_id),
-        },
+        }
+        .into(),
         quorum_age_ms: Some(40),
     };
     let meta = SnapshotMeta { last_log_id: Some(log_id), ..SnapshotMeta::default() };
     // 2^60 commands, none of which is there.
     let long = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10];
     [
-        encode(&Question::Vote(VoteRequest::new(vote, Some(log_id)))),
-        encode(&Question::PreVote(VoteRequest::new(vote, None))),
+        encode(&Question::Vote(VoteRequest::new(vote, Some(log_id)).into())),
+        encode(&Question::PreVote(VoteRequest::new(vote, None).into())),
         encode(&Question::Append(append())),
         encode(&Question::Propose(Forwarded { wait_ms: vec![1_000], commands: vec![command] })),
         encode(&Question::ReadIndex),
-        encode(&Answer::Vote(VoteResponse::new(vote, Some(log_id), true))),
-        encode(&Answer::ReadIndex(Ok(Some(log_id)))),
+        encode(&Answer::Vote(VoteResponse::new(vote, Some(log_id), true).into())),
+        encode(&Answer::ReadIndex(Ok(Some(at)))),
         encode(&Answer::Stopped),
         encode(&Opening::Append),
         encode(&Opening::Snapshot(SnapshotOpening { vote, meta })),
         encode(&append()),
-        encode(&Appended::Matching(Some(log_id))),
-        encode(&Appended::Conflict(log_id)),
-        encode(&Appended::HigherVote(vote)),
+        encode(&Appended::Matching(Some(at))),
+        encode(&Appended::Conflict(at)),
+        encode(&Appended::HigherVote(vote.into())),
         encode(&SnapshotFrame::Piece(b"bytes".to_vec())),
         encode(&SnapshotFrame::End),
         encode(&SnapshotAnswer::Have(300)),

@@ -15,10 +15,7 @@ use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use openraft::{
-    EntryPayload,
-    raft::{AppendEntriesRequest, VoteRequest},
-};
+use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use storage::Engine;
 use tokio::time::sleep;
 
@@ -28,6 +25,7 @@ use super::{
 };
 use crate::{
     disk_space,
+    encoding::{AppendResponse, VoteRequest},
     group::Group,
     log::entry_size::entry_bytes,
     types::{Entry, TypeConfig},
@@ -56,7 +54,8 @@ impl<E: Engine> Group<E> {
             Question::PreVote(request) => self.pre_vote(request).await?,
             Question::Append(append) => self.append(append).await,
             Question::Transfer(request) => {
-                self.raft().handle_transfer_leader(request).await.map_or(Answer::Stopped, Answer::Transfer)
+                let response = self.raft().handle_transfer_leader(request.into()).await;
+                response.map_or(Answer::Stopped, |taken| Answer::Transfer(taken.map_err(Into::into)))
             }
             Question::Propose(forwarded) => self.propose_forwarded(forwarded).await,
             Question::ReadIndex => Answer::ReadIndex(self.read_index().await),
@@ -84,28 +83,29 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    async fn vote(&self, request: VoteRequest<TypeConfig>) -> Result<Answer, Refusal> {
+    async fn vote(&self, request: VoteRequest) -> Result<Answer, Refusal> {
         // A transfer's election is the leader's own doing: its lease ends before the transfer begins.
-        if !request.leadership_transfer {
+        if !request.is_transfer {
             self.vote_hold().check()?;
         }
-        Ok(self.raft().vote(request).await.map_or(Answer::Stopped, Answer::Vote))
+        Ok(self.raft().vote(request.into()).await.map_or(Answer::Stopped, |response| Answer::Vote(response.into())))
     }
 
-    async fn pre_vote(&self, request: VoteRequest<TypeConfig>) -> Result<Answer, Refusal> {
+    async fn pre_vote(&self, request: VoteRequest) -> Result<Answer, Refusal> {
         self.vote_hold().check()?;
-        Ok(self.raft().pre_vote(request).await.map_or(Answer::Stopped, Answer::Vote))
+        Ok(self.raft().pre_vote(request.into()).await.map_or(Answer::Stopped, |response| Answer::Vote(response.into())))
     }
 
     async fn append(&self, append: Append) -> Answer {
         let Append { request, quorum_age_ms } = append;
+        let request = AppendEntriesRequest::from(request);
         if self.has_diverged(&request).await {
             return Answer::Stopped;
         }
         self.await_room(&request.entries).await;
-        match self.raft().append_entries(request).await {
+        match self.raft().append_entries(request).await.map(AppendResponse::from) {
             Ok(response) => {
-                if !matches!(response, message::AppendResponse::HigherVote(_)) {
+                if !matches!(response, AppendResponse::HigherVote(_)) {
                     self.contact().heard(quorum_age_ms);
                 }
                 Answer::Appended(response)
@@ -142,6 +142,7 @@ impl<E: Engine> Group<E> {
         let frame = frames.next().await?.ok()?;
         match message::decode::<Append>(&frame) {
             Ok(Append { request, quorum_age_ms }) => {
+                let request = AppendEntriesRequest::from(request);
                 if self.has_diverged(&request).await {
                     return None;
                 }

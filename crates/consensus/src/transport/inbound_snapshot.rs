@@ -14,7 +14,6 @@ use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use openraft::raft::SnapshotResponse;
 use storage::{Engine, fs::is_full};
 use tokio::{sync::mpsc, time::timeout};
 
@@ -72,7 +71,7 @@ impl<E: Engine> Group<E> {
     ) -> Result<SnapshotAnswer, Unfinished> {
         if let Some(vote) = self.newer_vote(&opening.vote) {
             // The sender has been deposed, and learns it from this.
-            return Ok(SnapshotAnswer::Done(SnapshotResponse::new(vote)));
+            return Ok(SnapshotAnswer::Done(vote.into()));
         }
         if self.contradicts_committed(&opening.vote, opening.meta.last_log_id.into_iter()).await {
             return Err(Unfinished::Failed("it contradicts what this member has committed".to_owned()));
@@ -155,7 +154,7 @@ impl<E: Engine> Group<E> {
         let SnapshotOpening { vote, meta } = opening;
         let snapshot: Snapshot<E> = Snapshot { meta, snapshot: SnapshotData::received(spool) };
         match self.raft().install_full_snapshot(vote, snapshot).await {
-            Ok(response) => SnapshotAnswer::Done(response),
+            Ok(response) => SnapshotAnswer::Done(response.vote.into()),
             Err(fault) => SnapshotAnswer::Failed(fault.to_string()),
         }
     }

@@ -5,17 +5,18 @@
 //! that does not decode.
 
 use bytes::Bytes;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::StreamAppendError;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use state::{command::Command, outcome::Outcome};
+use state::{command::Command, ids::Position, outcome::Outcome};
 
 use crate::{
+    encoding::{
+        AppendRequest, AppendResponse, SnapshotContents, TransferError, TransferRequest, Vote, VoteRequest,
+        VoteResponse,
+    },
     error::Error,
     transport::wire::Refusal,
-    types::{LogId, TypeConfig},
+    types::{self, LogId, TypeConfig, position},
 };
 
 /// The version of all messages between members.
@@ -29,13 +30,13 @@ pub(crate) const UNDECODABLE: &str = "a peer's message cannot be decoded";
 #[cfg_attr(test, derive(Debug))]
 pub(crate) enum Question {
     /// Raft's request for a vote.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(VoteRequest),
     /// Would you grant this vote? Changes nothing.
-    PreVote(VoteRequest<TypeConfig>),
+    PreVote(VoteRequest),
     /// Entries, or a heartbeat, outside of a stream.
     Append(Append),
     /// Take over the leadership.
-    Transfer(TransferLeaderRequest<TypeConfig>),
+    Transfer(TransferRequest),
     /// Commands that a follower forwards, for the leader to propose. They are never forwarded again.
     Propose(Forwarded),
     /// Up to where must a linearizable read that begins now have applied?
@@ -65,19 +66,19 @@ pub(crate) struct Forwarded {
 #[cfg_attr(test, derive(Debug))]
 pub(crate) enum Answer {
     /// To [`Question::Vote`] and [`Question::PreVote`].
-    Vote(VoteResponse<TypeConfig>),
+    Vote(VoteResponse),
     /// To [`Question::Append`].
     Appended(AppendResponse),
     /// To [`Question::Transfer`]: taken, or why not.
-    Transfer(TransferLeaderResponse<TypeConfig>),
+    Transfer(Result<(), TransferError>),
     /// To [`Question::Propose`]: one a command, in order.
     Proposed(Vec<Result<Outcome, Error>>),
     /// To [`Question::ReadIndex`]; none when nothing was ever committed.
-    ReadIndex(Result<Option<LogId>, Error>),
+    ReadIndex(Result<Option<Position>, Error>),
     /// The group's core has stopped.
     Stopped,
     /// To [`Question::ReadIndexAndTime`]: the time is in milliseconds.
-    ReadIndexAndTime(Result<(Option<LogId>, u64), Error>),
+    ReadIndexAndTime(Result<(Option<Position>, u64), Error>),
 }
 
 /// The first frame of a stream says which of the two it is.
@@ -94,8 +95,8 @@ pub(crate) enum Opening {
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(Debug))]
 pub(crate) struct Append {
-    /// openraft's request.
-    pub(crate) request: AppendEntriesRequest<TypeConfig>,
+    /// The entries.
+    pub(crate) request: AppendRequest,
     /// How long before the sending a quorum last acknowledged the leader, in milliseconds; none when it never did. By
     /// this a follower knows whether its leader has a quorum (`ARCHITECTURE.md`, the volatile group, rule 6).
     pub(crate) quorum_age_ms: Option<u64>,
@@ -106,11 +107,11 @@ pub(crate) struct Append {
 #[cfg_attr(test, derive(Debug))]
 pub(crate) enum Appended {
     /// The log matches up to here.
-    Matching(Option<LogId>),
+    Matching(Option<Position>),
     /// The log does not match at this entry.
-    Conflict(LogId),
+    Conflict(Position),
     /// The sender has been deposed.
-    HigherVote(crate::types::Vote),
+    HigherVote(Vote),
     /// The group's core has stopped.
     Stopped,
 }
@@ -118,21 +119,34 @@ pub(crate) enum Appended {
 impl From<Result<Option<LogId>, StreamAppendError<TypeConfig>>> for Appended {
     fn from(result: Result<Option<LogId>, StreamAppendError<TypeConfig>>) -> Self {
         match result {
-            Ok(matching) => Self::Matching(matching),
-            Err(StreamAppendError::Conflict(log_id)) => Self::Conflict(log_id),
-            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote),
+            Ok(matching) => Self::Matching(matching.as_ref().map(position)),
+            Err(StreamAppendError::Conflict(log_id)) => Self::Conflict(position(&log_id)),
+            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
 
 /// What the stream of a snapshot begins with.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(Debug))]
+#[serde(from = "(Vote, SnapshotContents)", into = "(Vote, SnapshotContents)")]
 pub(crate) struct SnapshotOpening {
     /// The leader's vote.
-    pub(crate) vote: crate::types::Vote,
+    pub(crate) vote: types::Vote,
     /// What the snapshot covers.
-    pub(crate) meta: crate::types::SnapshotMeta,
+    pub(crate) meta: types::SnapshotMeta,
+}
+
+impl From<SnapshotOpening> for (Vote, SnapshotContents) {
+    fn from(SnapshotOpening { vote, meta }: SnapshotOpening) -> Self {
+        (vote.into(), meta.into())
+    }
+}
+
+impl From<(Vote, SnapshotContents)> for SnapshotOpening {
+    fn from((vote, contents): (Vote, SnapshotContents)) -> Self {
+        Self { vote: vote.into(), meta: contents.into() }
+    }
 }
 
 /// A part of a snapshot.
@@ -151,14 +165,11 @@ pub(crate) enum SnapshotFrame {
 pub(crate) enum SnapshotAnswer {
     /// So many bytes of it have arrived before: go on after them.
     Have(u64),
-    /// It is installed, or not wanted: what openraft says.
-    Done(SnapshotResponse<TypeConfig>),
+    /// It is installed, or not wanted. The vote is the receiver's.
+    Done(Vote),
     /// It cannot be taken now, with the reason for a log.
     Failed(String),
 }
-
-/// openraft's answer to an append outside of a stream.
-pub(crate) type AppendResponse = AppendEntriesResponse<TypeConfig>;
 
 /// A message as bytes.
 pub(crate) fn encode(message: &impl Serialize) -> Bytes {

@@ -23,8 +23,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError},
     network::{Backoff, RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use storage::Engine;
@@ -34,7 +34,7 @@ use super::{
     answer_timeout::{SILENCE_MAX, Unanswered},
     append_answers::{AppendResults, append_results},
     contact::Contact,
-    message::{self, Answer, Append, AppendResponse, Opening, Question},
+    message::{self, Answer, Append, Opening, Question},
     outbound_snapshot,
     peer_client::PeerClient,
     rpc_error::{broken, rpc_error},
@@ -44,6 +44,7 @@ use crate::{
     apply::snapshot::{Snapshot, SnapshotData},
     checkpoint::slow_follower::CuttableStreams,
     election::leader_silence::{LeaderSilence, SendTurns},
+    encoding::AppendResponse,
     env::Env,
     read::lease_read::LeaseRead,
     types::{MemberId, Peer, TypeConfig, Vote},
@@ -136,7 +137,8 @@ impl<E: Engine> Link<E> {
             async move {
                 turns.await_turn().await;
                 lease_read.announces_committed(request.leader_commit.as_ref());
-                let frame = message::encode(&Append { request, quorum_age_ms: contact.quorum_age_ms() });
+                let frame =
+                    message::encode(&Append { request: request.into(), quorum_age_ms: contact.quorum_age_ms() });
                 sent.sent(Instant::now(), frame.len());
                 frame
             }
@@ -165,17 +167,17 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendResponse, RPCError<TypeConfig>> {
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let before = request.prev_log_id;
         self.lease_read.announces_committed(request.leader_commit.as_ref());
-        let append = Append { request, quorum_age_ms: self.contact.quorum_age_ms() };
+        let append = Append { request: request.into(), quorum_age_ms: self.contact.quorum_age_ms() };
         match self.ask(&Question::Append(append), &option).await? {
             Answer::Appended(AppendResponse::Conflict)
                 if before.is_some_and(|before| self.contact.has_gone_back(self.route.to, before)) =>
             {
                 Err(broken("the peer's log has gone back").into())
             }
-            Answer::Appended(response) => Ok(response),
+            Answer::Appended(response) => Ok(response.into()),
             other => Err(unexpected(&other)),
         }
     }
@@ -206,8 +208,8 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(&Question::Vote(request), &option).await? {
-            Answer::Vote(response) => Ok(response),
+        match self.ask(&Question::Vote(request.into()), &option).await? {
+            Answer::Vote(response) => Ok(response.into()),
             other => Err(unexpected(&other)),
         }
     }
@@ -217,8 +219,8 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(&Question::PreVote(request), &option).await? {
-            Answer::Vote(response) => Ok(response),
+        match self.ask(&Question::PreVote(request.into()), &option).await? {
+            Answer::Vote(response) => Ok(response.into()),
             other => Err(unexpected(&other)),
         }
     }
@@ -229,8 +231,8 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.lease_read.hands_over(request.from_leader());
-        match self.ask(&Question::Transfer(request), &option).await? {
-            Answer::Transfer(response) => Ok(response),
+        match self.ask(&Question::Transfer(request.into()), &option).await? {
+            Answer::Transfer(taken) => Ok(taken.map_err(Into::into)),
             other => Err(unexpected(&other)),
         }
     }

@@ -53,8 +53,8 @@ const OFFSET_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// How one stream ended.
 enum End {
-    /// The receiver has it all.
-    Answered(SnapshotResponse<TypeConfig>),
+    /// The receiver has it all, and answers with its vote.
+    Answered(Vote),
     /// It broke; `progress` says whether anything new had arrived before.
     Broken { progress: bool, error: WireError },
 }
@@ -93,7 +93,7 @@ pub(crate) async fn send<E: Engine>(
     loop {
         let end = send_once(streams, (peer, route), vote, &snapshot, env, &mut offset).await;
         match end {
-            End::Answered(response) => return Ok(response),
+            End::Answered(vote) => return Ok(SnapshotResponse::new(vote)),
             End::Broken { progress: true, .. } => tries = 0,
             End::Broken { progress: false, error } if tries >= TRIES_MAX => return Err(streaming_error(error)),
             End::Broken { progress: false, .. } => tries += 1,
@@ -130,7 +130,7 @@ async fn send_once<E: Engine>(
     let first = timeout(OFFSET_WAIT_MAX, next_answer(&mut answers)).await.unwrap_or_else(|_| Err(silent()));
     let offset = match first {
         Ok(SnapshotAnswer::Have(offset)) => offset,
-        Ok(SnapshotAnswer::Done(response)) => return End::Answered(response),
+        Ok(SnapshotAnswer::Done(vote)) => return End::Answered(vote.into()),
         Ok(SnapshotAnswer::Failed(reason)) => return broken(false, WireError::Broken(reason)),
         Err(error) => return broken(false, error),
     };
@@ -140,7 +140,7 @@ async fn send_once<E: Engine>(
     let own_env = env.clone();
     env.run_blocking(Box::new(move || export(&*own_env, data, offset, &frames)));
     match last_answer(&mut answers, &progress).await {
-        Ok(SnapshotAnswer::Done(response)) => End::Answered(response),
+        Ok(SnapshotAnswer::Done(vote)) => End::Answered(vote.into()),
         Ok(SnapshotAnswer::Have(_)) => broken(has_moved, WireError::Broken("the peer answers twice".to_owned())),
         Ok(SnapshotAnswer::Failed(reason)) => broken(has_moved, WireError::Broken(reason)),
         Err(error) => broken(has_moved, error),

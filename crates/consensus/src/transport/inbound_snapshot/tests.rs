@@ -144,7 +144,7 @@ impl Sender {
 
     async fn done(&mut self) -> Vote {
         match self.answer().await {
-            Some(SnapshotAnswer::Done(response)) => response.vote,
+            Some(SnapshotAnswer::Done(vote)) => vote.into(),
             Some(SnapshotAnswer::Failed(reason)) => panic!("{reason}"),
             Some(SnapshotAnswer::Have(bytes)) => panic!("asked for the bytes behind {bytes}"),
             None => panic!("the stream has ended"),
