@@ -57,7 +57,7 @@ mod always_some {
 /// A candidate's request for a vote or a pre-vote.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct VoteRequest {
-    vote: Vote,
+    pub(crate) vote: Vote,
     last: Option<Position>,
     /// Whether the leader of the previous term told the candidate to campaign (`election/transfer.rs`).
     pub(crate) is_transfer: bool,

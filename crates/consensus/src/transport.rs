@@ -5,7 +5,8 @@
 //! 2. [`message`] defines what travels: one closed enum for questions with one answer, and the frames of two streams,
 //!    for entries and for snapshots.
 //! 3. openraft sends through `network`. Entries flow as a stream with many appends under way; `answer_timeout` says
-//!    when a peer that does not answer is given up. A snapshot goes out by `outbound_snapshot`.
+//!    when a peer that does not answer is given up, and `late_acks` keeps a late answer from extending the leader's
+//!    lease. A snapshot goes out by `outbound_snapshot`.
 //! 4. What arrives comes in through `inbound`, which refuses messages that are not for this very member. Snapshots are
 //!    received by `inbound_snapshot`, and kept in a `spool` until they are whole.
 //! 5. `contact` notes what the messages tell of the other members. `diverged_log` finds a leader whose log contradicts
@@ -19,6 +20,7 @@ mod diverged_log;
 pub(crate) mod fuzz;
 mod inbound;
 mod inbound_snapshot;
+pub(crate) mod late_acks;
 #[cfg(any(test, feature = "testing"))]
 pub mod loopback;
 pub mod message;

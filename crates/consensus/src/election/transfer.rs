@@ -1,4 +1,13 @@
 //! Hands the leadership over to another voter.
+//!
+//! 1. The leader gives up its lease, and tells the target to campaign.
+//! 2. The target campaigns once, in the next term, and marks its requests for votes as a transfer's.
+//! 3. A voter grants such a request despite its promise to the leader, but only if it follows the leader that hands
+//!    over. Any other voter treats the request as an ordinary one.
+//!
+//! The request does not name that leader. A term has one leader, so it is the leader of the term before the
+//! candidate's. For the same reason a delayed request cannot depose a later leader: that leader's term is at least the
+//! candidate's, and its committed vote is the greater one. Both arguments hold for the requests of every release.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -8,7 +17,7 @@ use storage::Engine;
 use crate::{
     Error,
     group::Group,
-    types::{MemberId, TypeConfig},
+    types::{MemberId, TypeConfig, Vote},
 };
 
 impl<E: Engine> Group<E> {
@@ -44,5 +53,12 @@ impl<E: Engine> Group<E> {
             tracing::info!(%error, "the leadership was not handed over");
         }
         self.proposals().drain(wait_max).await;
+    }
+
+    /// Whether this member follows, or is, the leader that has told `candidate` to campaign. If the member's vote
+    /// changes after this check, it is of the candidate's term or a later one, and openraft compares the two.
+    pub(crate) async fn follows_leader_before(&self, candidate: Vote) -> bool {
+        let own = self.raft().with_raft_state(|state| *state.vote_ref()).await;
+        own.is_ok_and(|own| own.committed && candidate.leader_id.term.checked_sub(1) == Some(own.leader_id.term))
     }
 }

@@ -5,6 +5,8 @@
 //! starts with a vote in its log neither grants votes nor campaigns for one whole lease: by then, whatever it has
 //! promised has expired.
 //!
+//! The hold does not apply to a transfer by the leader that the member follows (`transfer.rs`).
+//!
 //! One member need not wait: the only voter, if its last vote was for itself. Its earlier promises had expired when it
 //! voted for itself, before it ended. A vote for another member may be a promise to a leader whose last change of the
 //! voters has made this member the only one, and is not committed yet.

@@ -26,13 +26,16 @@ use openraft::{RaftMetrics, ServerState, async_runtime::watch::WatchReceiver as 
 
 use crate::{
     clock::Clock,
-    transport::contact::{self, Metrics},
+    transport::{
+        contact::{self, Metrics},
+        late_acks::CREDIT_ERROR_MAX,
+    },
     types::{LogId, TypeConfig, Vote},
 };
 
 /// One member's proof, from what openraft publishes and from the messages that have left the member.
 pub(crate) struct LeaseRead {
-    /// How long a member that has answered a leader elects no other.
+    /// How long the leader trusts a quorum's acknowledgement.
     lease: Duration,
     clock: Arc<Clock>,
     /// Set once the group runs: the network, which needs it, is made before.
@@ -47,12 +50,17 @@ impl LeaseRead {
     /// For a group whose members elect nobody for `lease` after they have heard from a leader.
     pub(crate) fn new(lease: Duration, clock: Arc<Clock>) -> Self {
         Self {
-            lease,
+            lease: lease.saturating_sub(CREDIT_ERROR_MAX),
             clock,
             metrics: OnceLock::new(),
             announced_committed: AtomicU64::new(0),
             handed_over: AtomicU64::new(0),
         }
+    }
+
+    /// How long the leader trusts a quorum's acknowledgement: slightly less than its followers promise.
+    pub(crate) fn lease(&self) -> Duration {
+        self.lease
     }
 
     /// Takes the running group's metrics.
@@ -143,7 +151,7 @@ mod tests {
     #[test]
     fn each_of_its_conditions_is_needed() {
         type Change = fn(&mut RaftMetrics<TypeConfig>, &LeaseRead);
-        let changes: [(&str, bool, Change); 13] = [
+        let changes: [(&str, bool, Change); 14] = [
             ("as it is", true, |_, _| {}),
             ("it does not lead", false, |metrics, _| metrics.state = ServerState::Follower),
             ("it is on its way to another term", false, |metrics, _| metrics.current_term = 6),
@@ -153,6 +161,9 @@ mod tests {
             ("it never had a quorum", false, |metrics, _| metrics.last_quorum_acked = None),
             ("its lease is over", false, |metrics, _| {
                 metrics.last_quorum_acked = Some((TypeConfig::now() - LEASE).into())
+            }),
+            ("its lease is over if it was counted from too late", false, |metrics, _| {
+                metrics.last_quorum_acked = Some((TypeConfig::now() - LEASE + CREDIT_ERROR_MAX).into())
             }),
             ("it hands over", false, |_, lease_read| lease_read.hands_over(&vote(5))),
             ("it has handed over, and leads again", true, |_, lease_read| lease_read.hands_over(&vote(4))),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use openraft::{
-    Instant as _, Raft, RaftMetrics, ReadPolicy,
+    Instant as _, LinearizerOption, Raft, RaftMetrics, ReadPolicy,
     errors::{LinearizableReadError, RaftError},
 };
 use state::query::Reader;
@@ -86,18 +86,20 @@ impl<E: Engine> Group<E> {
     pub(crate) async fn read_index(&self) -> ReadIndex {
         tokio::time::sleep_until(self.quiet_period().until()).await;
         let (raft, asked_at) = (self.raft(), Moment::now());
-        let leased = read_index_under(raft, ReadPolicy::LeaseRead).await;
+        let under_lease =
+            LinearizerOption::new(Some(self.lease_read().lease()), false).with_wait_timeout(Duration::ZERO);
+        let leased = read_index_under(raft, under_lease).await;
         // openraft counts its lease by a clock that stops during a suspension: it must have begun after the last one.
         let may_be_over = self.clock().woke_at().is_some_and(|woke_at| asked_at < woke_at + self.lease());
         match leased {
-            Err(Error::NoQuorum) => read_index_under(raft, ReadPolicy::ReadIndex).await,
-            Ok(_) if may_be_over => read_index_under(raft, ReadPolicy::ReadIndex).await,
+            Err(Error::NoQuorum) => read_index_under(raft, ReadPolicy::ReadIndex.into()).await,
+            Ok(_) if may_be_over => read_index_under(raft, ReadPolicy::ReadIndex.into()).await,
             other => other,
         }
     }
 }
 
-async fn read_index_under<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>, policy: ReadPolicy) -> ReadIndex {
+async fn read_index_under<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>, policy: LinearizerOption) -> ReadIndex {
     match raft.get_read_linearizer(policy).await {
         Ok(linearizer) => Ok(Some(position(linearizer.read_log_id().log_id()))),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(Error::NoLeader),

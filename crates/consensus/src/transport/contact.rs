@@ -63,6 +63,10 @@ impl Contact {
         Self { clock, metrics: OnceLock::new(), heard: Mutex::default(), reverted: Mutex::default() }
     }
 
+    pub(crate) fn clock(&self) -> Arc<Clock> {
+        self.clock.clone()
+    }
+
     /// Takes the running group's metrics.
     pub(crate) fn follow(&self, metrics: Metrics) {
         // A group starts once.

@@ -42,6 +42,27 @@ fn is_vital(entry: &Entry) -> bool {
     }
 }
 
+/// Checks an append, and returns its request and the age of its leader's quorum.
+///
+/// A replication task of openraft 0.10.0-alpha.37 can still build a request after its stream was closed. It may then
+/// read a log that was purged meanwhile, or the commit of a later term. The first would leave a gap in this member's
+/// log, and the second would commit entries that a later leader has replaced.
+fn checked(append: Append) -> Result<(AppendEntriesRequest<TypeConfig>, Option<u64>), Refusal> {
+    let request = AppendEntriesRequest::from(append.request);
+    let mut previous = request.prev_log_id.map(|previous| previous.index);
+    for entry in &request.entries {
+        let index = entry.log_id.index;
+        if previous.replace(index) != index.checked_sub(1) {
+            return Err(Refusal(format!("an append has a gap before entry {index}")));
+        }
+    }
+    let term = request.vote.leader_id.term;
+    if request.leader_commit.is_some_and(|committed| committed.leader_id.term > term) {
+        return Err(Refusal(format!("an append of term {term} announces a commit of a later term")));
+    }
+    Ok((request, append.quorum_age_ms))
+}
+
 impl<E: Engine> Group<E> {
     /// Answers one message of a peer.
     ///
@@ -52,7 +73,7 @@ impl<E: Engine> Group<E> {
         let answer = match message::decode(&message)? {
             Question::Vote(request) => self.vote(request).await?,
             Question::PreVote(request) => self.pre_vote(request).await?,
-            Question::Append(append) => self.append(append).await,
+            Question::Append(append) => self.append(checked(append)?).await,
             Question::Transfer(request) => {
                 let response = self.raft().handle_transfer_leader(request.into()).await;
                 response.map_or(Answer::Stopped, |taken| Answer::Transfer(taken.map_err(Into::into)))
@@ -83,8 +104,9 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    async fn vote(&self, request: VoteRequest) -> Result<Answer, Refusal> {
-        // A transfer's election is the leader's own doing: its lease ends before the transfer begins.
+    async fn vote(&self, mut request: VoteRequest) -> Result<Answer, Refusal> {
+        // A leader that hands over has given up its own lease. Promises to any other leader still hold.
+        request.is_transfer = request.is_transfer && self.follows_leader_before(request.vote.into()).await;
         if !request.is_transfer {
             self.vote_hold().check()?;
         }
@@ -96,9 +118,7 @@ impl<E: Engine> Group<E> {
         Ok(self.raft().pre_vote(request.into()).await.map_or(Answer::Stopped, |response| Answer::Vote(response.into())))
     }
 
-    async fn append(&self, append: Append) -> Answer {
-        let Append { request, quorum_age_ms } = append;
-        let request = AppendEntriesRequest::from(request);
+    async fn append(&self, (request, quorum_age_ms): (AppendEntriesRequest<TypeConfig>, Option<u64>)) -> Answer {
         if self.has_diverged(&request).await {
             return Answer::Stopped;
         }
@@ -136,13 +156,12 @@ impl<E: Engine> Group<E> {
             .boxed()
     }
 
-    /// The next append of a stream. None when the stream ends or breaks, or when a frame cannot be decoded: the sender
+    /// The next append of a stream. None when the stream ends or breaks, or when a frame is refused: the sender
     /// then opens another stream.
     async fn next_append(&self, frames: &mut Frames) -> Option<AppendEntriesRequest<TypeConfig>> {
         let frame = frames.next().await?.ok()?;
-        match message::decode::<Append>(&frame) {
-            Ok(Append { request, quorum_age_ms }) => {
-                let request = AppendEntriesRequest::from(request);
+        match message::decode(&frame).and_then(checked) {
+            Ok((request, quorum_age_ms)) => {
                 if self.has_diverged(&request).await {
                     return None;
                 }
@@ -184,3 +203,6 @@ impl<E: Engine> Group<E> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -51,6 +51,11 @@ pub fn is_idempotent(question: &[u8]) -> bool {
     matches!(decode::<Question>(question), Ok(question) if !matches!(question, Question::Propose(_)))
 }
 
+/// Whether a question asks for a vote on behalf of a transfer. Simulated networks delay these.
+pub fn is_transfer_vote(question: &[u8]) -> bool {
+    matches!(decode(question), Ok(Question::Vote(request)) if request.is_transfer)
+}
+
 /// Commands for the leader.
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(Debug))]

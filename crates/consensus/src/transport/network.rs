@@ -34,6 +34,7 @@ use super::{
     answer_timeout::{SILENCE_MAX, Unanswered},
     append_answers::{AppendResults, append_results},
     contact::Contact,
+    late_acks::LateAcks,
     message::{self, Answer, Append, Opening, Question},
     outbound_snapshot,
     peer_client::PeerClient,
@@ -126,13 +127,14 @@ impl<E: Engine> Link<E> {
 
     async fn pipeline<S>(&mut self, input: S) -> Result<AppendResults, RPCError<TypeConfig>>
     where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + 'static,
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         self.turns.await_turn().await;
         let unanswered = Arc::new(Unanswered::new(Instant::now()));
         let (sent, contact) = (unanswered.clone(), self.contact.clone());
         let (turns, lease_read) = (self.turns.clone(), self.lease_read.clone());
-        let appends = input.then(move |request| {
+        let late_acks = LateAcks::default();
+        let appends = late_acks.clone().record(input).then(move |request| {
             let (sent, contact, turns, lease_read) = (sent.clone(), contact.clone(), turns.clone(), lease_read.clone());
             async move {
                 turns.await_turn().await;
@@ -148,7 +150,8 @@ impl<E: Engine> Link<E> {
         let opened = self.streams.open(self.peer().address, self.route.clone(), frames);
         let error = match timeout(SILENCE_MAX, opened).await {
             Ok(Ok(answers)) => {
-                return Ok(append_results(answers, unanswered, self.contact.clone(), self.route.to));
+                let results = append_results(answers, unanswered, self.contact.clone(), self.route.to);
+                return Ok(late_acks.filter(results, self.contact.clock()));
             }
             Ok(Err(error)) => rpc_error(error),
             Err(_) => broken("the peer does not take a stream").into(),

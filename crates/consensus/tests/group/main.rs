@@ -5,6 +5,7 @@
 
 mod confirmed_voters;
 mod durable;
+mod late_messages;
 mod links;
 #[path = "../logs/mod.rs"]
 mod logs;

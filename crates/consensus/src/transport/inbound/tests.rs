@@ -1,0 +1,122 @@
+//! Votes and appends that a member must not accept.
+
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+
+use openraft::{raft, storage::RaftLogStorage as _, vote::leader_id_std::LeaderId};
+use state::{
+    apply::StateMachine,
+    ids::{Keyspace, Position},
+};
+use storage::memory::MemoryEngine;
+
+use super::*;
+use crate::{
+    CheckpointPolicy, Options,
+    env::System,
+    log::memory::MemoryLog,
+    transport::wire::{GroupId, Solitary},
+    types::{LogId, MemberId, Vote, log_id},
+};
+
+type Member = Group<MemoryEngine>;
+
+/// The member under test follows member 2 in this term. Member 3 is the candidate.
+const TERM: u64 = 5;
+
+fn vote(term: u64, member: u64, committed: bool) -> Vote {
+    Vote { leader_id: LeaderId { term, voted_for: MemberId::from(member) }, committed }
+}
+
+/// Starts member 1 with this vote in its log. Its lease outlasts every test.
+async fn start(stored: Option<Vote>) -> Member {
+    let options = Options {
+        group: GroupId::Values,
+        member: MemberId::from(1),
+        heartbeat: Duration::from_millis(50),
+        election_timeout: Duration::from_secs(3_600),
+        checkpoints: CheckpointPolicy {
+            applied_bytes: u64::MAX,
+            interval: Duration::from_secs(3_600),
+            dirty_bytes_max: u64::MAX,
+        },
+        log_disk_full: Arc::new(|| false),
+        quiet: Duration::ZERO,
+        spool: None,
+        state_bytes_max: u64::MAX,
+    };
+    let mut log = MemoryLog::default();
+    if let Some(vote) = stored {
+        log.save_vote(&vote).await.unwrap();
+    }
+    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap();
+    Group::start(options, log, Solitary, machine, Arc::new(System::new())).await.unwrap()
+}
+
+fn route(member: &Member) -> Route {
+    Route { group: member.id(), from: MemberId::from(2), to: member.member() }
+}
+
+async fn ask(member: &Member, question: Question) -> Result<Answer, Refusal> {
+    message::decode(&member.receive(&route(member), message::encode(&question)).await?)
+}
+
+fn at(term: u64, index: u64) -> LogId {
+    log_id(Position { term, index })
+}
+
+fn append(previous: Option<LogId>, indexes: &[u64], committed: Option<LogId>) -> Append {
+    let entries = indexes.iter().map(|index| Entry { log_id: at(TERM, *index), payload: EntryPayload::Blank });
+    let request = AppendEntriesRequest {
+        vote: vote(TERM, 2, true),
+        prev_log_id: previous,
+        entries: entries.collect(),
+        leader_commit: committed,
+    };
+    Append { request: request.into(), quorum_age_ms: None }
+}
+
+async fn grants(member: &Member, term: u64, is_transfer: bool) -> bool {
+    let request = raft::VoteRequest { vote: vote(term, 3, false), last_log_id: None, leadership_transfer: is_transfer };
+    matches!(ask(member, Question::Vote(request.into())).await, Ok(Answer::Vote(response)) if response.is_granted)
+}
+
+async fn assert_only_the_leaders_transfer_is_granted(member: &Member) {
+    assert!(!grants(member, TERM + 1, false).await, "an ordinary election");
+    assert!(!grants(member, TERM - 1, true).await, "a delayed transfer, two leaders ago");
+    assert!(!grants(member, TERM, true).await, "a delayed transfer of the previous leader");
+    assert!(!grants(member, TERM + 2, true).await, "the transfer of a leader that the member does not follow");
+    assert!(grants(member, TERM + 1, true).await);
+}
+
+#[tokio::test]
+async fn only_the_leaders_own_transfer_overrides_its_lease() {
+    let member = start(None).await;
+    let heartbeat = ask(&member, Question::Append(append(None, &[], None))).await;
+    assert!(matches!(heartbeat, Ok(Answer::Appended(AppendResponse::Success))), "{heartbeat:?}");
+    assert_only_the_leaders_transfer_is_granted(&member).await;
+}
+
+#[tokio::test]
+async fn only_the_leaders_own_transfer_overrides_the_hold_on_votes() {
+    assert_only_the_leaders_transfer_is_granted(&start(Some(vote(TERM, 2, true))).await).await;
+    let follows_nobody = start(Some(vote(TERM, 2, false))).await;
+    assert!(!grants(&follows_nobody, TERM + 1, true).await);
+}
+
+#[tokio::test]
+async fn an_append_with_a_gap_or_with_a_later_leaders_commit_is_refused() {
+    let member = start(None).await;
+    let first = Some(at(TERM, 0));
+    ask(&member, Question::Append(append(None, &[0], None))).await.unwrap();
+    for (indexes, committed) in [(&[2][..], None), (&[1, 3], None), (&[1], Some(at(TERM + 1, 1)))] {
+        let alone = ask(&member, Question::Append(append(first, indexes, committed))).await;
+        assert!(alone.is_err(), "{indexes:?}, {committed:?}: {alone:?}");
+        let frames = [message::encode(&Opening::Append), message::encode(&append(first, indexes, committed))];
+        let answers = member.receive_stream(&route(&member), stream::iter(frames).map(Ok).boxed()).await.unwrap();
+        assert_eq!(answers.count().await, 0, "{indexes:?}, {committed:?}");
+    }
+    let whole = ask(&member, Question::Append(append(first, &[1, 2], Some(at(TERM, 1))))).await;
+    assert!(matches!(whole, Ok(Answer::Appended(AppendResponse::Success))), "{whole:?}");
+}
