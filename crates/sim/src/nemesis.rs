@@ -61,6 +61,10 @@ pub enum Fault {
     LoseNames,
     /// An API key gets a new secret.
     RotateKey,
+    /// The leadership is handed over, and the target's requests for votes arrive late, often after another election.
+    DelayTransferVotes,
+    /// A leader is cut off. The last acknowledgements of its followers arrive when they may have elected another.
+    DelayAcks,
 }
 
 /// Every fault, and how often it is drawn.
@@ -91,6 +95,8 @@ const FAULTS: &[(Fault, u64)] = &[
     (Fault::LoseNames, 3),
     (Fault::FailSync, 4),
     (Fault::RotateKey, 5),
+    (Fault::DelayTransferVotes, 5),
+    (Fault::DelayAcks, 5),
 ];
 
 /// Faults to come.

@@ -31,10 +31,12 @@ use tokio::{
 
 use crate::trace::Trace;
 
+mod delays;
 mod names;
 mod parcel;
 mod way;
 
+use delays::DelayedVotes;
 use names::{Directory, NameServer};
 use parcel::{Asked, Parcel, Replied, Reply};
 
@@ -104,6 +106,7 @@ struct State {
     directory: Directory,
     due: BTreeMap<(Place, u64, u64), (Place, Parcel)>,
     links: BTreeMap<(Place, Place), Link>,
+    delayed_votes: DelayedVotes,
     lanes: BTreeMap<(u64, bool), u64>,
     streams: BTreeMap<u64, Ends>,
     /// Questions under way at a place, and whose they are.
@@ -128,6 +131,7 @@ impl State {
     }
 
     fn send(&mut self, from: Place, to: Place, parcel: Parcel) {
+        let Some(parcel) = self.delayed_votes.intercept(from, to, parcel) else { return };
         let is_stream = parcel.lane().is_some() || matches!(parcel, Parcel::Broken { .. });
         let link = self.links.entry((from, to)).or_default();
         if link.is_cut {
@@ -187,6 +191,7 @@ impl Net {
             directory: Directory::default(),
             due: BTreeMap::new(),
             links: BTreeMap::new(),
+            delayed_votes: DelayedVotes::default(),
             lanes: BTreeMap::new(),
             streams: BTreeMap::new(),
             serving: BTreeMap::new(),

@@ -3,9 +3,10 @@
 use axum::{body::Body, http::Request};
 use bytes::Bytes;
 use consensus::transport::{
-    message::is_idempotent,
-    wire::{Route, WireError},
+    message::{is_idempotent, is_transfer_vote},
+    wire::{GroupId, Route, WireError},
 };
+use insidb_oracle::Store;
 use server::peer::{
     Sender,
     message::{Ask, Told},
@@ -87,6 +88,15 @@ impl Parcel {
             | Self::Frame { bytes, .. } => bytes.len(),
             _ => 0,
         }
+    }
+
+    /// The store in whose group it asks for a transfer's vote, if it does.
+    pub(super) fn transfer_vote_in(&self) -> Option<Store> {
+        let Self::Call { asked: Asked::Group(route, question), .. } = self else { return None };
+        is_transfer_vote(question).then_some(match route.group {
+            GroupId::Values => Store::Values,
+            GroupId::Cache { .. } => Store::Cache,
+        })
     }
 
     /// The stream whose order it keeps, and in which direction.

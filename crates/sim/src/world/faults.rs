@@ -2,6 +2,7 @@
 
 use api::path;
 use axum::http::Method;
+use insidb_oracle::Store;
 use insidb_testkit::Random;
 use serde_json::json;
 
@@ -26,6 +27,9 @@ pub(super) enum End {
     Begin(Trial),
     StartCopy(usize),
     RemoveCopies,
+    ReleaseTransferVotes,
+    Cut(Place, Place),
+    ReleaseAcks(Place, Place),
 }
 
 /// What is tried only while all nodes serve, and no other fault stops one or keeps it from being heard.
@@ -169,6 +173,12 @@ impl World {
                 let now = self.now_ns;
                 self.clients.administer(now, place, (Method::POST, path::CLUSTER_TRANSFER, Some(json!({}))));
             }
+            Fault::DelayTransferVotes if nodes > 1 => {
+                self.net.delay_transfer_votes(*random.pick(&[Store::Values, Store::Cache]));
+                self.clients.administer(self.now_ns, place, (Method::POST, path::CLUSTER_TRANSFER, Some(json!({}))));
+                self.later(100, 2_000, End::ReleaseTransferVotes);
+            }
+            Fault::DelayAcks if nodes > 1 => self.delay_acks(self.leader().unwrap_or(place), random),
             Fault::ChangeLimits => {
                 let scale = self.clients.scale;
                 let mut quota = || random.between(0, QUOTA_BYTES_MAX) * scale;
@@ -185,6 +195,18 @@ impl World {
         }
         self.trace.note(self.now_ns, &format!("fault {fault:?} at {place}"));
         *self.faults.entry(format!("{fault:?}")).or_default() += 1;
+    }
+
+    /// Cuts the links to the leader, and a moment later the links from it. Shortly before the leader gives up its
+    /// streams, the acknowledgements that were under way arrive, from one follower after another.
+    fn delay_acks(&mut self, leader: Place, random: &mut Random) {
+        let (cut_ms, release_ms) = (random.between(10, 100), random.between(700, 950));
+        for follower in (0..self.hosts.len()).filter(|place| *place != leader) {
+            self.net.cut(follower, leader);
+            self.later(cut_ms, cut_ms, End::Cut(leader, follower));
+            self.later(release_ms, release_ms + 40, End::ReleaseAcks(follower, leader));
+        }
+        self.later(1_300, 2_000, End::Heal);
     }
 
     /// All nodes, or some, stop and come back at other addresses, which all that start from then on are told.
@@ -252,6 +274,12 @@ impl World {
             End::Begin(trial) => self.begin_trial(trial),
             End::StartCopy(copy) => self.start_copy(copy),
             End::RemoveCopies => self.remove_copies(),
+            End::ReleaseTransferVotes => {
+                let late = self.net.release_transfer_votes() as u64;
+                *self.clients.counts.entry("delayed votes of transfers").or_default() += late;
+            }
+            End::Cut(from, to) => self.net.cut(from, to),
+            End::ReleaseAcks(from, to) => self.net.release_acks(from, to),
         }
         self.trace.note(self.now_ns, &format!("end {end:?}"));
     }

@@ -39,3 +39,10 @@ fn seeds_from_1000() {
 fn seeds_from_2000() {
     sim(&["--seed", "2000", "--seeds", "24", "--duration-ms", "4000"]);
 }
+
+#[test]
+fn votes_and_acknowledgements_that_arrive_late() {
+    let faults = "delay-transfer-votes,delay-acks";
+    let said = sim(&["--seeds", "4", "--nodes", "3", "--duration-ms", "4000", "--faults", faults]);
+    assert!(count(&said, " delayed votes of transfers") > 0 && count(&said, " fault DelayAcks") > 0, "{said}");
+}
