@@ -1,10 +1,16 @@
 //! A cluster of an earlier release is upgraded node by node under traffic. `EARLIER_INSID` names that release's program.
 
+mod evicting_load;
+mod hash_watch;
+
 use std::path::PathBuf;
 
 use serde_json::json;
 
-use crate::harness::{cluster::Cluster, history::Traffic};
+use self::{evicting_load::EvictingLoad, hash_watch::HashWatch};
+use crate::harness::{cluster::Cluster, history::Traffic, wait_for};
+
+const GROUPS: [&str; 2] = ["values", "cache"];
 
 #[derive(Clone, Copy)]
 enum Release {
@@ -26,56 +32,131 @@ impl Release {
 #[test]
 #[ignore = "needs the insid of any earlier release, in EARLIER_INSID"]
 fn an_earlier_release_is_upgraded_under_traffic_and_refuses_to_come_back() {
-    upgrade(&[(0, This), (1, This), (2, This)]);
+    let mut upgrade = Upgrade::start();
+    (0..3).for_each(|node| upgrade.restart(node, This));
+    upgrade.end_and_check();
 }
 
 #[test]
 #[ignore = "needs the insid of the release before, in EARLIER_INSID"]
 fn a_node_goes_back_to_the_release_before_until_the_last_one_is_upgraded() {
-    upgrade(&[(0, This), (1, This), (1, Earlier), (1, This), (2, This)]);
-}
-
-/// Restarts nodes with these releases, one after another. Node 0 comes first, and is asked from then on.
-fn upgrade(restarts: &[(usize, Release)]) {
-    let mut cluster = Cluster::start_by(3, &Earlier.program());
-    let (key, _) = cluster.create_key(0, "tenant");
-    let ids = [0, 1, 2].map(|node| cluster.id(node));
-    let mut releases = [Earlier; 3];
-    let traffic = Traffic::start(&cluster, &key);
-    traffic.await_writes(100);
-    for &(node, release) in restarts {
-        assert_eq!(cluster.stop(node), Some(0));
-        (cluster.program, releases[node]) = (release.program(), release);
-        cluster.restart(node);
-        cluster.await_voters();
-        traffic.await_writes(100);
-        let outdated = (0..3).filter(|node| matches!(releases[*node], Earlier)).map(|node| ids[node].as_str());
-        check_new_requests(&cluster, &key, &outdated.collect::<Vec<_>>());
+    let mut upgrade = Upgrade::start();
+    for (node, release) in [(0, This), (1, This), (1, Earlier), (1, This), (2, This)] {
+        upgrade.restart(node, release);
     }
-    traffic.end_and_check(&mut cluster);
-
-    cluster.stop(1);
-    cluster.program = Earlier.program();
-    cluster.spawn(1);
-    assert_eq!(cluster.await_end(1), Some(1));
-    assert!(cluster.log_text(1).contains("Use the program that wrote it"));
+    upgrade.end_and_check();
 }
 
-/// What the `outdated` nodes do not know is refused, with the name of one of them.
-fn check_new_requests(cluster: &Cluster, key: &str, outdated: &[&str]) {
-    assert_eq!(cluster.status(0)["outdated_nodes"].as_array().unwrap().len(), outdated.len());
-    let mut client = cluster.root(0);
-    let level = client.get("/ping").json()["feature_level"].as_u64().unwrap();
-    let expiring = client.post("/vs", json!({"key": "session", "value": "v", "ttl_ms": 60_000}));
-    let grant = cluster.client(0, key).post("/alias/grant", json!({"read": [""]}));
-    for (answer, needed_level) in [(expiring, 2), (grant, 5)] {
-        let text = answer.text();
-        if outdated.is_empty() || level >= needed_level {
-            assert_eq!(answer.status, 200, "{text}");
-        } else {
-            assert_eq!(answer.status, 503, "{text}");
-            assert!(text.contains("runs an earlier release") && outdated.iter().any(|id| text.contains(id)), "{text}");
+#[test]
+#[ignore = "needs the insid of the release before, in EARLIER_INSID"]
+fn the_release_before_and_this_one_evict_and_expire_alike_and_hand_over_to_each_other() {
+    let mut upgrade = Upgrade::start();
+    let load = EvictingLoad::start(&upgrade.cluster);
+    let hashes = HashWatch::start(&upgrade.cluster);
+    let check = |cluster: &Cluster| {
+        load.await_eviction_and_expiry(cluster);
+        hashes.await_comparison_of_all_nodes();
+    };
+    for node in 0..2 {
+        upgrade.restart(node, This);
+        // Node 2 runs the release before. The third voter does too in the first round, and not in the second.
+        for (from, to) in [(2, node), (node, 2)] {
+            transfer(&upgrade.cluster, from, to);
+            check(&upgrade.cluster);
         }
     }
-    assert!(outdated.is_empty() || level < 5, "the level was raised too early");
+    upgrade.restart(2, This);
+    check(&upgrade.cluster);
+    load.end(&upgrade.cluster);
+    hashes.end(&upgrade.cluster);
+    upgrade.end_and_check();
+}
+
+/// Three nodes under traffic, which begin with the earlier release. Node 0 must be upgraded first.
+struct Upgrade {
+    cluster: Cluster,
+    traffic: Traffic,
+    key: String,
+    releases: [Release; 3],
+    /// The feature level of the earlier release.
+    level: u64,
+}
+
+impl Upgrade {
+    fn start() -> Self {
+        let cluster = Cluster::start_by(3, &Earlier.program());
+        let (key, _) = cluster.create_key(0, "tenant");
+        let traffic = Traffic::start(&cluster, &key);
+        traffic.await_writes(100);
+        Self { level: feature_level(&cluster), cluster, traffic, key, releases: [Earlier; 3] }
+    }
+
+    fn restart(&mut self, node: usize, release: Release) {
+        assert_eq!(self.cluster.stop(node), Some(0));
+        (self.cluster.program, self.releases[node]) = (release.program(), release);
+        self.cluster.restart(node);
+        self.cluster.await_voters();
+        self.traffic.await_writes(100);
+        self.check_new_requests();
+    }
+
+    /// A request that an outdated node does not know is refused, with the name of such a node.
+    fn check_new_requests(&self) {
+        let Self { cluster, key, releases, .. } = self;
+        let outdated = (0..3).filter(|node| matches!(releases[*node], Earlier));
+        let outdated: Vec<String> = outdated.map(|node| cluster.id(node)).collect();
+        assert_eq!(cluster.status(0)["outdated_nodes"].as_array().unwrap().len(), outdated.len());
+        let expiring = cluster.root(0).post("/vs", json!({"key": "session", "value": "v", "ttl_ms": 600_000}));
+        let grant = cluster.client(0, key).post("/alias/grant", json!({"read": [""]}));
+        for (answer, needed_level) in [(expiring, 2), (grant, 5)] {
+            let text = answer.text();
+            if outdated.is_empty() || self.level >= needed_level {
+                assert_eq!(answer.status, 200, "{text}");
+            } else {
+                assert_eq!(answer.status, 503, "{text}");
+                let names_one = outdated.iter().any(|id| text.contains(id));
+                assert!(text.contains("runs an earlier release") && names_one, "{text}");
+            }
+        }
+        if outdated.is_empty() {
+            wait_for("the level to be raised", || (feature_level(cluster) > self.level).then_some(()));
+        } else {
+            assert_eq!(feature_level(cluster), self.level, "the level was raised too early");
+        }
+    }
+
+    /// Checks the history and the states, and that the earlier release refuses an upgraded data directory.
+    fn end_and_check(self) {
+        let Self { mut cluster, traffic, .. } = self;
+        traffic.end_and_check(&mut cluster);
+        cluster.stop(1);
+        cluster.program = Earlier.program();
+        cluster.spawn(1);
+        assert_eq!(cluster.await_end(1), Some(1));
+        assert!(cluster.log_text(1).contains("Use the program that wrote it"));
+    }
+}
+
+/// The cluster's feature level. A release from before the levels reports none.
+fn feature_level(cluster: &Cluster) -> u64 {
+    cluster.root(0).get("/ping").json()["feature_level"].as_u64().unwrap_or(1)
+}
+
+/// Hands the leadership of both groups from one node to the other.
+///
+/// The target must win the very next term. If its requests for votes were misread, it could still win a later one.
+/// A slow machine causes elections too, so a transfer that took more terms is repeated.
+fn transfer(cluster: &Cluster, from: usize, to: usize) {
+    let terms_after_transfer_to = |node: usize| {
+        let id = cluster.id(node);
+        let answer = cluster.admin(node, "POST", "/admin/cluster/transfer", &json!({ "node": id }).to_string());
+        let status = (answer.status == 200).then(|| cluster.status(node))?;
+        let own = status["nodes"].as_array()?.iter().find(|other| other["node"] == id)?;
+        let term = |group: &str| own[group]["term"].as_u64().filter(|_| own[group]["role"] == "leader");
+        GROUPS.into_iter().map(term).collect::<Option<Vec<u64>>>()
+    };
+    wait_for(&format!("a transfer from node {from} to node {to}"), || {
+        let (before, after) = (terms_after_transfer_to(from)?, terms_after_transfer_to(to)?);
+        before.iter().zip(after).all(|(before, after)| after == before + 1).then_some(())
+    });
 }
