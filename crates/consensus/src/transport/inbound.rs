@@ -15,10 +15,7 @@ use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use openraft::{
-    EntryPayload,
-    raft::{AppendEntriesRequest, VoteRequest},
-};
+use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use storage::Engine;
 use tokio::time::sleep;
 
@@ -28,6 +25,7 @@ use super::{
 };
 use crate::{
     disk_space,
+    encoding::{AppendResponse, VoteRequest},
     group::Group,
     log::entry_size::entry_bytes,
     types::{Entry, TypeConfig},
@@ -44,6 +42,27 @@ fn is_vital(entry: &Entry) -> bool {
     }
 }
 
+/// Checks an append, and returns its request and the age of its leader's quorum.
+///
+/// A replication task of openraft 0.10.0-alpha.37 can still build a request after its stream was closed. It may then
+/// read a log that was purged meanwhile, or the commit of a later term. The first would leave a gap in this member's
+/// log, and the second would commit entries that a later leader has replaced.
+fn checked(append: Append) -> Result<(AppendEntriesRequest<TypeConfig>, Option<u64>), Refusal> {
+    let request = AppendEntriesRequest::from(append.request);
+    let mut previous = request.prev_log_id.map(|previous| previous.index);
+    for entry in &request.entries {
+        let index = entry.log_id.index;
+        if previous.replace(index) != index.checked_sub(1) {
+            return Err(Refusal(format!("an append has a gap before entry {index}")));
+        }
+    }
+    let term = request.vote.leader_id.term;
+    if request.leader_commit.is_some_and(|committed| committed.leader_id.term > term) {
+        return Err(Refusal(format!("an append of term {term} announces a commit of a later term")));
+    }
+    Ok((request, append.quorum_age_ms))
+}
+
 impl<E: Engine> Group<E> {
     /// Answers one message of a peer.
     ///
@@ -54,9 +73,10 @@ impl<E: Engine> Group<E> {
         let answer = match message::decode(&message)? {
             Question::Vote(request) => self.vote(request).await?,
             Question::PreVote(request) => self.pre_vote(request).await?,
-            Question::Append(append) => self.append(append).await,
+            Question::Append(append) => self.append(checked(append)?).await,
             Question::Transfer(request) => {
-                self.raft().handle_transfer_leader(request).await.map_or(Answer::Stopped, Answer::Transfer)
+                let response = self.raft().handle_transfer_leader(request.into()).await;
+                response.map_or(Answer::Stopped, |taken| Answer::Transfer(taken.map_err(Into::into)))
             }
             Question::Propose(forwarded) => self.propose_forwarded(forwarded).await,
             Question::ReadIndex => Answer::ReadIndex(self.read_index().await),
@@ -85,28 +105,28 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    async fn vote(&self, request: VoteRequest<TypeConfig>) -> Result<Answer, Refusal> {
-        // A transfer's election is the leader's own doing: its lease ends before the transfer begins.
-        if !request.leadership_transfer {
+    async fn vote(&self, mut request: VoteRequest) -> Result<Answer, Refusal> {
+        // A leader that hands over has given up its own lease. Promises to any other leader still hold.
+        request.is_transfer = request.is_transfer && self.follows_leader_before(request.vote.into()).await;
+        if !request.is_transfer {
             self.vote_hold().check()?;
         }
-        Ok(self.raft().vote(request).await.map_or(Answer::Stopped, Answer::Vote))
+        Ok(self.raft().vote(request.into()).await.map_or(Answer::Stopped, |response| Answer::Vote(response.into())))
     }
 
-    async fn pre_vote(&self, request: VoteRequest<TypeConfig>) -> Result<Answer, Refusal> {
+    async fn pre_vote(&self, request: VoteRequest) -> Result<Answer, Refusal> {
         self.vote_hold().check()?;
-        Ok(self.raft().pre_vote(request).await.map_or(Answer::Stopped, Answer::Vote))
+        Ok(self.raft().pre_vote(request.into()).await.map_or(Answer::Stopped, |response| Answer::Vote(response.into())))
     }
 
-    async fn append(&self, append: Append) -> Answer {
-        let Append { request, quorum_age_ms } = append;
+    async fn append(&self, (request, quorum_age_ms): (AppendEntriesRequest<TypeConfig>, Option<u64>)) -> Answer {
         if self.has_diverged(&request).await {
             return Answer::Stopped;
         }
         self.await_room(&request.entries).await;
-        match self.raft().append_entries(request).await {
+        match self.raft().append_entries(request).await.map(AppendResponse::from) {
             Ok(response) => {
-                if !matches!(response, message::AppendResponse::HigherVote(_)) {
+                if !matches!(response, AppendResponse::HigherVote(_)) {
                     self.contact().heard(quorum_age_ms);
                 }
                 Answer::Appended(response)
@@ -137,12 +157,12 @@ impl<E: Engine> Group<E> {
             .boxed()
     }
 
-    /// The next append of a stream. None when the stream ends or breaks, or when a frame cannot be decoded: the sender
+    /// The next append of a stream. None when the stream ends or breaks, or when a frame is refused: the sender
     /// then opens another stream.
     async fn next_append(&self, frames: &mut Frames) -> Option<AppendEntriesRequest<TypeConfig>> {
         let frame = frames.next().await?.ok()?;
-        match message::decode::<Append>(&frame) {
-            Ok(Append { request, quorum_age_ms }) => {
+        match message::decode(&frame).and_then(checked) {
+            Ok((request, quorum_age_ms)) => {
                 if self.has_diverged(&request).await {
                     return None;
                 }
@@ -184,3 +204,6 @@ impl<E: Engine> Group<E> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -23,8 +23,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError},
     network::{Backoff, RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use storage::Engine;
@@ -34,7 +34,8 @@ use super::{
     answer_timeout::{SILENCE_MAX, Unanswered},
     append_answers::{AppendResults, append_results},
     contact::Contact,
-    message::{self, Answer, Append, AppendResponse, Opening, Question},
+    late_acks::LateAcks,
+    message::{self, Answer, Append, Opening, Question},
     outbound_snapshot,
     peer_client::PeerClient,
     rpc_error::{broken, rpc_error},
@@ -44,6 +45,7 @@ use crate::{
     apply::snapshot::{Snapshot, SnapshotData},
     checkpoint::slow_follower::CuttableStreams,
     election::leader_silence::{LeaderSilence, SendTurns},
+    encoding::AppendResponse,
     env::Env,
     read::lease_read::LeaseRead,
     types::{MemberId, Peer, TypeConfig, Vote},
@@ -125,18 +127,20 @@ impl<E: Engine> Link<E> {
 
     async fn pipeline<S>(&mut self, input: S) -> Result<AppendResults, RPCError<TypeConfig>>
     where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + 'static,
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         self.turns.await_turn().await;
         let unanswered = Arc::new(Unanswered::new(Instant::now()));
         let (sent, contact) = (unanswered.clone(), self.contact.clone());
         let (turns, lease_read) = (self.turns.clone(), self.lease_read.clone());
-        let appends = input.then(move |request| {
+        let late_acks = LateAcks::default();
+        let appends = late_acks.clone().record(input).then(move |request| {
             let (sent, contact, turns, lease_read) = (sent.clone(), contact.clone(), turns.clone(), lease_read.clone());
             async move {
                 turns.await_turn().await;
                 lease_read.announces_committed(request.leader_commit.as_ref());
-                let frame = message::encode(&Append { request, quorum_age_ms: contact.quorum_age_ms() });
+                let frame =
+                    message::encode(&Append { request: request.into(), quorum_age_ms: contact.quorum_age_ms() });
                 sent.sent(Instant::now(), frame.len());
                 frame
             }
@@ -146,7 +150,8 @@ impl<E: Engine> Link<E> {
         let opened = self.streams.open(self.peer().address, self.route.clone(), frames);
         let error = match timeout(SILENCE_MAX, opened).await {
             Ok(Ok(answers)) => {
-                return Ok(append_results(answers, unanswered, self.contact.clone(), self.route.to));
+                let results = append_results(answers, unanswered, self.contact.clone(), self.route.to);
+                return Ok(late_acks.filter(results, self.contact.clock()));
             }
             Ok(Err(error)) => rpc_error(error),
             Err(_) => broken("the peer does not take a stream").into(),
@@ -165,17 +170,17 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendResponse, RPCError<TypeConfig>> {
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let before = request.prev_log_id;
         self.lease_read.announces_committed(request.leader_commit.as_ref());
-        let append = Append { request, quorum_age_ms: self.contact.quorum_age_ms() };
+        let append = Append { request: request.into(), quorum_age_ms: self.contact.quorum_age_ms() };
         match self.ask(&Question::Append(append), &option).await? {
             Answer::Appended(AppendResponse::Conflict)
                 if before.is_some_and(|before| self.contact.has_gone_back(self.route.to, before)) =>
             {
                 Err(broken("the peer's log has gone back").into())
             }
-            Answer::Appended(response) => Ok(response),
+            Answer::Appended(response) => Ok(response.into()),
             other => Err(unexpected(&other)),
         }
     }
@@ -206,8 +211,8 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(&Question::Vote(request), &option).await? {
-            Answer::Vote(response) => Ok(response),
+        match self.ask(&Question::Vote(request.into()), &option).await? {
+            Answer::Vote(response) => Ok(response.into()),
             other => Err(unexpected(&other)),
         }
     }
@@ -217,8 +222,8 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(&Question::PreVote(request), &option).await? {
-            Answer::Vote(response) => Ok(response),
+        match self.ask(&Question::PreVote(request.into()), &option).await? {
+            Answer::Vote(response) => Ok(response.into()),
             other => Err(unexpected(&other)),
         }
     }
@@ -229,8 +234,8 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.lease_read.hands_over(request.from_leader());
-        match self.ask(&Question::Transfer(request), &option).await? {
-            Answer::Transfer(response) => Ok(response),
+        match self.ask(&Question::Transfer(request.into()), &option).await? {
+            Answer::Transfer(taken) => Ok(taken.map_err(Into::into)),
             other => Err(unexpected(&other)),
         }
     }

@@ -45,3 +45,10 @@ fn seeds_from_2000() {
 fn keys_expire_on_time_through_restarts_and_pauses() {
     sim(&["--seed", "3000", "--seeds", "8", "--duration-ms", "6000", "--faults", "crash-all,kill,pause,transfer"]);
 }
+
+#[test]
+fn votes_and_acknowledgements_that_arrive_late() {
+    let faults = "delay-transfer-votes,delay-acks";
+    let said = sim(&["--seeds", "4", "--nodes", "3", "--duration-ms", "4000", "--faults", faults]);
+    assert!(count(&said, " delayed votes of transfers") > 0 && count(&said, " fault DelayAcks") > 0, "{said}");
+}
