@@ -7,7 +7,7 @@
 //!    whoever asked for it has seen what is going to be durable.
 //! 4. It publishes the new floor and drops the frozen layer.
 //! 5. A view is the three of one moment, published as one: a read asks the highest first, a scan merges them.
-//! 6. Compaction merges runs of the floor, beside all of that.
+//! 6. Compaction merges runs of the floor, beside all of that. Only when it is far behind does a checkpoint wait for it.
 //!
 //! When the disk is full, the checkpoint is refused, and the frozen rows go back under the active ones. After any other
 //! error the node must stop: what a failed sync left on the disk is known to nobody.
@@ -150,6 +150,10 @@ impl DiskEngine {
         Ok(Some(floor))
     }
 
+    fn is_compaction_overdue(&self) -> bool {
+        compaction::is_overdue(&self.published.load().floor)
+    }
+
     /// Writes the frozen rows into the floor.
     fn write(&self, frozen: &Layer, below: &Floor, pace: &mut Pace<'_>) -> Result<Arc<Floor>> {
         let change = self.store.write_layer(frozen, below, &self.progress, pace)?;
@@ -186,6 +190,13 @@ impl Engine for DiskEngine {
 
     fn checkpoint_when(&self, ready: impl FnOnce(&DiskView) -> Result<()>, pause: Pause<'_>) -> Result<DiskView> {
         let _one_at_a_time = self.checkpointer.take();
+        if self.is_compaction_overdue() {
+            // This bounds the number of files. On a full disk the checkpoint goes on, because it lets the log be purged.
+            match self.compact(&mut *pause) {
+                Ok(_) | Err(Error::DiskFull { .. }) => {}
+                Err(fault) => return Err(fault),
+            }
+        }
         let Some(frozen) = self.freeze() else {
             return Ok(self.checkpointed());
         };
@@ -212,10 +223,11 @@ impl Engine for DiskEngine {
     }
 
     fn compact(&self, pause: Pause<'_>) -> Result<bool> {
-        let floor = self.published.load().floor.clone();
+        let floor = || self.published.load().floor.clone();
         let install = |change| self.install(change, |now| (now.active.clone(), now.frozen.clone()));
-        let urgency = if compaction::is_late(&floor) { Urgency::High } else { Urgency::Low };
-        match self.compaction.step(&self.store, &floor, install, &mut Pace::new(pause, &|| urgency)) {
+        let is_late = compaction::is_late(&floor());
+        let urgency = || if is_late || self.is_compaction_overdue() { Urgency::High } else { Urgency::Low };
+        match self.compaction.step(&self.store, floor, install, &mut Pace::new(pause, &urgency)) {
             Err(Error::GivenUp) => Ok(false),
             done => done,
         }

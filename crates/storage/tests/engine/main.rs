@@ -10,6 +10,7 @@ mod measure;
 mod model;
 mod prefetch;
 mod promises;
+mod reclaim;
 mod removed_ranges;
 mod replaced_files;
 mod space;

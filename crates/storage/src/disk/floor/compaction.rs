@@ -7,6 +7,8 @@
 //! - **[Into the bottom](pass)**: when the upper runs have grown to a part of the bottom, a *pass* goes through the bottom
 //!   from its least key to its greatest. Each step merges some of its runs with what the upper runs have in that range.
 //!   The upper runs go when the pass ends. Until then they hide rows that are equal.
+//!   A pass is also due when removals and shorter values have [shrunk](shrinkage) the data by as much.
+//! - Both kinds of merge rewrite some [files of long values](value_files), so that these stay few and mostly in use.
 //! - **The file of an earlier version** is [copied](copy) into the bottom piece by piece.
 //! - After a start, what it has found is [read once](verify) before the bottom changes.
 //! - Files that a step has replaced are [freed bit by bit](replaced) before the next one.
@@ -15,13 +17,15 @@ mod copy;
 mod pass;
 mod policy;
 mod replaced;
+mod shrinkage;
 mod upper;
+mod value_files;
 mod verify;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, TryLockError};
 
-pub(in crate::disk) use self::policy::is_late;
-use self::{pass::Pass, policy::Step, replaced::ReplacedFiles, verify::Unverified};
+pub(in crate::disk) use self::policy::{is_late, is_overdue};
+use self::{pass::Pass, replaced::ReplacedFiles, verify::Unverified};
 use super::{Floor, Store, store::Change};
 use crate::{disk::pace::Pace, engine::Result};
 
@@ -38,7 +42,14 @@ pub(super) fn bottom_run_bytes(bytes: u64) -> u64 {
 
 /// Compaction of one store.
 #[derive(Debug)]
-pub(in crate::disk) struct Compaction(Mutex<State>);
+pub(in crate::disk) struct Compaction {
+    state: Mutex<State>,
+    /// Held while waiting for `state`, so that a caller that takes step after step cannot starve another.
+    queue: Mutex<()>,
+    /// The number of the newest run of the bottom at the start. A pass that a restart has interrupted leaves files of long
+    /// values to which both the bottom and an upper run refer. None of them has a greater number.
+    last_shared: u64,
+}
 
 #[derive(Debug)]
 struct State {
@@ -51,57 +62,65 @@ struct State {
 impl Compaction {
     /// Compaction of a store that is being opened.
     pub(in crate::disk) fn new(floor: Arc<Floor>) -> Result<Self> {
+        let last_shared = floor.bottom.iter().map(|run| run.info.number).max().unwrap_or(0);
         let unverified = Unverified::after_first(floor)?;
-        Ok(Self(Mutex::new(State { pass: None, unverified, replaced: ReplacedFiles::default() })))
+        let state = Mutex::new(State { pass: None, unverified, replaced: ReplacedFiles::default() });
+        Ok(Self { state, queue: Mutex::default(), last_shared })
     }
 
-    /// Whether replaced files still take room. Waits for the step that is under way.
+    /// Whether replaced files still take disk space, or a step is under way that may replace some.
     pub(in crate::disk) fn has_replaced_files(&self) -> bool {
-        !self.0.lock().unwrap_or_else(PoisonError::into_inner).replaced.is_empty()
+        match self.state.try_lock() {
+            Ok(state) => !state.replaced.is_empty(),
+            Err(TryLockError::Poisoned(state)) => !state.get_ref().replaced.is_empty(),
+            Err(TryLockError::WouldBlock) => true,
+        }
     }
 
-    /// Does one step, if any is due: reads `floor` and lets `install` make the result durable. Answers whether it did.
+    /// Does one step, if any is due: reads the `current` floor and lets `install` make the result durable. Answers whether it
+    /// did. Waits for the step that is under way.
     pub(in crate::disk) fn step(
         &self,
         store: &Store,
-        floor: &Floor,
+        current: impl FnOnce() -> Arc<Floor>,
         install: impl FnOnce(Change) -> Result<Option<Arc<Floor>>>,
         pace: &mut Pace<'_>,
     ) -> Result<bool> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = {
+            let _next = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+            self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        };
         let State { pass, unverified, replaced } = &mut *state;
         replaced.free_unread(pace)?;
+        let floor = &*current();
         let install = |change| Ok(install(change)?.inspect(|durable| replaced.add(floor, durable)).is_some());
         // What was replaced has no pass any more.
         pass.take_if(|pass| !pass.is_of(floor));
-        let in_pass = pass.as_ref().map_or(0, Pass::inputs);
-        let step = next_step(store, floor, in_pass)?;
-        if !matches!(step, Some(Step::MergeUpper(_))) && unverified.verify_next(pace)? {
+        let newer = floor.upper.len() - pass.as_ref().map_or(0, Pass::inputs);
+        let free_bytes = store.free_bytes()?;
+        if let Some(merge) = policy::upper_merge(floor, newer, free_bytes) {
+            return install(upper::merge(store, floor, merge, self.last_shared, pace)?).map(|_| true);
+        }
+        if unverified.verify_next(pace)? {
             return Ok(true);
         }
-        let Some(step) = step else { return Ok(false) };
-        let change = match step {
-            Step::MergeUpper(runs) => upper::merge(store, floor, runs, pace)?,
-            Step::CopyRedb(redb) => copy::step(store, floor, redb, pace)?,
-            Step::IntoBottom => {
-                // After an error, or when it was given up, the pass goes on from where it was.
-                let mut next = pass.get_or_insert_with(|| Pass::begin(floor)).clone();
-                if install(next.step(store, floor, pace)?)? {
-                    *pass = Some(next).filter(|pass| !pass.has_ended());
-                }
-                return Ok(true);
+        if let Some(redb) = &floor.redb {
+            if policy::spare_bytes(floor, free_bytes).is_none() {
+                return Ok(false);
             }
-        };
-        install(change).map(|_| true)
-    }
-}
-
-/// The best step that is due and has room, while so many upper runs are `in_pass`.
-fn next_step<'a>(store: &Store, floor: &'a Floor, in_pass: usize) -> Result<Option<Step<'a>>> {
-    for step in policy::due(floor, floor.upper.len() - in_pass) {
-        if policy::has_room(&step, floor, in_pass > 0, store.free_bytes()?) {
-            return Ok(Some(step));
+            return install(copy::step(store, floor, redb, pace)?).map(|_| true);
         }
+        shrinkage::estimate(floor, pace)?;
+        if pass.is_none() {
+            *pass = policy::pass(floor, free_bytes).map(|plan| Pass::begin(floor, plan));
+        }
+        // After an error, or when it was given up, the pass goes on from where it was.
+        let Some(mut next) = pass.clone().filter(|pass| pass.plan.may_continue(floor, free_bytes)) else {
+            return Ok(false);
+        };
+        if install(next.step(store, floor, pace)?)? {
+            *pass = Some(next).filter(|pass| !pass.has_ended());
+        }
+        Ok(true)
     }
-    Ok(None)
 }

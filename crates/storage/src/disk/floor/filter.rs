@@ -18,6 +18,11 @@ impl KeyHash {
     pub(super) fn of(key: &[u8]) -> Self {
         Self(xxh3_64(key))
     }
+
+    /// Whether the key belongs to a sample that has one of `count` keys.
+    pub(super) fn is_one_in(self, count: u64) -> bool {
+        self.0.is_multiple_of(count)
+    }
 }
 
 /// The filter of one run. Its bytes are a format.

@@ -1,7 +1,7 @@
 //! Long values have files of their own: a merge of runs copies only their addresses.
 //!
-//! A checkpoint writes the long values of its rows into one new file. That file stays until a merge has found how little
-//! of it is still in use, and the next one has moved the rest ([`super::compaction`]).
+//! A checkpoint writes the long values of its rows into one new file. [Compaction](super::compaction) joins small files,
+//! and empties those that are mostly unused. A file stays for as long as any run refers to it, even from a hidden row.
 
 use std::{
     path::{Path, PathBuf},

@@ -16,7 +16,7 @@ mod writer;
 use std::{
     ops::Deref,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::Poll,
 };
 
@@ -109,6 +109,8 @@ pub(super) struct Run {
     pub(super) path: PathBuf,
     pub(super) first_key: Vec<u8>,
     pub(super) file: Arc<dyn File>,
+    /// By how much an upper run shrinks the data of the older runs, once compaction has estimated that.
+    pub(super) shrinkage_bytes: OnceLock<u64>,
     root: Block,
     outline: outline::Place,
     filter: Option<Filter>,
@@ -145,7 +147,8 @@ impl Run {
         });
         let first_key = [root.prefix(), root.row(0).0].concat();
         let (outline, loan) = (outline::Place::new(), Loan::new(cache.clone()));
-        Ok(Self { info, filter: filter.transpose()?, path, first_key, file, root, outline, cache, loan })
+        let (filter, shrinkage_bytes) = (filter.transpose()?, OnceLock::new());
+        Ok(Self { info, filter, path, first_key, file, shrinkage_bytes, root, outline, cache, loan })
     }
 
     /// How much it holds, with its long values.

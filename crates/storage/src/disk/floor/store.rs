@@ -250,17 +250,21 @@ impl Floor {
         runs.chain(long_values).chain(self.redb.iter().map(|redb| (redb.floor.path(), &redb.floor.file))).collect()
     }
 
-    fn manifest(&self, next_number: u64) -> Manifest {
+    pub(super) fn long_values_info(&self) -> Vec<LongValuesInfo> {
         let info = |values: &Arc<LongValues>| LongValuesInfo {
             number: values.number,
             bytes: values.bytes,
             used_bytes: values.used_bytes,
         };
+        self.long_values.values().map(info).collect()
+    }
+
+    fn manifest(&self, next_number: u64) -> Manifest {
         Manifest {
             next_number,
             upper: self.upper.iter().map(|run| run.info).collect(),
             bottom: self.bottom.iter().map(|run| run.info).collect(),
-            long_values: self.long_values.values().map(info).collect(),
+            long_values: self.long_values_info(),
             redb_start: self.redb.as_ref().map(|redb| redb.start.clone()),
         }
     }

@@ -12,6 +12,10 @@ use crate::{
     engine::{Error, Result, Row},
 };
 
+/// The final size is unknown while a whole content is written, so its runs are sized for this many times the bytes so far.
+/// That gives a terabyte about 800 runs.
+const EXPECTED_GROWTH: u64 = 4;
+
 impl Store {
     /// Writes a layer into a run that lies above all others.
     pub(in crate::disk) fn write_layer(
@@ -51,9 +55,8 @@ impl Store {
         let (mut files, mut done, mut done_bytes, mut current) = (self.no_files(), Vec::new(), 0, None);
         for row in rows {
             let (key, value) = row?;
-            if let Some(full) =
-                current.take_if(|run: &mut super::store::NewRun<'_>| run.bytes() >= bottom_run_bytes(done_bytes))
-            {
+            let run_bytes = bottom_run_bytes(EXPECTED_GROWTH * done_bytes);
+            if let Some(full) = current.take_if(|run: &mut super::store::NewRun<'_>| run.bytes() >= run_bytes) {
                 done_bytes += full.bytes();
                 done.push(full.finish(&mut rest)?);
             }

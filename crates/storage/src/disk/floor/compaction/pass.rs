@@ -1,20 +1,15 @@
 //! A pass merges the upper runs into the bottom, one range of keys after the other.
 //!
 //! Long values stay where they are while their rows move. A pass counts how much of each of their files is in use, and
-//! the next one moves what is left in files with much waste.
+//! the next one moves what is left in files with much waste ([`super::value_files`]). That pass may have no upper runs to merge.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use super::bottom_run_bytes;
+use super::{bottom_run_bytes, policy::PassPlan};
 use crate::{
     disk::floor::{
         Floor, Store,
         block::Payload,
-        long_values::LongValues,
         merge::{Merge, Source},
         run::{Run, RunCursor},
         store::{Change, NewFiles, NewRun, Written, with_values},
@@ -22,13 +17,6 @@ use crate::{
     disk::pace::Pace,
     engine::Result,
 };
-
-/// A file of long values is emptied when less than three fifths of it are in use: it would keep the store from staying
-/// under one and a half times its data.
-const USED_FIFTHS_MIN: u64 = 3;
-
-/// Smaller files of long values are joined.
-const LONG_VALUES_BYTES_MIN: u64 = 8 << 20;
 
 /// A step ends when it has filled so many runs. An import may bring gigabytes into the range of one run, and newer upper runs
 /// wait for the step.
@@ -43,20 +31,16 @@ pub(super) struct Pass {
     start: Option<Vec<u8>>,
     /// How much of each file of long values the rows so far use. The files are those of the beginning.
     used_bytes: BTreeMap<u64, u64>,
-    /// The files whose values it moves.
-    emptied: BTreeSet<u64>,
+    pub(super) plan: PassPlan,
 }
 
 impl Pass {
-    pub(super) fn begin(floor: &Floor) -> Self {
-        let is_wasteful = |file: &LongValues| file.used_bytes * 5 < file.bytes * USED_FIFTHS_MIN;
-        let small = floor.long_values.values().filter(|file| file.bytes < LONG_VALUES_BYTES_MIN).count();
-        let is_emptied = |file: &LongValues| is_wasteful(file) || small > 1 && file.bytes < LONG_VALUES_BYTES_MIN;
+    pub(super) fn begin(floor: &Floor, plan: PassPlan) -> Self {
         Self {
             inputs: floor.upper.iter().map(|run| run.info.number).collect(),
             start: Some(Vec::new()),
             used_bytes: floor.long_values.keys().map(|number| (*number, 0)).collect(),
-            emptied: floor.long_values.values().filter(|file| is_emptied(file)).map(|file| file.number).collect(),
+            plan,
         }
     }
 
@@ -65,10 +49,11 @@ impl Pass {
         self.inputs.len()
     }
 
-    /// Whether the upper runs that it merges are still the oldest of `floor`.
+    /// Whether the upper runs that it merges are still the oldest of `floor`, and its files of long values are still there.
     pub(super) fn is_of(&self, floor: &Floor) -> bool {
         let oldest = floor.upper.iter().rev().map(|run| run.info.number);
-        floor.upper.len() >= self.inputs.len() && oldest.zip(self.inputs.iter().rev()).all(|(a, b)| a == *b)
+        oldest.take(self.inputs.len()).eq(self.inputs.iter().rev().copied())
+            && self.used_bytes.keys().all(|number| floor.long_values.contains_key(number))
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -146,7 +131,7 @@ impl Pass {
         pace: &mut Pace<'_>,
     ) -> Result<()> {
         let Payload::Long(value) = payload else { return run.push(key, payload, &mut || pace.pause()) };
-        if self.emptied.contains(&value.file) {
+        if self.plan.emptied.contains(&value.file) {
             return run.put(key, &floor.long_value(key, &value)?, &mut || pace.pause());
         }
         self.count(value.file, value.bytes);
@@ -168,7 +153,7 @@ impl Pass {
         let mut rows = RunCursor::seek(run, &[], false)?;
         while rows.key().is_some() {
             if let Payload::Long(value) = rows.payload() {
-                if self.emptied.contains(&value.file) {
+                if self.plan.emptied.contains(&value.file) {
                     return Ok(false);
                 }
                 values.push((value.file, value.bytes));

@@ -1,9 +1,9 @@
 //! What compaction does next.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
-use super::bottom_run_bytes;
-use crate::disk::floor::{Floor, RedbTail};
+use super::{bottom_run_bytes, value_files};
+use crate::disk::floor::Floor;
 
 /// So many upper runs of similar size are merged into one. With more, look-ups ask more runs. With fewer, each row is
 /// written more often.
@@ -30,53 +30,75 @@ const LATE_RUNS: usize = 14;
 /// Nor does it pause when the upper runs have half the size of the bottom, and more than a few checkpoints write.
 const LATE_BYTES_MIN: u64 = 256 << 20;
 
+/// With this many upper runs a checkpoint waits for compaction before it adds another.
+const UPPER_RUNS_MAX: usize = 128;
+
+/// A pass is due when it removes this many more files of long values than it can create, which is one for each run.
+const EXCESS_FILES_MAX: usize = 64;
+
+/// A merge of upper runs that is due.
 #[derive(Debug)]
-pub(super) enum Step<'a> {
-    /// Merge these upper runs, of which the newest is 0.
-    MergeUpper(Range<usize>),
-    /// Merge all upper runs into the bottom, or go on with that.
-    IntoBottom,
-    /// Copy some more of the file of an earlier version.
-    CopyRedb(&'a RedbTail),
+pub(super) struct UpperMerge {
+    /// The runs, of which the newest is 0.
+    pub(super) runs: Range<usize>,
+    /// The disk space that it may use for copies of long values.
+    pub(super) spare_bytes: u64,
 }
 
-/// The steps that are due, the best first. The others are for a disk that has no room for it. Only the `newer` upper runs may be
-/// merged with each other: a pass needs the others.
-pub(super) fn due(floor: &Floor, newer: usize) -> Vec<Step<'_>> {
+/// A pass that is due.
+#[derive(Clone, Debug)]
+pub(super) struct PassPlan {
+    /// The files of long values that it empties.
+    pub(super) emptied: BTreeSet<u64>,
+    /// Whether it mostly frees disk space. Then it also runs on a nearly full disk.
+    frees_space: bool,
+}
+
+/// The merge of upper runs that is due and fits on the disk. Only the `newer` runs may be merged: a pass needs the others.
+pub(super) fn upper_merge(floor: &Floor, newer: usize, free_bytes: u64) -> Option<UpperMerge> {
+    // On a nearly full disk, small checkpoints would otherwise add files for weeks.
+    let kept_bytes = if newer >= LATE_RUNS { KEPT_FREE_BYTES.min(free_bytes / 2) } else { KEPT_FREE_BYTES };
     let sizes: Vec<u64> = floor.upper[..newer].iter().map(|run| run.info.bytes).collect();
-    let merges = similar(&sizes).into_iter().flat_map(|runs| [runs.clone(), runs.end - RUNS_MERGED..runs.end]);
-    let has_pass = newer < floor.upper.len();
-    let weight = Weight::of(floor);
-    let is_due = !floor.upper.is_empty() && weight.upper + weight.removed >= weight.bottom / UPPER_PART_OF_BOTTOM;
-    let of_bottom = match &floor.redb {
-        Some(redb) => Some(Step::CopyRedb(redb)),
-        None => (has_pass || is_due).then_some(Step::IntoBottom),
-    };
-    merges.map(Step::MergeUpper).chain(of_bottom).collect()
+    let all = similar(&sizes)?;
+    [all.clone(), all.end - RUNS_MERGED..all.end].into_iter().find_map(|runs| {
+        let spare_bytes = free_bytes.checked_sub(kept_bytes + sizes[runs.clone()].iter().sum::<u64>())?;
+        Some(UpperMerge { runs, spare_bytes })
+    })
 }
 
-/// Whether the disk has room for a step. Compaction rests when the disk is nearly full, unless it is what frees room.
-pub(super) fn has_room(step: &Step<'_>, floor: &Floor, has_pass: bool, free_bytes: u64) -> bool {
-    let run_bytes = bottom_run_bytes(floor.bottom_bytes());
-    let needed_bytes = match step {
-        Step::MergeUpper(runs) => floor.upper[runs.clone()].iter().map(|run| run.info.bytes).sum(),
-        Step::CopyRedb(_) => run_bytes,
-        Step::IntoBottom => {
-            let weight = Weight::of(floor);
-            if weight.removed > weight.upper {
-                return true;
-            }
-            // The upper runs stay until the end of the pass.
-            if has_pass { run_bytes } else { run_bytes + weight.upper }
-        }
-    };
-    free_bytes >= needed_bytes + KEPT_FREE_BYTES
+/// The pass that is due and fits on the disk.
+pub(super) fn pass(floor: &Floor, free_bytes: u64) -> Option<PassPlan> {
+    let (weight, files) = (Weight::of(floor), floor.long_values_info());
+    let mut emptied = value_files::emptied(&files, free_bytes / 2);
+    let frees_space = weight.removed + value_files::waste_bytes(&files, &emptied) > weight.upper;
+    if !frees_space {
+        // The upper runs stay until the end of the pass.
+        let upper_bytes: u64 = floor.upper.iter().map(|run| run.info.bytes).sum();
+        emptied = value_files::emptied(&files, spare_bytes(floor, free_bytes)?.checked_sub(upper_bytes)?);
+    }
+    let changed_bytes = weight.upper + weight.removed + value_files::waste_bytes(&files, &emptied);
+    let has_changed = changed_bytes >= (weight.bottom / UPPER_PART_OF_BOTTOM).max(1);
+    let has_excess_files = emptied.len() > floor.bottom.len() + EXCESS_FILES_MAX;
+    (has_changed || has_excess_files).then_some(PassPlan { emptied, frees_space })
+}
+
+impl PassPlan {
+    /// Whether the pass may take its next step. It rests on a nearly full disk, unless it frees disk space.
+    pub(super) fn may_continue(&self, floor: &Floor, free_bytes: u64) -> bool {
+        let weight = Weight::of(floor);
+        self.frees_space || weight.removed > weight.upper || spare_bytes(floor, free_bytes).is_some()
+    }
+}
+
+/// The disk space that compaction may still use after it has written a run of the bottom. None if that run does not fit.
+pub(super) fn spare_bytes(floor: &Floor, free_bytes: u64) -> Option<u64> {
+    free_bytes.checked_sub(KEPT_FREE_BYTES + bottom_run_bytes(floor.bottom_bytes()))
 }
 
 /// What merging into the bottom is about, in bytes.
 struct Weight {
     upper: u64,
-    /// What the removals of the upper runs hide, as far as that is known.
+    /// The rows that removals and shorter values hide, and the long values that merges of upper runs have dropped.
     removed: u64,
     bottom: u64,
 }
@@ -87,15 +109,20 @@ impl Weight {
     }
 
     fn of(floor: &Floor) -> Self {
-        let bottom = floor.bottom_bytes();
-        let bottom_rows: u64 = floor.bottom.iter().map(|run| run.info.rows).sum();
-        let removals: u64 = floor.upper.iter().map(|run| run.info.removals).sum();
+        let hidden_bytes: u64 = floor.upper.iter().filter_map(|run| run.shrinkage_bytes.get()).sum();
+        let counted_bytes: u64 = floor.long_values.values().map(|file| file.used_bytes).sum();
+        let referenced_bytes: u64 = floor.upper.iter().chain(&floor.bottom).map(|run| run.info.long_bytes).sum();
         Self {
             upper: floor.upper.iter().map(|run| run.bytes()).sum(),
-            removed: removals * (bottom / bottom_rows.max(1)),
-            bottom,
+            removed: hidden_bytes + counted_bytes.saturating_sub(referenced_bytes),
+            bottom: floor.bottom_bytes(),
         }
     }
+}
+
+/// Whether compaction is so far behind that checkpoints must wait for it.
+pub(in crate::disk) fn is_overdue(floor: &Floor) -> bool {
+    floor.upper.len() >= UPPER_RUNS_MAX
 }
 
 /// Whether compaction has fallen behind, so that look-ups ask many runs, or overwritten rows may take much room.

@@ -1,28 +1,52 @@
 //! Merges some upper runs into one. Removals stay, since they hide rows of older runs.
+//!
+//! The merge also joins the small files of long values that belong to these runs, and removes the files that it leaves unused.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, sync::Arc};
 
+use super::{policy::UpperMerge, value_files};
 use crate::{
     disk::floor::{
         Floor, Store,
+        block::Payload,
         merge::{Merge, Source},
-        run::RunCursor,
-        store::Change,
+        run::{Run, RunCursor},
+        store::{Change, with_values},
         upper_run::UpperRun,
     },
     disk::pace::Pace,
     engine::Result,
 };
 
-pub(super) fn merge(store: &Store, floor: &Floor, runs: Range<usize>, pace: &mut Pace<'_>) -> Result<Change> {
+/// The files of long values up to the number `last_shared` stay, because the bottom may refer to them too.
+pub(super) fn merge(
+    store: &Store,
+    floor: &Floor,
+    UpperMerge { runs, spare_bytes }: UpperMerge,
+    last_shared: u64,
+    pace: &mut Pace<'_>,
+) -> Result<Change> {
     let inputs = &floor.upper[runs.clone()];
+    let mut unused = value_files_of(inputs, pace)?;
+    unused.retain(|number| *number > last_shared);
+    let joined = value_files::joined(&floor.long_values_info(), &unused, spare_bytes);
     let below = Floor { upper: floor.upper[runs.end..].to_vec(), ..floor.clone() };
     let cursors = inputs.iter().map(|run| RunCursor::seek(run, &[], false).map(Source::Run));
     let mut rows = Merge::new(cursors.collect::<Result<_>>()?)?;
     let rows_max = inputs.iter().map(|run| run.info.rows).sum();
     let mut merged = UpperRun::new(store.new_upper_run(rows_max)?, &below);
     while let Some((key, payload)) = rows.current().and_then(|row| row.key().zip(row.payload())) {
-        merged.push(key, payload, &mut || pace.pause())?;
+        let rest = &mut || pace.pause();
+        match payload {
+            Payload::Long(value) if joined.contains(&value.file) => {
+                merged.put(key, &floor.long_value(key, &value)?, rest)?;
+            }
+            Payload::Long(value) => {
+                unused.remove(&value.file);
+                merged.push(key, payload, rest)?;
+            }
+            Payload::Inline(_) | Payload::Removed | Payload::Gap { .. } => merged.push(key, payload, rest)?,
+        }
         rows.advance()?;
         pace.row_done()?;
     }
@@ -32,7 +56,25 @@ pub(super) fn merge(store: &Store, floor: &Floor, runs: Range<usize>, pace: &mut
         let start = floor.upper.iter().position(|run| run.info.number == inputs[0])?;
         let mut next = floor.clone();
         next.upper.splice(start..start + inputs.len(), [written.run]);
+        next.long_values = with_values(&next.long_values, written.long_values.as_ref());
+        next.long_values.retain(|number, _| !unused.contains(number));
         Some(next)
     };
     Ok(Change { files: written.files, apply: Box::new(apply) })
+}
+
+/// The files of long values that `runs` refer to. No other upper run refers to them.
+fn value_files_of(runs: &[Arc<Run>], pace: &mut Pace<'_>) -> Result<BTreeSet<u64>> {
+    let mut files = BTreeSet::new();
+    for run in runs.iter().filter(|run| run.info.long_bytes > 0) {
+        let mut rows = RunCursor::seek(run, &[], false)?;
+        while rows.key().is_some() {
+            if let Payload::Long(value) = rows.payload() {
+                files.insert(value.file);
+            }
+            rows.advance()?;
+            pace.row_done()?;
+        }
+    }
+    Ok(files)
 }

@@ -1,0 +1,76 @@
+//! Estimates by how many bytes each upper run shrinks the data, through removals and shorter values.
+//!
+//! The size of a run does not tell: a removal of a few bytes may hide a value of a megabyte. So compaction looks up the run's
+//! keys in the older runs. A sample of the keys is enough for values that lie in the runs, which have at most 4 KiB. Where
+//! long values take much of the space, every key is looked up.
+//!
+//! The estimate is kept in memory only. Merges of older runs do not change it, because they keep the visible rows.
+
+use std::sync::Arc;
+
+use crate::{
+    disk::floor::{
+        Floor,
+        block::Payload,
+        filter::KeyHash,
+        run::{Run, RunCursor, Wait, waited},
+    },
+    disk::pace::Pace,
+    engine::Result,
+};
+
+/// The sample has one of this many keys.
+const SAMPLE_KEYS: u64 = 32;
+
+/// A sample is enough for a run that is this many times larger than its long values. Their removal alone cannot make a pass due.
+const SAMPLED_RATIO_MIN: u64 = 8;
+
+/// Sets [`Run::shrinkage_bytes`] for the upper runs that lack it.
+pub(super) fn estimate(floor: &Floor, pace: &mut Pace<'_>) -> Result<()> {
+    for (at, run) in floor.upper.iter().enumerate() {
+        if run.shrinkage_bytes.get().is_none() {
+            let bytes = of_run(run, &floor.upper[at + 1..], floor, pace)?;
+            run.shrinkage_bytes.get_or_init(|| bytes);
+        }
+    }
+    Ok(())
+}
+
+fn of_run(run: &Run, older: &[Arc<Run>], floor: &Floor, pace: &mut Pace<'_>) -> Result<u64> {
+    let needs_every_key = |run: &Arc<Run>| run.info.long_bytes * SAMPLED_RATIO_MIN > run.info.bytes;
+    let any_needs_every_key = older.iter().chain(&floor.bottom).any(needs_every_key);
+    let (mut rows, mut bytes) = (RunCursor::seek(run, &[], false)?, 0);
+    while let Some(key) = rows.key() {
+        let hash = KeyHash::of(key);
+        let candidates = || {
+            let upper = older.iter().filter(move |run| run.may_have(hash));
+            upper.chain(floor.bottom_run(key).map(|at| &floor.bottom[at]))
+        };
+        let is_exact = any_needs_every_key && candidates().any(needs_every_key);
+        if is_exact || hash.is_one_in(SAMPLE_KEYS) {
+            let shrinkage = former_bytes(key, candidates())?.saturating_sub(row_bytes(key, rows.payload()));
+            bytes += if is_exact { shrinkage } else { shrinkage * SAMPLE_KEYS };
+        }
+        rows.advance()?;
+        pace.row_done()?;
+    }
+    Ok(bytes)
+}
+
+/// The size of the row in the first of `runs` that has the key.
+fn former_bytes<'a>(key: &[u8], runs: impl Iterator<Item = &'a Arc<Run>>) -> Result<u64> {
+    for run in runs {
+        if let Some(bytes) = waited(run.get(key, Wait::Yes, |payload| row_bytes(key, payload))?) {
+            return Ok(bytes);
+        }
+    }
+    Ok(0)
+}
+
+fn row_bytes(key: &[u8], payload: Payload<'_>) -> u64 {
+    match payload {
+        Payload::Removed | Payload::Gap { .. } => 0,
+        Payload::Inline(value) => (key.len() + value.len()) as u64,
+        Payload::Long(value) => key.len() as u64 + u64::from(value.bytes),
+    }
+}
