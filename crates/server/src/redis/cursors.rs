@@ -1,8 +1,8 @@
 //! The cursors of `SCAN`: numbers that lead back into the middle of the keys, on any connection and any node.
 //!
 //! A cursor is the hash of the next key. The node that gave it remembers behind which key to go on, so it finds the place
-//! at once. Any other node looks through the keys for the one with that hash. Where it is gone, the scan begins anew: it may
-//! return keys twice, but leaves out none.
+//! at once. Any other node searches the keys for the one with that hash. A long search takes several calls, each of which
+//! returns the same cursor and no keys. If the key is gone, the scan begins anew: it may return keys twice, but leaves out none.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -28,25 +28,35 @@ pub(super) fn leading_to(key: &[u8]) -> u64 {
 /// learn or disturb how far its scan has come.
 pub(super) type Place = (ScopeId, Keyspace, u64);
 
-/// What the node remembers: behind which key each cursor goes on.
+/// What a cursor continues, and after which key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Resume {
+    /// The scan. The key is less than the one that the cursor leads to.
+    Scan(Vec<u8>),
+    /// The search for the key that the cursor leads to.
+    Search(Vec<u8>),
+}
+
+/// What the node remembers of the latest cursors.
 #[derive(Default)]
 pub(super) struct Cursors(Mutex<Remembered>);
 
 #[derive(Default)]
 struct Remembered {
-    keys: HashMap<Place, Vec<u8>>,
+    keys: HashMap<Place, Resume>,
     /// The oldest first.
     order: VecDeque<Place>,
 }
 
 impl Cursors {
-    /// Remembers that the cursor goes on behind this key.
-    pub(super) fn remember(&self, place: Place, key: &[u8]) {
+    /// Remembers where the cursor continues. Returns false if the key is too long for that.
+    pub(super) fn remember(&self, place: Place, resume: Resume) -> bool {
+        let (Resume::Scan(key) | Resume::Search(key)) = &resume;
         if key.len() > KEY_BYTES_MAX {
-            return;
+            return false;
         }
         let mut remembered = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if remembered.keys.insert(place, key.to_vec()).is_none() {
+        if remembered.keys.insert(place, resume).is_none() {
             remembered.order.push_back(place);
         }
         if remembered.order.len() > REMEMBERED_MAX
@@ -54,10 +64,11 @@ impl Cursors {
         {
             remembered.keys.remove(&oldest);
         }
+        true
     }
 
-    /// The key behind which the cursor goes on.
-    pub(super) fn find(&self, place: Place) -> Option<Vec<u8>> {
+    /// Where the cursor continues.
+    pub(super) fn find(&self, place: Place) -> Option<Resume> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).keys.get(&place).cloned()
     }
 }
@@ -71,10 +82,10 @@ mod tests {
         let cursors = Cursors::default();
         let place = |cursor| (ScopeId::ROOT, Keyspace::Values, cursor);
         for cursor in 0..=REMEMBERED_MAX as u64 {
-            cursors.remember(place(cursor), b"k");
+            cursors.remember(place(cursor), Resume::Scan(b"k".to_vec()));
         }
         assert_eq!(cursors.find(place(0)), None);
-        assert_eq!(cursors.find(place(1)).as_deref(), Some(&b"k"[..]));
+        assert_eq!(cursors.find(place(1)), Some(Resume::Scan(b"k".to_vec())));
     }
 
     #[test]

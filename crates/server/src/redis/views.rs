@@ -12,6 +12,9 @@ use tokio::time::Instant;
 use super::errors::Error;
 use crate::service::{self, AnyReader, Consistency, Service};
 
+/// A page of keys ends early when it has read this many bytes. A key's expiry is stored with its value, so the value is read too.
+const PAGE_BYTES_MAX: usize = 4 << 20;
+
 /// Why a command's function cannot go on.
 #[derive(Debug)]
 pub(super) enum Stop {
@@ -152,16 +155,17 @@ impl Views {
     /// The keys of a page that have not expired, and the last one that was looked at if there may be more.
     pub(super) fn keys(&self, keyspace: Keyspace, scope: ScopeId, page: &Page) -> Result<KeyPage, Stop> {
         let View { reader, now_ms } = self.view(keyspace)?;
-        let (mut keys, mut count, mut last) = (Vec::new(), 0, None);
+        let (mut keys, mut count, mut bytes, mut last) = (Vec::new(), 0, 0, None);
         reader.visit_entries(scope, page, |key, stored| {
             count += 1;
-            if count == page.limit() {
+            bytes += key.len() + stored.value().len();
+            if count == page.limit() || bytes >= PAGE_BYTES_MAX {
                 last = Some(key.to_vec());
             }
             if !stored.has_expired(*now_ms) {
                 keys.push(key.to_vec());
             }
-            Ok::<_, Error>(true)
+            Ok::<_, Error>(last.is_none())
         })?;
         Ok((keys, last))
     }

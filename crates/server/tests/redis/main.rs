@@ -11,6 +11,7 @@ mod clients;
 mod harness;
 mod load;
 mod rights;
+mod scan;
 mod scripts;
 mod stores;
 mod transcripts;

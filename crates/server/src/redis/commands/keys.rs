@@ -10,8 +10,8 @@ use crate::redis::{errors::Error, integer, transaction::Entry, views::Stop};
 
 /// How far `RANDOMKEY` goes into the keys: the way costs as much as reading them.
 const RANDOM_OFFSET_MAX: u64 = 10_000;
-/// Keys that it looks at there, since some may have expired.
-const RANDOM_LOOKS_MAX: u32 = 100;
+/// The most keys that it reads at a time while it finds only expired ones.
+const RANDOM_PAGE_KEYS_MAX: u32 = 1_024;
 
 /// `TYPE`: there are only strings.
 pub(super) fn kind(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
@@ -89,11 +89,24 @@ fn copy_options(options: Args<'_>, home: Keyspace) -> Result<(Keyspace, bool), E
 pub(super) fn random(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
     let count = call.transaction.count()?.min(RANDOM_OFFSET_MAX);
     let offset = call.redis.app.env.random_u64() % count.max(1);
-    let (mut keys, _) = call.transaction.keys(b"", PageStart::Offset(offset), RANDOM_LOOKS_MAX)?;
-    if keys.is_empty() {
-        (keys, _) = call.transaction.keys(b"", PageStart::Offset(0), RANDOM_LOOKS_MAX)?;
+    let mut key = first_live_key(call, offset)?;
+    if key.is_none() && offset > 0 {
+        key = first_live_key(call, 0)?;
     }
-    call.bytes_or_null(keys.first().map(|key| &key[..]))
+    call.bytes_or_null(key.as_deref())
+}
+
+/// The first key that has not expired, after `offset` keys of any kind.
+fn first_live_key(call: &mut Call<'_>, offset: u64) -> Result<Option<Vec<u8>>, Stop> {
+    let (mut start, mut page_keys) = (Some(PageStart::Offset(offset)), 1);
+    while let Some(from) = start {
+        let (keys, last) = call.transaction.keys(b"", from, page_keys)?;
+        if let Some(key) = keys.into_iter().next() {
+            return Ok(Some(key));
+        }
+        (start, page_keys) = (last.map(PageStart::After), RANDOM_PAGE_KEYS_MAX.min(2 * page_keys));
+    }
+    Ok(None)
 }
 
 /// `MEMORY USAGE`: the bytes that count against the quota.

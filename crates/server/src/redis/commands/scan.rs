@@ -1,9 +1,16 @@
 //! Commands that go through the keys.
 
 use state::kv::{Key, PageStart};
+use tokio::time::Instant;
 
 use super::{Args, Call, Steps, is};
-use crate::redis::{cursors, errors::Error, glob, integer, views::Stop};
+use crate::redis::{
+    cursors::{self, Resume},
+    errors::Error,
+    glob, integer,
+    script::limits::last_moment,
+    views::Stop,
+};
 
 /// Keys that are looked at in one go.
 const PAGE_KEYS: u32 = 1_000;
@@ -11,6 +18,8 @@ const PAGE_KEYS: u32 = 1_000;
 const COUNT_DEFAULT: usize = 10;
 /// Keys that one `SCAN` looks at, however many it is told to.
 const LOOKS_MAX: usize = 10_000;
+/// Pages that one `SCAN` searches for a cursor of another node.
+const SEARCH_PAGES_MAX: usize = 50;
 /// Bytes after which a step of `FLUSHDB` takes no further page of keys, and what counts for a key beside its own.
 const STEP_BYTES_MAX: usize = 128 * 1024;
 const KEY_OVERHEAD_BYTES: usize = 64;
@@ -37,6 +46,18 @@ impl Call<'_> {
         let mut reply = self.reply();
         reply.array(keys.len());
         keys.iter().for_each(|key| reply.bytes(key));
+    }
+
+    fn write_page(&mut self, cursor: u64, keys: &[Vec<u8>]) -> Result<(), Stop> {
+        self.reply().array(2);
+        self.reply().bytes(cursor.to_string().as_bytes());
+        self.write_keys(keys);
+        Ok(())
+    }
+
+    /// Whether a `SCAN` has to reply with what it has found so far.
+    fn is_late(&self) -> bool {
+        Instant::now() >= last_moment(self.deadline)
     }
 }
 
@@ -69,12 +90,12 @@ impl<'a> Scan<'a> {
 }
 
 /// Returns about as many keys as it is asked for. It looks at more where few match, so that a scan for rare keys takes few
-/// steps.
+/// steps. Its work is bounded, also among expired keys, so it may return no keys although more follow.
 pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let cursor = cursor(args[1])?;
     let Scan { pattern, count, has_type } = Scan::parse(&args[2..])?;
     let prefix = glob::literal_prefix(pattern);
-    let mut start = place_of(call, cursor, prefix)?;
+    let Some(mut start) = place_of(call, cursor, prefix)? else { return call.write_page(cursor, &[]) };
     let (mut found, mut looked_at) = (Vec::new(), 0);
     let next = loop {
         let wanted = count.saturating_sub(found.len()).clamp(COUNT_DEFAULT, PAGE_KEYS as usize) as u32;
@@ -82,15 +103,12 @@ pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
         looked_at += wanted as usize;
         found.extend(keys.into_iter().filter(|key| has_type && glob::matches(pattern, key)));
         let Some(last) = last else { break 0 };
-        if found.len() >= count || looked_at >= LOOKS_MAX {
+        if found.len() >= count || looked_at >= LOOKS_MAX || call.is_late() {
             break cursor_behind(call, prefix, last)?;
         }
         start = PageStart::After(last);
     };
-    call.reply().array(2);
-    call.reply().bytes(next.to_string().as_bytes());
-    call.write_keys(&found);
-    Ok(())
+    call.write_page(next, &found)
 }
 
 /// Like Redis, this takes no text for 0.
@@ -100,45 +118,52 @@ fn cursor(text: &[u8]) -> Result<u64, Error> {
     number.filter(|_| is_number).ok_or_else(|| Error::invalid("invalid cursor".to_owned()))
 }
 
-/// The cursor that goes on behind `last`; 0 if nothing follows.
+/// The cursor that continues after `last`; 0 if nothing follows.
 fn cursor_behind(call: &mut Call<'_>, prefix: &[u8], last: Vec<u8>) -> Result<u64, Stop> {
-    let mut start = Some(last);
-    while let Some(last) = start {
-        let (keys, end) = call.transaction.keys(prefix, PageStart::After(last.clone()), 1)?;
-        if let Some(next) = keys.first() {
-            let cursor = cursors::leading_to(next);
-            call.redis.cursors.remember(place(call, cursor), &last);
-            return Ok(cursor);
-        }
-        start = end;
+    // Another node finds the cursor only by a live key. Where none is near, an expired key has to do.
+    let (mut keys, mut end) = call.transaction.keys(prefix, PageStart::After(last.clone()), 1)?;
+    if keys.is_empty() && end.is_some() {
+        (keys, end) = call.transaction.keys(prefix, PageStart::After(last.clone()), PAGE_KEYS)?;
     }
-    Ok(0)
+    let Some(next) = keys.first().or(end.as_ref()) else { return Ok(0) };
+    let cursor = cursors::leading_to(next);
+    call.redis.cursors.remember(place(call, cursor), Resume::Scan(last));
+    Ok(cursor)
 }
 
 fn place(call: &Call<'_>, cursor: u64) -> cursors::Place {
     (call.transaction.scope(), call.transaction.database, cursor)
 }
 
-/// Where a scan goes on: see [`cursors`].
-fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<PageStart, Stop> {
+/// Where a scan continues: see [`cursors`]. None if the search for the cursor needs another call.
+fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<PageStart>, Stop> {
     if cursor == 0 {
-        return Ok(PageStart::Offset(0));
+        return Ok(Some(PageStart::Offset(0)));
     }
-    if let Some(key) = call.redis.cursors.find(place(call, cursor)) {
-        return Ok(PageStart::After(key));
-    }
-    let (mut start, mut before) = (Some(PageStart::Offset(0)), None);
-    while let Some(from) = start {
-        let (keys, last) = call.transaction.keys(prefix, from, PAGE_KEYS)?;
+    let (cursors, place) = (&call.redis.cursors, place(call, cursor));
+    let mut after = match cursors.find(place) {
+        Some(Resume::Scan(key)) => return Ok(Some(PageStart::After(key))),
+        Some(Resume::Search(key)) => key,
+        None => Vec::new(),
+    };
+    for pages in 1.. {
+        let (keys, last) = call.transaction.keys(prefix, PageStart::After(after.clone()), PAGE_KEYS)?;
         for key in keys {
             if cursors::leading_to(&key) == cursor {
-                return Ok(before.map_or(PageStart::Offset(0), PageStart::After));
+                cursors.remember(place, Resume::Scan(after.clone()));
+                return Ok(Some(PageStart::After(after)));
             }
-            before = Some(key);
+            after = key;
         }
-        start = last.map(PageStart::After);
+        let Some(last) = last else { break };
+        after = last;
+        if (pages >= SEARCH_PAGES_MAX || call.is_late()) && cursors.remember(place, Resume::Search(after.clone())) {
+            return Ok(None);
+        }
     }
-    Ok(PageStart::Offset(0))
+    // The key may come back. Then the next search must not begin after it.
+    cursors.remember(place, Resume::Search(Vec::new()));
+    Ok(Some(PageStart::Offset(0)))
 }
 
 /// `FLUSHDB`, in steps where it may.

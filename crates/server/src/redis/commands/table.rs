@@ -96,7 +96,7 @@ pub(super) static COMMANDS: &[Command] = &[
     row("rename", 3, Writes, "", TWO, run(keys::rename)),
     row("renamenx", 3, Writes, "fast", TWO, run(keys::rename_if_absent)),
     row("copy", -3, Writes, "denyoom", TWO, run(keys::copy)),
-    row("randomkey", 1, Reads, "", NONE, run(keys::random)),
+    row("randomkey", 1, Reads, "", NONE, Scan(keys::random)),
     row("memory", -2, Nothing, "", NONE, run(client::no_subcommand)),
     row("memory|usage", -3, Reads, "", (2, 2, 1), run(keys::memory_usage)),
     row("expire", -3, Writes, "fast", ONE, run(expiry::expire)),
