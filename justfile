@@ -49,6 +49,10 @@ crash-unsynced N="100":
 corruption N="500":
     INSIDB_CORRUPTION_CASES={{N}} cargo nextest run -p insidb-server --test soak --no-capture corruption::
 
+# Run N weeks of mixed load in compressed time: files, descriptors, disk and memory must level off.
+soak N="180":
+    INSIDB_SOAK_WEEKS={{N}} cargo nextest run --release -p insidb-server --test soak --no-capture weeks::
+
 # Fuzz decoders, layout and messages, guided by coverage, so many seconds each (needs a C++ compiler).
 fuzz SECONDS="600" *TARGETS:
     fuzz/run.sh {{SECONDS}} {{TARGETS}}

@@ -1,5 +1,5 @@
 //! Faults and load in rounds, as many as the environment says: kills, power cuts, damaged files, all kinds of faults at once,
-//! and more clients than a node can serve.
+//! more clients than a node can serve, and weeks of mixed load.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
@@ -13,3 +13,7 @@ mod harness;
 mod lossy;
 mod overload;
 mod recovery;
+#[path = "../redis/client.rs"]
+#[allow(dead_code, reason = "each test binary uses a part of it")]
+mod redis;
+mod weeks;
