@@ -12,6 +12,9 @@ use crate::peer;
 /// What a node needs beside its connections, and those that it is turning away.
 const OWN_FILES: u64 = 256;
 
+/// What the store and the log need on top of that when they are large. Compaction keeps the store below 3,500 files.
+const LARGE_STORE_FILES: u64 = 4_096;
+
 /// Raises the process's limit as far as the system allows. Answers how many files may be open then.
 pub(crate) fn raise_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
@@ -24,7 +27,9 @@ pub(crate) fn raise_limit() -> u64 {
 /// `wanted`, if possible.
 pub(crate) fn connections_max(files: u64, has_peers: bool, listeners: u64, wanted: usize) -> usize {
     let peers = if has_peers { peer::CONNECTIONS_MAX as u64 } else { 0 };
-    let own = (OWN_FILES + peers).min(files / 4 * 3);
+    // A small limit is for a small store: most of it stays with the connections.
+    let with_large_store = (OWN_FILES + peers + LARGE_STORE_FILES).min(files / 4);
+    let own = (OWN_FILES + peers).min(files / 4 * 3).max(with_large_store);
     let each = usize::try_from((files - own) / listeners).unwrap_or(usize::MAX).max(1);
     if each < wanted {
         tracing::warn!(
@@ -44,8 +49,9 @@ mod tests {
     #[test]
     fn connections_leave_the_node_its_files() {
         assert_eq!(connections_max(u64::MAX, true, 2, 8_192), 8_192);
-        assert_eq!(connections_max(20_000, true, 2, 8_192), 8_192);
-        assert_eq!(connections_max(4_096, false, 2, 8_192), 1_920);
+        assert_eq!(connections_max(32_768, true, 3, 8_192), 8_192);
+        assert_eq!(connections_max(20_000, false, 2, 8_192), 7_824);
+        assert_eq!(connections_max(4_096, false, 2, 8_192), 1_536);
         assert_eq!(connections_max(1_024, true, 2, 8_192), 128);
         assert_eq!(connections_max(256, false, 2, 8_192), 32);
         assert_eq!(connections_max(1_024, false, 2, 10), 10);
