@@ -1,4 +1,5 @@
-//! The request rate of each scope. One limit holds for the whole cluster, and no request waits for the network.
+//! The request rate of each scope. One limit holds for the whole cluster. A request that finds a token does not wait for the
+//! network.
 //!
 //! # What flows
 //!
@@ -9,6 +10,8 @@
 //!    lately, and what the node holds. A bucket that gets low causes a report at once.
 //! 4. [`ClusterShares`], the leader's side, takes the reports and decides which node gets what. While there is no news
 //!    it delays its answer for a moment. So news travels at once, and does not wait for the next report.
+//! 5. A request that finds no token waits for that exchange, but only in the first moments of a shortage
+//!    ([`Bucket::awaits_exchange`]).
 //!
 //! # Who gets what
 //!
@@ -43,8 +46,8 @@
 //!    reported, or one lease and the margin have passed since it began. It answers only after it has confirmed its
 //!    leadership later than the question. A node has one question open at a time, and drops the answer to an older one.
 //!    So no answer of an old leader can add to what a new one has heard.
-//! 4. *Tokens are moved, not made.* A raised share adds no content. A lowered one takes away what does not fit, and the
-//!    node hands that in. The leader passes it on with raised shares, and never keeps more than what is not shared out.
+//! 4. *Tokens are moved, not made.* A raised share adds no content. A lowered one takes away the same part of the content,
+//!    and the node hands that in. The leader passes it on with raised shares, and never keeps more than what is left of 1.06.
 //!    A node whose process begins, or that has no lease, has nothing.
 //!
 //! So at every moment the contents of all buckets, and what the leader keeps, are at most `1.06 L` and one request a

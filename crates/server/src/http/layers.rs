@@ -132,8 +132,10 @@ async fn walk(
         place.charge_to(scope_in_flight.clone())?;
         payload.charge_to(scope_in_flight.clone())?;
     }
-    if row.class != Class::System {
-        known.take_token(boottime_ns(&*app.env))?;
+    if row.class != Class::System
+        && let Err(error) = known.take_token(boottime_ns(&*app.env))
+    {
+        Box::pin(known.await_token(&*app.env, error)).await?;
     }
     let call = Call { app, uri: &parts.uri, headers: &parts.headers, payload, audit: event.audit.as_deref_mut() };
     operate(row.operation, KnownCall { call, known }).await

@@ -11,7 +11,7 @@
 use std::{
     num::NonZeroU64,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU8, AtomicU64, Ordering},
     },
 };
@@ -30,6 +30,9 @@ const BEGIN_NS: u64 = 1 << 36;
 const RETRY_AFTER_REFUSE_ALL_S: u64 = 60;
 /// The most that any other client is told to wait, in seconds. By then its node has a share, if there is demand.
 const RETRY_AFTER_MAX_S: u64 = 3;
+
+/// How long after the start of a shortage requests wait for a larger share, in nanoseconds.
+const EXCHANGE_WAIT_MAX_NS: u64 = 300_000_000;
 
 /// Nobody looks after the bucket: at its next request it sends word.
 const ALONE: u8 = 0;
@@ -83,6 +86,15 @@ impl Slope {
     }
 }
 
+/// A period in which requests found the bucket empty, less than a second apart.
+#[derive(Clone, Copy, Debug)]
+struct Shortage {
+    began_ns: u64,
+    last_ns: u64,
+    /// The share at `last_ns`.
+    share: Share,
+}
+
 /// A token bucket.
 #[derive(Debug)]
 pub(crate) struct Bucket {
@@ -93,8 +105,11 @@ pub(crate) struct Bucket {
     spent_until_ns: AtomicU64,
     /// The limit as the last request named it; 0 before the first.
     per_second: AtomicU64,
+    /// The time that overflowed before the first request. Until then the size of a token is unknown, so the bucket cannot keep one.
+    overflow_ns: AtomicU64,
     asked: AtomicU64,
     attention: AtomicU8,
+    shortage: Mutex<Option<Shortage>>,
 }
 
 /// One token in the limit's time. Rounded up, so that the rate may fall short of the limit by a billionth of a second a
@@ -126,8 +141,10 @@ impl Bucket {
             slope: ArcSwap::from_pointee(Slope { share, from_ns: 0, from_limit_ns: BEGIN_NS }),
             spent_until_ns: spent_until_ns.into(),
             per_second: AtomicU64::default(),
+            overflow_ns: AtomicU64::default(),
             asked: AtomicU64::default(),
             attention: AtomicU8::new(ALONE),
+            shortage: Mutex::default(),
         }
     }
 
@@ -136,6 +153,7 @@ impl Bucket {
         let copy = Self::new(scope, self.source.clone(), Share::NONE, true);
         copy.slope.store(self.slope.load_full());
         copy.spent_until_ns.store(self.spent_until_ns.load(Ordering::Acquire), Ordering::Release);
+        copy.overflow_ns.store(self.overflow_ns.load(Ordering::Relaxed), Ordering::Relaxed);
         copy
     }
 
@@ -144,11 +162,21 @@ impl Bucket {
     /// # Errors
     /// When there is none; the bucket is then as it was.
     pub(crate) fn take(&self, now_ns: u64, per_second: u64) -> Result<(), Refused> {
+        self.asked.fetch_add(u64::from(per_second > 0), Ordering::Relaxed);
+        self.take_again(now_ns, per_second)
+    }
+
+    /// As [`Bucket::take`], for a request that was refused and already counts as demand.
+    ///
+    /// # Errors
+    /// As [`Bucket::take`].
+    pub(crate) fn take_again(&self, now_ns: u64, per_second: u64) -> Result<(), Refused> {
         let limited = |retry_after_s| Refused::Limited(Limited { per_second, retry_after_s });
         let Some(limit) = NonZeroU64::new(per_second) else { return Err(limited(RETRY_AFTER_REFUSE_ALL_S)) };
-        self.asked.fetch_add(1, Ordering::Relaxed);
         if self.per_second.load(Ordering::Relaxed) != per_second {
             self.per_second.store(per_second, Ordering::Relaxed);
+            let kept_ns = self.overflow_ns.swap(0, Ordering::Relaxed).min(token_ns(limit));
+            self.spent_until_ns.fetch_sub(kept_ns, Ordering::AcqRel);
         }
         if now_ns >= self.source.valid_until_ns.load(Ordering::Acquire) {
             self.note(true);
@@ -174,6 +202,20 @@ impl Bucket {
             Err(_) if wait.1 == Share::NONE => Err(Refused::NoShare),
             Err(_) => Err(limited(retry_after_s(wait.0, wait.1))),
         }
+    }
+
+    /// Notes that a request found no token at `now_ns`. Returns whether it should wait for the exchange with the leader.
+    ///
+    /// At the start of a shortage, this node's share may be out of date while the scope is far below its limit. A shortage that
+    /// lasts means that the limit is reached, and requests are refused at once.
+    pub(crate) fn awaits_exchange(&self, now_ns: u64) -> bool {
+        let share = self.slope.load().share;
+        let mut shortage = self.shortage.lock().unwrap_or_else(PoisonError::into_inner);
+        // A share that was halved meanwhile has gone to another node, which makes this a new shortage.
+        let ongoing = shortage.filter(|known| now_ns < known.last_ns + SECOND_NS && share.0 > known.share.0 / 2);
+        let began_ns = ongoing.map_or(now_ns, |known| known.began_ns);
+        *shortage = Some(Shortage { began_ns, last_ns: now_ns, share });
+        share < Share::WHOLE && now_ns < began_ns + EXCHANGE_WAIT_MAX_NS
     }
 
     /// Sends word where nobody knows yet that the bucket is in use, or that it gets low.
@@ -226,10 +268,20 @@ impl Bucket {
         let limit_now_ns = old.at(now_ns);
         let per_second = self.per_second.load(Ordering::Relaxed);
         // What had no place before must not come to light in a larger bucket.
-        self.spent_until_ns.fetch_max(limit_now_ns.saturating_sub(size_ns(old.share, per_second)), Ordering::AcqRel);
+        let full_ns = limit_now_ns.saturating_sub(size_ns(old.share, per_second));
+        let overflow_ns = full_ns.saturating_sub(self.spent_until_ns.fetch_max(full_ns, Ordering::AcqRel));
+        if per_second == 0 {
+            self.overflow_ns.fetch_add(overflow_ns.min(SECOND_NS), Ordering::Relaxed);
+        }
         self.slope.store(Arc::new(Slope { share, from_ns: now_ns, from_limit_ns: limit_now_ns }));
         self.spent_until_ns.fetch_sub(gift_ns.min(SECOND_NS), Ordering::AcqRel);
-        let floor_ns = limit_now_ns.saturating_sub(size_ns(share, per_second));
+        // A lowered share gives up the same part of the content, so that the node which is raised gets tokens at once. The last
+        // token stays.
+        let last_ns = NonZeroU64::new(per_second).map_or(0, token_ns);
+        let spare_ns = limit_now_ns.saturating_sub(self.spent_until_ns.load(Ordering::Acquire)).saturating_sub(last_ns);
+        let given_up_ns = Share::ratio(old.share.minus(share).0.into(), old.share.0.into()).of(spare_ns);
+        let kept_ns = size_ns(share, per_second).min(last_ns + spare_ns - given_up_ns);
+        let floor_ns = limit_now_ns.saturating_sub(kept_ns);
         let before_ns = self.spent_until_ns.fetch_max(floor_ns, Ordering::AcqRel);
         floor_ns.saturating_sub(before_ns)
     }
@@ -318,6 +370,46 @@ mod tests {
         assert!(returned_ns.abs_diff(SECOND_NS / 10 * 9) < SECOND_NS / 100, "{returned_ns}");
         bucket.set_share(SECOND_NS, whole, 0);
         assert_eq!(at_once(&bucket, SECOND_NS, 100), 10, "what it handed in is gone");
+    }
+
+    #[test]
+    fn a_lowered_share_hands_in_its_part_of_a_bucket_that_is_not_full() {
+        let bucket = full();
+        assert_eq!(granted(&bucket, [0; 50], 100), 50);
+        let returned_ns = bucket.set_share(0, Share::ratio(4, 5), 0);
+        assert!(returned_ns.abs_diff(SECOND_NS / 10) < SECOND_NS / 1_000, "{returned_ns}");
+        assert_eq!(at_once(&bucket, 0, 100), 40);
+    }
+
+    #[test]
+    fn an_unused_bucket_keeps_one_request_when_its_share_goes_to_another_node() {
+        for per_second in [1, 5, 25] {
+            let bucket = with_share(Share::even(3), false);
+            bucket.set_share(10 * SECOND_NS, Share::ratio(3, 100), 0);
+            assert_eq!(at_once(&bucket, 10 * SECOND_NS, per_second), 1, "under a limit of {per_second}");
+        }
+        let empty = with_share(Share::even(3), false);
+        empty.set_share(0, Share::ratio(3, 100), 0);
+        assert_eq!(at_once(&empty, 0, 25), 0, "no token is created");
+    }
+
+    #[test]
+    fn requests_wait_for_the_exchange_only_at_the_start_of_a_shortage() {
+        let bucket = with_share(Share::even(3), false);
+        let waits = |at_ms: u64| bucket.awaits_exchange(at_ms * 1_000_000);
+        assert_eq!([0, 299, 300, 1_200, 2_100].map(waits), [true, true, false, false, false]);
+        assert_eq!([3_100, 3_400].map(waits), [true, false], "after a second without a refusal");
+        bucket.set_share(3_500_000_000, Share::ratio(3, 100), 0);
+        assert_eq!([3_600, 3_900].map(waits), [true, false], "after the share has gone to another node");
+        assert!(!full().awaits_exchange(0), "no exchange adds to the whole limit");
+    }
+
+    #[test]
+    fn a_request_that_waits_counts_once_as_demand() {
+        let bucket = with_share(Share::even(3), false);
+        assert!(bucket.take(0, 25).is_err() && bucket.take_again(1, 25).is_err());
+        assert_eq!(bucket.take_again(SECOND_NS, 25), Ok(()));
+        assert_eq!(bucket.asked(), (1, 25));
     }
 
     #[test]

@@ -297,7 +297,7 @@ impl ScopeRecord {
 
     fn keep_what_is_left(&mut self, nodes: &Nodes) {
         let used: Share = nodes.iter().map(|(node, node_record)| self.most(*node, node_record)).sum();
-        self.kept_ns = self.kept_ns.min(Share::WHOLE.minus(used).of(SECOND_NS));
+        self.kept_ns = self.kept_ns.min(sum_max(nodes.len()).minus(used).of(SECOND_NS));
     }
 
     /// What the node's share shall be, when it is something else: one of its own, or none.

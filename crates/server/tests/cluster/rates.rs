@@ -158,6 +158,22 @@ fn a_refusal_names_the_limit_and_a_burst_through_one_node_is_all_of_it() {
     }
 }
 
+/// Each burst is larger than what a node without demand holds, and together they are half of the limit.
+#[test]
+fn a_client_below_its_limit_is_not_refused_at_another_node() {
+    let cluster = Cluster::start(NODES);
+    // On a stalled machine an exchange can take longer than requests wait for it. Without the wait, every tenant is refused.
+    let mut names = (0..).map(|number| format!("tenant {number}"));
+    wait_for("a tenant that is never refused", || {
+        let tenant = tenant(&cluster, &names.next()?, 100);
+        let burst = |node, requests| {
+            let mut client = cluster.client(node, &tenant.key);
+            (0..requests).all(|_| client.get("/vs?key=k").status == 404)
+        };
+        (burst(0, 25) && burst(1, 12) && burst(2, 12)).then_some(())
+    });
+}
+
 #[test]
 fn shares_outlive_the_leader_and_what_a_dead_node_had_comes_back() {
     const LIMIT: u64 = 40;

@@ -14,6 +14,7 @@
 use std::{
     collections,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use axum::http::{HeaderMap, header::AUTHORIZATION};
@@ -27,6 +28,7 @@ use state::{
     rights::Rights,
 };
 use subtle::{Choice, ConstantTimeEq};
+use tokio::time::sleep;
 
 use crate::{
     env::boottime_ns,
@@ -37,6 +39,8 @@ use crate::{
 
 /// No API key is longer than this, in bytes; what is longer is not even hashed.
 const KEY_BYTES_MAX: usize = 256;
+/// How often a request that waits for a larger share of its rate limit tries to take a token.
+const TOKEN_POLL: Duration = Duration::from_millis(5);
 
 const MISSING: &str = "Give an API key: Authorization: Bearer <key>";
 const MALFORMED: &str = "The Authorization header is malformed: send it once, as Bearer <key> or <key>";
@@ -99,10 +103,31 @@ impl KnownCaller {
     /// 429 when there is none; 503 when the node has no share of the limits.
     pub(crate) fn take_token(&self, now_ns: u64) -> Result<(), Error> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
-        bucket.take(now_ns, self.caller.entity.limits.rate_per_second_data_limit).map_err(|refused| match refused {
-            Refused::Limited(limited) => Error::RateLimited(limited),
-            Refused::NoShare => service::Error::NoLeader.into(),
-        })
+        bucket.take(now_ns, self.caller.entity.limits.rate_per_second_data_limit).map_err(refusal)
+    }
+
+    /// Waits for a larger share of the limit after [`KnownCaller::take_token`] has failed with `error`, and takes a token.
+    ///
+    /// # Errors
+    /// As [`KnownCaller::take_token`], when waiting does not help.
+    pub(crate) async fn await_token(&self, env: &dyn Env, mut error: Error) -> Result<(), Error> {
+        let per_second = self.caller.entity.limits.rate_per_second_data_limit;
+        let Some(bucket) = self.bucket.as_ref().filter(|_| per_second > 0) else { return Err(error) };
+        while matches!(error, Error::RateLimited(_)) && bucket.awaits_exchange(boottime_ns(env)) {
+            sleep(TOKEN_POLL).await;
+            match bucket.take_again(boottime_ns(env), per_second) {
+                Ok(()) => return Ok(()),
+                Err(refused) => error = refusal(refused),
+            }
+        }
+        Err(error)
+    }
+}
+
+fn refusal(refused: Refused) -> Error {
+    match refused {
+        Refused::Limited(limited) => Error::RateLimited(limited),
+        Refused::NoShare => service::Error::NoLeader.into(),
     }
 }
 
