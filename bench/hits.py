@@ -1,6 +1,7 @@
 """Reads that find their key in a Cache that makes room, beside Redis with `allkeys-lru` and room for as many keys"""
 
 import bisect
+import functools
 import itertools
 import json
 import pathlib
@@ -8,7 +9,7 @@ import random
 import socket
 import statistics
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Protocol
 
 import admin
@@ -25,6 +26,8 @@ KEYS_PER_ROOM, REQUESTS_PER_ROOM = 10, 20
 EXPONENT = 0.99
 # One request in so many belongs to a scan that runs through keys that nobody asks for again.
 SCAN = 4
+# How many ascending keys are written for each that there is room for.
+WRITES_PER_ROOM = 4
 needs = ()
 
 
@@ -100,15 +103,44 @@ def requests(room: int, has_scan: bool, seed: int) -> Iterator[str]:
             yield KEY.format(places[bisect.bisect(weights, draw.random() * weights[-1])])
 
 
-def share(cache: Cache, keys: Iterator[str], context: Any) -> float:
-    """How many of the reads find their key, once the cache is full. What is missing is put in."""
-    value, found, asked = "v" * VALUE_BYTES, 0, 0
-    for number, key in enumerate(keys):
-        if number % 4096 == 0 and context.deadline.is_past():
-            raise OutOfTime
+def popular(cache: Cache, room: int, seed: int, has_scan: bool) -> Iterator[bool]:
+    """Whether each read finds its key. What is missing is put in."""
+    for key in requests(room, has_scan, seed):
         has_it = cache.get(key)
         if not has_it:
-            cache.set(key, value)
+            cache.set(key, "v" * VALUE_BYTES)
+        yield has_it
+
+
+def ascending(cache: Cache, room: int, seed: int, age: Callable[[random.Random, int], int]) -> Iterator[bool]:
+    """Writes keys in ascending order, like ids and times, and after each reads the key that is `age` writes old.
+
+    Yields whether each read finds its key, once the cache is full.
+    """
+    draw = random.Random(seed)
+    for number in range(room * WRITES_PER_ROOM):
+        cache.set(KEY.format(number), "v" * VALUE_BYTES)
+        has_it = cache.get(KEY.format(max(0, number - age(draw, room))))
+        if number >= room:
+            yield has_it
+
+
+# Runs against a cache with room for so many keys, from a seed.
+Load = Callable[[Cache, int, int], Iterator[bool]]
+LOADS: dict[str, Load] = {
+    "popular keys": functools.partial(popular, has_scan=False),
+    "popular keys, and a scan that runs through": functools.partial(popular, has_scan=True),
+    "ascending keys, read five writes later": functools.partial(ascending, age=lambda _draw, _room: 5),
+    "ascending keys, read at a random age": functools.partial(ascending, age=lambda draw, room: int(draw.expovariate(4 / room))),
+}
+
+
+def share(reads: Iterator[bool], context: Any) -> float:
+    """The share of the reads that find their key."""
+    found, asked = 0, 0
+    for has_it in reads:
+        if asked % 4096 == 0 and context.deadline.is_past():
+            raise OutOfTime
         found, asked = found + has_it, asked + 1
     return found / asked
 
@@ -123,43 +155,43 @@ def room_of_redis(redis: Redis) -> int:
 
 
 def estimate(arguments: Any) -> float:
-    return arguments.rounds * 2 * 2 * 90
+    return arguments.rounds * len(LOADS) * 2 * 70
 
 
 def run(context: Any) -> list[Table]:
     rows: list[dict[str, Any]] = []
-    table = Table(f"Reads that find their key, zipfian with exponent {EXPONENT}, {KEYS_PER_ROOM} keys for each that there is room for", [
+    table = Table(f"Reads that find their key. Popular keys are zipfian with exponent {EXPONENT}, {KEYS_PER_ROOM} for each that there is room for", [
         ("load", "load", None), ("room for keys", "room", 0), ("InsiDB", "ours", 4), ("Redis, allkeys-lru", "theirs", 4),
         ("ratio", "ratio", 3), ("rounds", "rounds", 0)], rows)
     if peers.missing(["redis-memory"]):
         context.note("Left out: redis-memory, which is not there.")
         return []
     try:
-        for load, has_scan in (("popular keys", False), ("popular keys, and a scan that runs through", True)):
+        for name, load in LOADS.items():
             shares = []
             for number in range(context.arguments.rounds):
                 with tempfile.TemporaryDirectory(dir=context.scratch) as home:
-                    room, *both = one_round(context, pathlib.Path(home), has_scan, number)
+                    room, *both = one_round(context, pathlib.Path(home), load, number)
                     shares.append(both)
             ours, theirs = (statistics.median(pair[place] for pair in shares) for place in (0, 1))
-            rows.append({"load": load, "room": room, "ours": ours, "theirs": theirs, "ratio": ours / theirs, "rounds": len(shares)})
+            rows.append({"load": name, "room": room, "ours": ours, "theirs": theirs, "ratio": ours / theirs, "rounds": len(shares)})
     except OutOfTime:
         context.note("The time was over before all was measured.")
     return [table]
 
 
-def one_round(context: Any, home: pathlib.Path, has_scan: bool, seed: int) -> tuple[int, float, float]:
+def one_round(context: Any, home: pathlib.Path, load: Load, seed: int) -> tuple[int, float, float]:
     """The number of keys that there is room for, and the shares of both."""
     with peers.One("redis-memory", home) as peer:
         redis = Redis(peer.address)
         redis.ask("CONFIG", "SET", "maxmemory", str(REDIS_BYTES))
         redis.ask("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
         room = room_of_redis(redis)
-        theirs = share(redis, requests(room, has_scan, seed), context)
+        theirs = share(load(redis, room, seed), context)
     with peers.One("insid", home) as peer:
         limits = {"bytes_in_memory": room * (len(KEY.format(0)) + VALUE_BYTES), "cache_when_full": "evict"}
         body = {"api_key": peer.api_keys[0], "limits": limits}
         status, _ = admin.request(peer.private, "POST", "/admin/limits/set", peers.root_key(home / "insid"), body)
         if status != 200:
             raise SystemExit(f"the limits are refused with {status}")
-        return room, share(Insid(peer.address, peer.api_keys[0]), requests(room, has_scan, seed), context), theirs
+        return room, share(load(Insid(peer.address, peer.api_keys[0]), room, seed), context), theirs

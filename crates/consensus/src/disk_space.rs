@@ -41,6 +41,7 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         | Command::Execute(_)
         | Command::Sighted(_)
         | Command::Evict(_)
+        | Command::Reclaim(_)
         | Command::Pipeline(_)
         | Command::Guarded(_)
         | Command::NoteBackup(_) => false,

@@ -45,4 +45,4 @@ pub use disk_space::DiskFull;
 pub use error::Error;
 pub use group::{Group, Status, options::Options};
 pub use membership::{Basis, ChangeError, Member, MemberChange, Members};
-pub use propose::submit::OnFollower;
+pub use propose::{memory_limit::MemoryNeed, submit::OnFollower};

@@ -33,9 +33,6 @@ use crate::{
     server::attention::NeedsAttention,
 };
 
-/// What a new API key of `insid dev` may do in a second, where nothing else is set: enough to try an import.
-const NEW_API_KEY_RATE_PER_SECOND: u64 = 1_000;
-
 /// Why a command ended without success: decides the exit code.
 #[derive(Debug)]
 pub(crate) enum Failure {

@@ -119,7 +119,8 @@ settings! {
 
     /// Most bytes of a key, and of a value: up to 16777216. The same on every node.
     max_value_size: Bytes<usize> = Bytes(bounds::VALUE_BYTES_MAX_DEFAULT);
-    /// Most bytes of keys and values in the Cache. Past it the cache takes no new data (503 memory_full).
+    /// Most bytes of keys and values in the Cache. At the bound, API keys that allow eviction lose keys.
+    /// If that cannot free enough, the Cache takes no new data (503 memory_full).
     cache_bytes_max: Bytes<u64> = Bytes(1 << 30);
     /// Most bytes of the Value Store that are in memory and not yet in the store file. Past it writes slow down.
     values_dirty_bytes_max: Bytes<u64> = Bytes(256 << 20);

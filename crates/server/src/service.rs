@@ -24,6 +24,7 @@ use crate::node::{cache_group::Cache, lease::held::HeldLease, peer_service::Peer
 mod admin;
 mod clear;
 mod read;
+mod reclaim;
 mod sightings;
 mod ttl;
 mod write;
@@ -118,12 +119,13 @@ pub(crate) struct Service {
     cache: Arc<ArcSwapOption<Cache>>,
     cluster: ClusterSide,
     sightings: Sightings,
+    reclaimer: reclaim::Reclaimer,
 }
 
 impl Service {
     /// The verbs over these groups.
     pub(crate) fn new(values: Group<DiskEngine>, cache: Arc<ArcSwapOption<Cache>>, cluster: ClusterSide) -> Self {
-        Self { values, cache, cluster, sightings: Sightings::default() }
+        Self { values, cache, cluster, sightings: Sightings::default(), reclaimer: reclaim::Reclaimer::default() }
     }
 
     /// Lets a request go on only under the node's lease. Without it, keys and limits here may be out of date.

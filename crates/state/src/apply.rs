@@ -296,6 +296,7 @@ impl<'a, E: Engine> Applying<'a, E> {
             }
             Command::Sighted(sighted) => evict::sight_all(rows, keyspace, sighted),
             Command::Evict(evict) => evict::apply(rows, keyspace, self.next.time_unix_ms, evict),
+            Command::Reclaim(reclaim) => evict::reclaim(rows, keyspace, self.next.time_unix_ms, reclaim),
             Command::Fence(fence) => fence::apply(rows, keyspace, *fence),
             Command::Admin(admin) => {
                 let done = admin::apply(rows, keyspace, admin, self.next.time_unix_ms);

@@ -38,6 +38,9 @@ pub const EXPIRE_BYTES_MAX: u64 = 4 * 1_048_576;
 pub const EVICT_KEYS_MAX: u32 = 512;
 /// Keys that such a step looks at.
 pub const EVICT_LOOKS_MAX: u32 = 4_096;
+/// Keys that eviction by use and age examines before it evicts the least valuable of them. It decides what a step does, as
+/// [`PURGE_BYTES_MAX`] does.
+pub const EVICT_CANDIDATES_MAX: u32 = 64;
 /// Rows that a guarded write lists again. It decides what the write does, as [`PURGE_BYTES_MAX`] does, and so does the next.
 pub const LISTING_ROWS_MAX: usize = 10_000;
 /// Bytes of these rows.
@@ -58,5 +61,5 @@ pub mod defaults {
     /// `bytes_on_disk`.
     pub const BYTES_ON_DISK: u64 = 1_073_741_824;
     /// `rate_per_second_data_limit`.
-    pub const RATE_PER_SECOND: u64 = 25;
+    pub const RATE_PER_SECOND: u64 = 10_000;
 }

@@ -63,6 +63,8 @@ pub enum Command {
     Guarded(Box<Guarded>),
     /// Notes that a scheduled backup was stored (`values` group only).
     NoteBackup(LastBackup),
+    /// Evicts keys of a scope because the node's memory is full (`cache` group only, feature level 6).
+    Reclaim(Reclaim),
 }
 
 /// A tenant's write: all of `writes` or, when one is refused, none. Each write sees what those before it did, its quota
@@ -131,8 +133,44 @@ pub struct Execute {
     pub control_index: u64,
     /// The request that asks for them, where it may be sent again.
     pub once: Option<Once>,
-    /// Whether other keys of the scope are removed where the quota leaves no room (`cache` group only).
-    pub makes_room: bool,
+    /// Which other keys of the scope are removed when the writes exceed the quota.
+    pub eviction: Eviction,
+}
+
+/// Which keys are removed for a write that exceeds its scope's quota. Expired keys always go first, and the `values` group
+/// removes no others.
+///
+/// The first two variants are encoded like `false` and `true`, which earlier releases write in this position. The others need
+/// feature level 6.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Eviction {
+    /// Only expired keys.
+    Off,
+    /// Keys that were not used lately, however new they are.
+    ByUse,
+    /// Only expired keys. Unlike [`Eviction::Off`], it [keeps the order](Eviction::keeps_order) of a pipeline.
+    ExpiredOnly,
+    /// Keys that were neither used nor created lately.
+    ByUseAndAge,
+}
+
+impl Eviction {
+    /// Whether keys are removed that have not expired.
+    pub fn evicts(self) -> bool {
+        match self {
+            Self::Off | Self::ExpiredOnly => false,
+            Self::ByUse | Self::ByUseAndAge => true,
+        }
+    }
+
+    /// Whether a [`Pipeline`] stops at a write that needs another step of removal. That write and all later ones are then
+    /// refused with [`RoomUnfinished`](crate::outcome::Rejection::RoomUnfinished), and can be proposed again in their order.
+    pub fn keeps_order(self) -> bool {
+        match self {
+            Self::Off | Self::ByUse => false,
+            Self::ExpiredOnly | Self::ByUseAndAge => true,
+        }
+    }
 }
 
 /// A tenant's writes to either store that were sent together and have nothing to do with each other. Each sees what those
@@ -144,7 +182,7 @@ pub struct Pipeline {
     /// As in [`Admitted`]; the `values` group ignores it.
     pub control_index: u64,
     /// As in [`Execute`].
-    pub makes_room: bool,
+    pub eviction: Eviction,
 }
 
 /// A tenant's writes that are refused unless the scope still has the keys that their proposer listed.
@@ -202,6 +240,15 @@ pub struct Evict {
     pub bytes: u64,
     /// Keys that stay.
     pub spared: Vec<Key>,
+}
+
+/// One step of [`Eviction::ByUseAndAge`] in a scope of the Cache, possibly for another scope's write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reclaim {
+    /// The scope, the bytes to remove and the keys that stay. A scope that holds fewer bytes loses all other keys.
+    pub step: Evict,
+    /// The index of the `values` group's log at which the scope allowed eviction. A later [`Fence`] refuses the command.
+    pub control_index: u64,
 }
 
 /// Ends the writes to a scope whose callers were let in under keys and limits older than `control_index`: each that is
@@ -290,6 +337,7 @@ impl Command {
             | Self::Execute(_)
             | Self::Sighted(_)
             | Self::Evict(_)
+            | Self::Reclaim(_)
             | Self::Pipeline(_)
             | Self::Guarded(_)
             | Self::NoteBackup(_) => false,
@@ -298,13 +346,18 @@ impl Command {
 
     /// Whose data it writes; none for what operators and the groups themselves change.
     pub fn scope(&self) -> Option<ScopeId> {
+        self.data().map(|data| data.scope)
+    }
+
+    /// A tenant's writes; none for other commands.
+    pub fn data(&self) -> Option<&Data> {
         match self {
             Self::Data(data) | Self::Admitted(Admitted { data, .. }) | Self::Transaction(Transaction { data, .. }) => {
-                Some(data.scope)
+                Some(data)
             }
-            Self::Execute(execute) => Some(execute.data.scope),
-            Self::Pipeline(pipeline) => Some(pipeline.data.scope),
-            Self::Guarded(guarded) => Some(guarded.execute.data.scope),
+            Self::Execute(execute) => Some(&execute.data),
+            Self::Pipeline(pipeline) => Some(&pipeline.data),
+            Self::Guarded(guarded) => Some(&guarded.execute.data),
             Self::Admin(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
@@ -313,6 +366,7 @@ impl Command {
             | Self::Expire(_)
             | Self::Sighted(_)
             | Self::Evict(_)
+            | Self::Reclaim(_)
             | Self::NoteBackup(_) => None,
         }
     }
@@ -331,7 +385,9 @@ impl Command {
             Self::Pipeline(pipeline) => {
                 OVERHEAD_BYTES + pipeline.data.writes.iter().map(Write::weight_bytes).sum::<usize>()
             }
-            Self::Sighted(Sighted { keys, .. }) | Self::Evict(Evict { spared: keys, .. }) => {
+            Self::Sighted(Sighted { keys, .. })
+            | Self::Evict(Evict { spared: keys, .. })
+            | Self::Reclaim(Reclaim { step: Evict { spared: keys, .. }, .. }) => {
                 OVERHEAD_BYTES + keys.iter().map(|key| key.as_bytes().len()).sum::<usize>()
             }
             Self::Guarded(guarded) => {

@@ -27,6 +27,7 @@
 //! | `15` | entity key's id | [`FormerSecret`] |
 //! | `16` | SHA-256 of an operator's key | [`Operator`] |
 //! | `17` | | [`LastBackup`](crate::command::LastBackup) |
+//! | `1c` | scope, or nothing for all scopes together | [`EvictedKeys`] |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The value
 //! of a record is a version byte, then postcard. The value of a client's value is described at [`encode_value`].
@@ -66,6 +67,7 @@ const TAG_RIGHTS: u8 = 0x14;
 const TAG_FORMER_SECRET: u8 = 0x15;
 const TAG_OPERATOR: u8 = 0x16;
 const TAG_LAST_BACKUP: u8 = 0x17;
+const TAG_EVICTED: u8 = 0x1c;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -80,6 +82,10 @@ pub(crate) const REGISTRY_KEY: [u8; 1] = [TAG_REGISTRY];
 pub(crate) const CACHE_START_KEY: [u8; 1] = [TAG_CACHE_START];
 /// The row about the last scheduled backup.
 pub(crate) const LAST_BACKUP_KEY: [u8; 1] = [TAG_LAST_BACKUP];
+/// The [`EvictedKeys`] of all scopes together, deleted ones included.
+pub(crate) const EVICTED_TOTAL_KEY: [u8; 1] = [TAG_EVICTED];
+/// The prefix of the keys of all [`CachePolicy`] rows.
+pub(crate) const CACHE_POLICY_PREFIX: [u8; 1] = [TAG_CACHE_POLICY];
 /// What the keys of all operators begin with.
 const OPERATOR_PREFIX: [u8; 1] = [TAG_OPERATOR];
 /// What the keys of all accounts begin with.
@@ -244,6 +250,11 @@ pub(crate) fn sightings_of(row: Option<&[u8]>) -> Result<u8, Fault> {
 /// The key of a scope's [`EvictionCursor`].
 pub(crate) fn eviction_cursor_key(scope: ScopeId) -> IdKey {
     id_key(TAG_EVICTION_CURSOR, scope.0.as_bytes())
+}
+
+/// The key of a scope's [`EvictedKeys`].
+pub(crate) fn evicted_key(scope: ScopeId) -> IdKey {
+    id_key(TAG_EVICTED, scope.0.as_bytes())
 }
 
 /// The key of the answer to a request.

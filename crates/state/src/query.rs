@@ -15,7 +15,7 @@ use crate::{
     command::{Command, LastBackup},
     ids::{Keyspace, ScopeId, Slot},
     kv::{Key, Page, PageStart},
-    layout::{self, CacheStart, StoredValue},
+    layout::{self, CacheStart, EvictedKeys, StoredValue},
     outcome::{Fault, Outcome},
     registry::RegistryState,
     usage::Account,
@@ -204,6 +204,16 @@ impl<V: View> Reader<V> {
     /// What a scope uses; nothing when it does not exist.
     pub fn usage(&self, scope: ScopeId) -> Result<Usage, Fault> {
         Ok(self.account(scope)?.map_or_else(Usage::default, |account| account.usage))
+    }
+
+    /// The number of a scope's keys that this generation of the Cache has evicted since feature level 6. Costs one row.
+    pub fn evicted_keys(&self, scope: ScopeId) -> Result<u64, Fault> {
+        Ok(self.load::<EvictedKeys>(&layout::evicted_key(scope))?.unwrap_or_default().0)
+    }
+
+    /// As [`Reader::evicted_keys`], for all scopes together. It does not fall when a scope is deleted.
+    pub fn evicted_keys_total(&self) -> Result<u64, Fault> {
+        Ok(self.load::<EvictedKeys>(&layout::EVICTED_TOTAL_KEY)?.unwrap_or_default().0)
     }
 
     /// The cluster's newest scheduled backup.

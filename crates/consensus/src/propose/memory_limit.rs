@@ -4,15 +4,46 @@
 //! the same with an entry, and one that has less memory than the others would not. The leader also knows what no state
 //! shows: all writes of the group that are on their way.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU64, Ordering},
+};
 
 use state::{
-    command::{Admitted, Command, Data, Transaction, Write},
-    query::Reader,
+    command::{Command, Write},
+    kv::Key,
+    outcome::Fault,
+    query::{Reader, Stored},
 };
-use storage::View;
+use storage::{Engine, View};
 
-use crate::Error;
+use crate::{Error, Group};
+
+/// The length of the longest counter, `i64::MIN`.
+const COUNTER_BYTES_MAX: u64 = 20;
+
+/// The memory that a command needs, by one member's state and limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemoryNeed {
+    /// The most bytes of keys and values that the command adds.
+    pub growth_bytes: u64,
+    /// The bytes that must be freed before the command fits. Other commands in flight are not counted.
+    pub missing_bytes: u64,
+}
+
+impl<E: Engine> Group<E> {
+    /// Estimates the memory that a command needs. The leader decides by its own state, which may be newer.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn memory_need(&self, command: &Command) -> Result<MemoryNeed, Fault> {
+        let state = self.local();
+        let growth_bytes = growth_bytes(command, &state)?;
+        let excess_bytes = (state.totals()?.bytes + growth_bytes).saturating_sub(self.memory_limit().bytes_max);
+        Ok(MemoryNeed { growth_bytes, missing_bytes: if growth_bytes == 0 { 0 } else { excess_bytes } })
+    }
+}
 
 /// The limit on a group's state, and the bytes that are on their way into it.
 #[derive(Debug)]
@@ -31,8 +62,8 @@ impl MemoryLimit {
     /// Reserves the command's bytes until the returned value is dropped, which is when the command has its outcome.
     ///
     /// The rule is simple and errs on the safe side: the bytes that the state holds must fit together with all that is
-    /// on its way, counted as if each write were of a new key. Only past that limit are the keys' present sizes looked
-    /// up. So a write that does not grow its keys is always accepted, and so is a delete.
+    /// on its way, counted as if each write were of a new key. Only past that limit are the present sizes of this
+    /// command's keys looked up. So a write that does not grow its keys is always accepted, and so is a delete.
     ///
     /// # Errors
     /// [`Error::MemoryFull`]; [`Error::Stopped`] when the state cannot be read.
@@ -42,23 +73,7 @@ impl MemoryLimit {
         state: impl FnOnce() -> Reader<V>,
     ) -> Result<Reservation<'_>, Error> {
         let nothing = Reservation { limit: self, bytes: 0 };
-        let data = match command {
-            Command::Data(data)
-            | Command::Admitted(Admitted { data, .. })
-            | Command::Transaction(Transaction { data, .. }) => data,
-            Command::Execute(execute) => &execute.data,
-            Command::Pipeline(pipeline) => &pipeline.data,
-            Command::Guarded(guarded) => &guarded.execute.data,
-            Command::Admin(_)
-            | Command::Cleanup(_)
-            | Command::Registry(_)
-            | Command::Fence(_)
-            | Command::NoteBackup(_)
-            | Command::RaiseLevel(_)
-            | Command::Expire(_)
-            | Command::Sighted(_)
-            | Command::Evict(_) => return Ok(nothing),
-        };
+        let Some(data) = command.data() else { return Ok(nothing) };
         let bytes: u64 = data.writes.iter().map(bytes_of).sum();
         if bytes == 0 || self.bytes_max == u64::MAX {
             return Ok(nothing);
@@ -67,41 +82,60 @@ impl MemoryLimit {
         let reservation = Reservation { limit: self, bytes };
         let state = state();
         let held_bytes = state.totals().map_err(|_| Error::Stopped)?.bytes;
-        if held_bytes.saturating_add(reserved_bytes) <= self.bytes_max || bytes <= present_bytes(data, &state)? {
-            Ok(reservation)
-        } else {
-            Err(Error::MemoryFull)
+        let excess_bytes = held_bytes.saturating_add(reserved_bytes).saturating_sub(self.bytes_max);
+        if excess_bytes == 0 {
+            return Ok(reservation);
         }
+        let growth_bytes = growth_bytes(command, &state).map_err(|_| Error::Stopped)?;
+        if growth_bytes == 0 || excess_bytes + growth_bytes <= bytes { Ok(reservation) } else { Err(Error::MemoryFull) }
     }
 }
 
-/// What a write adds to an empty state.
+/// The most bytes that a write adds to an empty state.
 fn bytes_of(write: &Write) -> u64 {
+    let key_bytes = write.key().as_bytes().len() as u64;
     match write {
-        Write::Put { key, value, .. } | Write::PutExpiring { key, value, .. } => {
-            (key.as_bytes().len() + value.as_bytes().len()) as u64
-        }
-        Write::Delete { .. }
-        | Write::Bump { .. }
-        | Write::BumpIf { .. }
-        | Write::Touch { .. }
-        | Write::Check { .. }
-        | Write::DeleteUpTo { .. }
-        | Write::Add { .. } => 0,
+        Write::Put { value, .. } | Write::PutExpiring { value, .. } => key_bytes + value.as_bytes().len() as u64,
+        Write::Bump { .. } | Write::BumpIf { .. } | Write::Add { .. } => key_bytes + COUNTER_BYTES_MAX,
+        Write::Delete { .. } | Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } => 0,
     }
 }
 
-/// What the keys that are to be written take now.
-fn present_bytes<V: View>(data: &Data, state: &Reader<V>) -> Result<u64, Error> {
-    let mut bytes = 0;
+/// The most bytes that a command adds to `state`. Each key counts once, however often it is written.
+fn growth_bytes<V: View>(command: &Command, state: &Reader<V>) -> Result<u64, Fault> {
+    let Some(data) = command.data() else { return Ok(0) };
+    // Any write of a pipeline can be refused alone, so no other write may count on the bytes that it frees.
+    let is_atomic = !matches!(command, Command::Pipeline(_));
+    // Each key's size before and after the command.
+    let mut sizes: BTreeMap<&Key, (u64, u64)> = BTreeMap::new();
     for write in &data.writes {
-        if let Write::Put { key, .. } | Write::PutExpiring { key, .. } = write
-            && let Some(stored) = state.get(data.scope, key).map_err(|_| Error::Stopped)?
-        {
-            bytes += (key.as_bytes().len() + stored.value().len()) as u64;
-        }
+        let key = write.key();
+        let stored = state.get(data.scope, key)?;
+        let key_bytes = key.as_bytes().len() as u64;
+        let before = stored.as_ref().map_or(0, |stored| key_bytes + stored.value().len() as u64);
+        let earlier = sizes.get(key).map(|(_, after)| *after);
+        let after = match write {
+            Write::Bump { delta, .. } | Write::BumpIf { delta, .. } | Write::Add { delta, .. } if earlier.is_none() => {
+                key_bytes + sum_bytes(stored.as_ref(), *delta)
+            }
+            Write::Bump { .. }
+            | Write::BumpIf { .. }
+            | Write::Add { .. }
+            | Write::Put { .. }
+            | Write::PutExpiring { .. }
+            | Write::Delete { .. } => bytes_of(write),
+            Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } => continue,
+        };
+        sizes.insert(key, (before, if is_atomic { after } else { after.max(earlier.unwrap_or(before)) }));
     }
-    Ok(bytes)
+    let (before, after) = sizes.values().fold((0, 0), |sums, size| (sums.0 + size.0, sums.1 + size.1));
+    Ok(u64::saturating_sub(after, before))
+}
+
+/// The length of a counter after an addition. Concurrent additions that together gain a digit are not noticed.
+fn sum_bytes(stored: Option<&Stored>, delta: i64) -> u64 {
+    let value = stored.and_then(|stored| str::from_utf8(stored.value()).ok()?.parse::<i64>().ok());
+    value.unwrap_or(0).saturating_add(delta).to_string().len() as u64
 }
 
 /// Bytes that a command on its way may add.

@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 
 use consensus::{Error, Options, transport::loopback::Hub, types::MemberId};
+use state::{
+    command::{Command, Condition, Data, Eviction, Pipeline, Transaction, Write},
+    kv::{Key, Value},
+};
 
 use crate::members::{self, Cluster, get, set, soon};
 
@@ -66,4 +70,45 @@ async fn a_full_state_takes_what_does_not_grow_it() {
     assert_eq!(get(group, "k000").await.unwrap()[0], b'y');
     group.submit(set("k001", ""), soon()).await.unwrap();
     group.submit(set("more", ""), soon()).await.unwrap();
+}
+
+fn key(name: &str) -> Key {
+    Key::new(name.as_bytes(), usize::MAX).unwrap()
+}
+
+fn put(name: &str, value_bytes: usize, condition: Condition) -> Write {
+    Write::Put { key: key(name), value: Value::new(vec![b'x'; value_bytes], usize::MAX).unwrap(), condition }
+}
+
+fn data(writes: Vec<Write>) -> Data {
+    Data { writes, ..set("any", "").data().unwrap().clone() }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_kind_of_write_passes_the_bound() {
+    let cluster = start().await;
+    let group = cluster.member(cluster.leader().await);
+    let together = |writes| Command::Transaction(Transaction { data: data(writes), control_index: 0 });
+    let apart = |writes| {
+        Command::Pipeline(Box::new(Pipeline { data: data(writes), control_index: 0, eviction: Eviction::Off }))
+    };
+    let add = |name, delta| Write::Add { key: key(name), delta };
+    let always = |name, value_bytes| put(name, value_bytes, Condition::Always);
+    group.submit(together(vec![always("a", 99_997), add("n", 8)]), soon()).await.unwrap();
+    for (what, command) in [
+        ("a new counter", apart(vec![add("m", 1)])),
+        ("a counter that gains a digit", apart(vec![add("n", 2)])),
+        ("two additions that gain a digit", apart(vec![add("n", 1), add("n", 1)])),
+        ("a bump", together(vec![Write::Bump { key: key("m"), delta: 1 }])),
+        ("one key shrunk twice", together(vec![always("a", 0), always("a", 0), always("b", 150_000)])),
+        ("a shrinking write that is refused", apart(vec![put("a", 0, Condition::Absent), always("b", 100)])),
+    ] {
+        assert_eq!(group.submit(command, soon()).await, Err(Error::MemoryFull), "{what}");
+    }
+    let rename = vec![Write::Delete { key: key("a"), condition: Condition::Always }, always("b", 99_997)];
+    for command in [apart(vec![add("n", 1)]), together(rename), set("b", "short"), together(vec![always("b", 99_997)])]
+    {
+        group.submit(command, soon()).await.unwrap();
+    }
+    assert_eq!(group.local().totals().unwrap().bytes, BYTES_MAX);
 }

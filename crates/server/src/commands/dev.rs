@@ -6,7 +6,7 @@ use anyhow::Context;
 use consensus::env::System;
 
 use super::{
-    Failure, NEW_API_KEY_RATE_PER_SECOND, dev_cluster,
+    Failure, dev_cluster,
     init::{PRIVATE, PUBLIC},
     prepare_data_dir,
     shell::quoted,
@@ -27,7 +27,7 @@ const RESP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6380);
 
 /// Runs until a signal ends it.
 pub(crate) fn dev(arguments: &Dev, environment: &Environment) -> Result<(), Failure> {
-    let mut config = Config { new_key_rate_per_second: NEW_API_KEY_RATE_PER_SECOND, ..Config::default() };
+    let mut config = Config::default();
     config.lay_environment(environment)?;
     let flags = [("--log-level", "log_level", arguments.log_level.clone())];
     config.lay_flags(&flags)?;

@@ -105,7 +105,7 @@ impl Target<'_> {
         Ok(())
     }
 
-    /// Does each write on its own, in order.
+    /// Does each write on its own, in order. Returns the results of the first writes: see [`Store::write_alone`].
     ///
     /// # Errors
     /// What happened to all of them.
@@ -115,7 +115,7 @@ impl Target<'_> {
     ) -> Result<Vec<Result<WriteOutcome, service::Error>>, Error> {
         let deadline = self.deadline;
         let (store, request) = self.admit()?;
-        Ok(store.write_alone(request, writes.to_vec(), deadline).await?)
+        Ok(store.write_alone(request, writes, deadline).await?)
     }
 
     /// Every write goes into the log in this order: take the store, check the caller again, write. See

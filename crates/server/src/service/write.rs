@@ -1,24 +1,28 @@
 //! Tenants' writes: which command each becomes, and what is told of its outcome.
 
-use std::sync::Arc;
+use std::{iter, slice, sync::Arc, time::Duration};
 
 use consensus::OnFollower;
 use state::{
     api_keys::{Caller, WhenFull},
     applied::{
-        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE, FEATURE_LEVEL_REDIS,
+        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
+        FEATURE_LEVEL_REDIS,
     },
-    command::{Admitted, Command, Data, Evict, Execute, Guarded, Once, Pipeline, Transaction, Write},
+    command::{Admitted, Command, Data, Eviction, Execute, Guarded, Once, Pipeline, Transaction, Write},
     ids::{Keyspace, ScopeId},
     listing::Listing,
     outcome::{
-        DataOutcome, Done, Executed, Outcome, PipelineOutcome, Rejection, TransactionOutcome, TransactionRefusal,
+        DataOutcome, Executed, Outcome, PipelineOutcome, Rejection, TransactionOutcome, TransactionRefusal,
         WriteOutcome,
     },
 };
 use tokio::time::Instant;
 
 use super::{Cache, Error, Service, permit, unexpected};
+
+/// The longest time that one step of eviction is expected to take.
+const STEP_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// An accepted write.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +97,7 @@ impl Store<'_> {
                 Command::Admitted(Admitted { data, control_index })
             }
         };
-        match self.submit(request, command, deadline).await? {
+        match self.submit_plain(request, command, deadline).await? {
             Outcome::Data(DataOutcome { revision, result: Ok(sum) }) => {
                 Ok(Written { revision, sum, has_made_key: false, is_replay: false })
             }
@@ -125,7 +129,7 @@ impl Store<'_> {
         self.service().await_level(level, deadline).await.map_err(together)?;
         let data = data(request.caller, writes, self.quota_bytes(request.caller));
         let transaction = Transaction { data, control_index: request.control_index };
-        match self.submit(request, Command::Transaction(transaction), deadline).await.map_err(together)? {
+        match self.submit_plain(request, Command::Transaction(transaction), deadline).await.map_err(together)? {
             Outcome::Transaction(TransactionOutcome { revision, result: Ok(writes) }) => {
                 Ok(Transacted { revision, writes, is_replay: false })
             }
@@ -149,27 +153,56 @@ impl Store<'_> {
     }
 
     /// Writes of a tenant that have nothing to do with each other, in their order. Each sees what those before it did.
+    ///
+    /// Returns the results of the first writes, at least one. The others were not done, and the caller submits them again. That
+    /// happens when a write needs more than one step of eviction, or when not all writes fit into the node's memory.
+    ///
+    /// # Errors
+    /// What happened to all of the writes.
     pub(crate) async fn write_alone(
         self,
         request: Request<'_>,
-        writes: Vec<Write>,
+        writes: &[Write],
         deadline: Instant,
     ) -> Result<Vec<Result<WriteOutcome, Error>>, Error> {
-        permit_all(request.caller, &writes).map_err(|(_, error)| error)?;
+        permit_all(request.caller, writes).map_err(|(_, error)| error)?;
         self.service().await_level(FEATURE_LEVEL_REDIS, deadline).await?;
-        let makes_room = self.makes_room(request.caller);
-        let data = data(request.caller, writes, self.quota_bytes(request.caller));
-        let pipeline = Box::new(Pipeline { data, control_index: request.control_index, makes_room });
-        match self.submit(request, Command::Pipeline(pipeline), deadline).await? {
-            Outcome::Pipeline(PipelineOutcome { revision, results }) => {
-                let told = |result: Result<_, _>| result.map_err(|rejection| self.refused(rejection, revision));
-                Ok(results.into_iter().map(told).collect())
+        let eviction = match self.eviction(request.caller) {
+            Eviction::Off if writes.len() > 1 && self.has_bulk_level() => Eviction::ExpiredOnly,
+            eviction => eviction,
+        };
+        let pipeline = |writes: &[Write]| {
+            let data = data(request.caller, writes.to_vec(), self.quota_bytes(request.caller));
+            Command::Pipeline(Box::new(Pipeline { data, control_index: request.control_index, eviction }))
+        };
+        let mut count = writes.len();
+        loop {
+            match (self.submit_until_it_fits(request, || pipeline(&writes[..count]), deadline).await, &self) {
+                (Ok(Outcome::Pipeline(PipelineOutcome { revision, mut results })), _) => {
+                    while results.pop_if(|result| *result == Err(Rejection::RoomUnfinished)).is_some() {}
+                    let told = |result: Result<_, _>| result.map_err(|rejection| self.refused(rejection, revision));
+                    return Ok(results.into_iter().map(told).collect());
+                }
+                (Ok(other), _) => return Err(Error::Internal(format!("a pipeline was answered with {other:?}"))),
+                // A delete or a small write must not be refused together with its neighbours.
+                (Err(Error::MemoryFull), Self::Cache(_, cache)) => {
+                    let missing_bytes = |write: &Write| {
+                        let need = cache.group.memory_need(&pipeline(slice::from_ref(write)));
+                        need.map_or(0, |need| need.missing_bytes)
+                    };
+                    if count == 1 {
+                        let refused_bytes = missing_bytes(&writes[0]).max(1);
+                        let alike = writes[1..].iter().take_while(|write| missing_bytes(write) >= refused_bytes);
+                        return Ok(iter::repeat_with(|| Err(Error::MemoryFull)).take(1 + alike.count()).collect());
+                    }
+                    count = writes[..count / 2].iter().take_while(|write| missing_bytes(write) == 0).count().max(1);
+                }
+                (Err(error), _) => return Err(error),
             }
-            other => Err(Error::Internal(format!("a pipeline was answered with {other:?}"))),
         }
     }
 
-    /// Writes that may come again, or for which other keys make room. Room is made in bounded steps, as many as it takes.
+    /// Writes with an idempotency key, with eviction, or with a listing as their condition.
     async fn execute(
         &self,
         request: Request<'_>,
@@ -181,44 +214,68 @@ impl Store<'_> {
         self.service().await_level(level, deadline).await.map_err(together)?;
         let Request { caller, control_index, once, .. } = request;
         let data = data(caller, writes, self.quota_bytes(caller));
-        let execute = Execute { data, control_index, once, makes_room: self.makes_room(caller) };
+        let execute = Execute { data, control_index, once, eviction: self.eviction(caller) };
         let command = || match listing.clone() {
             Some(listing) => Command::Guarded(Box::new(Guarded { execute: execute.clone(), listing })),
             None => Command::Execute(Box::new(execute.clone())),
         };
+        match self.submit_until_it_fits(request, command, deadline).await.map_err(together)? {
+            Outcome::Executed(Executed { revision, is_replay, was_absent, result }) => match result {
+                Ok(writes) => Ok(Execution { revision, writes, has_made_key: was_absent, is_replay }),
+                Err(TransactionRefusal { write, rejection }) => Err((write, self.refused(rejection, revision))),
+            },
+            other => Err(together(Error::Internal(format!("writes were answered with {other:?}")))),
+        }
+    }
+
+    /// Submits a command that evicts nothing itself. Only the Cache keeps a copy for another try, since only its memory can be
+    /// full.
+    async fn submit_plain(&self, request: Request<'_>, command: Command, deadline: Instant) -> Result<Outcome, Error> {
+        match self {
+            Self::Values(_) => self.submit(request, command, deadline).await,
+            Self::Cache(..) => Box::pin(self.submit_until_it_fits(request, || command.clone(), deadline)).await,
+        }
+    }
+
+    /// Submits a command until enough keys are removed for it. One step of removal is bounded, so a large write or a lowered quota
+    /// takes several. A try that is refused has changed none of the command's keys.
+    ///
+    /// # Errors
+    /// [`Error::MemoryFull`] if the node is full and no keys may be evicted. [`Error::Overloaded`] if the time is over first.
+    async fn submit_until_it_fits(
+        &self,
+        request: Request<'_>,
+        command: impl Fn() -> Command,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
         loop {
-            let is_late = Instant::now() >= deadline;
-            // A step that is refused has changed nothing but the room.
-            match self.submit(request, command(), deadline).await {
-                Err(Error::MemoryFull) if execute.makes_room && !is_late => {
-                    if !self.evict(request, &execute.data, deadline).await.map_err(together)? {
-                        return Err(together(Error::MemoryFull));
+            let began = Instant::now();
+            match (self.submit(request, command(), deadline).await, self) {
+                (Ok(outcome), _) if needs_another_step(&outcome) => {}
+                (Err(Error::MemoryFull), Self::Cache(service, cache)) => {
+                    if !Box::pin(service.reclaim(cache, request.caller, command(), deadline)).await? {
+                        return Err(Error::MemoryFull);
                     }
                 }
-                Ok(Outcome::Executed(Executed { revision, is_replay, was_absent, result })) => match result {
-                    Ok(writes) => return Ok(Execution { revision, writes, has_made_key: was_absent, is_replay }),
-                    Err(TransactionRefusal { rejection: Rejection::RoomUnfinished, .. }) if !is_late => {}
-                    Err(TransactionRefusal { write, rejection }) => {
-                        return Err((write, self.refused(rejection, revision)));
-                    }
-                },
-                Ok(other) => {
-                    return Err(together(Error::Internal(format!("writes were answered with {other:?}"))));
-                }
-                Err(error) => return Err(together(error)),
+                (done, _) => return done,
+            }
+            // If the deadline cut the next try off, its outcome would be unknown.
+            if Instant::now() + 2 * began.elapsed().min(STEP_TIME_MAX) >= deadline {
+                return Err(Error::Overloaded);
             }
         }
     }
 
-    /// Makes room on the node for writes, in their own scope. Answers whether there is any.
-    async fn evict(&self, request: Request<'_>, data: &Data, deadline: Instant) -> Result<bool, Error> {
-        let bytes = data.writes.iter().map(|write| write.weight_bytes() as u64).sum();
-        let spared = data.writes.iter().map(|write| write.key().clone()).collect();
-        let evict = Command::Evict(Evict { scope: data.scope, bytes, spared });
-        match self.submit(request, evict, deadline).await? {
-            Outcome::Done(Done::RoomMade { bytes }) => Ok(bytes > 0),
-            other => Err(Error::Internal(format!("an eviction was answered with {other:?}"))),
+    fn eviction(&self, caller: &Caller) -> Eviction {
+        match self.makes_room(caller) {
+            true if self.has_bulk_level() => Eviction::ByUseAndAge,
+            true => Eviction::ByUse,
+            false => Eviction::Off,
         }
+    }
+
+    fn has_bulk_level(&self) -> bool {
+        self.service().peer_service().has_level(FEATURE_LEVEL_BULK)
     }
 
     fn makes_room(&self, caller: &Caller) -> bool {
@@ -277,6 +334,21 @@ struct Execution {
     is_replay: bool,
 }
 
+/// Whether no write was done because more keys must be removed first than one step takes.
+fn needs_another_step(outcome: &Outcome) -> bool {
+    let unfinished = Some(&Rejection::RoomUnfinished);
+    match outcome {
+        Outcome::Data(DataOutcome { result, .. }) => result.as_ref().err() == unfinished,
+        Outcome::Transaction(TransactionOutcome { result, .. }) | Outcome::Executed(Executed { result, .. }) => {
+            result.as_ref().err().map(|refusal| &refusal.rejection) == unfinished
+        }
+        Outcome::Pipeline(PipelineOutcome { results, .. }) => {
+            !results.is_empty() && results.iter().all(|result| result.as_ref().err() == unfinished)
+        }
+        Outcome::Done(_) | Outcome::Refused(_) => false,
+    }
+}
+
 /// The feature level that the cluster must have for all of them.
 fn level_of(writes: &[Write]) -> u32 {
     writes.iter().map(Write::feature_level).max().unwrap_or(FEATURE_LEVEL_FIRST)
@@ -296,7 +368,7 @@ fn data(caller: &Caller, writes: Vec<Write>, quota_bytes: Option<u64>) -> Data {
 }
 
 /// The root key's scope has no quota.
-fn quota_in_memory(caller: &Caller) -> Option<u64> {
+pub(super) fn quota_in_memory(caller: &Caller) -> Option<u64> {
     (caller.entity.scope != ScopeId::ROOT).then_some(caller.entity.limits.bytes_in_memory)
 }
 

@@ -106,6 +106,7 @@ struct Gauges {
     keys: Family<ByStore, Gauge<u64, AtomicU64>>,
     api_keys: Gauge<u64, AtomicU64>,
     cache_generation: Gauge<u64, AtomicU64>,
+    evicted_keys: Counter,
 }
 
 #[derive(Clone, Copy)]
@@ -272,6 +273,7 @@ impl Gauges {
         registry.register("stored_keys", "Keys stored", self.keys.clone());
         registry.register("api_keys", "API keys, without aliases", self.api_keys.clone());
         registry.register("cache_generation", "Generation of the cache", self.cache_generation.clone());
+        registry.register("cache_evicted_keys", "Keys evicted in this generation", self.evicted_keys.clone());
     }
 
     fn update(&self, requests_in_flight: usize, service: &Service) -> Result<(), service::Error> {
@@ -282,6 +284,7 @@ impl Gauges {
         self.api_keys.set(values.local().totals()?.entities);
         if let Some(cache) = service.cache() {
             self.cache_generation.set(cache.generation);
+            self.evicted_keys.inner().store(cache.group.local().evicted_keys_total()?, Ordering::Relaxed);
             self.update_store("cache", &cache.group)?;
         }
         Ok(())

@@ -61,3 +61,22 @@ fn replicas_evict_the_same_keys() {
     cluster.await_whole();
     check_hashes(&cluster);
 }
+
+/// A follower learns from the leader that the Cache is full, and chooses by its own state which scope loses keys.
+#[test]
+fn a_full_cache_frees_memory_for_writes_through_any_node() {
+    let cluster = Cluster::start_with(3, "cache_bytes_max = 1048576");
+    let (evicting, uuid) = cluster.create_key(0, "evicting");
+    let body = json!({"key_uuid": uuid, "limits": {"cache_when_full": "evict"}}).to_string();
+    assert_eq!(cluster.admin(0, "POST", "/admin/limits/set", &body).status, 200);
+    let (refusing, _) = cluster.create_key(0, "refusing");
+    for (key, writes) in [(&evicting, 30), (&refusing, 6)] {
+        for n in 0..writes {
+            cluster.set_until_done(n % 3, key, "/cache", &format!("k{n:02}"), &"x".repeat(50_000));
+        }
+    }
+    let usage = |key| cluster.client(0, key).get("/limits").json()["usage"]["bytes_in_memory"].as_u64().unwrap();
+    assert_eq!(usage(&refusing), 6 * 50_003);
+    assert!((500_000..=1_048_576 - 6 * 50_003).contains(&usage(&evicting)));
+    check_hashes(&cluster);
+}

@@ -62,7 +62,7 @@ fn quotas_answer_with_their_headers() {
     assert_eq!(
         client.get("/limits").json(),
         json!({"usage": {"bytes_on_disk": 0, "bytes_in_memory": 9},
-            "max_limits": {"bytes_on_disk": 1, "bytes_in_memory": 12, "rate_per_second_data_limit": 1_000, "cache_when_full": "refuse"}})
+            "max_limits": {"bytes_on_disk": 1, "bytes_in_memory": 12, "rate_per_second_data_limit": 10_000, "cache_when_full": "refuse"}})
     );
 }
 

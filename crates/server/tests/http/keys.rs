@@ -209,7 +209,7 @@ fn operators_make_see_and_limit_keys() {
     assert_eq!(server.client(key).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
 
     let limits = json!({
-        "bytes_on_disk": 1_073_741_824, "bytes_in_memory": 262_144_000, "rate_per_second_data_limit": 1_000,
+        "bytes_on_disk": 1_073_741_824, "bytes_in_memory": 262_144_000, "rate_per_second_data_limit": 10_000,
         "cache_when_full": "refuse",
     });
     let whole = json!({"usage": {"bytes_on_disk": 2, "bytes_in_memory": 0}, "max_limits": limits});
@@ -230,7 +230,7 @@ fn operators_make_see_and_limit_keys() {
         json!({
             "bytes_on_disk": 1_073_741_824,
             "bytes_in_memory": 7,
-            "rate_per_second_data_limit": 1_000,
+            "rate_per_second_data_limit": 10_000,
             "cache_when_full": "refuse",
         })
     );

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{Client, Server, wait_for};
+use crate::harness::{Client, Server};
 
 fn evicting(server: &Server, bytes_in_memory: u64) -> Client {
     let (key, uuid) = server.create_key_with_id("evicting");
@@ -54,11 +54,49 @@ fn a_full_node_makes_room_in_the_writers_scope() {
         assert_eq!(set(&mut other, &format!("theirs/{n}"), 100_000), 200);
     }
     for n in 0..60 {
-        wait_for("room", || (set(&mut client, &format!("mine/{n:02}"), 100_000) == 200).then_some(()));
+        assert_eq!(set(&mut client, &format!("mine/{n:02}"), 100_000), 200, "write {n}");
     }
     assert_eq!(client.get("/cache?key=mine/59").status, 200);
     for n in 0..10 {
         assert_eq!(other.get(&format!("/cache?key=theirs/{n}")).status, 200, "another scope's key {n}");
     }
-    assert_eq!(set(&mut other, "one too many", 1_000_000), 503, "who does not evict is refused");
+}
+
+fn usage(client: &mut Client) -> u64 {
+    client.get("/limits").json()["usage"]["bytes_in_memory"].as_u64().unwrap()
+}
+
+#[test]
+fn a_tenant_that_evicts_and_fills_the_node_locks_nobody_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_CACHE_BYTES_MAX", "3000000")]);
+    let mut first = evicting(&server, 1 << 30);
+    for n in 0..40 {
+        assert_eq!(set(&mut first, &format!("{n:02}"), 99_998), 200);
+    }
+    let mut refusing = server.client(&server.create_key("refusing"));
+    let accepted = (0..30).take_while(|n| set(&mut refusing, &format!("{n:02}"), 99_998) == 200).count();
+    assert!((15..=16).contains(&accepted), "it gets memory until both hold about the same: {accepted}");
+
+    let mut second = evicting(&server, 1 << 30);
+    for n in 0..20 {
+        assert_eq!(set(&mut second, &format!("{n:02}"), 99_998), 200, "write {n}");
+    }
+    let held = [&mut first, &mut second, &mut refusing].map(usage);
+    assert!(held[..2].iter().all(|bytes| (500_000..=800_000).contains(bytes)), "{held:?}");
+    assert_eq!(held[2], accepted as u64 * 100_000, "a tenant that does not evict loses nothing");
+    assert_eq!(set(&mut second, "huge", 1_040_000), 503);
+    assert_eq!([&mut first, &mut second, &mut refusing].map(usage), held, "nothing is evicted in vain");
+}
+
+#[test]
+fn a_get_of_many_keys_counts_as_a_use() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut client = evicting(&server, 100 * 1_000);
+    assert_eq!(set(&mut client, "hot", 997), 200);
+    for n in 0..500 {
+        assert_eq!(set(&mut client, &format!("cold/{n:04}"), 991), 200, "write {n}");
+        assert!(client.post("/cache/get", json!({"keys": ["hot"]})).json()["entries"][0].is_object(), "after {n}");
+    }
 }

@@ -27,7 +27,6 @@ fn the_load_generator_speaks_the_protocol() {
         assert!(output.status.success(), "{report}");
         report["requests"].clone()
     };
-    // The key may do 25 operations a second, and waits for a moment before it is refused.
     let requests = bench("--store cache --op bump --requests 20 --pipeline 4");
     assert_eq!((&requests["served"], &requests["unanswered"]), (&20.into(), &0.into()));
     let mut redis = Redis::login(&server, &key);

@@ -7,6 +7,7 @@ mod bounds;
 mod callers;
 mod client;
 mod clients;
+mod eviction;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod load;

@@ -80,6 +80,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
     if done {
         rows.discard(&layout::expiry_cursor_key(scope))?;
         rows.discard(&layout::eviction_cursor_key(scope))?;
+        rows.discard(&layout::evicted_key(scope))?;
         deletion = Deletion { cursor: Vec::new(), purged: true };
     }
     rows.store(&layout::deletion_key(scope), &deletion)?;

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     applied::Applied,
     bounds::EXPIRE_KEYS_MAX,
-    command::{self, Command, Data, Execute, Write},
+    command::{self, Command, Data, Eviction, Execute, Write},
     ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
     layout,
     listing::Listing,
@@ -48,7 +48,7 @@ pub(super) enum Form<'a> {
     /// The same, and more.
     Execute(&'a Execute, Option<&'a Listing>),
     /// Each write is a command of its own.
-    Separate { makes_room: bool },
+    Separate { eviction: Eviction },
 }
 
 impl<'a> Request<'a> {
@@ -66,7 +66,7 @@ impl<'a> Request<'a> {
                 (&execute.data, execute.control_index, Form::Execute(execute, Some(listing)))
             }
             Command::Pipeline(pipeline) => {
-                (&pipeline.data, pipeline.control_index, Form::Separate { makes_room: pipeline.makes_room })
+                (&pipeline.data, pipeline.control_index, Form::Separate { eviction: pipeline.eviction })
             }
             _ => return None,
         };
@@ -75,11 +75,11 @@ impl<'a> Request<'a> {
 }
 
 impl Request<'_> {
-    fn makes_room(&self) -> bool {
+    fn eviction(&self) -> Eviction {
         match self.form {
-            Form::Last | Form::Each => false,
-            Form::Execute(Execute { makes_room, .. }, _) => *makes_room,
-            Form::Separate { makes_room } => makes_room,
+            Form::Last | Form::Each => Eviction::Off,
+            Form::Execute(execute, _) => execute.eviction,
+            Form::Separate { eviction } => eviction,
         }
     }
 }
@@ -154,9 +154,16 @@ impl Run {
                 let executed = executed.or_else(|halt| Ok::<_, Fault>(self.refused(halt.refusal()?)))?;
                 Ok(Outcome::Executed(executed))
             }
-            Form::Separate { .. } => {
-                let results = writes.iter().map(|write| self.write_alone(rows, request, write));
-                let results = results.collect::<Result<_, _>>()?;
+            Form::Separate { eviction } => {
+                let mut results = Vec::with_capacity(writes.len());
+                for write in writes {
+                    results.push(match results.last() {
+                        Some(Err(Rejection::RoomUnfinished)) if eviction.keeps_order() => {
+                            Err(Rejection::RoomUnfinished)
+                        }
+                        _ => self.write_alone(rows, request, write)?,
+                    });
+                }
                 Ok(Outcome::Pipeline(PipelineOutcome { revision: self.revision(), results }))
             }
         }
@@ -172,7 +179,7 @@ impl Run {
         let admitted = self.admit(rows, request).map_err(Halt::from);
         let written = admitted.and_then(|writer| {
             let writes = slice::from_ref(write);
-            self.write(rows, writer, writes, |rows, writer| match writer.makes_room {
+            self.write(rows, writer, writes, |rows, writer| match writer.eviction.evicts() {
                 // How much room is needed is known of writes that are judged by their result.
                 true => answer_each(rows, writer, writes).map(|answers| answers[0]),
                 false => {
@@ -219,7 +226,7 @@ impl Run {
             usage: account.usage,
             settled: account.usage,
             excess_bytes: 0,
-            makes_room: request.makes_room() && keyspace == Keyspace::Cache,
+            eviction: if keyspace == Keyspace::Cache { request.eviction() } else { Eviction::Off },
         })
     }
 
@@ -241,7 +248,7 @@ impl Run {
             }
             if written.as_ref().is_err_and(is_for_quota) {
                 writer.usage = writer.settled;
-                let room = match (is_done, writer.makes_room) {
+                let room = match (is_done, writer.eviction.evicts()) {
                     (false, _) => Room::Begun,
                     (true, true) => writer.evict(rows, writer.excess_bytes, writes.iter().map(Write::key))?,
                     (true, false) => Room::Impossible,

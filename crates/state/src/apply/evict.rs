@@ -1,21 +1,30 @@
-//! Room in the Cache, for a scope that would rather lose old keys than have a write refused (`cache_when_full`).
+//! Eviction in the Cache, for a scope that prefers losing keys to having a write refused (`cache_when_full`).
 //!
-//! The eviction goes round the scope's keys in their order. It removes a key that nobody has read or written since it last came
-//! by. Any other key loses one of its sightings, of which at most [`SIGHTINGS_MAX`] count, and stays. So it finds the keys that
-//! are asked for rarely, without an order of their own. What was read only the nodes know, and they tell the log now and then:
-//! all replicas remove the same keys.
+//! This is the CLOCK algorithm over the scope's keys in their byte order, so it needs no index of its own.
+//!
+//! 1. A cursor moves through the keys and wraps around at the end.
+//! 2. A key that was read or overwritten has sightings, at most [`SIGHTINGS_MAX`]. It loses one and stays. Only the nodes know
+//!    what was read, so they report it to the log, and all replicas evict the same keys.
+//! 3. A *young* key stays too: one that was written within three revisions for every four keys of the scope. Without this
+//!    rule the cursor follows ascending keys such as ids and times, and evicts each before its first read.
+//! 4. The first other key is evicted. If [`EVICT_CANDIDATES_MAX`] keys in a row would stay, the least valuable of them is evicted.
+//!
+//! [`Eviction::ByUse`], which clusters below feature level 6 write, has only rules 1 and 2, and does not count evicted keys.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, mem};
 
 use storage::{KeyRange, Row, Transaction};
 
-use super::writer::{Target, Writer};
+use super::{
+    fence,
+    writer::{Target, Writer},
+};
 use crate::{
-    bounds::{EVICT_KEYS_MAX, EVICT_LOOKS_MAX, EXPIRE_BYTES_MAX},
-    command::{Evict, Sighted},
+    bounds::{EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_LOOKS_MAX, EXPIRE_BYTES_MAX},
+    command::{Evict, Eviction, Reclaim, Sighted},
     ids::{Keyspace, ScopeId},
     kv::Key,
-    layout::{self, EvictionCursor},
+    layout::{self, EvictedKeys, EvictionCursor},
     outcome::{Done, Fault, Rejection},
     rows::{Rows, Stop},
     usage::{Opened, size_bytes},
@@ -36,7 +45,39 @@ pub(super) enum Room {
     Impossible,
 }
 
-/// Makes room in a scope whatever its quota, for the node's sake.
+/// How much a key is worth keeping. The lowest rank is evicted first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// The key is old and was not used lately.
+    Unused,
+    /// The key is old and was used lately.
+    Used { sightings: u8, revision: u64 },
+    /// The key was written lately.
+    Young { revision: u64 },
+}
+
+/// The keys that the cursor has passed since the last eviction.
+#[derive(Default)]
+struct Candidates {
+    count: u32,
+    lowest: Option<(Rank, Row)>,
+}
+
+impl Candidates {
+    /// Counts a key, which has no rank if it is spared. Returns the key to evict once there is one.
+    fn offer(&mut self, rank: Option<Rank>, row: Row) -> Option<Row> {
+        self.count += 1;
+        if let Some(rank) = rank
+            && self.lowest.as_ref().is_none_or(|(lowest, _)| rank < *lowest)
+        {
+            self.lowest = Some((rank, row));
+        }
+        let is_decided = rank == Some(Rank::Unused) || self.count >= EVICT_CANDIDATES_MAX;
+        if is_decided { mem::take(self).lowest.map(|(_, row)| row) } else { None }
+    }
+}
+
+/// Applies [`Evict`]: evicts from a scope whatever its quota, because the node is full.
 pub(super) fn apply<T: Transaction>(
     rows: &mut Rows<T>,
     keyspace: Keyspace,
@@ -46,12 +87,42 @@ pub(super) fn apply<T: Transaction>(
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
     }
+    evict_for_node(rows, now_ms, step, Eviction::ByUse)
+}
+
+/// Applies [`Reclaim`], unless the scope's limits have changed since it was proposed.
+pub(super) fn reclaim<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    now_ms: u64,
+    reclaim: &Reclaim,
+) -> Result<Done, Stop> {
+    if keyspace != Keyspace::Cache {
+        return Err(Rejection::WrongGroup.into());
+    }
+    if !fence::admits(rows.read(), reclaim.step.scope, reclaim.control_index)? {
+        return Err(Rejection::Fenced.into());
+    }
+    evict_for_node(rows, now_ms, &reclaim.step, Eviction::ByUseAndAge)
+}
+
+fn evict_for_node<T: Transaction>(
+    rows: &mut Rows<T>,
+    now_ms: u64,
+    step: &Evict,
+    eviction: Eviction,
+) -> Result<Done, Stop> {
     let Some(mut opened) = Opened::find(rows, step.scope)?.filter(|opened| !opened.account.closed) else {
         return Ok(Done::RoomMade { bytes: 0 });
     };
     let before = opened.account.usage;
-    let mut writer = Writer::unlimited(keyspace, step.scope, now_ms, before);
-    writer.evict(rows, step.bytes, step.spared.iter())?;
+    let mut writer = Writer { eviction, ..Writer::unlimited(Keyspace::Cache, step.scope, now_ms, before) };
+    let mut bytes = step.bytes;
+    if eviction == Eviction::ByUseAndAge {
+        // The proposer may have seen an older state, in which the scope held more.
+        bytes = bytes.min(writer.evictable_bytes(rows, &step.spared.iter().map(Key::as_bytes).collect())?);
+    }
+    writer.evict(rows, bytes, step.spared.iter())?;
     opened.account.usage = writer.usage;
     opened.store_changed(rows)?;
     Ok(Done::RoomMade { bytes: before.bytes - writer.usage.bytes })
@@ -94,16 +165,11 @@ impl Writer {
         spared: impl Iterator<Item = &'a Key>,
     ) -> Result<Room, Stop> {
         let spared: BTreeSet<&[u8]> = spared.map(Key::as_bytes).collect();
-        let mut spared_bytes = 0;
-        for key in &spared {
-            if let Some(row) = rows.get(&layout::value_key(self.keyspace, self.scope, key))? {
-                spared_bytes += size_bytes(key, layout::decode_value(&row)?.value);
-            }
-        }
-        let (before, mut removed, mut looks) = (self.usage.bytes, 0, 0);
-        if before - spared_bytes < bytes {
+        if self.evictable_bytes(rows, &spared)? < bytes {
             return Ok(Room::Impossible);
         }
+        let (before, mut removed, mut looks) = (self.usage.bytes, 0, 0);
+        let mut candidates = Candidates::default();
         let cursor_key = layout::eviction_cursor_key(self.scope);
         let mut passed = rows.load::<EvictionCursor>(&cursor_key)?.unwrap_or_default().passed;
         let mut room = Room::Made;
@@ -112,7 +178,7 @@ impl Writer {
             if next.is_empty() {
                 passed.clear();
             }
-            // To begin anew is a look too, so that the step ends whatever it finds.
+            // Wrapping around counts against the budget, so that the step always ends.
             looks += 1;
             for (row_key, row) in next {
                 if removed >= EVICT_KEYS_MAX
@@ -125,19 +191,61 @@ impl Writer {
                 looks += 1;
                 let key = layout::client_key(&row_key)?.to_vec();
                 passed.clone_from(&key);
-                if !spared.contains(&*key) && !self.lose_sighting(rows, &key)? {
-                    let key = Key::new(key, usize::MAX).map_err(|error| layout::damaged("a value's key", error))?;
-                    self.delete(rows, &key, Target::found(row_key.to_vec(), row))?;
+                let sightings = if spared.contains(&*key) { None } else { Some(self.lose_sighting(rows, &key)?) };
+                let victim = if self.eviction == Eviction::ByUseAndAge {
+                    let rank = sightings.map(|sightings| self.rank(&row, sightings)).transpose()?;
+                    candidates.offer(rank, (row_key, row))
+                } else {
+                    (sightings == Some(0)).then_some((row_key, row))
+                };
+                if let Some(victim) = victim {
+                    // After wrapping around, the rows that were read ahead may include an earlier candidate.
+                    let is_ahead = layout::client_key(&victim.0)? > &*passed;
+                    self.remove(rows, victim)?;
                     removed += 1;
-                    if before - self.usage.bytes >= bytes {
+                    if is_ahead || before - self.usage.bytes >= bytes {
                         break;
                     }
                 }
             }
         }
-        rows.store(&cursor_key, &EvictionCursor::behind(&passed))?;
+        if self.eviction == Eviction::ByUseAndAge {
+            // The whole key is stored. With a truncated one, the cursor would never advance among keys with a long common prefix.
+            rows.store(&cursor_key, &EvictionCursor { passed })?;
+            count_evicted(rows, self.scope, removed)?;
+        } else {
+            rows.store(&cursor_key, &EvictionCursor::behind(&passed))?;
+        }
         self.settled = self.usage;
         Ok(room)
+    }
+
+    /// The bytes of the scope's keys and values, without the spared ones.
+    fn evictable_bytes<T: Transaction>(&self, rows: &Rows<T>, spared: &BTreeSet<&[u8]>) -> Result<u64, Fault> {
+        let mut bytes = self.usage.bytes;
+        for key in spared {
+            if let Some(row) = rows.get(&layout::value_key(self.keyspace, self.scope, key))? {
+                bytes -= size_bytes(key, layout::decode_value(&row)?.value);
+            }
+        }
+        Ok(bytes)
+    }
+
+    fn rank(&self, row: &[u8], sightings: u8) -> Result<Rank, Fault> {
+        let revision = layout::decode_value(row)?.revision;
+        // A longer span favours recent keys and a shorter one popular keys. `bench/hits.py` measures both.
+        let young_revisions = self.usage.keys - self.usage.keys / 4;
+        Ok(match sightings {
+            _ if self.usage.revision.saturating_sub(revision) < young_revisions => Rank::Young { revision },
+            0 => Rank::Unused,
+            _ => Rank::Used { sightings, revision },
+        })
+    }
+
+    fn remove<T: Transaction>(&mut self, rows: &mut Rows<T>, (row_key, row): Row) -> Result<(), Stop> {
+        let key = Key::new(layout::client_key(&row_key)?, usize::MAX);
+        let key = key.map_err(|error| layout::damaged("a value's key", error))?;
+        self.delete(rows, &key, Target::found(row_key.to_vec(), row))
     }
 
     fn next_keys<T: Transaction>(&self, rows: &Rows<T>, passed: &[u8]) -> Result<Vec<Row>, Fault> {
@@ -149,14 +257,24 @@ impl Writer {
         Ok(rows.scan(range).take(READ_KEYS).collect::<Result<_, _>>()?)
     }
 
-    /// Takes one of the key's sightings; false when it has none.
-    fn lose_sighting<T: Transaction>(&self, rows: &mut Rows<T>, key: &[u8]) -> Result<bool, Fault> {
+    /// Takes one of the key's sightings. Returns how many it had before.
+    fn lose_sighting<T: Transaction>(&self, rows: &mut Rows<T>, key: &[u8]) -> Result<u8, Fault> {
         let row_key = layout::sightings_key(self.scope, key);
-        let Some(row) = rows.get(&row_key)? else { return Ok(false) };
-        match layout::sightings_of(Some(&row))? {
+        let Some(row) = rows.get(&row_key)? else { return Ok(0) };
+        let count = layout::sightings_of(Some(&row))?;
+        match count {
             ..=1 => rows.remove(&row_key, &row),
-            count => rows.replace(&row_key, Some(&row), &[count - 1]),
+            _ => rows.replace(&row_key, Some(&row), &[count - 1]),
         }
-        Ok(true)
+        Ok(count)
     }
+}
+
+/// Adds to the counts of evicted keys: the scope's and the whole Cache's.
+fn count_evicted<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, keys: u32) -> Result<(), Fault> {
+    for row_key in [&layout::evicted_key(scope)[..], &layout::EVICTED_TOTAL_KEY] {
+        let EvictedKeys(before) = rows.load(row_key)?.unwrap_or_default();
+        rows.store(row_key, &EvictedKeys(before + u64::from(keys)))?;
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use storage::{Bytes, Read, Transaction};
 
 use super::evict;
 use crate::{
-    command::{Condition, Expiry, Write},
+    command::{Condition, Eviction, Expiry, Write},
     ids::{Keyspace, ScopeId},
     kv::Key,
     layout::{self, Deadline, StoredValue},
@@ -30,14 +30,23 @@ pub(super) struct Writer {
     pub(super) settled: Usage,
     /// By how much the quota was exceeded when it refused writes that were answered each.
     pub(super) excess_bytes: u64,
-    /// Whether other keys make room for these.
-    pub(super) makes_room: bool,
+    /// Which other keys are removed when the writes exceed the quota.
+    pub(super) eviction: Eviction,
 }
 
 impl Writer {
     /// One without a quota.
     pub(super) fn unlimited(keyspace: Keyspace, scope: ScopeId, now_ms: u64, usage: Usage) -> Self {
-        Self { keyspace, scope, now_ms, quota_bytes: None, usage, settled: usage, excess_bytes: 0, makes_room: false }
+        Self {
+            keyspace,
+            scope,
+            now_ms,
+            quota_bytes: None,
+            usage,
+            settled: usage,
+            excess_bytes: 0,
+            eviction: Eviction::Off,
+        }
     }
 
     /// Does one write, or refuses it and changes nothing. Answers the new value of a bump.
@@ -157,7 +166,7 @@ impl Writer {
         self.schedule(rows, key, stored.and_then(|stored| stored.expires_at_ms), expires_at_ms)?;
         let new = StoredValue { revision: self.usage.revision, expires_at_ms, value };
         rows.replace(&row.key, row.stored.as_deref(), &layout::encode_value(new));
-        if self.makes_room && row.stored.is_some() {
+        if self.eviction.evicts() && row.stored.is_some() {
             evict::sight(rows, self.scope, key)?;
         }
         Ok(())

@@ -13,8 +13,8 @@ use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Expiry, Fence, Guarded,
-        KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Registry, Sighted, Transaction, Write,
+        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Expiry, Fence,
+        Guarded, KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Reclaim, Registry, Sighted, Transaction, Write,
     },
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
@@ -96,9 +96,9 @@ fn seeds() -> Vec<Vec<u8>> {
     ];
     let root = data(ScopeId::ROOT, ApiKeyId::ROOT, &writes);
     let all = data(ScopeId::ROOT, ApiKeyId::ROOT, &expiring);
-    let execute = |name: &[u8], makes_room| {
+    let execute = |name: &[u8], eviction| {
         let (data, once) = (all.clone(), Some(Once::new(name, &expiring)));
-        Command::Execute(Box::new(Execute { data, control_index: 3, once, makes_room }))
+        Command::Execute(Box::new(Execute { data, control_index: 3, once, eviction }))
     };
     let alone = [
         Write::Add { key: key("c"), delta: -5 },
@@ -120,7 +120,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let access = [create.clone()].into_iter().chain(access.map(Command::Admin)).collect();
     let ranges = vec![Range { prefix: b"a".into(), after: Vec::new(), last: Some(b"ab".into()) }];
     let guarded = Guarded {
-        execute: Execute { data: root.clone(), control_index: 3, once: None, makes_room: false },
+        execute: Execute { data: root.clone(), control_index: 3, once: None, eviction: Eviction::Off },
         listing: Listing::Keys { ranges, hash: StateHash::default(), count: Some(0) },
     };
     let batches = [
@@ -162,13 +162,20 @@ fn seeds() -> Vec<Vec<u8>> {
             Command::Transaction(Transaction { data: all.clone(), control_index: 3 }),
             Command::Expire(Expire { scope: ScopeId::ROOT, slot: Slot::of(6), keys_max: 2 }),
         ],
-        vec![execute(b"one", false), execute(b"one", false), execute(b"other", true)],
-        vec![Command::Pipeline(Box::new(Pipeline { data: alone, control_index: 3, makes_room: true }))],
+        vec![execute(b"one", Eviction::Off), execute(b"one", Eviction::Off), execute(b"other", Eviction::ByUse)],
+        vec![Command::Pipeline(Box::new(Pipeline { data: alone, control_index: 3, eviction: Eviction::ByUse }))],
         vec![
             Command::Admin(Admin::SetCachePolicy(KeyRef::Id(entity), LimitsPatch::default(), WhenFull::Evict)),
-            execute(b"one", true),
+            execute(b"one", Eviction::ByUse),
             Command::Sighted(Sighted { scope: ScopeId::ROOT, keys: vec![key("a"), key("none")] }),
             Command::Evict(Evict { scope: ScopeId::ROOT, bytes: 1, spared: vec![key("a")] }),
+        ],
+        vec![
+            execute(b"one", Eviction::ByUseAndAge),
+            Command::Reclaim(Reclaim {
+                step: Evict { scope: ScopeId::ROOT, bytes: 9, spared: vec![] },
+                control_index: 3,
+            }),
         ],
         access,
         vec![

@@ -11,8 +11,8 @@ use crate::{
     applied::Applied,
     ids::{Keyspace, RequestId, ScopeId},
     layout::{
-        self, AliasRow, CachePolicy, CacheStart, Credential, Deletion, EntityRow, EvictionCursor, ExpiryCursor,
-        FenceRow, Record, Remembered, RememberedIds, RequestCursor, StoredValue,
+        self, AliasRow, CachePolicy, CacheStart, Credential, Deletion, EntityRow, EvictedKeys, EvictionCursor,
+        ExpiryCursor, FenceRow, Record, Remembered, RememberedIds, RequestCursor, StoredValue,
     },
     registry::RegistryState,
     usage::Account,
@@ -33,6 +33,7 @@ fn check(input: &[u8]) {
     record::<RegistryState>(input);
     record::<FenceRow>(input);
     record::<EvictionCursor>(input);
+    record::<EvictedKeys>(input);
     record::<Remembered>(input);
     record::<RememberedIds>(input);
     record::<RequestCursor>(input);

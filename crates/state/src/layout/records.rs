@@ -109,6 +109,10 @@ impl EvictionCursor {
     }
 }
 
+/// The number of keys that were evicted in this generation of the Cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EvictedKeys(pub(crate) u64);
+
 /// The first answer to a request, for those who send it again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Remembered {
@@ -201,6 +205,9 @@ impl Record for ExpiryCursor {
 }
 impl Record for EvictionCursor {
     const WHAT: &'static str = "the cursor of a scope's eviction";
+}
+impl Record for EvictedKeys {
+    const WHAT: &'static str = "a count of evicted keys";
 }
 impl Record for Remembered {
     const WHAT: &'static str = "the answer to a request";

@@ -4,9 +4,9 @@ use storage::{KeyRange, View};
 
 use super::Reader;
 use crate::{
-    api_keys::{Caller, Entity, Operator},
+    api_keys::{Caller, Entity, Operator, WhenFull},
     command::KeyRef,
-    ids::{ApiKeyHash, ApiKeyId},
+    ids::{ApiKeyHash, ApiKeyId, ScopeId},
     layout::{self, AliasRow, CachePolicy, Credential, EntityRow, FormerSecret},
     outcome::Fault,
     rights::Rights,
@@ -71,6 +71,19 @@ impl<V: View> Reader<V> {
             }
         }
         Ok(found)
+    }
+
+    /// The scopes whose keys in the Cache may be evicted. Reads two rows for each.
+    pub fn evicting_scopes(&self) -> Result<Vec<ScopeId>, Fault> {
+        let mut scopes = Vec::new();
+        for row in self.view.scan(KeyRange::prefix(&layout::CACHE_POLICY_PREFIX)) {
+            let (key, row) = row?;
+            if layout::decode::<CachePolicy>(&row)?.when_full == WhenFull::Evict {
+                let entity: Option<EntityRow> = self.load(&layout::entity_key(ApiKeyId(layout::row_id(&key)?)))?;
+                scopes.extend(entity.map(|entity| entity.scope));
+            }
+        }
+        Ok(scopes)
     }
 
     /// The rights that an entity key or an alias was given.

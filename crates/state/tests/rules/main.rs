@@ -4,6 +4,7 @@
 
 mod bounds;
 mod engine;
+mod eviction;
 mod grouping;
 mod host;
 mod model;

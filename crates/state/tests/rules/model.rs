@@ -7,10 +7,10 @@ use std::{
 };
 
 use state::{
-    bounds::{REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
+    bounds::{EVICT_CANDIDATES_MAX, REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
     command::{
-        Admin, Admitted, Cleanup, Command, Condition, Data, Evict, Execute, Expiry, Fence, KeyRef, Pipeline, Sighted,
-        Transaction, Write,
+        Admin, Admitted, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expiry, Fence, KeyRef, Pipeline,
+        Reclaim, Sighted, Transaction, Write,
     },
     ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
     outcome::{
@@ -99,21 +99,40 @@ impl Tenant {
         }
     }
 
-    /// Removes keys of at least so many bytes, or none.
-    fn evict(&mut self, bytes: u64, spared: &BTreeSet<&[u8]>) -> bool {
+    fn evictable_bytes(&self, spared: &BTreeSet<&[u8]>) -> u64 {
         let size = |(key, entry): (&Vec<u8>, &Entry)| (key.len() + entry.value.len()) as u64;
-        let others: u64 = self.live.iter().filter(|(key, _)| !spared.contains(&***key)).map(size).sum();
-        let before = self.usage().bytes;
+        self.live.iter().filter(|(key, _)| !spared.contains(&***key)).map(size).sum()
+    }
+
+    /// Removes keys of at least so many bytes, or none.
+    fn evict(&mut self, bytes: u64, spared: &BTreeSet<&[u8]>, eviction: Eviction) -> bool {
+        let (others, before) = (self.evictable_bytes(spared), self.usage().bytes);
         while others >= bytes && before - self.usage().bytes < bytes {
-            let next = self.live.keys().find(|key| **key > self.passed).or(self.live.keys().next()).unwrap().clone();
-            self.passed.clone_from(&next);
-            if spared.contains(&*next) {
-                continue;
+            // Sorted by worth: whether the key is young, an old key's sightings, its revision.
+            let mut candidates = BTreeSet::new();
+            for _ in 0..EVICT_CANDIDATES_MAX {
+                let next =
+                    self.live.keys().find(|key| **key > self.passed).or(self.live.keys().next()).unwrap().clone();
+                self.passed.clone_from(&next);
+                if spared.contains(&*next) {
+                    continue;
+                }
+                let sightings = self.sightings.remove(&next).unwrap_or(0);
+                if sightings > 1 {
+                    self.sightings.insert(next.clone(), sightings - 1);
+                }
+                let (by_age, revision) = (eviction == Eviction::ByUseAndAge, self.live[&next].revision);
+                let is_young = by_age && self.revision - revision < (3 * self.live.len() as u64).div_ceil(4);
+                if sightings == 0 && !is_young {
+                    candidates.insert((false, 0, revision, next));
+                    break;
+                }
+                if by_age {
+                    candidates.insert((is_young, if is_young { 0 } else { sightings }, revision, next));
+                }
             }
-            match self.sightings.remove(&next) {
-                None => self.delete(&next),
-                Some(1) => {}
-                Some(count) => drop(self.sightings.insert(next, count - 1)),
+            if let Some((.., key)) = candidates.first() {
+                self.delete(key);
             }
         }
         others >= bytes
@@ -265,14 +284,13 @@ impl Model {
                 }
                 Ok(Done::Accepted)
             }
-            (Command::Evict(Evict { scope, bytes, spared }), Keyspace::Cache) => {
-                let tenant = self.tenants.get_mut(scope).filter(|tenant| tenant.standing == Standing::Open);
-                let removed = tenant.map_or(0, |tenant| {
-                    let before = tenant.usage().bytes;
-                    tenant.evict(*bytes, &spared.iter().map(|key| key.as_bytes()).collect());
-                    before - tenant.usage().bytes
-                });
-                Ok(Done::RoomMade { bytes: removed })
+            (Command::Evict(step), Keyspace::Cache) => Ok(self.evict(step, Eviction::ByUse)),
+            (Command::Reclaim(Reclaim { step, control_index }), Keyspace::Cache) => {
+                let is_open = self.tenants.get(&step.scope).is_none_or(|tenant| tenant.standing == Standing::Open);
+                match self.fences.get(&step.scope) {
+                    Some(fence) if is_open && fence > control_index => Err(Rejection::Fenced),
+                    _ => Ok(self.evict(step, Eviction::ByUseAndAge)),
+                }
             }
             (Command::Expire(step), _) => {
                 let tenant = self.tenants.get_mut(&step.scope);
@@ -290,6 +308,17 @@ impl Model {
         decided.map_or_else(Outcome::Refused, Outcome::Done)
     }
 
+    fn evict(&mut self, Evict { scope, bytes, spared }: &Evict, eviction: Eviction) -> Done {
+        let tenant = self.tenants.get_mut(scope).filter(|tenant| tenant.standing == Standing::Open);
+        let removed = tenant.map_or(0, |tenant| {
+            let (before, spared) = (tenant.usage().bytes, spared.iter().map(|key| key.as_bytes()).collect());
+            let most = if eviction == Eviction::ByUseAndAge { tenant.evictable_bytes(&spared) } else { u64::MAX };
+            tenant.evict(most.min(*bytes), &spared, eviction);
+            before - tenant.usage().bytes
+        });
+        Done::RoomMade { bytes: removed }
+    }
+
     fn fence(&mut self, Fence { scope, control_index }: Fence) -> Result<Done, Rejection> {
         let is_open = self.tenants.get(&scope).is_none_or(|tenant| tenant.standing == Standing::Open);
         if is_open {
@@ -301,7 +330,7 @@ impl Model {
 
     fn data(&mut self, data: &Data, control_index: u64) -> DataOutcome {
         let now_ms = self.now_ms;
-        let result = self.write(data, control_index, false, |tenant, quota_bytes| {
+        let result = self.write(data, control_index, Eviction::Off, |tenant, quota_bytes| {
             let mut sum = None;
             for write in &data.writes {
                 let before = tenant.usage().bytes;
@@ -315,11 +344,11 @@ impl Model {
 
     fn transaction(&mut self, transaction: &Transaction) -> TransactionOutcome {
         let Transaction { data, control_index } = transaction;
-        self.write_each(data, *control_index, false)
+        self.write_each(data, *control_index, Eviction::Off)
     }
 
     fn execute(&mut self, execute: &Execute) -> Executed {
-        let Execute { data, control_index, once, makes_room } = execute;
+        let Execute { data, control_index, once, eviction } = execute;
         let known = self.tenants.get(&data.scope);
         let may_write = self.admit(data, *control_index).is_ok();
         let first = once.filter(|_| may_write).and_then(|once| known?.requests.get(&once.request));
@@ -338,7 +367,7 @@ impl Model {
         let key = data.writes.first().map(|write| write.key().as_bytes());
         let entry = key.and_then(|key| known?.live.get(key)).filter(|entry| !entry.is_past(self.now_ms));
         let was_absent = key.is_some() && entry.is_none();
-        let TransactionOutcome { revision, result } = self.write_each(data, *control_index, *makes_room);
+        let TransactionOutcome { revision, result } = self.write_each(data, *control_index, *eviction);
         let was_absent = was_absent && result.is_ok();
         let answer = Executed { revision, is_replay: false, was_absent, result };
         if let (Some(once), Ok(_)) = (once, &answer.result) {
@@ -350,21 +379,21 @@ impl Model {
 
     /// Each write is a transaction of its own.
     fn pipeline(&mut self, pipeline: &Pipeline) -> PipelineOutcome {
-        let Pipeline { data, control_index, makes_room } = pipeline;
+        let Pipeline { data, control_index, eviction } = pipeline;
         let results = data.writes.iter().map(|write| {
             let alone = Data { writes: vec![write.clone()], ..data.clone() };
-            let TransactionOutcome { result, .. } = self.write_each(&alone, *control_index, *makes_room);
+            let TransactionOutcome { result, .. } = self.write_each(&alone, *control_index, *eviction);
             result.map(|answers| answers[0]).map_err(|refusal| refusal.rejection)
         });
         let results = results.collect();
         PipelineOutcome { revision: self.revision(data.scope), results }
     }
 
-    fn write_each(&mut self, data: &Data, control_index: u64, makes_room: bool) -> TransactionOutcome {
+    fn write_each(&mut self, data: &Data, control_index: u64, eviction: Eviction) -> TransactionOutcome {
         let now_ms = self.now_ms;
         let mut refused = None;
-        let makes_room = makes_room && self.keyspace == Keyspace::Cache;
-        let result = self.write(data, control_index, makes_room, |tenant, quota_bytes| {
+        let eviction = if self.keyspace == Keyspace::Cache { eviction } else { Eviction::Off };
+        let result = self.write(data, control_index, eviction, |tenant, quota_bytes| {
             refused = None;
             let before = tenant.usage().bytes;
             let mut answers = Vec::new();
@@ -373,7 +402,7 @@ impl Model {
                 let was_there = tenant.live.contains_key(write.key().as_bytes());
                 let sum = tenant.write(write, now_ms).inspect_err(|_| refused = Some(at))?;
                 let puts = !matches!(write, Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. });
-                if makes_room && puts && was_there {
+                if eviction.evicts() && puts && was_there {
                     tenant.sight(write.key().as_bytes());
                 }
                 answers.push(WriteOutcome { revision: tenant.revision, sum, changed: tenant.revision != before });
@@ -394,7 +423,7 @@ impl Model {
         &mut self,
         data: &Data,
         control_index: u64,
-        makes_room: bool,
+        eviction: Eviction,
         mut writes: impl FnMut(&mut Tenant, Option<u64>) -> Result<A, Rejection>,
     ) -> Result<A, Rejection> {
         let mut settled = self.admit(data, control_index)?;
@@ -412,11 +441,11 @@ impl Model {
         if matches!(written, Err(Rejection::QuotaExceeded { .. })) && settled.end_all_past(self.now_ms) > 0 {
             written = attempt(&settled);
         }
-        if let (true, Err(Rejection::QuotaExceeded { quota_bytes, .. })) = (makes_room, &written) {
+        if let (true, Err(Rejection::QuotaExceeded { quota_bytes, .. })) = (eviction.evicts(), &written) {
             let mut tenant = settled.clone();
             writes(&mut tenant, None).ok();
             let spared = data.writes.iter().map(|write| write.key().as_bytes()).collect();
-            if settled.evict(tenant.usage().bytes - quota_bytes, &spared) {
+            if settled.evict(tenant.usage().bytes - quota_bytes, &spared, eviction) {
                 let mut tenant = settled.clone();
                 written = writes(&mut tenant, Some(*quota_bytes)).map(|answer| (tenant, answer));
             }

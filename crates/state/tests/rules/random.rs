@@ -10,8 +10,8 @@ use state::{
     api_keys::{Limits, LimitsPatch},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Expiry, Fence, KeyRef, Once,
-        Pipeline, Sighted, Transaction, Write,
+        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Expiry, Fence,
+        KeyRef, Once, Pipeline, Reclaim, Sighted, Transaction, Write,
     },
     ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, RequestId, ScopeId, Slot},
     kv::{Key, Page, PageStart, Value},
@@ -206,10 +206,11 @@ pub(crate) fn batch() -> impl Strategy<Value = Vec<Command>> {
 /// The commands of an entry for a Cache that is always full. Those of [`batch`] rarely evict twice in one scope.
 pub(crate) fn crowding_batch() -> impl Strategy<Value = Vec<Command>> {
     let scope = ScopeId(Uuid::from_u128(1));
-    let set = (key(), value(), expiry()).prop_map(move |(key, value, expiry)| {
+    let set = (key(), value(), expiry(), any::<bool>()).prop_map(move |(key, value, expiry, by_age)| {
         let writes = vec![Write::PutExpiring { key, value, condition: Condition::Always, expiry }];
         let data = Data { scope, api_key: ApiKeyId::ROOT, request: None, quota_bytes: Some(30), writes };
-        Command::Execute(Box::new(Execute { data, control_index: 0, once: None, makes_room: true }))
+        let eviction = if by_age { Eviction::ByUseAndAge } else { Eviction::ByUse };
+        Command::Execute(Box::new(Execute { data, control_index: 0, once: None, eviction }))
     });
     let read = vec(key(), 1..4).prop_map(move |keys| Command::Sighted(Sighted { scope, keys }));
     vec(prop_oneof![4 => set, 1 => read], 1..6)
@@ -219,15 +220,18 @@ fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         12 => data().prop_map(Command::Data),
         6 => (data(), 0_u64..4).prop_map(|(data, control_index)| Command::Transaction(Transaction { data, control_index })),
-        6 => (data(), 0_u64..4, proptest::option::of(once()), any::<bool>()).prop_map(
-            |(data, control_index, once, makes_room)| Command::Execute(Box::new(Execute { data, control_index, once, makes_room })),
+        6 => (data(), 0_u64..4, proptest::option::of(once()), eviction()).prop_map(
+            |(data, control_index, once, eviction)| Command::Execute(Box::new(Execute { data, control_index, once, eviction })),
         ),
-        6 => (data(), 0_u64..4, any::<bool>()).prop_map(|(data, control_index, makes_room)| {
-            Command::Pipeline(Box::new(Pipeline { data, control_index, makes_room }))
+        6 => (data(), 0_u64..4, eviction()).prop_map(|(data, control_index, eviction)| {
+            Command::Pipeline(Box::new(Pipeline { data, control_index, eviction }))
         }),
         2 => (scope(), vec(key(), 0..4)).prop_map(|(scope, keys)| Command::Sighted(Sighted { scope, keys })),
         1 => (scope(), 0..20_u64, vec(key(), 0..3)).prop_map(|(scope, bytes, spared)| {
             Command::Evict(Evict { scope, bytes, spared })
+        }),
+        1 => (scope(), 0..20_u64, vec(key(), 0..3), 0_u64..4).prop_map(|(scope, bytes, spared, control_index)| {
+            Command::Reclaim(Reclaim { step: Evict { scope, bytes, spared }, control_index })
         }),
         2 => (scope(), 0..200_000_u64).prop_map(|(scope, at_ms)| {
             Command::Expire(Expire { scope, slot: Slot::of(at_ms), keys_max: 100 })
@@ -237,6 +241,10 @@ fn command() -> impl Strategy<Value = Command> {
         4 => admin().prop_map(Command::Admin),
         3 => cleanup().prop_map(Command::Cleanup),
     ]
+}
+
+fn eviction() -> impl Strategy<Value = Eviction> {
+    proptest::sample::select(vec![Eviction::Off, Eviction::ByUse, Eviction::ExpiredOnly, Eviction::ByUseAndAge])
 }
 
 fn once() -> impl Strategy<Value = Once> {

@@ -11,8 +11,8 @@ use state::{
     api_keys::{Limits, LimitsPatch, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Fence, Guarded, KeyRef,
-        Once, Pipeline, Registry, Sighted, Transaction, Write,
+        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Fence, Guarded,
+        KeyRef, Once, Pipeline, Reclaim, Registry, Sighted, Transaction, Write,
     },
     ids::{ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Page, PageStart},
@@ -103,7 +103,11 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
             "evict" => {
                 let (scope, bytes) = (scope(positional(&mut args)?), positional(&mut args)?.parse()?);
                 let spared = std::iter::from_fn(|| args.next_pos()).map(parse_key).collect();
-                self.apply(Command::Evict(Evict { scope, bytes, spared }))
+                let step = Evict { scope, bytes, spared };
+                self.apply(match args.take_key("at") {
+                    Some(at) => Command::Reclaim(Reclaim { step, control_index: at.parse()? }),
+                    None => Command::Evict(step),
+                })
             }
             "get" | "ls" | "usage" | "totals" | "rows" => self.query(&command.name, &mut args),
             "scope" | "quota" | "end" => self.tenant(&command.name, &mut args),
@@ -179,20 +183,24 @@ impl<H: Host> Runner<H> {
         let data = Data { scope, api_key, request: None, quota_bytes, writes };
         let at = args.take_key("at").map(str::parse).transpose()?;
         let once = args.take_key("once").map(|name| Once::new(name.as_bytes(), &data.writes));
-        let makes_room = args.take_key("room").is_some();
+        let eviction = match args.take_key("room") {
+            None => Eviction::Off,
+            Some("age") => Eviction::ByUseAndAge,
+            Some(_) => Eviction::ByUse,
+        };
         self.apply(match at {
             _ if name == "execute" => {
-                Command::Execute(Box::new(Execute { data, control_index: at.unwrap_or_default(), once, makes_room }))
+                Command::Execute(Box::new(Execute { data, control_index: at.unwrap_or_default(), once, eviction }))
             }
             _ if name == "guarded" => {
-                let execute = Execute { data, control_index: 0, once, makes_room };
+                let execute = Execute { data, control_index: 0, once, eviction };
                 Command::Guarded(Box::new(Guarded {
                     execute,
                     listing: self.listing.clone().ok_or("nothing is listed")?,
                 }))
             }
             _ if name == "pipeline" => {
-                Command::Pipeline(Box::new(Pipeline { data, control_index: at.unwrap_or_default(), makes_room }))
+                Command::Pipeline(Box::new(Pipeline { data, control_index: at.unwrap_or_default(), eviction }))
             }
             _ if name == "transact" => {
                 Command::Transaction(Transaction { data, control_index: at.unwrap_or_default() })

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    commands::{NEW_API_KEY_RATE_PER_SECOND, addresses::NodeAddresses, init::CONFIG_FILE},
+    commands::{addresses::NodeAddresses, init::CONFIG_FILE},
     config::Config,
     files::{create_private_dir, write_durably},
     secret,
@@ -41,7 +41,6 @@ impl Cluster {
             peer_address: Some(node.peer),
             join: self.nodes.iter().map(|node| node.peer.to_string()).collect(),
             instance_secret_file: Some(Path::new("..").join(secret::SECRET_FILE)),
-            new_key_rate_per_second: NEW_API_KEY_RATE_PER_SECOND,
             ..Config::default()
         };
         create_private_dir(&dir)?;

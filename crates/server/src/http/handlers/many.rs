@@ -9,6 +9,7 @@ use api::{
 use axum::response::Response;
 use consensus::env;
 use state::{
+    api_keys::WhenFull,
     command::Write,
     ids::{Keyspace, Slot},
     kv::{self, Key},
@@ -110,6 +111,10 @@ pub(super) async fn get(
         app.service.log_time(keyspace, call.known.scope(), slot, call.call.deadline()).await?;
         found = look_up(&mut call, keyspace, consistency, &keys).await?;
         now_ms = found.time_ms;
+    }
+    if keyspace == Keyspace::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
+        let read = keys.iter().zip(&found.stored).filter(|(_, stored)| stored.is_some());
+        read.for_each(|(key, _)| app.service.note_sighting(call.known.scope(), key));
     }
     let bytes = found.bytes;
     let write = move || {

@@ -39,13 +39,27 @@ impl Pipeline<'_> {
 
     async fn write_gathered(&mut self) {
         let Gathered { writes, answers, .. } = std::mem::take(&mut self.gathered);
-        match self.write_each(&writes).await {
-            Ok(outcomes) => {
-                for (answer, outcome) in answers.into_iter().zip(outcomes) {
-                    self.answer(answer, outcome);
+        let mut answered = 0;
+        while answered < writes.len() {
+            // Writes that are submitted too late would have an unknown outcome.
+            let is_late = answered > 0 && Instant::now() + PAUSE >= self.patience.deadline();
+            let written = if is_late {
+                Err(service::Error::Overloaded.into())
+            } else {
+                self.write_each(&writes[answered..]).await
+            };
+            match written {
+                Ok(outcomes) => {
+                    for outcome in outcomes {
+                        self.answer(answers[answered], outcome);
+                        answered += 1;
+                    }
+                }
+                Err(error) => {
+                    answers[answered..].iter().for_each(|_| self.refuse(&error));
+                    break;
                 }
             }
-            Err(error) => answers.iter().for_each(|_| self.refuse(&error)),
         }
         self.views.clear();
     }

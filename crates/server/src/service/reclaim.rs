@@ -1,0 +1,142 @@
+//! Frees memory for a write that the Cache has refused because the node is full (`cache_bytes_max`).
+//!
+//! 1. Only scopes that allow eviction lose keys, the largest first.
+//! 2. Another scope loses keys only while it holds more than the writer's. So a new tenant gets memory on a full node, and no
+//!    tenant pushes out a smaller one.
+//! 3. Then the writer's own scope loses keys, if it allows eviction. Below feature level 6 it is the only one that does.
+//! 4. Nothing is evicted for a write that would not fit even then.
+
+use std::{
+    cmp::Reverse,
+    sync::atomic::{AtomicU64, Ordering},
+};
+
+use state::{
+    api_keys::{Caller, WhenFull},
+    applied::FEATURE_LEVEL_BULK,
+    command::{Command, Evict, Reclaim},
+    ids::ScopeId,
+    outcome::{Done, Outcome, Rejection},
+};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout_at},
+};
+
+use super::{Cache, Error, Service, write::quota_in_memory};
+
+/// One part in this many of the stored bytes is freed in addition, so that the next writes are not refused at once.
+const HEADROOM_DIVISOR: u64 = 256;
+
+/// Lets one request of this node evict at a time.
+#[derive(Default)]
+pub(super) struct Reclaimer {
+    turn: Mutex<EvictingScopes>,
+    /// Counts the steps of eviction, so that a request can tell whether any were made while it waited.
+    steps: AtomicU64,
+}
+
+/// The scopes that allow eviction, as of one version of the API keys and limits.
+#[derive(Default)]
+struct EvictingScopes {
+    control_version: Option<u64>,
+    scopes: Vec<ScopeId>,
+}
+
+/// A scope, and the most bytes that it may lose for a write.
+struct Victim {
+    scope: ScopeId,
+    bytes_max: u64,
+}
+
+impl Service {
+    /// Evicts keys for a command, but none that it names. Returns whether the command is worth another try.
+    ///
+    /// # Errors
+    /// Never [`Error::OutcomeUnknown`], since the write itself was not done.
+    pub(super) async fn reclaim(
+        &self,
+        cache: &Cache,
+        caller: &Caller,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<bool, Error> {
+        let Reclaimer { turn, steps } = &self.reclaimer;
+        let steps_before = steps.load(Ordering::Relaxed);
+        let mut evicting = timeout_at(deadline, turn.lock()).await.map_err(|_| Error::Overloaded)?;
+        let need = cache.group.memory_need(&command)?;
+        if need.missing_bytes == 0 && steps.load(Ordering::Relaxed) != steps_before {
+            return Ok(true);
+        }
+        if quota_in_memory(caller).is_some_and(|quota_bytes| need.growth_bytes > quota_bytes) {
+            return Ok(false);
+        }
+        let writes = command.data().map_or(&[][..], |data| &data.writes);
+        let has_level = self.peer_service().has_level(FEATURE_LEVEL_BULK);
+        // The index is read before the scopes, so that the fence of any later change refuses the eviction.
+        let control_index = self.control_index();
+        let others = if has_level { evicting.current(self)? } else { &[] };
+        let victims = victims(cache, caller, others, has_level)?;
+        if victims.iter().map(|victim| victim.bytes_max).sum::<u64>() < need.missing_bytes {
+            return Ok(false);
+        }
+        // Nothing is missing here if the leader has counted other writes in flight, or has a newer state.
+        let needed_bytes = if need.missing_bytes > 0 { need.missing_bytes } else { need.growth_bytes.max(1) };
+        let headroom_bytes = if has_level { cache.group.local().totals()?.bytes / HEADROOM_DIVISOR } else { 0 };
+        let mut freed_bytes = 0;
+        for Victim { scope, mut bytes_max } in victims {
+            while bytes_max > 0 && freed_bytes < needed_bytes {
+                let spared = writes.iter().filter(|_| scope == caller.entity.scope).map(|write| write.key().clone());
+                let bytes = bytes_max.min(needed_bytes - freed_bytes + headroom_bytes);
+                let step = Evict { scope, bytes, spared: spared.collect() };
+                let command =
+                    if has_level { Command::Reclaim(Reclaim { step, control_index }) } else { Command::Evict(step) };
+                let Some(bytes) = evict(cache, command, deadline).await? else { return Ok(true) };
+                steps.fetch_add(1, Ordering::Relaxed);
+                freed_bytes += bytes;
+                bytes_max = if bytes == 0 { 0 } else { bytes_max.saturating_sub(bytes) };
+            }
+        }
+        Ok(freed_bytes > 0)
+    }
+}
+
+impl EvictingScopes {
+    fn current(&mut self, service: &Service) -> Result<&[ScopeId], Error> {
+        let control_version = Some(service.values.control_version());
+        if self.control_version != control_version {
+            *self = Self { control_version, scopes: service.values.local().evicting_scopes()? };
+        }
+        Ok(&self.scopes)
+    }
+}
+
+/// The scopes that may lose keys for a write of `caller`, in the order in which they do.
+fn victims(cache: &Cache, caller: &Caller, evicting: &[ScopeId], has_level: bool) -> Result<Vec<Victim>, Error> {
+    let (state, own) = (cache.group.local(), caller.entity.scope);
+    let own_bytes = state.usage(own)?.bytes;
+    let mut victims = Vec::new();
+    for &scope in evicting {
+        let bytes_max = state.usage(scope)?.bytes.saturating_sub(own_bytes);
+        if bytes_max > 0 {
+            victims.push(Victim { scope, bytes_max });
+        }
+    }
+    victims.sort_by_key(|victim| Reverse(victim.bytes_max));
+    let evicts = if has_level { evicting.contains(&own) } else { caller.entity.cache_when_full == WhenFull::Evict };
+    if evicts {
+        victims.push(Victim { scope: own, bytes_max: own_bytes });
+    }
+    Ok(victims)
+}
+
+/// Submits one step of eviction. Returns the bytes that it freed, or none if the scope's limits have changed meanwhile.
+async fn evict(cache: &Cache, command: Command, deadline: Instant) -> Result<Option<u64>, Error> {
+    match cache.group.submit(command, deadline).await {
+        Ok(Outcome::Done(Done::RoomMade { bytes })) => Ok(Some(bytes)),
+        Ok(Outcome::Refused(Rejection::Fenced)) => Ok(None),
+        Ok(other) => Err(Error::Internal(format!("an eviction was answered with {other:?}"))),
+        Err(consensus::Error::OutcomeUnknown) => Err(Error::Overloaded),
+        Err(error) => Err(error.into()),
+    }
+}
