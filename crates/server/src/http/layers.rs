@@ -26,7 +26,7 @@ use axum::{
     },
     response::Response,
 };
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::Either};
 use hyper::body::Body as _;
 use state::api_keys::Role;
 
@@ -42,7 +42,7 @@ use crate::{
         layers::request_log::RequestEvent,
         path::Path,
         request::{body::Payload, id::RequestId},
-        routes::{Class, Permission, standard_method},
+        routes::{Class, Permission, Route, standard_method},
     },
     service,
 };
@@ -132,13 +132,24 @@ async fn walk(
         place.charge_to(scope_in_flight.clone())?;
         payload.charge_to(scope_in_flight.clone())?;
     }
-    if row.class != Class::System
-        && let Err(error) = known.take_token(boottime_ns(&*app.env))
-    {
-        Box::pin(known.await_token(&*app.env, error)).await?;
-    }
     let call = Call { app, uri: &parts.uri, headers: &parts.headers, payload, audit: event.audit.as_deref_mut() };
-    operate(row.operation, KnownCall { call, known }).await
+    operate_within_rate(row, KnownCall { call, known }).await
+}
+
+/// Takes a token of the rate limit and runs the operation. This is no `async fn`, since a second `await` would enlarge the
+/// future of every request.
+fn operate_within_rate<'a>(
+    row: &Route,
+    call: KnownCall<'a>,
+) -> impl Future<Output = Result<Response, Error>> + use<'a> {
+    let (operation, env) = (row.operation, &*call.call.app.env);
+    if row.class == Class::System || call.known.take_token(boottime_ns(env)).is_ok() {
+        return Either::Left(operate(operation, call));
+    }
+    Either::Right(Box::pin(async move {
+        call.known.await_token(env).await?;
+        operate(operation, call).await
+    }))
 }
 
 /// Why the table has nothing for a request.

@@ -3,6 +3,7 @@
 use std::{iter, slice, sync::Arc, time::Duration};
 
 use consensus::OnFollower;
+use futures_util::future::Either;
 use state::{
     api_keys::{Caller, WhenFull},
     applied::{
@@ -230,10 +231,18 @@ impl Store<'_> {
 
     /// Submits a command that evicts nothing itself. Only the Cache keeps a copy for another try, since only its memory can be
     /// full.
-    async fn submit_plain(&self, request: Request<'_>, command: Command, deadline: Instant) -> Result<Outcome, Error> {
+    fn submit_plain(
+        &self,
+        request: Request<'_>,
+        command: Command,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Outcome, Error>> {
+        // An `async fn` would hold the command twice, and every request would carry the larger future.
         match self {
-            Self::Values(_) => self.submit(request, command, deadline).await,
-            Self::Cache(..) => Box::pin(self.submit_until_it_fits(request, || command.clone(), deadline)).await,
+            Self::Values(_) => Either::Left(self.submit(request, command, deadline)),
+            Self::Cache(..) => {
+                Either::Right(Box::pin(self.submit_until_it_fits(request, move || command.clone(), deadline)))
+            }
         }
     }
 

@@ -106,21 +106,20 @@ impl KnownCaller {
         bucket.take(now_ns, self.caller.entity.limits.rate_per_second_data_limit).map_err(refusal)
     }
 
-    /// Waits for a larger share of the limit after [`KnownCaller::take_token`] has failed with `error`, and takes a token.
+    /// Takes a token after [`KnownCaller::take_token`] has failed. Waits for a larger share of the limit where that may help.
     ///
     /// # Errors
-    /// As [`KnownCaller::take_token`], when waiting does not help.
-    pub(crate) async fn await_token(&self, env: &dyn Env, mut error: Error) -> Result<(), Error> {
+    /// As [`KnownCaller::take_token`].
+    pub(crate) async fn await_token(&self, env: &dyn Env) -> Result<(), Error> {
+        let Some(bucket) = &self.bucket else { return Ok(()) };
         let per_second = self.caller.entity.limits.rate_per_second_data_limit;
-        let Some(bucket) = self.bucket.as_ref().filter(|_| per_second > 0) else { return Err(error) };
-        while matches!(error, Error::RateLimited(_)) && bucket.awaits_exchange(boottime_ns(env)) {
-            sleep(TOKEN_POLL).await;
-            match bucket.take_again(boottime_ns(env), per_second) {
-                Ok(()) => return Ok(()),
-                Err(refused) => error = refusal(refused),
+        loop {
+            let now_ns = boottime_ns(env);
+            match bucket.take_again(now_ns, per_second) {
+                Err(Refused::Limited(_)) if per_second > 0 && bucket.awaits_exchange(now_ns) => sleep(TOKEN_POLL).await,
+                taken => return taken.map_err(refusal),
             }
         }
-        Err(error)
     }
 }
 

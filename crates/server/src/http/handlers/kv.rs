@@ -34,10 +34,12 @@ static STALENESS_MS: HeaderName = HeaderName::from_static(header::STALENESS_MS);
 
 /// get with the key in the URL.
 pub(crate) async fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
-    let query = call.call.query()?;
-    let key = query.text("key")?.ok_or_else(missing_key)?;
-    let key = call.call.key(key)?;
-    let found = find(&mut call, keyspace, consistency(&query)?, &key).await?;
+    // The query is dropped before the `await`, which keeps the future of every request small.
+    let (key, consistency) = {
+        let query = call.call.query()?;
+        (call.call.key(query.text("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
+    };
+    let found = find(&mut call, keyspace, consistency, &key).await?;
     match not_new(&call, &found)? {
         Some(response) => Ok(response),
         None => respond(call.call.app, call.scope_in_flight(), found).await,
