@@ -121,7 +121,7 @@ impl<E: Engine> Follower<E> {
                 Ok(Answer::ReadIndex(index)) => index,
                 Ok(Answer::ReadIndexAndTime(answer)) => answer.map(|(index, time_ms)| {
                     // A leader's read index is always of its own term.
-                    self.time.measure(index.map_or(0, |index| index.leader_id.term), time_ms, asked_at);
+                    self.time.measure(index.map_or(0, |index| index.term), time_ms, asked_at);
                     index
                 }),
                 Err(WireError::Refused(reason)) if asks_time && reason.contains(message::UNDECODABLE) => {
