@@ -43,6 +43,7 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         | Command::Evict(_)
         | Command::Pipeline(_)
         | Command::Guarded(_)
+        | Command::Flush(_)
         | Command::NoteBackup(_) => false,
     }
 }

@@ -33,6 +33,7 @@ mod patience;
 mod pipeline;
 mod script;
 mod session;
+mod statistics;
 mod store;
 mod transaction;
 mod views;
@@ -48,6 +49,7 @@ pub(crate) struct Redis {
     app: Arc<App>,
     cursors: cursors::Cursors,
     scripts: script::Scripts,
+    statistics: statistics::Statistics,
     connections: AtomicU64,
 }
 
@@ -55,7 +57,8 @@ impl Redis {
     /// A listener's protocol over the node's stores.
     pub(crate) fn new(app: Arc<App>) -> Self {
         let scripts = script::Scripts::new(SCRIPTS_AT_ONCE);
-        Self { app, cursors: cursors::Cursors::default(), scripts, connections: AtomicU64::new(0) }
+        let statistics = statistics::Statistics::default();
+        Self { app, cursors: cursors::Cursors::default(), scripts, statistics, connections: AtomicU64::new(0) }
     }
 
     /// What tells connections apart.

@@ -15,6 +15,7 @@ mod evict;
 mod execute;
 mod expire;
 mod fence;
+mod flush;
 mod level;
 mod operators;
 mod precheck;
@@ -296,6 +297,7 @@ impl<'a, E: Engine> Applying<'a, E> {
             }
             Command::Sighted(sighted) => evict::sight_all(rows, keyspace, sighted),
             Command::Evict(evict) => evict::apply(rows, keyspace, self.next.time_unix_ms, evict),
+            Command::Flush(flush) => flush::apply(rows, keyspace, self.next.time_unix_ms, *flush),
             Command::Fence(fence) => fence::apply(rows, keyspace, *fence),
             Command::Admin(admin) => {
                 let done = admin::apply(rows, keyspace, admin, self.next.time_unix_ms);

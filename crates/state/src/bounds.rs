@@ -42,6 +42,14 @@ pub const EVICT_LOOKS_MAX: u32 = 4_096;
 pub const LISTING_ROWS_MAX: usize = 10_000;
 /// Bytes of these rows.
 pub const LISTING_BYTES_MAX: usize = 4 * 1_048_576;
+/// Keys that one command deletes atomically. It decides what a flush does, as [`PURGE_BYTES_MAX`] does, and so does the next.
+pub const DELETE_KEYS_MAX: usize = 100_000;
+/// Bytes of these keys, without their values.
+pub const DELETE_KEY_BYTES_MAX: usize = 16 * 1_048_576;
+/// [`LISTING_ROWS_MAX`] for a guarded write that deletes many keys.
+pub const BULK_LISTING_ROWS_MAX: usize = DELETE_KEYS_MAX + LISTING_ROWS_MAX;
+/// [`LISTING_BYTES_MAX`] for such a write.
+pub const BULK_LISTING_BYTES_MAX: usize = 64 * 1_048_576;
 /// How long the answer to a request is kept for those who send it again, in milliseconds.
 pub const REQUEST_KEPT_MS: u64 = 600_000;
 /// How many of the scope's writes later the answer is forgotten at the latest.

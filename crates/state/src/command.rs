@@ -63,6 +63,8 @@ pub enum Command {
     Guarded(Box<Guarded>),
     /// Notes that a scheduled backup was stored (`values` group only).
     NoteBackup(LastBackup),
+    /// Deletes all keys of a scope.
+    Flush(Flush),
 }
 
 /// A tenant's write: all of `writes` or, when one is refused, none. Each write sees what those before it did, its quota
@@ -154,6 +156,20 @@ pub struct Guarded {
     pub execute: Execute,
     /// What the proposer saw.
     pub listing: Listing,
+}
+
+/// Deletes all keys of a scope, or none. Needs [`FEATURE_LEVEL_BULK`](crate::applied::FEATURE_LEVEL_BULK).
+///
+/// It is refused with [`NotReady`](crate::outcome::Rejection::NotReady) if the scope's keys exceed
+/// [`DELETE_KEYS_MAX`](crate::bounds::DELETE_KEYS_MAX) or [`DELETE_KEY_BYTES_MAX`](crate::bounds::DELETE_KEY_BYTES_MAX).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Flush {
+    /// The scope.
+    pub scope: ScopeId,
+    /// As in [`Data`].
+    pub api_key: ApiKeyId,
+    /// As in [`Admitted`]; the `values` group ignores it.
+    pub control_index: u64,
 }
 
 /// The cluster's newest scheduled backup. The next leader goes by it, so that a cluster makes each backup once.
@@ -292,6 +308,7 @@ impl Command {
             | Self::Evict(_)
             | Self::Pipeline(_)
             | Self::Guarded(_)
+            | Self::Flush(_)
             | Self::NoteBackup(_) => false,
         }
     }
@@ -305,6 +322,7 @@ impl Command {
             Self::Execute(execute) => Some(execute.data.scope),
             Self::Pipeline(pipeline) => Some(pipeline.data.scope),
             Self::Guarded(guarded) => Some(guarded.execute.data.scope),
+            Self::Flush(flush) => Some(flush.scope),
             Self::Admin(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
@@ -340,6 +358,7 @@ impl Command {
             }
             Self::Admin(admin) => OVERHEAD_BYTES + admin.weight_bytes(),
             Self::NoteBackup(_)
+            | Self::Flush(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
             | Self::Fence(_)

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use storage::{KeyRange, Read, View};
 
 use crate::{
-    bounds::{LISTING_BYTES_MAX, LISTING_ROWS_MAX},
+    bounds::{BULK_LISTING_BYTES_MAX, BULK_LISTING_ROWS_MAX, LISTING_BYTES_MAX, LISTING_ROWS_MAX},
     hash::StateHash,
     ids::{Keyspace, ScopeId},
     layout,
@@ -23,6 +23,16 @@ use crate::{
 const RANGES_BYTES_MAX: usize = 16 * 1024;
 /// What a range counts beside its keys, so that there are never many.
 const RANGE_OVERHEAD_BYTES: usize = 64;
+
+/// How many rows the state may list again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Budget {
+    /// [`LISTING_ROWS_MAX`] and [`LISTING_BYTES_MAX`].
+    Normal,
+    /// [`BULK_LISTING_ROWS_MAX`] and [`BULK_LISTING_BYTES_MAX`]. A listing that uses it needs
+    /// [`FEATURE_LEVEL_BULK`](crate::applied::FEATURE_LEVEL_BULK).
+    Bulk,
+}
 
 /// Keys that follow each other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +56,7 @@ impl Range {
 }
 
 /// What a proposer has looked at, beside single keys.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listed {
     ranges: Vec<Range>,
     has_counted: bool,
@@ -91,6 +101,15 @@ pub enum Listing {
     },
     /// The scope is still at this revision.
     Revision(u64),
+    /// As [`Listing::Keys`], within [`Budget::Bulk`].
+    BulkKeys {
+        /// Where.
+        ranges: Vec<Range>,
+        /// The hash of the keys in them that have not expired.
+        hash: StateHash,
+        /// How many keys the scope has, if that matters.
+        count: Option<u64>,
+    },
 }
 
 impl Listing {
@@ -103,16 +122,18 @@ impl Listing {
         usage: Usage,
         now_ms: u64,
     ) -> Result<bool, Fault> {
-        match self {
-            Self::Keys { count: Some(count), .. } if *count != usage.keys => Ok(false),
-            Self::Keys { ranges, hash, .. } => Ok(hash_keys(read, keyspace, scope, ranges, now_ms)? == Some(*hash)),
-            Self::Revision(revision) => Ok(*revision == usage.revision),
-        }
+        let (ranges, hash, count, budget) = match self {
+            Self::Keys { ranges, hash, count } => (ranges, hash, count, Budget::Normal),
+            Self::BulkKeys { ranges, hash, count } => (ranges, hash, count, Budget::Bulk),
+            Self::Revision(revision) => return Ok(*revision == usage.revision),
+        };
+        Ok(count.is_none_or(|count| count == usage.keys)
+            && hash_keys(read, keyspace, scope, ranges, now_ms, budget)? == Some(*hash))
     }
 
     pub(crate) fn weight_bytes(&self) -> usize {
         match self {
-            Self::Keys { ranges, .. } => ranges.iter().map(Range::weight_bytes).sum(),
+            Self::Keys { ranges, .. } | Self::BulkKeys { ranges, .. } => ranges.iter().map(Range::weight_bytes).sum(),
             Self::Revision(_) => 0,
         }
     }
@@ -120,12 +141,15 @@ impl Listing {
 
 impl<V: View> Reader<V> {
     /// The condition that holds while the same keys would be listed as in this view at `now_ms`.
-    pub fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64) -> Result<Listing, Fault> {
+    pub fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault> {
         let Listed { ranges, has_counted, is_too_much } = listed;
         let usage = self.usage(scope)?;
-        let hash = if is_too_much { None } else { hash_keys(self.view(), self.keyspace(), scope, &ranges, now_ms)? };
+        let hash =
+            if is_too_much { None } else { hash_keys(self.view(), self.keyspace(), scope, &ranges, now_ms, budget)? };
+        let count = has_counted.then_some(usage.keys);
         Ok(match hash {
-            Some(hash) => Listing::Keys { ranges, hash, count: has_counted.then_some(usage.keys) },
+            Some(hash) if budget == Budget::Bulk => Listing::BulkKeys { ranges, hash, count },
+            Some(hash) => Listing::Keys { ranges, hash, count },
             // A scope of the Cache has no revision before its first write.
             None if usage.keys == 0 => Listing::Keys { ranges: Vec::new(), hash: StateHash::default(), count: Some(0) },
             None => Listing::Revision(usage.revision),
@@ -140,14 +164,19 @@ fn hash_keys(
     scope: ScopeId,
     ranges: &[Range],
     now_ms: u64,
+    budget: Budget,
 ) -> Result<Option<StateHash>, Fault> {
+    let (rows_max, bytes_max) = match budget {
+        Budget::Normal => (LISTING_ROWS_MAX, LISTING_BYTES_MAX),
+        Budget::Bulk => (BULK_LISTING_ROWS_MAX, BULK_LISTING_BYTES_MAX),
+    };
     let row_key = |key| layout::value_key(keyspace, scope, key);
     let (mut hash, mut rows, mut bytes) = (StateHash::default(), 0, 0);
     for range in ranges {
         for row in read.scan(KeyRange::prefix_after(&row_key(&range.prefix), &row_key(&range.after))) {
             let (key, row) = row?;
             (rows, bytes) = (rows + 1, bytes + key.len() + row.len());
-            if rows > LISTING_ROWS_MAX || bytes > LISTING_BYTES_MAX {
+            if rows > rows_max || bytes > bytes_max {
                 return Ok(None);
             }
             if !range.reaches(layout::client_key(&key)?) {

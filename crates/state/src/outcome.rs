@@ -86,7 +86,7 @@ pub struct TransactionRefusal {
 /// What a command other than a tenant's write did.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
-    /// The key or alias exists, or the limits are set.
+    /// The key or alias exists, the limits are set, or the scope is flushed.
     Accepted,
     /// The key, or alias, is gone; for a key, its scope is now being removed.
     KeyDeleted {
@@ -170,7 +170,7 @@ pub enum Rejection {
     /// An id or a hash that is in use: the proposer drew it badly.
     #[error("the id is in use")]
     IdInUse,
-    /// A cleanup step for a scope that is not being removed, or is not empty yet.
+    /// A cleanup step for a scope that is not being removed, or is not empty yet; or a flush of too many keys.
     #[error("the scope is not ready for this step")]
     NotReady,
     /// A registry command that is late: the registry has moved on.

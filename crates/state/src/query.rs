@@ -187,6 +187,12 @@ impl<V: View> Reader<V> {
         }
     }
 
+    /// When the scope's keys expire, the earliest first, in milliseconds of the state's time.
+    pub fn deadlines(&self, scope: ScopeId) -> Result<impl Iterator<Item = Result<u64, Fault>>, Fault> {
+        let row_keys = self.view.keys(layout::deadlines_left(&self.view, scope)?, 0);
+        Ok(row_keys.map(|row_key| Ok(layout::deadline_of(&row_key?)?.at_ms)))
+    }
+
     /// The outcome of a command that this view's state refuses for its condition, and nothing else: it changes nothing
     /// wherever in the log it stands behind this view. None for every other one. `now_ms` is asked for the time where the
     /// key expires some time: from then on the condition may hold.

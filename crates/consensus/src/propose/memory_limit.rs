@@ -53,6 +53,7 @@ impl MemoryLimit {
             | Command::Cleanup(_)
             | Command::Registry(_)
             | Command::Fence(_)
+            | Command::Flush(_)
             | Command::NoteBackup(_)
             | Command::RaiseLevel(_)
             | Command::Expire(_)

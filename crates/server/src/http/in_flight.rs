@@ -56,6 +56,11 @@ impl Pool {
         Arc::new(Self { resource, total, left: AtomicUsize::new(total), least })
     }
 
+    /// The most that one scope can hold.
+    pub(crate) fn share_max(&self) -> usize {
+        (self.total / 2).max(self.least)
+    }
+
     /// How much is taken.
     pub(crate) fn taken(&self) -> usize {
         self.total - self.left.load(Ordering::Relaxed).min(self.total)

@@ -18,6 +18,7 @@ use super::{Redis, errors::Error, session::Session, transaction::Transaction, vi
 
 mod client;
 mod counters;
+pub(super) mod delete;
 mod describe;
 mod expiry;
 mod keys;
@@ -41,20 +42,8 @@ pub(super) struct Call<'a> {
     pub(super) session: &'a mut Session,
     pub(super) transaction: Transaction<'a>,
     pub(super) out: &'a mut Vec<u8>,
-    pub(super) steps: Steps,
     /// When the command must be answered.
     pub(super) deadline: Instant,
-}
-
-/// Whether a command may be done in several steps, each a transaction of its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Steps {
-    /// It is one of several commands that are done together.
-    One,
-    /// It may, and this was the last one.
-    Last,
-    /// It may, and has to run again.
-    MoreToCome,
 }
 
 impl Call<'_> {
@@ -152,6 +141,12 @@ pub(super) enum Handler {
     Scan(Run),
     /// By a script, which may take long, and takes turns with others on the same keys.
     Script(Run),
+    /// By a function inside a transaction; alone, by `Pipeline::delete`.
+    Delete(Run),
+    /// By a function inside a transaction; alone, by `Pipeline::flush`.
+    Flush(Run),
+    /// By a function that reads this node's replicas. Alone, it gives them a moment to catch up first.
+    Local(Run),
     /// By the connection, since it needs more than a transaction.
     Connection(Special),
 }
@@ -231,10 +226,22 @@ impl Command {
     /// Carries it out as one of several commands of a transaction.
     pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
         self.check_rights(args, call.transaction.rights())?;
+        call.transaction.counts_lookups = self.is_readonly();
         match self.handler {
-            Handler::Run(run) | Handler::Write(_, run) | Handler::Scan(run) | Handler::Script(run) => run(call, args),
+            Handler::Run(run)
+            | Handler::Write(_, run)
+            | Handler::Scan(run)
+            | Handler::Script(run)
+            | Handler::Delete(run)
+            | Handler::Flush(run)
+            | Handler::Local(run) => run(call, args),
             Handler::Connection(_) => Err(Error::SYNTAX.into()),
         }
+    }
+
+    /// Whether it may be as large as a list of all keys to delete.
+    pub(super) fn takes_many_keys(&self) -> bool {
+        matches!(self.handler, Handler::Delete(_) | Handler::Script(_))
     }
 
     /// Whether `MULTI` leaves it to the connection.

@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Redis, errors::Error, pipeline::Pipeline, session::Session};
+use super::{Redis, commands::Command, errors::Error, patience::PIPELINE_GAP, pipeline::Pipeline, session::Session};
 use crate::{
     http::in_flight::Reservation,
     listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Stream, Times, close, told_to_stop},
@@ -38,6 +38,9 @@ const IDLE_LOOK: Duration = Duration::from_secs(3_600);
 const PAUSE: Duration = Duration::from_millis(5);
 /// What a command takes beside its keys and values, in bytes.
 const SYNTAX_BYTES_MAX: usize = 64 * 1024;
+/// The most bytes and arguments of a delete or a script call. That is room for the keys of the largest reply to `KEYS`.
+const MANY_KEYS_BYTES_MAX: usize = 32 << 20;
+const ARGS_MAX: usize = 1 << 21;
 
 /// Serves a connection to its end.
 pub(super) async fn serve(redis: &Redis, stream: impl Stream, connection: Connection) {
@@ -97,9 +100,10 @@ struct Serving<'a, S> {
 
 impl<S: Stream> Serving<'_, S> {
     async fn run(&mut self) -> io::Result<()> {
+        let mut has_read_ahead = false;
         loop {
             let silent_since = Instant::now();
-            if !self.receive().await? {
+            if !has_read_ahead && !self.receive().await? {
                 return Ok(());
             }
             self.pipeline.patience.received(silent_since.elapsed());
@@ -111,6 +115,7 @@ impl<S: Stream> Serving<'_, S> {
                 self.pipeline.is_over = true;
                 Ok(0)
             })?;
+            has_read_ahead = self.pipeline.patience.refuses_rest() && Box::pin(self.read_ahead()).await?;
             self.send().await?;
             if self.pipeline.is_over || *self.shutdown.borrow() {
                 return Ok(());
@@ -122,22 +127,43 @@ impl<S: Stream> Serving<'_, S> {
         }
     }
 
+    /// Finds out whether a failed pipeline goes on, and returns whether more of it was read.
+    ///
+    /// This happens before the error is sent. Afterwards, the rest of the pipeline would look like the next command of a client
+    /// that has read the error.
+    async fn read_ahead(&mut self) -> io::Result<bool> {
+        if !self.input.is_empty() {
+            return Ok(false);
+        }
+        self.input.reserve(self.read_bytes);
+        let count = timeout(PIPELINE_GAP, self.stream.read_buf(&mut self.input)).await.unwrap_or(Ok(0))?;
+        self.pipeline.session.meter.pending.input_bytes += count as u64;
+        if count == 0 {
+            self.pipeline.patience.end_pipeline();
+        }
+        Ok(count > 0)
+    }
+
     /// Carries out the commands that have arrived. Returns how many bytes the next one lacks at least.
     async fn answer(&mut self) -> io::Result<usize> {
         let input = std::mem::take(&mut self.input);
         let mut received = &input[..];
+        let (command_bytes_max, mut bounds) = self.bounds();
         let missing_bytes = loop {
-            let bounds = self.bounds();
+            bounds.authenticated = self.pipeline.session.caller.is_some();
+            let received_bytes = received.len();
             match self.parser.next(&mut received, &bounds) {
                 Ok(Next::Request(request)) => {
                     let args: Vec<&[u8]> = request.iter().collect();
-                    self.pipeline.execute(&args).await;
+                    if received_bytes - received.len() <= command_bytes_max
+                        || Command::find(&args).is_ok_and(Command::takes_many_keys)
+                    {
+                        self.pipeline.execute(&args).await;
+                    } else {
+                        self.pipeline.refuse_too_large(command_bytes_max).await;
+                    }
                 }
-                Ok(Next::TooLarge { .. }) => {
-                    self.pipeline.settle().await;
-                    self.pipeline.session.spoil_queue();
-                    self.pipeline.refuse(&Error::TOO_MUCH_AT_ONCE);
-                }
+                Ok(Next::TooLarge { .. }) => self.pipeline.refuse_too_large(bounds.request_bytes_max).await,
                 Ok(Next::Incomplete { missing_bytes }) => break missing_bytes,
                 Err(error) => {
                     self.pipeline.settle().await;
@@ -148,7 +174,10 @@ impl<S: Stream> Serving<'_, S> {
             if self.pipeline.is_over {
                 break 0;
             }
-            if self.pipeline.out.len() >= REPLIES_BYTES || self.pipeline.patience.is_reply_old() {
+            // The last replies are left to the caller, which may have to read ahead first.
+            if !received.is_empty()
+                && (self.pipeline.out.len() >= REPLIES_BYTES || self.pipeline.patience.is_reply_old())
+            {
                 self.pipeline.settle().await;
                 send(&mut self.stream, &mut self.pipeline, self.times.write_stall_max).await?;
             }
@@ -161,14 +190,12 @@ impl<S: Stream> Serving<'_, S> {
         Ok(missing_bytes)
     }
 
-    fn bounds(&self) -> Bounds {
-        let request_bytes_max = 3 * self.redis.app.bounds.value_bytes_max + SYNTAX_BYTES_MAX;
-        Bounds {
-            args_max: 1 << 20,
-            request_bytes_max,
-            authenticated: self.pipeline.session.caller.is_some(),
-            ..Bounds::REDIS
-        }
+    /// The most bytes of an ordinary command, and the bounds of one that takes many keys.
+    fn bounds(&self) -> (usize, Bounds) {
+        let app = &self.redis.app;
+        let command_bytes_max = 3 * app.bounds.value_bytes_max + SYNTAX_BYTES_MAX;
+        let request_bytes_max = MANY_KEYS_BYTES_MAX.min(app.body_bytes.share_max()).max(command_bytes_max);
+        (command_bytes_max, Bounds { args_max: ARGS_MAX, request_bytes_max, ..Bounds::REDIS })
     }
 
     async fn send(&mut self) -> io::Result<()> {
@@ -199,6 +226,7 @@ impl<S: Stream> Serving<'_, S> {
             }
             wait_max = self.rest();
         };
+        self.pipeline.session.meter.pending.input_bytes += count as u64;
         self.read_bytes = if count == room { (4 * room).min(READ_BYTES_MAX) } else { self.read_bytes };
         Ok(count > 0)
     }

@@ -15,7 +15,7 @@ use crate::{http, service};
 pub(super) enum Error {
     /// The command cannot be done as it was sent: the code and the text.
     Invalid(&'static str, Cow<'static, str>),
-    /// A script was stopped, so that nothing of it, nor of the transaction around it, was done.
+    /// A script or command was stopped, so that nothing of it, nor of the transaction around it, was done.
     Stopped(&'static str),
     /// The client has not authenticated, or its API key is not valid any more.
     NoAuth,
@@ -25,6 +25,12 @@ pub(super) enum Error {
     RateLimited,
     /// Nothing was done: somebody else changed the same keys again and again.
     Contended,
+    /// Nothing was done: an earlier command of the pipeline has failed, and the client may send both again.
+    Skipped,
+    /// Nothing was done, for this reason, and `EXEC` has ended the watch. Sent again, the transaction would have no guard.
+    WatchEnded(Box<Self>),
+    /// `DEL` or `FLUSHDB` has failed for this reason, and may have deleted some or all of its keys.
+    DeleteUnfinished(Box<Self>),
     /// The product's own answer.
     Service(service::Error),
 }
@@ -38,6 +44,10 @@ impl Error {
     pub(super) const REPLY_TOO_LARGE: Self = Self::text("the reply would be over 16 MiB: ask for less at a time");
     pub(super) const TOO_MUCH_AT_ONCE: Self =
         Self::text("too many keys or bytes for one command or transaction: send several");
+    pub(super) const TOO_MANY_DELETES: Self = Self::Stopped(
+        "too many keys: a transaction or script deletes at most 100000, with 16 MiB of names; nothing was done. \
+         DEL and FLUSHDB on their own delete more",
+    );
     pub(super) const TWO_DATABASES: Self =
         Self::text("a transaction writes to one database, and watches keys of that one only");
 
@@ -65,19 +75,50 @@ impl Error {
         Self::invalid(format!("wrong number of arguments for '{name}' command"))
     }
 
+    /// A command that is larger than `bytes_max`.
+    pub(super) fn too_large(bytes_max: usize, value_bytes_max: usize) -> Self {
+        Self::invalid(format!(
+            "the command is over {bytes_max} bytes: a value may have {value_bytes_max} bytes (max_value_size), \
+             and a long list of keys must be split"
+        ))
+    }
+
     /// A time that is none, of a command by its name.
     pub(super) fn expire_time(name: &str) -> Self {
         Self::invalid(format!("invalid expire time in '{name}' command"))
     }
 
-    /// Whether it tells the client that there is no leader, and to try again.
-    pub(super) fn is_master_down(&self) -> bool {
-        self.describe().0 == MASTERDOWN
+    /// Whether clients may send the command again with all that followed it, so that the rest of the pipeline must be skipped.
+    pub(super) fn ends_pipeline(&self) -> bool {
+        self.is_outcome_unknown() || self.cause().describe().0 == MASTERDOWN
+    }
+
+    /// Whether the command may have been done.
+    pub(super) fn is_outcome_unknown(&self) -> bool {
+        matches!(self, Self::Service(service::Error::OutcomeUnknown) | Self::DeleteUnfinished(_))
+    }
+
+    /// The error itself, or the one that it wraps.
+    pub(super) fn cause(&self) -> &Self {
+        if let Self::WatchEnded(cause) | Self::DeleteUnfinished(cause) = self { cause } else { self }
+    }
+
+    /// The answer to an `EXEC` that had watched keys. It never invites the client to send the same transaction again.
+    pub(super) fn after_watch(self) -> Self {
+        let invites_retry = self.may_pass()
+            || matches!(
+                self,
+                Self::Skipped
+                    | Self::RateLimited
+                    | Self::Contended
+                    | Self::Service(service::Error::Redirect(_) | service::Error::UpgradeUnfinished(_))
+            );
+        if invites_retry { Self::WatchEnded(Box::new(self)) } else { self }
     }
 
     /// Writes the reply.
     pub(super) fn write(&self, reply: &mut Writer<'_>) {
-        if let Self::Service(service::Error::Internal(reason)) = self {
+        if let Self::Service(service::Error::Internal(reason)) = self.cause() {
             tracing::error!(reason, "a Redis command failed");
         }
         let (code, text) = self.describe();
@@ -90,6 +131,11 @@ impl Error {
         format!("{code} {text}")
     }
 
+    /// The reply's text without its advice, which does not hold for an error that wraps this one.
+    fn reason(&self) -> String {
+        self.to_text().split(';').next().unwrap_or_default().to_owned()
+    }
+
     fn describe(&self) -> (&'static str, Cow<'static, str>) {
         match self {
             Self::Invalid(code, text) => (code, text.clone()),
@@ -98,6 +144,21 @@ impl Error {
             Self::WrongPass => ("WRONGPASS", "invalid username-password pair or user is disabled.".into()),
             Self::RateLimited => ("ERR", "rate limit exceeded".into()),
             Self::Contended => ("ERR", "others change the same keys all the time; nothing was done, try again".into()),
+            Self::Skipped => {
+                (MASTERDOWN, "an earlier command of this pipeline failed; nothing was done, try again shortly".into())
+            }
+            Self::WatchEnded(cause) => {
+                let advice = "nothing was done, start again with WATCH";
+                ("EXECABORT", format!("Transaction discarded because of: {}; {advice}", cause.reason()).into())
+            }
+            Self::DeleteUnfinished(cause) => {
+                let reason =
+                    if cause.is_outcome_unknown() { "no answer from the leader".into() } else { cause.reason() };
+                (
+                    "ERR",
+                    format!("outcome unknown: keys may have been deleted ({reason}); send the command again").into(),
+                )
+            }
             Self::Service(error) => describe_service(error),
         }
     }

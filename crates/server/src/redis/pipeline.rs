@@ -3,22 +3,23 @@
 //! 1. A command is looked up, and its caller is checked. After `MULTI` it is queued.
 //! 2. A command of keys takes a token of the rate limit. For a moment it waits for one.
 //! 3. Commands that are single writes are gathered, and go to the store together once something else comes.
-//! 4. Any other command runs on a view of the store: see [`Pipeline::attempt`].
+//! 4. Deletes of several keys go to the store without a read: see [`delete`].
+//! 5. Any other command runs on a view of the store: see [`Pipeline::attempt`].
 
 use std::time::Duration;
 
 use axum::http::HeaderMap;
 use resp::reply::Writer;
 use state::ids::Keyspace;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     Redis,
-    commands::{Answer, Args, Call, Command, Handler, Plain, Run, Special, Steps, transactions},
+    commands::{self, Answer, Args, AsWrite, Call, Command, Handler, Plain, Run, Special, transactions},
     errors::Error,
     patience::Patience,
     script,
-    session::{Queue, Session},
+    session::{Queue, Session, Watched},
     store::{Target, is_unmet},
     transaction::Transaction,
     views::{Stop, Views},
@@ -26,10 +27,11 @@ use super::{
 use crate::{
     env::boottime_ns,
     http::{caller::address::Client, in_flight::Reservation, routes::Class},
-    service,
+    service::{self, Consistency},
 };
 
 mod attempt;
+mod delete;
 mod gather;
 mod handshake;
 
@@ -39,6 +41,10 @@ use self::attempt::Load;
 const PAUSE: Duration = Duration::from_millis(5);
 /// What is left of a script's time to begin when it has waited for others on the same keys.
 const TURN_TIME_MIN: Duration = Duration::from_millis(100);
+/// How long `INFO` waits for this node's replicas to catch up.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_millis(100);
+/// A transaction that deletes more keys takes too long to run on the thread of its connection.
+const LIGHT_DELETES_MAX: usize = 1_000;
 /// How much room for replies a busy connection keeps.
 const REPLIES_BYTES_KEPT: usize = 64 * 1024;
 
@@ -91,25 +97,38 @@ impl<'a> Pipeline<'a> {
     /// Carries out one command. Its reply is in `out` after the next [`Pipeline::settle`].
     pub(super) async fn execute(&mut self, args: Args<'_>) {
         self.commands += 1;
+        self.session.meter.pending.commands += 1;
         self.redis.app.metrics.observe_redis_command(self.class());
         if let Err(error) = self.dispatch(args).await {
             self.settle().await;
             self.refuse(&error);
         }
+        self.patience.end_command();
     }
 
     /// Answers with an error.
     pub(super) fn refuse(&mut self, error: &Error) {
         self.errors += 1;
-        self.redis.app.metrics.observe_redis_error(self.class(), matches!(error, Error::RateLimited));
-        if error.is_master_down() || matches!(error, Error::Service(service::Error::OutcomeUnknown)) {
+        self.session.meter.pending.errors += 1;
+        self.redis.app.metrics.observe_redis_error(self.class(), matches!(error.cause(), Error::RateLimited));
+        if error.ends_pipeline() {
             self.patience.refuse_rest();
         }
         error.write(&mut Writer::new(&mut self.out, self.session.version));
     }
 
+    /// Answers a command that is larger than `bytes_max`.
+    pub(super) async fn refuse_too_large(&mut self, bytes_max: usize) {
+        self.settle().await;
+        self.session.spoil_queue();
+        self.refuse(&Error::too_large(bytes_max, self.redis.app.bounds.value_bytes_max));
+    }
+
     async fn dispatch(&mut self, args: Args<'_>) -> Result<(), Error> {
-        let command = Command::find(args).inspect_err(|_| self.session.spoil_queue())?;
+        let command = Command::find(args).inspect_err(|error| match error {
+            Error::Invalid("EXECABORT", _) => self.session.end_transaction(),
+            _ => self.session.spoil_queue(),
+        })?;
         if !command.is_open() {
             self.check_caller()?;
             let rights = &self.session.caller.as_ref().ok_or(Error::NoAuth)?.caller.rights;
@@ -120,14 +139,22 @@ impl<'a> Pipeline<'a> {
             return Box::pin(self.special(special, args)).await;
         }
         if let Some(queue) = &mut self.session.queue {
-            transactions::enqueue(queue, command, args, 3 * self.redis.app.bounds.value_bytes_max)?;
+            let (app, caller) = (&self.redis.app, self.session.caller.as_ref());
+            let reserve =
+                || Reservation::new(&app.body_bytes, caller.and_then(|known| known.scope_in_flight().cloned()));
+            transactions::enqueue(queue, command, args, 3 * app.bounds.value_bytes_max, reserve)?;
             Writer::new(&mut self.out, self.session.version).simple("QUEUED");
             return Ok(());
         }
         if command.is_of_data() {
             self.admit().await?;
         }
-        if let Handler::Write(as_write, _) = command.handler
+        let as_write: Option<AsWrite> = match command.handler {
+            Handler::Write(as_write, _) => Some(as_write),
+            Handler::Delete(_) => Some(commands::delete::as_write),
+            _ => None,
+        };
+        if let Some(as_write) = as_write
             && let Some(plain) = as_write(args, self.redis.app.bounds.value_bytes_max)?
         {
             self.gather(plain).await;
@@ -135,23 +162,37 @@ impl<'a> Pipeline<'a> {
         }
         self.settle().await;
         if self.patience.refuses_rest() && command.is_of_data() {
-            return Err(service::Error::NoLeader.into());
+            return Err(Error::Skipped);
         }
         match command.handler {
             Handler::Run(run) | Handler::Write(_, run) => {
                 let run = |call: &mut Call<'_>| run(call, args);
-                Box::pin(self.attempt(!command.is_readonly(), Steps::Last, Load::Light, &run)).await
+                Box::pin(self.attempt(!command.is_readonly(), Load::Light, &run)).await
             }
             Handler::Scan(run) => {
                 let run = |call: &mut Call<'_>| run(call, args);
-                Box::pin(self.attempt(!command.is_readonly(), Steps::Last, Load::Scan, &run)).await
+                Box::pin(self.attempt(!command.is_readonly(), Load::Scan, &run)).await
             }
-            Handler::Script(run) => Box::pin(self.run_script(run, !command.is_readonly(), args)).await,
+            Handler::Script(run) => Box::pin(self.run_script(run, args)).await,
+            Handler::Delete(_) => Box::pin(self.delete(args)).await,
+            Handler::Flush(_) => Box::pin(self.flush(args)).await,
+            Handler::Local(run) => Box::pin(self.run_local(run, args)).await,
             Handler::Connection(_) => unreachable!("it was done above"),
         }
     }
 
-    async fn run_script(&mut self, run: Run, writes: bool, args: Args<'_>) -> Result<(), Error> {
+    async fn run_local(&mut self, run: Run, args: Args<'_>) -> Result<(), Error> {
+        // The replicas may be ahead of the views, and the next read must not be older.
+        self.views.clear();
+        let deadline = Instant::now() + CATCH_UP_TIME_MAX;
+        for keyspace in [Keyspace::Values, Keyspace::Cache] {
+            // Without a leader the command reports what the node has.
+            drop(self.redis.app.service.reader(keyspace, Consistency::Linearizable, deadline).await);
+        }
+        self.attempt(false, Load::Light, &|call: &mut Call<'_>| run(call, args)).await
+    }
+
+    async fn run_script(&mut self, run: Run, args: Args<'_>) -> Result<(), Error> {
         let scripts = &self.redis.scripts;
         let scope = self.session.caller.as_ref().ok_or(Error::NoAuth)?.scope();
         let turn = scripts.key_locks.lock(scope, self.session.database, script::split(args)?.0);
@@ -159,7 +200,7 @@ impl<'a> Pipeline<'a> {
         let wait_until = Load::Script.latest_begin(self.patience.deadline()) - TURN_TIME_MIN;
         let turn = timeout_at(wait_until, turn).await.ok();
         let run = |call: &mut Call<'_>| run(call, args);
-        let done = self.attempt(writes, Steps::One, Load::Script, &run).await;
+        let done = self.attempt(true, Load::Script, &run).await;
         drop(turn);
         done
     }
@@ -200,21 +241,26 @@ impl<'a> Pipeline<'a> {
     }
 
     async fn exec(&mut self) -> Result<(), Error> {
-        let (commands, watched) = transactions::take(&mut self.session)?;
+        let (queue, watched) = transactions::take(&mut self.session)?;
+        let done = self.run_queue(&queue, &watched).await;
+        if watched.is_empty() { done } else { done.map_err(Error::after_watch) }
+    }
+
+    async fn run_queue(&mut self, queue: &Queue, watched: &[Watched]) -> Result<(), Error> {
         self.admit().await?;
-        if self.patience.refuses_rest() {
-            return Err(service::Error::NoLeader.into());
-        }
+        let commands = &queue.commands;
         let has = |is_one: fn(&Handler) -> bool| commands.iter().any(|queued| is_one(&queued.command.handler));
         let load = if has(|handler| matches!(handler, Handler::Script(_))) {
             Load::Script
-        } else if has(|handler| matches!(handler, Handler::Scan(_))) {
+        } else if has(|handler| matches!(handler, Handler::Scan(_) | Handler::Flush(_)))
+            || queue.deletes.count > LIGHT_DELETES_MAX
+        {
             Load::Scan
         } else {
             Load::Light
         };
-        let run = |call: &mut Call<'_>| transactions::execute(call, &commands, &watched);
-        self.attempt(true, Steps::One, load, &run).await
+        let run = |call: &mut Call<'_>| transactions::execute(call, commands, watched);
+        self.attempt(true, load, &run).await
     }
 
     /// Checks that the client has authenticated, and that its API key is still valid.
@@ -229,6 +275,9 @@ impl<'a> Pipeline<'a> {
 
     /// Takes a place among the requests in flight, and a token of the rate limit. Waits for them for a moment.
     async fn admit(&mut self) -> Result<(), Error> {
+        if self.patience.refuses_rest() {
+            return Err(Error::Skipped);
+        }
         if self.place.is_none() {
             // Once for the commands that came together: a reload may have changed the permitted networks.
             self.check_address()?;
@@ -265,6 +314,8 @@ impl<'a> Pipeline<'a> {
 
     /// The client has taken the replies.
     pub(super) fn sent(&mut self) {
+        self.session.meter.pending.output_bytes += self.out.len() as u64;
+        self.session.meter.publish();
         self.out.clear();
         self.out.shrink_to(REPLIES_BYTES_KEPT);
         self.unread.clear();

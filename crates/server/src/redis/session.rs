@@ -6,8 +6,8 @@ use resp::reply::Version;
 use state::{ids::Keyspace, kv::Key};
 use tokio::time::Instant;
 
-use super::{commands::Command, store::Seen};
-use crate::http::caller::authentication::KnownCaller;
+use super::{commands::Command, statistics::Meter, store::Seen};
+use crate::http::{caller::authentication::KnownCaller, in_flight::Reservation};
 
 /// The state of one connection.
 pub(super) struct Session {
@@ -24,6 +24,7 @@ pub(super) struct Session {
     /// What `MULTI` has begun.
     pub(super) queue: Option<Queue>,
     pub(super) watched: Vec<Watched>,
+    pub(super) meter: Meter,
 }
 
 /// What the client's library says of itself.
@@ -44,9 +45,22 @@ pub(super) struct Watched {
 #[derive(Default)]
 pub(super) struct Queue {
     pub(super) commands: Vec<Queued>,
-    pub(super) bytes: usize,
+    /// The size of the commands other than `DEL` and `UNLINK`.
+    pub(super) others: Size,
+    /// The size of `DEL` and `UNLINK`, which have larger bounds.
+    pub(super) deletes: Size,
+    /// The memory of the deletes, counted as request bodies in flight.
+    pub(super) reserved: Option<Reservation>,
     /// Whether a command could not be queued, so that `EXEC` does none.
     pub(super) is_spoilt: bool,
+}
+
+/// The size of queued commands.
+#[derive(Default)]
+pub(super) struct Size {
+    /// Commands; of deletes, their keys.
+    pub(super) count: usize,
+    pub(super) bytes: usize,
 }
 
 /// A command that waits for `EXEC`.
@@ -68,6 +82,7 @@ impl Session {
             library: Library::default(),
             queue: None,
             watched: Vec::new(),
+            meter: Meter::default(),
         }
     }
 
@@ -75,6 +90,12 @@ impl Session {
     pub(super) fn reset(&mut self) {
         let library = std::mem::take(&mut self.library);
         *self = Self { began: self.began, library, ..Self::new(self.id, self.peer) };
+    }
+
+    /// Discards the queued commands and ends the watch.
+    pub(super) fn end_transaction(&mut self) {
+        self.queue = None;
+        self.watched.clear();
     }
 
     /// A command that could not be queued spoils the transaction.

@@ -105,6 +105,22 @@ impl Target<'_> {
         Ok(())
     }
 
+    /// Deletes all of the keys or none, and returns how many existed.
+    pub(super) async fn delete(&mut self, keys: &[Key]) -> Result<usize, Error> {
+        let deadline = self.deadline;
+        let writes = keys.iter().map(|key| Write::Delete { key: key.clone(), condition: Condition::Always }).collect();
+        let (store, request) = self.admit()?;
+        let done = store.transact(request, writes, deadline).await.map_err(|(_, error)| error)?;
+        Ok(done.writes.iter().filter(|write| write.changed).count())
+    }
+
+    /// As [`Store::flush`].
+    pub(super) async fn flush(&mut self) -> Result<bool, Error> {
+        let deadline = self.deadline;
+        let (store, request) = self.admit()?;
+        Ok(store.flush(request, deadline).await?)
+    }
+
     /// Does each write on its own, in order.
     ///
     /// # Errors

@@ -4,29 +4,34 @@
 //! Everything that it read becomes a condition of the batch. So a batch that is accepted was carried out as if nobody else
 //! had been there.
 
-use std::{collections::BTreeMap, mem, sync::Arc};
+use std::{
+    collections::{BTreeMap, btree_map},
+    ops::Bound,
+    sync::Arc,
+    time::Duration,
+};
 
 use state::{
     api_keys::Caller,
-    command::{Condition, Write},
+    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     ids::{Keyspace, ScopeId},
     kv::{Key, Page, PageStart, Value},
-    listing::{Listed, Listing, Range},
+    listing::{Listed, Range},
     query::Stored,
     rights::Rights,
 };
 
 use super::{
     errors::Error,
+    patience::delete_time,
     store::{self, Seen},
     views::{KeyPage, Stop, Views},
 };
 use crate::service::Service;
 
-/// The most keys that a transaction reads and writes.
-const KEYS_MAX: usize = 10_000;
-/// What a write takes in the log beside its key, its value and its condition, rounded up.
-const WRITE_OVERHEAD_BYTES: usize = 64;
+mod commit;
+
+pub(super) use self::commit::Commit;
 
 /// A key's value and expiry, as a transaction sees them.
 #[derive(Clone, Debug)]
@@ -57,6 +62,7 @@ impl Entry {
 }
 
 /// A key that the transaction has read or written.
+#[derive(Default)]
 struct Row {
     /// What the view has there; none if nobody looked.
     seen: Option<Seen>,
@@ -64,16 +70,13 @@ struct Row {
     entry: Option<Entry>,
     /// Whether that is another thing than the view has.
     is_changed: bool,
+    /// Whether a command has read what the view has there. Otherwise only its existence matters.
+    was_read: bool,
+    /// Whether a command has deleted the key, or found it absent when it tried to.
+    was_deleted: bool,
 }
 
 type Rows = BTreeMap<Key, Row>;
-
-/// What a transaction asks of its store.
-pub(super) struct Commit {
-    pub(super) keyspace: Keyspace,
-    pub(super) writes: Vec<Write>,
-    pub(super) listing: Option<Listing>,
-}
 
 /// What commands have read and written.
 pub(super) struct Transaction<'a> {
@@ -92,6 +95,14 @@ pub(super) struct Transaction<'a> {
     cache: Rows,
     listed_values: Listed,
     listed_cache: Listed,
+    deleted_keys: usize,
+    deleted_bytes: usize,
+    /// Whether the newer of two views was read.
+    has_read_newer: bool,
+    /// Whether the current command only reads, so that its lookups count as hits and misses.
+    pub(super) counts_lookups: bool,
+    pub(super) hits: u64,
+    pub(super) misses: u64,
 }
 
 impl<'a> Transaction<'a> {
@@ -108,6 +119,12 @@ impl<'a> Transaction<'a> {
             cache: Rows::new(),
             listed_values: Listed::default(),
             listed_cache: Listed::default(),
+            deleted_keys: 0,
+            deleted_bytes: 0,
+            has_read_newer: false,
+            counts_lookups: !remembers,
+            hits: 0,
+            misses: 0,
         }
     }
 
@@ -138,6 +155,22 @@ impl<'a> Transaction<'a> {
         if self.rights.may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
     }
 
+    /// Stops a read that could show an older state than an earlier read did. Without a key, it is a read of the whole scope.
+    fn check_order(&mut self, key: Option<&Key>) -> Result<(), Stop> {
+        let Some(older) = self.views.older() else { return Ok(()) };
+        if self.views.is_aligned() {
+            return self.views.check_alignment(self.database, self.scope, key);
+        }
+        self.has_read_newer |= self.database != older;
+        if self.has_read_newer && self.database == older { Err(Stop::NeedsAlignment(older)) } else { Ok(()) }
+    }
+
+    fn count_lookup(&mut self, is_hit: bool) {
+        if self.counts_lookups {
+            *(if is_hit { &mut self.hits } else { &mut self.misses }) += 1;
+        }
+    }
+
     fn listed(&mut self) -> &mut Listed {
         match self.database {
             Keyspace::Values => &mut self.listed_values,
@@ -153,8 +186,11 @@ impl<'a> Transaction<'a> {
     /// What is at the key.
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Stop> {
         self.permit_read(key.as_bytes())?;
+        self.check_order(Some(key))?;
         if let Some(row) = self.rows().get(key) {
-            return Ok(row.entry.clone());
+            let entry = row.entry.clone();
+            self.count_lookup(entry.is_some());
+            return Ok(entry);
         }
         let stored = self.views.get(self.database, self.scope, key)?;
         let seen = Seen::of(stored.as_ref());
@@ -166,8 +202,10 @@ impl<'a> Transaction<'a> {
             service.note_sighting(self.scope, key);
         }
         if self.remembers {
-            self.rows().insert(key.clone(), Row { seen: Some(seen), entry: entry.clone(), is_changed: false });
+            let row = Row { seen: Some(seen), entry: entry.clone(), was_read: true, ..Row::default() };
+            self.rows().insert(key.clone(), row);
         }
+        self.count_lookup(entry.is_some());
         Ok(entry)
     }
 
@@ -190,7 +228,7 @@ impl<'a> Transaction<'a> {
             return self.delete(&key).map(drop);
         }
         let entry = Some(Entry { content: Content::New(Arc::new(value)), expires_at_ms });
-        let row = self.rows().entry(key).or_insert(Row { seen: None, entry: None, is_changed: false });
+        let row = self.rows().entry(key).or_default();
         row.entry = entry;
         row.is_changed = true;
         Ok(())
@@ -211,21 +249,49 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    /// Deletes the key, and returns whether it existed.
+    /// Deletes the key, and returns whether it existed. The batch then depends on that, but not on the key's value.
     pub(super) fn delete(&mut self, key: &Key) -> Result<bool, Stop> {
-        let existed = self.get(key)?.is_some();
-        if existed && let Some(row) = self.rows().get_mut(key) {
-            row.entry = None;
-            row.is_changed = true;
+        self.permit_read(key.as_bytes())?;
+        self.check_order(Some(key))?;
+        let (views, database, scope) = (self.views, self.database, self.scope);
+        let row = match self.rows().entry(key.clone()) {
+            btree_map::Entry::Occupied(row) => row.into_mut(),
+            btree_map::Entry::Vacant(row) => {
+                let stored = views.get(database, scope, key)?;
+                let seen = Some(Seen::of(stored.as_ref()));
+                row.insert(Row { seen, entry: stored.map(Entry::of), ..Row::default() })
+            }
+        };
+        let existed = row.entry.take().is_some();
+        row.is_changed |= existed;
+        if !std::mem::replace(&mut row.was_deleted, true) {
+            self.count_delete(key.as_bytes().len())?;
         }
         Ok(existed)
     }
 
     /// Deletes the key, whatever it is by then.
-    pub(super) fn remove(&mut self, key: Key) {
-        let row = self.rows().entry(key).or_insert(Row { seen: None, entry: None, is_changed: false });
+    pub(super) fn remove(&mut self, key: Key) -> Result<(), Stop> {
+        let key_bytes = key.as_bytes().len();
+        let row = self.rows().entry(key).or_default();
         row.entry = None;
         row.is_changed = true;
+        if !std::mem::replace(&mut row.was_deleted, true) {
+            self.count_delete(key_bytes)?;
+        }
+        Ok(())
+    }
+
+    fn count_delete(&mut self, key_bytes: usize) -> Result<(), Error> {
+        self.deleted_keys += 1;
+        self.deleted_bytes += key_bytes;
+        let fits = self.deleted_keys <= DELETE_KEYS_MAX && self.deleted_bytes <= DELETE_KEY_BYTES_MAX;
+        if fits { Ok(()) } else { Err(Error::TOO_MANY_DELETES) }
+    }
+
+    /// The time that the transaction gets beyond the usual budget, for the keys that it has deleted.
+    pub(super) fn extra_time(&self) -> Duration {
+        delete_time(self.deleted_keys)
     }
 
     fn has_passed(&self, expires_at_ms: Option<u64>) -> Result<bool, Stop> {
@@ -238,6 +304,7 @@ impl<'a> Transaction<'a> {
     /// How many keys there are.
     pub(super) fn count(&mut self) -> Result<u64, Stop> {
         self.permit_read(b"")?;
+        self.check_order(None)?;
         self.listed().note_count();
         let mut count = self.views.count(self.database, self.scope)?;
         for key in self.changed_keys() {
@@ -258,13 +325,14 @@ impl<'a> Transaction<'a> {
     /// The keys with this prefix behind `start`, after a look at no more than `keys_max`.
     pub(super) fn keys(&mut self, prefix: &[u8], start: PageStart, keys_max: u32) -> Result<KeyPage, Stop> {
         self.permit_read(prefix)?;
+        self.check_order(None)?;
         let after = if let PageStart::After(after) = &start { after.clone() } else { Vec::new() };
         let page = Page::unbounded(prefix, start, keys_max);
         let (mut keys, last) = self.views.keys(self.database, self.scope, &page)?;
-        let is_here = |key: &[u8]| {
-            key.starts_with(prefix) && key > &after[..] && last.as_ref().is_none_or(|last| key <= &last[..])
-        };
-        let changed = self.rows().iter().filter(|(key, row)| row.is_changed && is_here(key.as_bytes()));
+        let first = Key::new(prefix.max(&after), usize::MAX).map_or(Bound::Unbounded, Bound::Included);
+        let is_here = |key: &[u8]| key.starts_with(prefix) && last.as_ref().is_none_or(|last| key <= &last[..]);
+        let here = self.rows().range((first, Bound::Unbounded)).take_while(|(key, _)| is_here(key.as_bytes()));
+        let changed = here.filter(|(key, row)| row.is_changed && key.as_bytes() > &after[..]);
         let changed: Vec<(Vec<u8>, bool)> =
             changed.map(|(key, row)| (key.as_bytes().to_vec(), row.entry.is_some())).collect();
         for (key, exists) in changed {
@@ -276,53 +344,5 @@ impl<'a> Transaction<'a> {
         }
         self.listed().note_page(Range { prefix: prefix.to_vec(), after, last: last.clone() });
         Ok((keys, last))
-    }
-
-    /// The batch that carries out what was written, under the condition that what was read is unchanged; none if nothing
-    /// was written. A transaction may read both stores, but they are two Raft groups, so it writes to one of them only.
-    /// With `guards_listed`, the keys that were listed or counted must be unchanged too.
-    pub(super) fn into_commit(mut self, bytes_max: usize, guards_listed: bool) -> Result<Option<Commit>, Stop> {
-        let is_changed = |rows: &Rows| rows.values().any(|row| row.is_changed);
-        let database = match (is_changed(&self.values), is_changed(&self.cache)) {
-            (false, false) => return Ok(None),
-            (true, true) => return Err(Error::TWO_DATABASES.into()),
-            (true, false) => Keyspace::Values,
-            (false, true) => Keyspace::Cache,
-        };
-        if self.watched.iter().any(|watched| *watched != database) {
-            return Err(Error::TWO_DATABASES.into());
-        }
-        self.database = database;
-        let now_ms = self.now_ms()?;
-        let rows = mem::take(self.rows());
-        if rows.len() > KEYS_MAX {
-            return Err(Error::TOO_MUCH_AT_ONCE.into());
-        }
-        let writes: Vec<Write> = rows.into_iter().map(|(key, row)| row.into_write(key, now_ms)).collect();
-        let bytes: usize = writes.iter().map(|write| write.weight_bytes() + WRITE_OVERHEAD_BYTES).sum();
-        if writes.len() > 1 && bytes > bytes_max {
-            return Err(Error::TOO_MUCH_AT_ONCE.into());
-        }
-        let listed = Some(mem::take(self.listed())).filter(|listed| guards_listed && !listed.is_empty());
-        let listing = listed.map(|listed| self.views.listing(database, self.scope, listed)).transpose()?;
-        Ok(Some(Commit { keyspace: database, writes, listing }))
-    }
-}
-
-impl Row {
-    /// What the row asks of the store. Of a key that was made and deleted again, only the condition is left.
-    fn into_write(self, key: Key, now_ms: u64) -> Write {
-        let condition = self.seen.map_or(Condition::Always, Seen::unchanged);
-        match self.entry {
-            _ if !self.is_changed => Write::Check { key, condition },
-            None if self.seen.is_some_and(|seen| !seen.existed()) => Write::Check { key, condition },
-            None => Write::Delete { key, condition },
-            Some(Entry { content: Content::Stored(_), expires_at_ms }) => {
-                store::touch(key, condition, expires_at_ms, now_ms)
-            }
-            Some(Entry { content: Content::New(value), expires_at_ms }) => {
-                store::put(key, Arc::unwrap_or_clone(value), condition, expires_at_ms, now_ms)
-            }
-        }
     }
 }

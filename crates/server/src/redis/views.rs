@@ -1,15 +1,21 @@
 //! One consistent view of each store, which the commands that follow each other read.
+//!
+//! The two views are taken at different moments, and a later read must not show an older state than an earlier one:
+//!
+//! 1. Only the newer view outlasts a command.
+//! 2. A transaction may read the older view and then the newer one.
+//! 3. A transaction that then returns to the older view runs again on [aligned](Views::align) views, which show one moment.
 
 use state::{
     Fault,
     ids::{Keyspace, ScopeId, Slot},
     kv::{Invalid, Key, Page},
-    listing::{Listed, Listing},
+    listing::{Budget, Listed, Listing},
     query::Stored,
 };
 use tokio::time::Instant;
 
-use super::errors::Error;
+use super::{errors::Error, store::Seen};
 use crate::service::{self, AnyReader, Consistency, Service};
 
 /// Why a command's function cannot go on.
@@ -19,6 +25,8 @@ pub(super) enum Stop {
     Error(Error),
     /// It needs a view of this store first.
     NeedsView(Keyspace),
+    /// It needs both views to show one moment. The next try relies on this store being unchanged for that moment.
+    NeedsAlignment(Keyspace),
     /// It has come upon a key whose time has passed, and the log does not know yet how late it is.
     HasExpired(Keyspace, Slot),
 }
@@ -62,6 +70,10 @@ pub(super) type KeyPage = (Vec<Vec<u8>>, Option<Vec<u8>>);
 pub(super) struct Views {
     values: Option<View>,
     cache: Option<View>,
+    /// Which view was taken first, while there are two.
+    older: Option<Keyspace>,
+    /// Of aligned views: the newer view's store, as it was before the older view was taken.
+    witness: Option<AnyReader>,
 }
 
 impl Views {
@@ -69,8 +81,40 @@ impl Views {
     pub(super) async fn take(&mut self, service: &Service, keyspace: Keyspace, deadline: Instant) -> Result<(), Error> {
         let reader = service.reader(keyspace, Consistency::Linearizable, deadline).await?;
         let now_ms = service.now_ms(keyspace)?;
-        *self.of(keyspace) = Some(View { reader, now_ms });
+        self.insert(keyspace, View { reader, now_ms });
         Ok(())
+    }
+
+    /// Takes a view of the other store between two views of `keyspace`. A key that is the same in those two was also so in
+    /// between, so both stores can be read as of the moment of the middle view.
+    pub(super) async fn align(
+        &mut self,
+        service: &Service,
+        keyspace: Keyspace,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let witness = service.reader(keyspace, Consistency::Linearizable, deadline).await?;
+        self.take(service, other(keyspace), deadline).await?;
+        self.take(service, keyspace, deadline).await?;
+        self.witness = Some(witness);
+        Ok(())
+    }
+
+    /// Whether the views were taken by [`Views::align`].
+    pub(super) fn is_aligned(&self) -> bool {
+        self.witness.is_some()
+    }
+
+    /// Checks that a key, or without one the whole scope, did not change while the views were aligned.
+    pub(super) fn check_alignment(&self, keyspace: Keyspace, scope: ScopeId, key: Option<&Key>) -> Result<(), Stop> {
+        let Some(witness) = self.witness.as_ref().filter(|_| self.older != Some(keyspace)) else { return Ok(()) };
+        let reader = &self.view(keyspace)?.reader;
+        let is_unchanged = match key {
+            Some(key) => Seen::of(witness.get(scope, key)?.as_ref()) == Seen::of(reader.get(scope, key)?.as_ref()),
+            None => witness.usage(scope)? == reader.usage(scope)?,
+        };
+        // The other store may be the quieter one.
+        if is_unchanged { Ok(()) } else { Err(Stop::NeedsAlignment(other(keyspace))) }
     }
 
     /// Takes a new view after a key has expired.
@@ -86,13 +130,32 @@ impl Views {
         service.log_time(keyspace, scope, slot, deadline).await?;
         let reader = service.reader(keyspace, Consistency::Linearizable, deadline).await?;
         let now_ms = reader.time_ms()?;
-        *self.of(keyspace) = Some(View { reader, now_ms });
+        self.insert(keyspace, View { reader, now_ms });
         Ok(())
     }
 
     /// Forgets the views: what comes next must see more.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
+    }
+
+    /// The store whose view was taken first, if there are two views.
+    pub(super) fn older(&self) -> Option<Keyspace> {
+        self.older
+    }
+
+    /// Forgets the older of two views.
+    pub(super) fn keep_newer(&mut self) {
+        if let Some(older) = self.older.take() {
+            *self.of(older) = None;
+            self.witness = None;
+        }
+    }
+
+    fn insert(&mut self, keyspace: Keyspace, view: View) {
+        *self.of(keyspace) = Some(view);
+        self.older = self.of(other(keyspace)).is_some().then_some(other(keyspace));
+        self.witness = None;
     }
 
     fn of(&mut self, keyspace: Keyspace) -> &mut Option<View> {
@@ -133,19 +196,21 @@ impl Views {
 
     /// How many keys the scope has. Some that have just expired may be among them, as in Redis.
     pub(super) fn count(&self, keyspace: Keyspace, scope: ScopeId) -> Result<u64, Stop> {
-        let usage = match &self.view(keyspace)?.reader {
-            AnyReader::Values(reader) => reader.usage(scope)?,
-            AnyReader::Cache(reader) => reader.usage(scope)?,
-        };
-        Ok(usage.keys)
+        Ok(self.view(keyspace)?.reader.usage(scope)?.keys)
     }
 
     /// What holds as long as the same keys would be listed.
-    pub(super) fn listing(&self, keyspace: Keyspace, scope: ScopeId, listed: Listed) -> Result<Listing, Stop> {
+    pub(super) fn listing(
+        &self,
+        keyspace: Keyspace,
+        scope: ScopeId,
+        listed: Listed,
+        budget: Budget,
+    ) -> Result<Listing, Stop> {
         let View { reader, now_ms } = self.view(keyspace)?;
         Ok(match reader {
-            AnyReader::Values(reader) => reader.listing(scope, listed, *now_ms)?,
-            AnyReader::Cache(reader) => reader.listing(scope, listed, *now_ms)?,
+            AnyReader::Values(reader) => reader.listing(scope, listed, *now_ms, budget)?,
+            AnyReader::Cache(reader) => reader.listing(scope, listed, *now_ms, budget)?,
         })
     }
 
@@ -164,5 +229,12 @@ impl Views {
             Ok::<_, Error>(true)
         })?;
         Ok((keys, last))
+    }
+}
+
+fn other(keyspace: Keyspace) -> Keyspace {
+    match keyspace {
+        Keyspace::Values => Keyspace::Cache,
+        Keyspace::Cache => Keyspace::Values,
     }
 }

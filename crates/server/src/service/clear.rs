@@ -24,10 +24,7 @@ pub(crate) struct Doomed {
 impl AnyReader {
     /// The scope's counter of writes.
     pub(crate) fn revision(&self, scope: ScopeId) -> Result<u64, Error> {
-        match self {
-            Self::Values(reader) => Ok(reader.usage(scope)?.revision),
-            Self::Cache(reader) => Ok(reader.usage(scope)?.revision),
-        }
+        Ok(self.usage(scope)?.revision)
     }
 
     /// The next keys under the prefix that were last written at `revision` or before. Blocks while the disk reads.

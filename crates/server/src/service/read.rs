@@ -7,6 +7,7 @@ use state::{
     command::KeyRef,
     ids::{ApiKeyId, ScopeId},
     kv::Page,
+    query::Usage,
 };
 use storage::View;
 
@@ -38,6 +39,14 @@ impl AnyReader {
         match self {
             Self::Values(reader) => Ok(reader.get(scope, key)?),
             Self::Cache(reader) => Ok(reader.get(scope, key)?),
+        }
+    }
+
+    /// What the scope uses.
+    pub(crate) fn usage(&self, scope: ScopeId) -> Result<Usage, Error> {
+        match self {
+            Self::Values(reader) => Ok(reader.usage(scope)?),
+            Self::Cache(reader) => Ok(reader.usage(scope)?),
         }
     }
 
@@ -119,6 +128,19 @@ impl Service {
                 Ok(AnyReader::Cache(reader))
             }
         }
+    }
+
+    /// A reader of this node's replica, however old it is; none while no generation of the Cache runs.
+    pub(crate) fn local_reader(&self, keyspace: Keyspace) -> Option<AnyReader> {
+        match keyspace {
+            Keyspace::Values => Some(AnyReader::Values(self.values().local())),
+            Keyspace::Cache => self.cache().map(|cache| AnyReader::Cache(cache.group.local())),
+        }
+    }
+
+    /// What the scope uses in this node's replica.
+    pub(crate) fn local_usage(&self, keyspace: Keyspace, scope: ScopeId) -> Result<Usage, Error> {
+        self.local_reader(keyspace).map_or(Ok(Usage::default()), |reader| reader.usage(scope))
     }
 
     /// How old what this node has of the store may be, for a stale read.

@@ -8,7 +8,7 @@ use state::{
     applied::{
         FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE, FEATURE_LEVEL_REDIS,
     },
-    command::{Admitted, Command, Data, Evict, Execute, Guarded, Once, Pipeline, Transaction, Write},
+    command::{Admitted, Command, Data, Evict, Execute, Flush, Guarded, Once, Pipeline, Transaction, Write},
     ids::{Keyspace, ScopeId},
     listing::Listing,
     outcome::{
@@ -146,6 +146,20 @@ impl Store<'_> {
     ) -> Result<(), Refused> {
         permit_all(request.caller, &writes)?;
         self.execute(request, writes, Some(listing), deadline).await.map(drop)
+    }
+
+    /// Deletes all keys of the caller's scope. Returns false, with nothing done, if they are too many for one log entry.
+    pub(crate) async fn flush(self, request: Request<'_>, deadline: Instant) -> Result<bool, Error> {
+        let Request { caller, control_index, .. } = request;
+        permit(caller.rights.may_write(b""))?;
+        self.service().await_level(state::applied::FEATURE_LEVEL_BULK, deadline).await?;
+        let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index };
+        match self.submit(request, Command::Flush(flush), deadline).await? {
+            Outcome::Done(Done::Accepted) => Ok(true),
+            Outcome::Refused(Rejection::NotReady) => Ok(false),
+            Outcome::Refused(rejection) => Err(self.refused(rejection, 0)),
+            other => Err(Error::Internal(format!("a flush was answered with {other:?}"))),
+        }
     }
 
     /// Writes of a tenant that have nothing to do with each other, in their order. Each sees what those before it did.

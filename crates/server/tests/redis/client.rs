@@ -3,6 +3,8 @@
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpStream},
+    sync::mpsc::{self, TryRecvError},
+    thread,
 };
 
 use resp::{
@@ -30,7 +32,11 @@ impl Redis {
 
     /// A connection that has authenticated.
     pub(crate) fn login(server: &Server, key: &str) -> Self {
-        let mut redis = Self::connect(server.resp.unwrap());
+        Self::login_at(server.resp.unwrap(), key)
+    }
+
+    pub(crate) fn login_at(address: SocketAddr, key: &str) -> Self {
+        let mut redis = Self::connect(address);
         assert_eq!(redis.ask(&["AUTH", key]), "OK");
         redis
     }
@@ -46,6 +52,16 @@ impl<S: Read + Write> Redis<S> {
         request::write(&mut bytes, args);
         self.send(&bytes);
         self.read().unwrap()
+    }
+
+    /// Sends commands together, each as words between spaces, and returns their replies.
+    pub(crate) fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
+        let mut bytes = Vec::new();
+        for command in commands {
+            request::write(&mut bytes, &command.as_ref().split(' ').collect::<Vec<_>>());
+        }
+        self.send(&bytes);
+        commands.iter().map(|_| self.read().unwrap()).collect()
     }
 
     pub(crate) fn send(&mut self, bytes: &[u8]) {
@@ -79,4 +95,19 @@ fn text(answer: &Answer<'_>) -> String {
         Answer::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Answer::Aggregate(answers) => format!("[{}]", answers.iter().map(text).collect::<Vec<_>>().join(" ")),
     }
+}
+
+/// Runs `work` while another thread repeats `step`.
+pub(crate) fn meanwhile<T>(mut step: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
+    // Also a panic of `work` drops the sender, and so ends the thread.
+    let (working, ended) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            while ended.try_recv() == Err(TryRecvError::Empty) {
+                step();
+            }
+        });
+        let _working = working;
+        work()
+    })
 }

@@ -7,8 +7,12 @@ mod bounds;
 mod callers;
 mod client;
 mod clients;
+mod databases;
+mod deletes;
+mod errors;
 #[path = "../harness/mod.rs"]
 mod harness;
+mod info;
 mod load;
 mod rights;
 mod scripts;

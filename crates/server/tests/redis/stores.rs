@@ -111,22 +111,6 @@ fn a_cursor_of_another_tenant_leads_nowhere() {
 }
 
 #[test]
-fn a_flush_that_a_transaction_refuses_deletes_nothing() {
-    let dir = tempdir().unwrap();
-    let server = Server::start(dir.path());
-    let mut redis = Redis::login(&server, &server.create_key("tenant"));
-    redis.ask(&["SELECT", "1"]);
-    for n in 0..2_500 {
-        redis.ask(&["SET", &format!("user:{n}"), "v"]);
-    }
-    redis.ask(&["MULTI"]);
-    redis.ask(&["FLUSHDB"]);
-    let refused = redis.ask(&["EXEC"]);
-    assert!(refused.contains("too many keys"), "{refused}");
-    assert_eq!(redis.ask(&["DBSIZE"]), "2500");
-}
-
-#[test]
 fn a_watch_guards_no_write_to_the_other_database() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());

@@ -208,7 +208,7 @@ impl Run {
         let account = admit(rows, keyspace, self.scope, self.first_revision, &mut self.opened)?.account;
         // In the Value Store one look is enough: whatever ends a key is no data command, and so ends the run.
         if keyspace == Keyspace::Cache || self.known != Some(data.api_key) {
-            check_caller(rows.read(), keyspace, data, request.control_index)?;
+            check_caller(rows.read(), keyspace, data.scope, data.api_key, request.control_index)?;
             self.known = Some(data.api_key);
         }
         Ok(Writer {
@@ -284,15 +284,20 @@ fn admit<'a, T: Transaction>(
 }
 
 /// The caller was let in some time ago, by a node that may have known less than is known now.
-pub(super) fn check_caller(read: &impl Read, keyspace: Keyspace, data: &Data, control_index: u64) -> Result<(), Stop> {
-    let id = data.api_key;
+pub(super) fn check_caller(
+    read: &impl Read,
+    keyspace: Keyspace,
+    scope: ScopeId,
+    id: ApiKeyId,
+    control_index: u64,
+) -> Result<(), Stop> {
     let is_valid = match keyspace {
         Keyspace::Values => {
             id == ApiKeyId::ROOT
                 || layout::contains(read, &layout::entity_key(id))?
                 || layout::contains(read, &layout::alias_key(id))?
         }
-        Keyspace::Cache if super::fence::admits(read, data.scope, control_index)? => true,
+        Keyspace::Cache if super::fence::admits(read, scope, control_index)? => true,
         Keyspace::Cache => return Err(Rejection::Fenced.into()),
     };
     if is_valid { Ok(()) } else { Err(Rejection::KeyGone.into()) }

@@ -30,7 +30,7 @@ pub(super) fn refusal(
     let Some((key, condition)) = data.conditional() else { return Ok(None) };
     let account: Option<Account> = layout::load(read, &layout::account_key(data.scope))?;
     let Some(account) = account.filter(|account| !account.closed) else { return Ok(None) };
-    match check_caller(read, keyspace, data, request.control_index) {
+    match check_caller(read, keyspace, data.scope, data.api_key, request.control_index) {
         Ok(()) => {}
         Err(Stop::Refused(_)) => return Ok(None),
         Err(Stop::Failed(fault)) => return Err(fault),

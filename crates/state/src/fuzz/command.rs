@@ -13,8 +13,8 @@ use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Expiry, Fence, Guarded,
-        KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Registry, Sighted, Transaction, Write,
+        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Expiry, Fence, Flush,
+        Guarded, KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Registry, Sighted, Transaction, Write,
     },
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
@@ -123,6 +123,11 @@ fn seeds() -> Vec<Vec<u8>> {
         execute: Execute { data: root.clone(), control_index: 3, once: None, makes_room: false },
         listing: Listing::Keys { ranges, hash: StateHash::default(), count: Some(0) },
     };
+    let bulk = Guarded {
+        listing: Listing::BulkKeys { ranges: Vec::new(), hash: StateHash::default(), count: None },
+        ..guarded.clone()
+    };
+    let flush = Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 3 };
     let batches = [
         vec![],
         vec![Command::Data(root.clone())],
@@ -175,6 +180,7 @@ fn seeds() -> Vec<Vec<u8>> {
             Command::Guarded(Box::new(guarded)),
             Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) }),
         ],
+        vec![Command::Guarded(Box::new(bulk)), execute(b"one", true), Command::Flush(flush)],
     ];
     let mut seeds: Vec<_> = batches.into_iter().map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();
     // 2^60 commands, none of which is there; and a write with as long a key.

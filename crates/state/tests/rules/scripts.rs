@@ -11,12 +11,12 @@ use state::{
     api_keys::{Limits, LimitsPatch, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Fence, Guarded, KeyRef,
-        Once, Pipeline, Registry, Sighted, Transaction, Write,
+        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Execute, Expire, Fence, Flush, Guarded,
+        KeyRef, Once, Pipeline, Registry, Sighted, Transaction, Write,
     },
     ids::{ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Page, PageStart},
-    listing::{Listed, Listing, Range},
+    listing::{Budget, Listed, Listing, Range},
 };
 use storage::{Engine, KeyRange, Read};
 
@@ -95,6 +95,13 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
             | "guarded" => self.data(&command.name, &mut args),
             "list" => self.list(&mut args),
             "expire" => self.expire(&mut args),
+            "fill" => self.fill(&mut args),
+            "flush" => {
+                let scope = scope(positional(&mut args)?);
+                let api_key = args.take_key("by").map_or(ApiKeyId::ROOT, api_key);
+                let control_index = args.take_key("at").unwrap_or("0").parse()?;
+                self.apply(Command::Flush(Flush { scope, api_key, control_index }))
+            }
             "seen" => {
                 let scope = scope(positional(&mut args)?);
                 let keys = std::iter::from_fn(|| args.next_pos()).map(parse_key).collect();
@@ -202,6 +209,19 @@ impl<H: Host> Runner<H> {
         })
     }
 
+    /// Sets so many keys: numbers with leading zeros, of `digits` bytes.
+    fn fill(&mut self, args: &mut ArgumentConsumer<'_>) -> Answer {
+        let (scope, count): (_, usize) = (scope(positional(args)?), positional(args)?.parse()?);
+        let digits: usize = args.take_key("digits").unwrap_or("6").parse()?;
+        let put = |n: usize| {
+            let number = n.to_string();
+            let key = state::kv::Key::new("0".repeat(digits - number.len()) + &number, usize::MAX).unwrap();
+            Write::Put { key, value: state::kv::Value::new("", 0).unwrap(), condition: Condition::Always }
+        };
+        let writes = (0..count).map(put).collect();
+        self.apply(Command::Data(Data { scope, api_key: ApiKeyId::ROOT, request: None, quota_bytes: None, writes }))
+    }
+
     /// Lists pages, each as `prefix,after,last`, or counts.
     fn list(&mut self, args: &mut ArgumentConsumer<'_>) -> Answer {
         let (scope, mut listed) = (scope(positional(args)?), Listed::default());
@@ -217,7 +237,9 @@ impl<H: Host> Runner<H> {
                 _ => return Err("no page".into()),
             }
         }
-        Ok(match self.listing.insert(self.machine.reader().listing(scope, listed, self.time_unix_ms)?) {
+        let budget = args.take_key("bulk").map_or(Budget::Normal, |_| Budget::Bulk);
+        Ok(match self.listing.insert(self.machine.reader().listing(scope, listed, self.time_unix_ms, budget)?) {
+            Listing::BulkKeys { ranges, count, .. } => format!("bulk ranges={} count={count:?}", ranges.len()),
             Listing::Keys { ranges, count, .. } => format!("ranges={} count={count:?}", ranges.len()),
             other @ Listing::Revision(_) => format!("{other:?}"),
         })

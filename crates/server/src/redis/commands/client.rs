@@ -29,6 +29,11 @@ pub(super) fn select(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.ok()
 }
 
+/// `READONLY` and `READWRITE` change nothing, because every node takes every command.
+pub(super) fn read_mode(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+    call.ok()
+}
+
 /// Commands that do nothing without a subcommand. Their number of arguments is checked before.
 pub(super) fn no_subcommand(_: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
     Err(Error::SYNTAX.into())

@@ -44,6 +44,17 @@ pub(super) fn info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
+/// `HELP` of a command with subcommands: lists them.
+pub(super) fn help(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    let name = String::from_utf8_lossy(args[0]).to_lowercase();
+    let subcommands = COMMANDS.iter().filter_map(|command| command.name.strip_prefix(&name)?.strip_prefix('|'));
+    let mut reply = call.reply();
+    reply.array(1 + subcommands.clone().count());
+    reply.simple(format_args!("{} has these subcommands:", name.to_uppercase()));
+    subcommands.for_each(|subcommand| reply.simple(subcommand.to_uppercase()));
+    Ok(())
+}
+
 /// The texts that `redis-cli` shows while one types. There are none, so it shows the names alone.
 pub(super) fn docs(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let named: Vec<&Command> = match args {

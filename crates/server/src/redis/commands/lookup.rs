@@ -24,13 +24,13 @@ impl Command {
         }
         let (count, arity) = (args.len(), usize::from(command.arity.unsigned_abs()));
         let fits = if command.arity < 0 { count >= arity } else { count == arity };
-        match command.handler {
-            _ if fits => Ok(command),
+        if fits {
+            Ok(command)
+        } else if matches!(command.handler, Handler::Connection(Special::Exec)) {
             // The client learns that the transaction is over.
-            Handler::Connection(Special::Exec) => Err(transactions::wrong_exec()),
-            Handler::Connection(_) | Handler::Run(_) | Handler::Write(..) | Handler::Scan(_) | Handler::Script(_) => {
-                Err(Error::arity(command.name))
-            }
+            Err(transactions::wrong_exec())
+        } else {
+            Err(Error::arity(command.name))
         }
     }
 

@@ -1,8 +1,6 @@
 //! Commands on several keys.
 
-use state::command::{Condition, Write};
-
-use super::{Answer, Args, Call, Plain, key};
+use super::{Args, Call};
 use crate::redis::{errors::Error, views::Stop};
 
 pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
@@ -42,21 +40,6 @@ pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), S
 
 fn pairs<'a>(args: Args<'a>, name: &str) -> Result<std::slice::Chunks<'a, &'a [u8]>, Error> {
     if args.len() % 2 == 1 { Ok(args[1..].chunks(2)) } else { Err(Error::arity(name)) }
-}
-
-/// `DEL` and `UNLINK`.
-pub(super) fn delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
-    let mut count = 0;
-    for key in &args[1..] {
-        count += i64::from(call.transaction.delete(&call.key(key)?)?);
-    }
-    call.integer(count)
-}
-
-pub(super) fn delete_as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Option<Plain>, Error> {
-    let [_, one] = args else { return Ok(None) };
-    let write = Write::Delete { key: key(one, value_bytes_max)?, condition: Condition::Always };
-    Ok(Some(Plain { write, answer: Answer::Changed }))
 }
 
 /// `EXISTS` and `TOUCH`, which count a key as often as it is given.

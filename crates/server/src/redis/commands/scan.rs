@@ -1,8 +1,8 @@
 //! Commands that go through the keys.
 
-use state::kv::{Key, PageStart};
+use state::kv::PageStart;
 
-use super::{Args, Call, Steps, is};
+use super::{Args, Call, is};
 use crate::redis::{cursors, errors::Error, glob, integer, views::Stop};
 
 /// Keys that are looked at in one go.
@@ -11,9 +11,6 @@ const PAGE_KEYS: u32 = 1_000;
 const COUNT_DEFAULT: usize = 10;
 /// Keys that one `SCAN` looks at, however many it is told to.
 const LOOKS_MAX: usize = 10_000;
-/// Bytes after which a step of `FLUSHDB` takes no further page of keys, and what counts for a key beside its own.
-const STEP_BYTES_MAX: usize = 128 * 1024;
-const KEY_OVERHEAD_BYTES: usize = 64;
 
 pub(super) fn keys(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let pattern = args[1];
@@ -139,32 +136,4 @@ fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<PageStart
         start = last.map(PageStart::After);
     }
     Ok(PageStart::Offset(0))
-}
-
-/// `FLUSHDB`, in steps where it may.
-pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
-    match &args[1..] {
-        [] => {}
-        [how] if is(how, "ASYNC") || is(how, "SYNC") => {}
-        _ => return Err(Error::SYNTAX.into()),
-    }
-    let (mut start, mut found, mut bytes) = (Some(PageStart::Offset(0)), Vec::new(), 0);
-    while let Some(from) = start {
-        let (keys, last) = call.transaction.keys(b"", from, PAGE_KEYS)?;
-        bytes += keys.iter().map(|key| key.len() + KEY_OVERHEAD_BYTES).sum::<usize>();
-        found.extend(keys);
-        start = last.map(PageStart::After);
-        if bytes > STEP_BYTES_MAX && start.is_some() {
-            if call.steps == Steps::One {
-                return Err(Error::TOO_MUCH_AT_ONCE.into());
-            }
-            call.steps = Steps::MoreToCome;
-            break;
-        }
-    }
-    // Only now: a refused command of a transaction must have done nothing.
-    for key in found {
-        call.transaction.remove(Key::new(key, usize::MAX)?);
-    }
-    call.ok()
 }

@@ -1,14 +1,23 @@
 //! `MULTI` and `EXEC`, and the keys that must not change in between.
 
-use super::{Args, Call};
-use crate::redis::{
-    errors::Error,
-    session::{Queue, Queued, Session, Watched},
-    views::Stop,
+use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
+
+use super::{Args, Call, Handler};
+use crate::{
+    http::in_flight::Reservation,
+    redis::{
+        errors::Error,
+        session::{Queue, Queued, Session, Size, Watched},
+        views::Stop,
+    },
 };
 
-/// Commands that may wait for one `EXEC`, and keys that may be watched.
+/// Commands other than deletes that may wait for one `EXEC`, and keys that may be watched.
 const QUEUED_MAX: usize = 10_000;
+/// The memory of a queued key beside its name, in bytes, rounded up for a command of its own.
+const QUEUED_KEY_OVERHEAD_BYTES: usize = 128;
+/// Queued deletes up to this size, in bytes, count as part of their connection's own cost.
+const SMALL_DELETES_BYTES: usize = 64 * 1024;
 
 /// What a wrong number of arguments of `EXEC` is answered with.
 pub(super) fn wrong_exec() -> Error {
@@ -18,7 +27,7 @@ pub(super) fn wrong_exec() -> Error {
 
 pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     if call.session.watched.len() + args.len() > QUEUED_MAX {
-        return Err(Error::TOO_MUCH_AT_ONCE.into());
+        return Err(Error::invalid(format!("too many keys: a connection watches fewer than {QUEUED_MAX}")).into());
     }
     let database = call.transaction.database;
     let mut watched = Vec::with_capacity(args.len() - 1);
@@ -40,12 +49,13 @@ pub(super) fn unwatch(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
     call.ok()
 }
 
-/// Keeps a command for `EXEC`.
+/// Keeps a command for `EXEC`. `reserve` opens the account for the memory of many deletes.
 pub(in crate::redis) fn enqueue(
     queue: &mut Queue,
     command: &'static super::Command,
     args: Args<'_>,
     bytes_max: usize,
+    reserve: impl FnOnce() -> Reservation,
 ) -> Result<(), Error> {
     if command.is_never_queued() {
         let text = if command.name == "watch" {
@@ -55,13 +65,31 @@ pub(in crate::redis) fn enqueue(
         };
         return Err(Error::invalid(text.to_owned()));
     }
-    let bytes = queue.bytes + args.iter().map(|arg| arg.len()).sum::<usize>();
-    if queue.commands.len() >= QUEUED_MAX || bytes > bytes_max {
-        queue.is_spoilt = true;
-        return Err(Error::TOO_MUCH_AT_ONCE);
-    }
-    queue.bytes = bytes;
+    let counted = match command.handler {
+        Handler::Delete(_) => count_delete(queue, &args[1..], reserve),
+        _ => count_other(&mut queue.others, args, bytes_max),
+    };
+    counted.inspect_err(|_| queue.is_spoilt = true)?;
     queue.commands.push(Queued { command, args: args.iter().map(|arg| arg.to_vec()).collect() });
+    Ok(())
+}
+
+fn count_other(size: &mut Size, args: Args<'_>, bytes_max: usize) -> Result<(), Error> {
+    size.count += 1;
+    size.bytes += args.iter().map(|arg| arg.len()).sum::<usize>();
+    if size.count > QUEUED_MAX || size.bytes > bytes_max { Err(Error::TOO_MUCH_AT_ONCE) } else { Ok(()) }
+}
+
+fn count_delete(queue: &mut Queue, keys: Args<'_>, reserve: impl FnOnce() -> Reservation) -> Result<(), Error> {
+    let (size, bytes) = (&mut queue.deletes, keys.iter().map(|key| key.len()).sum::<usize>());
+    size.count += keys.len();
+    size.bytes += bytes;
+    if size.count > DELETE_KEYS_MAX || size.bytes > DELETE_KEY_BYTES_MAX {
+        return Err(Error::TOO_MANY_DELETES);
+    }
+    if size.bytes + size.count * QUEUED_KEY_OVERHEAD_BYTES > SMALL_DELETES_BYTES {
+        queue.reserved.get_or_insert_with(reserve).add(bytes + keys.len() * QUEUED_KEY_OVERHEAD_BYTES)?;
+    }
     Ok(())
 }
 
@@ -100,12 +128,12 @@ fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<
 }
 
 /// What `EXEC` has to do, and an end to the transaction.
-pub(in crate::redis) fn take(session: &mut Session) -> Result<(Vec<Queued>, Vec<Watched>), Error> {
+pub(in crate::redis) fn take(session: &mut Session) -> Result<(Queue, Vec<Watched>), Error> {
     let queue = session.queue.take().ok_or_else(|| Error::invalid("EXEC without MULTI".to_owned()))?;
     let watched = std::mem::take(&mut session.watched);
     if queue.is_spoilt {
         let text = "Transaction discarded because of previous errors.";
         return Err(Error::Invalid("EXECABORT", text.into()));
     }
-    Ok((queue.commands, watched))
+    Ok((queue, watched))
 }

@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
-use state::{api_keys::WhenFull, applied::FEATURE_LEVEL_ACCESS, ids::ScopeId};
+use state::{
+    api_keys::WhenFull,
+    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST},
+    ids::ScopeId,
+};
 use tokio::{
     task::block_in_place,
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{Call, Error, PAUSE, Pipeline, Steps, Stop, Target, Transaction, is_unmet};
+use super::{Call, Error, PAUSE, Pipeline, Stop, Target, Transaction, is_unmet};
 use crate::{
     http::in_flight::Reservation,
     redis::{script::limits::last_moment, transaction::Commit},
@@ -55,27 +59,20 @@ impl Pipeline<'_> {
     /// 2. That is committed as one batch, under the condition that what was read is unchanged.
     /// 3. If somebody else was faster, nothing was done, and `run` starts again on a new view.
     ///
+    /// Without `remembers` it is a single command that only reads, and step 2 is left out.
+    ///
     /// What may take long waits for its turn, and the connections of this thread do not wait for it.
     ///
     /// # Errors
     /// Nothing was done, unless the error says that the outcome is unknown.
-    pub(super) async fn attempt(&mut self, writes: bool, steps: Steps, load: Load, run: Run<'_>) -> Result<(), Error> {
+    pub(super) async fn attempt(&mut self, remembers: bool, load: Load, run: Run<'_>) -> Result<(), Error> {
         let (start, home) = (self.out.len(), self.session.database);
+        self.views.keep_newer();
         loop {
-            let deadline = self.patience.deadline();
-            let stop = match self.run_once(writes, steps, load, run).await {
-                Ok(Steps::One | Steps::Last) => return Ok(()),
-                Ok(Steps::MoreToCome) if Instant::now() < deadline => None,
-                Ok(Steps::MoreToCome) => {
-                    let text = "not finished in time: a part is done, send the command again";
-                    Some(Stop::Error(Error::invalid(text.to_owned())))
-                }
-                Err(stop) => Some(stop),
-            };
+            let Err(stop) = self.run_once(remembers, load, run).await else { return Ok(()) };
             self.out.truncate(start);
             self.session.database = home;
-            let Some(stop) = stop else { continue };
-            let begin_by = load.latest_begin(deadline);
+            let begin_by = load.latest_begin(self.patience.deadline());
             let Err(error) = self.resolve(stop, begin_by).await else { continue };
             self.views.clear();
             let was_overtaken = matches!(&error, Error::Service(error) if is_unmet(error));
@@ -101,44 +98,53 @@ impl Pipeline<'_> {
         Ok(Some(reserved))
     }
 
-    async fn run_once(&mut self, writes: bool, steps: Steps, load: Load, run: Run<'_>) -> Result<Steps, Stop> {
+    async fn run_once(&mut self, remembers: bool, load: Load, run: Run<'_>) -> Result<(), Stop> {
         let app = &self.redis.app;
         let known = self.session.caller.clone().ok_or(Error::NoAuth)?;
         let (scope, start) = (known.scope(), self.out.len());
         let makes_room = known.caller.entity.cache_when_full == WhenFull::Evict;
-        let transaction = Transaction::new(&self.views, &known.caller, self.session.database, writes)
+        let transaction = Transaction::new(&self.views, &known.caller, self.session.database, remembers)
             .noting_sightings(makes_room.then_some(&app.service));
         let (session, out, deadline) = (&mut self.session, &mut self.out, self.patience.deadline());
-        let mut call = Call { redis: self.redis, session, transaction, out, steps, deadline };
-        let (begin_by, late) = (load.latest_begin(deadline), |_| service::Error::Overloaded);
+        let mut call = Call { redis: self.redis, session, transaction, out, deadline };
+        // Below the level that guards listings, EXEC goes on without that condition, and a script waits for the level.
+        let level_min = if load == Load::Script { FEATURE_LEVEL_ACCESS } else { FEATURE_LEVEL_FIRST };
+        let level = || app.service.peer_service().level().max(level_min);
+        let mut commit = None;
+        let mut work = || {
+            run(&mut call)?;
+            if remembers {
+                commit = call.transaction.commit(3 * app.bounds.value_bytes_max, level)?;
+            }
+            Ok::<_, Stop>(())
+        };
+        let late = |_| service::Error::Overloaded;
         match load {
-            Load::Light => run(&mut call)?,
+            Load::Light => work()?,
             Load::Scan => {
-                let place = timeout_at(begin_by, app.scans.acquire()).await.map_err(late)?;
+                let place = timeout_at(load.latest_begin(deadline), app.scans.acquire()).await.map_err(late)?;
                 let _place = place.expect("the semaphore is never closed");
-                block_in_place(|| run(&mut call))?;
+                block_in_place(work)?;
             }
             Load::Script => {
                 let turn_by = last_moment(deadline) - RUN_TIME_MIN;
                 let _turn = timeout_at(turn_by, self.redis.scripts.turn(scope)).await.map_err(late)?;
-                block_in_place(|| run(&mut call))?;
+                block_in_place(work)?;
             }
         }
-        let steps = call.steps;
-        // During an upgrade, EXEC goes on without that condition, as in the release before.
-        let guards_listed =
-            steps == Steps::One && (load == Load::Script || app.service.peer_service().has_level(FEATURE_LEVEL_ACCESS));
-        let commit = call.transaction.into_commit(3 * app.bounds.value_bytes_max, guards_listed)?;
+        let (hits, misses) = (call.transaction.hits, call.transaction.misses);
+        let deadline = if commit.is_some() { self.patience.extend(call.transaction.extra_time()) } else { deadline };
+        drop(call);
         let reserved = self.reserve_reply(start)?;
-        let Some(Commit { keyspace, writes, listing }) = commit else {
-            self.unread.extend(reserved);
-            return Ok(steps);
-        };
-        let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
-        Target { app, caller, keyspace, deadline }.commit(writes, listing).await?;
+        if let Some(Commit { keyspace, writes, listing }) = commit {
+            let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
+            Target { app, caller, keyspace, deadline }.commit(writes, listing).await?;
+            self.views.clear();
+        }
         self.unread.extend(reserved);
-        self.views.clear();
-        Ok(steps)
+        self.session.meter.pending.hits += hits;
+        self.session.meter.pending.misses += misses;
+        Ok(())
     }
 
     /// Gets what `run` lacked.
@@ -147,6 +153,8 @@ impl Pipeline<'_> {
         match stop {
             Stop::Error(error) => return Err(error),
             Stop::NeedsView(keyspace) => self.views.take(service, keyspace, deadline).await?,
+            Stop::NeedsAlignment(_) if Instant::now() >= deadline => return Err(Error::Contended),
+            Stop::NeedsAlignment(keyspace) => Box::pin(self.views.align(service, keyspace, deadline)).await?,
             Stop::HasExpired(keyspace, slot) => {
                 let place = (keyspace, self.scope()?, slot);
                 self.views.pass_time(service, place, deadline).await?;
@@ -158,14 +166,14 @@ impl Pipeline<'_> {
         Ok(self.redis.app.callers.renew(caller, service)?)
     }
 
-    fn scope(&self) -> Result<ScopeId, Error> {
+    pub(super) fn scope(&self) -> Result<ScopeId, Error> {
         Ok(self.session.caller.as_ref().ok_or(Error::NoAuth)?.scope())
     }
 }
 
 impl Error {
     /// Whether nothing was done, and the same may succeed in a moment.
-    pub(super) fn may_pass(&self) -> bool {
+    pub(in crate::redis) fn may_pass(&self) -> bool {
         let Self::Service(error) = self else { return false };
         matches!(
             error,

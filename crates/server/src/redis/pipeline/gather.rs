@@ -53,7 +53,7 @@ impl Pipeline<'_> {
     async fn write_each(&mut self, writes: &[Write]) -> Result<Vec<Result<WriteOutcome, service::Error>>, Error> {
         loop {
             if self.patience.refuses_rest() {
-                return Err(service::Error::NoLeader.into());
+                return Err(Error::Skipped);
             }
             let deadline = self.patience.deadline();
             let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;

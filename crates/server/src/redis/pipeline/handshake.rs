@@ -57,7 +57,7 @@ impl Pipeline<'_> {
     /// `AUTH KEY` and `AUTH anything KEY`.
     pub(super) async fn auth(&mut self, args: Args<'_>) -> Result<(), Error> {
         let ([_, key] | [_, _, key]) = args else { return Err(Error::SYNTAX) };
-        self.session.caller = Some(self.authenticate(key).await?);
+        self.log_in(key).await?;
         Writer::new(&mut self.out, self.session.version).simple("OK");
         Ok(())
     }
@@ -65,7 +65,7 @@ impl Pipeline<'_> {
     pub(super) async fn hello(&mut self, args: Args<'_>) -> Result<(), Error> {
         let Hello { version, key, name } = Hello::parse(args)?;
         match key {
-            Some(key) => self.session.caller = Some(self.authenticate(key).await?),
+            Some(key) => self.log_in(key).await?,
             None => self.check_caller()?,
         }
         if let Some(name) = name {
@@ -75,6 +75,13 @@ impl Pipeline<'_> {
             self.session.version = version;
         }
         self.describe_server();
+        Ok(())
+    }
+
+    async fn log_in(&mut self, key: &[u8]) -> Result<(), Error> {
+        let caller = self.authenticate(key).await?;
+        self.session.meter.attach(&self.redis.statistics, caller.scope());
+        self.session.caller = Some(caller);
         Ok(())
     }
 

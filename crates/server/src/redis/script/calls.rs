@@ -60,6 +60,7 @@ impl<'c, 'a> Commands<'c, 'a> {
         let version = mem::replace(&mut call.session.version, self.version.get());
         let done = command.run_with_others(&mut call, args);
         call.session.version = version;
+        self.limits.extend(call.transaction.extra_time());
         let reply = mem::replace(call.out, before);
         done.map(|()| reply)
     }

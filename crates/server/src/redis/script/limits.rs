@@ -36,6 +36,8 @@ pub(super) struct Limits(Mutex<Run>);
 
 struct Run {
     until: Instant,
+    /// The time beyond `until` that the script has earned by deleting keys.
+    extra: Duration,
     instructions: u64,
     has_stopped: bool,
     stop: Option<Stop>,
@@ -50,6 +52,11 @@ impl Limits {
     /// Begins another run.
     pub(super) fn renew(&self, deadline: Instant) {
         *self.run() = Run::until(deadline);
+    }
+
+    /// Lets the run take `extra` longer than usual.
+    pub(super) fn extend(&self, extra: Duration) {
+        self.run().extra = extra;
     }
 
     fn run(&self) -> MutexGuard<'_, Run> {
@@ -76,7 +83,7 @@ impl Limits {
     /// When it was stopped, now or before.
     pub(super) fn check(&self) -> mlua::Result<()> {
         let mut run = self.run();
-        if !run.has_stopped && run.instructions <= INSTRUCTIONS_MAX && Instant::now() < run.until {
+        if !run.has_stopped && run.instructions <= INSTRUCTIONS_MAX && Instant::now() < run.until + run.extra {
             return Ok(());
         }
         Err(run.halt(Error::SCRIPT_TOO_LONG.into()))
@@ -96,7 +103,7 @@ impl Limits {
 impl Run {
     fn until(deadline: Instant) -> Self {
         let until = (Instant::now() + TIME_MAX).min(last_moment(deadline));
-        Self { until, instructions: 0, has_stopped: false, stop: None }
+        Self { until, extra: Duration::ZERO, instructions: 0, has_stopped: false, stop: None }
     }
 
     fn halt(&mut self, stop: Stop) -> mlua::Error {
