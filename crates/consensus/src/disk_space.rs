@@ -45,6 +45,7 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         | Command::Reclaim(_)
         | Command::Pipeline(_)
         | Command::Guarded(_)
+        | Command::Flush(_)
         | Command::NoteBackup(_) => false,
     }
 }

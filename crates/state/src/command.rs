@@ -67,6 +67,8 @@ pub enum Command {
     AdminOnce(Box<AdminOnce>),
     /// Evicts keys of a scope because the node's memory is full (`cache` group only, feature level 6).
     Reclaim(Reclaim),
+    /// Deletes all keys of a scope.
+    Flush(Flush),
 }
 
 /// A tenant's write: all of `writes` or, when one is refused, none. Each write sees what those before it did, its quota
@@ -194,6 +196,20 @@ pub struct Guarded {
     pub execute: Execute,
     /// What the proposer saw.
     pub listing: Listing,
+}
+
+/// Deletes all keys of a scope, or none. Needs [`FEATURE_LEVEL_BULK`](crate::applied::FEATURE_LEVEL_BULK).
+///
+/// It is refused with [`NotReady`](crate::outcome::Rejection::NotReady) if the scope's keys exceed
+/// [`DELETE_KEYS_MAX`](crate::bounds::DELETE_KEYS_MAX) or [`DELETE_KEY_BYTES_MAX`](crate::bounds::DELETE_KEY_BYTES_MAX).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Flush {
+    /// The scope.
+    pub scope: ScopeId,
+    /// As in [`Data`].
+    pub api_key: ApiKeyId,
+    /// As in [`Admitted`]; the `values` group ignores it.
+    pub control_index: u64,
 }
 
 /// The cluster's newest scheduled backup. The next leader goes by it, so that a cluster makes each backup once.
@@ -343,13 +359,14 @@ impl Command {
             | Self::Reclaim(_)
             | Self::Pipeline(_)
             | Self::Guarded(_)
+            | Self::Flush(_)
             | Self::NoteBackup(_) => false,
         }
     }
 
     /// Whose data it writes; none for what operators and the groups themselves change.
     pub fn scope(&self) -> Option<ScopeId> {
-        self.data().map(|data| data.scope)
+        if let Self::Flush(flush) = self { Some(flush.scope) } else { self.data().map(|data| data.scope) }
     }
 
     /// A tenant's writes; none for other commands.
@@ -362,6 +379,7 @@ impl Command {
             Self::Pipeline(pipeline) => Some(&pipeline.data),
             Self::Guarded(guarded) => Some(&guarded.execute.data),
             Self::Admin(_)
+            | Self::Flush(_)
             | Self::AdminOnce(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
@@ -401,6 +419,7 @@ impl Command {
             Self::AdminOnce(once) => 2 * OVERHEAD_BYTES + once.admin.weight_bytes(),
             Self::Admin(admin) => OVERHEAD_BYTES + admin.weight_bytes(),
             Self::NoteBackup(_)
+            | Self::Flush(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
             | Self::Fence(_)

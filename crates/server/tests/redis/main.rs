@@ -7,9 +7,13 @@ mod bounds;
 mod callers;
 mod client;
 mod clients;
+mod databases;
+mod deletes;
+mod errors;
 mod eviction;
 #[path = "../harness/mod.rs"]
 mod harness;
+mod info;
 mod load;
 mod rights;
 mod scan;

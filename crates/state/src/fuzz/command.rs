@@ -13,7 +13,7 @@ use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Expiry, Fence,
+        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Expiry, Fence, Flush,
         Guarded, KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Reclaim, Registry, Seed, Sighted, Transaction, Write,
     },
     hash::StateHash,
@@ -127,6 +127,11 @@ fn seeds() -> Vec<Vec<u8>> {
         execute: Execute { data: root.clone(), control_index: 3, once: None, eviction: Eviction::Off },
         listing: Listing::Keys { ranges, hash: StateHash::default(), count: Some(0) },
     };
+    let bulk = Guarded {
+        listing: Listing::BulkKeys { ranges: Vec::new(), hash: StateHash::default(), count: None },
+        ..guarded.clone()
+    };
+    let flush = Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 3 };
     let batches = [
         vec![],
         vec![Command::Data(root.clone())],
@@ -186,6 +191,7 @@ fn seeds() -> Vec<Vec<u8>> {
             Command::Guarded(Box::new(guarded)),
             Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) }),
         ],
+        vec![Command::Guarded(Box::new(bulk)), execute(b"one", true), Command::Flush(flush)],
     ];
     let mut seeds: Vec<_> = batches.into_iter().map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();
     // 2^60 commands, none of which is there; and a write with as long a key.
