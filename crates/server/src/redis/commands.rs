@@ -230,6 +230,7 @@ impl Command {
 
     /// Carries it out as one of several commands of a transaction.
     pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+        call.transaction.check_size(2 * call.reply_bytes_max())?;
         self.check_rights(args, call.transaction.rights())?;
         match self.handler {
             Handler::Run(run) | Handler::Write(_, run) | Handler::Scan(run) | Handler::Script(run) => run(call, args),

@@ -48,6 +48,8 @@ impl Error {
         Self::Stopped("the script took too long and was stopped; nothing was done");
     pub(super) const SCRIPT_TOO_LARGE: Self =
         Self::Stopped("the script took too much memory and was stopped; nothing was done");
+    pub(super) const TRANSACTION_TOO_LARGE: Self =
+        Self::Stopped("too many keys or bytes for one command or transaction: send several");
     pub(super) const SCRIPT_REPLY_TOO_LARGE: Self =
         Self::Stopped("the script's reply would be over 16 MiB; nothing was done");
 

@@ -2,7 +2,12 @@
 //! that stands for itself. They match bytes. A bracket that is not closed ends with the pattern.
 
 /// Whether all of `text` matches.
-pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
+pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+    matches_while(pattern, text, || true)
+}
+
+/// Like [`matches()`], but calls `may_continue` each time it backtracks, and finds no match once that returns false.
+pub(super) fn matches_while(mut pattern: &[u8], mut text: &[u8], mut may_continue: impl FnMut() -> bool) -> bool {
     // Where to go on when the rest does not match: behind the last star, one byte further.
     let mut star = None;
     loop {
@@ -17,7 +22,7 @@ pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
             continue;
         }
         match star {
-            Some((rest, [_, after @ ..])) => {
+            Some((rest, [_, after @ ..])) if may_continue() => {
                 star = Some((rest, after));
                 (pattern, text) = (rest, after);
             }

@@ -1,7 +1,7 @@
 //! `EVAL` and its relatives: scripts in Lua.
 //!
 //! 1. The scripts of one node that name the same keys [take turns](super::key_locks).
-//! 2. An [interpreter] runs it in a [sandbox], with [bounds](limits) on its instructions, memory and time.
+//! 2. An [interpreter] runs the script in a sandbox, with [limits] on its instructions, memory and time.
 //! 3. Its [commands](calls) read and write the transaction of the call, as those of `EXEC` do. So a script is atomic, and
 //!    only what it wrote goes to the other nodes. If what it read has changed by then, it runs again.
 //! 4. If it fails, what it wrote before stays, as in Redis. If it was stopped, nothing was done.
@@ -25,18 +25,23 @@ use super::{
     views::Stop,
 };
 
+mod api;
 mod bits;
 mod cache;
 mod calls;
 mod convert;
+mod host;
 mod interpreter;
 mod json;
 pub(super) mod limits;
+mod location;
 mod numbers;
 mod patterns;
 mod random;
-mod sandbox;
 mod strings;
+
+/// The longest script, in bytes.
+const SCRIPT_BYTES_MAX: usize = 256 * 1024;
 
 /// What the scripts of a node share.
 pub(super) struct Scripts {
@@ -73,6 +78,7 @@ struct Script<'a> {
     code: &'a [u8],
     keys: Args<'a>,
     args: Args<'a>,
+    random_seed: u64,
 }
 
 /// `EVAL` and `EVAL_RO`
@@ -99,8 +105,8 @@ fn find(call: &Call<'_>, digest: Digest) -> Option<Arc<[u8]>> {
 /// `SCRIPT LOAD`
 pub(super) fn load(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let (code, _) = first_line(args[2])?;
-    interpreter::check(code).map_err(|error| refusal(&error))?;
     let digest = Digest::of(args[2]);
+    with_interpreter(call, |_, interpreter| interpreter.compile(digest, code).map(drop))?;
     call.redis.scripts.remembered.remember(call.transaction.scope(), digest, args[2]);
     call.reply().bytes(digest.to_string().as_bytes());
     Ok(())
@@ -127,8 +133,11 @@ pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// The keys that a call names, and the other arguments.
+/// The keys that a call names, and the other arguments. `SCRIPT LOAD` has neither.
 pub(super) fn split<'a>(args: Args<'a>) -> Result<(Args<'a>, Args<'a>), Error> {
+    if args[0].eq_ignore_ascii_case(b"script") {
+        return Ok((&[], &[]));
+    }
     let count = integer::argument(args[2])?;
     let count = usize::try_from(count).map_err(|_| Error::invalid("Number of keys can't be negative".to_owned()))?;
     let too_many = || Error::invalid("Number of keys can't be greater than number of args".to_owned());
@@ -146,33 +155,47 @@ fn run(
     call.transaction.now_ms()?;
     let (code, is_readonly) = first_line(text)?;
     let is_readonly = is_readonly || words[0].to_ascii_lowercase().ends_with(b"_ro");
-    let script = Script { digest, code, keys, args };
+    let script = Script { digest, code, keys, args, random_seed: call.redis.app.env.random_u64() };
     let (database, format) = (call.transaction.database, (call.session.version, call.reply_bytes_max()));
-    let scope = call.transaction.scope();
-    let redis = call.redis;
-    let mut interpreter = match redis.scripts.interpreters.take(scope) {
-        Some(interpreter) => {
-            interpreter.limits().renew(call.deadline);
-            interpreter
-        }
-        None => Interpreter::new(Limits::new(call.deadline), call.value_bytes_max(), call.reply_bytes_max())
-            .map_err(|error| refusal(&error))?,
-    };
-    let limits = interpreter.limits().clone();
-    let reply = interpreter.run(&Commands::new(call, &limits, is_readonly), &script, format);
-    // The script may have selected another one.
+    call.transaction.script_deadline = Some(limits::last_moment(call.deadline));
+    let reply =
+        with_interpreter(call, |call, interpreter| interpreter.run(&Commands::new(call, is_readonly), &script, format));
+    call.transaction.script_deadline = None;
+    // The script may have selected another database.
     call.transaction.database = database;
     call.session.database = database;
-    if let Some(stop) = limits.take_stop() {
+    call.out.extend(reply?);
+    Ok(())
+}
+
+/// Runs `work` in the tenant's interpreter, under the limits of one run.
+fn with_interpreter<'a, T>(
+    call: &mut Call<'a>,
+    work: impl FnOnce(&mut Call<'a>, &mut Interpreter) -> mlua::Result<T>,
+) -> Result<T, Stop> {
+    let (interpreters, scope) = (&call.redis.scripts.interpreters, call.transaction.scope());
+    let mut interpreter = match interpreters.take(scope) {
+        Some(interpreter) => interpreter,
+        None => {
+            Interpreter::new(Limits::new(call.deadline, call.value_bytes_max())).map_err(|error| refusal(&error))?
+        }
+    };
+    interpreter.limits().renew(call.deadline);
+    let result = work(call, &mut interpreter);
+    if let Some(stop) = interpreter.limits().take_stop() {
         return Err(stop);
     }
-    redis.scripts.interpreters.put(scope, interpreter);
-    call.out.extend(reply.map_err(|error| refusal(&error))?);
-    Ok(())
+    if matches!(result, Ok(_) | Err(mlua::Error::SyntaxError { .. })) {
+        interpreters.put(scope, interpreter);
+    }
+    Ok(result.map_err(|error| refusal(&error))?)
 }
 
 /// A first line like `#!lua flags=no-writes` says how to run the script. Returns the code, and whether it may only read.
 fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
+    if text.len() > SCRIPT_BYTES_MAX {
+        return Err(Error::invalid("a script has at most 256 KiB".to_owned()));
+    }
     if !text.starts_with(b"#!") {
         return Ok((text, false));
     }
@@ -206,7 +229,6 @@ fn refusal(error: &mlua::Error) -> Error {
         mlua::Error::SyntaxError { message, .. } => {
             Error::invalid(format!("Error compiling script (new function): {message}"))
         }
-        mlua::Error::RuntimeError(text) => Error::invalid(text.clone()),
         _ => Error::SCRIPT_TOO_LARGE,
     }
 }

@@ -23,6 +23,8 @@ use super::{
 };
 use crate::service::Service;
 
+mod limits;
+
 /// The most keys that a transaction reads and writes.
 const KEYS_MAX: usize = 10_000;
 /// What a write takes in the log beside its key, its value and its condition, rounded up.
@@ -38,21 +40,22 @@ pub(super) struct Entry {
 
 #[derive(Clone, Debug)]
 enum Content {
-    Stored(Stored),
+    /// The value in the view; none in a row, which does not keep it.
+    Stored(Option<Stored>),
     New(Arc<Value>),
 }
 
 impl Entry {
     pub(super) fn value(&self) -> &[u8] {
         match &self.content {
-            Content::Stored(stored) => stored.value(),
+            Content::Stored(stored) => stored.as_ref().map_or(&[], Stored::value),
             Content::New(value) => value.as_bytes(),
         }
     }
 
     fn of(stored: Stored) -> Self {
         let expires_at_ms = store::expires_at_ms(&stored);
-        Self { content: Content::Stored(stored), expires_at_ms }
+        Self { content: Content::Stored(Some(stored)), expires_at_ms }
     }
 }
 
@@ -88,6 +91,10 @@ pub(super) struct Transaction<'a> {
     sightings: Option<&'a Service>,
     /// The stores that have keys which must be unchanged for anything to be written.
     watched: Vec<Keyspace>,
+    /// When the script that runs now is stopped.
+    pub(super) script_deadline: Option<tokio::time::Instant>,
+    /// What was added to the rows since they were last measured.
+    added_bytes: usize,
     values: Rows,
     cache: Rows,
     listed_values: Listed,
@@ -104,6 +111,8 @@ impl<'a> Transaction<'a> {
             remembers,
             sightings: None,
             watched: Vec::new(),
+            script_deadline: None,
+            added_bytes: 0,
             values: Rows::new(),
             cache: Rows::new(),
             listed_values: Listed::default(),
@@ -135,6 +144,7 @@ impl<'a> Transaction<'a> {
     }
 
     fn permit_read(&self, key: &[u8]) -> Result<(), Error> {
+        self.check_deadline()?;
         if self.rights.may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
     }
 
@@ -154,7 +164,11 @@ impl<'a> Transaction<'a> {
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Stop> {
         self.permit_read(key.as_bytes())?;
         if let Some(row) = self.rows().get(key) {
-            return Ok(row.entry.clone());
+            let mut entry = row.entry.clone();
+            if let Some(Entry { content: Content::Stored(stored), .. }) = &mut entry {
+                *stored = self.views.get(self.database, self.scope, key)?;
+            }
+            return Ok(entry);
         }
         let stored = self.views.get(self.database, self.scope, key)?;
         let seen = Seen::of(stored.as_ref());
@@ -166,7 +180,9 @@ impl<'a> Transaction<'a> {
             service.note_sighting(self.scope, key);
         }
         if self.remembers {
-            self.rows().insert(key.clone(), Row { seen: Some(seen), entry: entry.clone(), is_changed: false });
+            self.count_added(key.as_bytes().len());
+            let entry = entry.as_ref().map(Entry::without_stored_value);
+            self.rows().insert(key.clone(), Row { seen: Some(seen), entry, is_changed: false });
         }
         Ok(entry)
     }
@@ -189,6 +205,7 @@ impl<'a> Transaction<'a> {
         if self.has_passed(expires_at_ms)? {
             return self.delete(&key).map(drop);
         }
+        self.count_added(key.as_bytes().len() + value.as_bytes().len());
         let entry = Some(Entry { content: Content::New(Arc::new(value)), expires_at_ms });
         let row = self.rows().entry(key).or_insert(Row { seen: None, entry: None, is_changed: false });
         row.entry = entry;

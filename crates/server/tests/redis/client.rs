@@ -10,7 +10,7 @@ use resp::{
     request,
 };
 
-use crate::harness::{PATIENCE, Server};
+use crate::harness::{PATIENCE, Server, wait_for};
 
 /// One connection.
 pub(crate) struct Redis<S = TcpStream> {
@@ -46,6 +46,14 @@ impl<S: Read + Write> Redis<S> {
         request::write(&mut bytes, args);
         self.send(&bytes);
         self.read().unwrap()
+    }
+
+    /// Runs a script until it meets its time limit, which any script can miss on a busy machine. `args` begins with the
+    /// number of keys.
+    pub(crate) fn eval(&mut self, script: &str, args: &[&str]) -> String {
+        let words = [&["EVAL", script], args].concat();
+        let is_late = |reply: &str| reply.starts_with("-ERR the script took too long") || reply.contains("try again");
+        wait_for(script, || Some(self.ask(&words)).filter(|reply| !is_late(reply)))
     }
 
     pub(crate) fn send(&mut self, bytes: &[u8]) {

@@ -11,6 +11,7 @@ mod clients;
 mod harness;
 mod load;
 mod rights;
+mod script_limits;
 mod scripts;
 mod stores;
 mod transcripts;

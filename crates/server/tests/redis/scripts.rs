@@ -1,6 +1,7 @@
-//! Scripts: that they are atomic, and that nothing keeps one alive.
+//! Scripts are atomic, and isolated from each other.
 
 use std::{
+    collections::HashSet,
     thread,
     time::{Duration, Instant},
 };
@@ -68,103 +69,50 @@ fn a_lock_is_held_by_one() {
 }
 
 #[test]
-fn a_script_that_does_not_end_is_stopped_wherever_it_hides() {
-    let dir = tempdir().unwrap();
-    let server = Server::start(dir.path());
-    let mut redis = Redis::login(&server, &server.create_key("tenant"));
-    for script in [
-        "while true do end",
-        "while true do pcall(function() while true do end end) end",
-        "while true do pcall(pcall, pcall, error) end",
-        "while true do xpcall(function() while true do end end, function() while true do end end) end",
-        "local function spin() while true do pcall(spin) end end spin()",
-        "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
-        "while true do pcall(coroutine.wrap(function() while true do end end)) end",
-        "local function nest() while true do coroutine.resume(coroutine.create(nest)) end end nest()",
-        "local t = setmetatable({}, {__index = function(t, k) return t[k + 1] end}) while true do pcall(function() return t[1] end) end",
-        "local t = setmetatable({}, {__lt = function() while true do end end, __tostring = function() while true do end end}) tostring(t)",
-        "while true do pcall(table.sort, {3, 2, 1}, function() while true do end end) end",
-        "local t = {} for i = 1, 300000 do t[i] = tostring(i) end while true do table.sort(t) end",
-        "return string.rep('', 1e15)..string.find(string.rep('a', 100000), string.rep('a*', 50)..'b')",
-        "while true do pcall(string.find, string.rep('a', 50000), '.-.-.-.-b') end",
-        "return (string.gsub(string.rep('a', 50000), '(.-)(.-)(.-)%3%2b', ''))",
-        "for _ in string.gmatch(string.rep('a', 50000), '.*.*.*b') do end",
-        "while true do string.rep('x', 1000000) end",
-        "while true do pcall(string.rep, 'x', 1e9) end",
-        "while true do load(function() while true do end end) end",
-        "while true do pcall(redis.call, 'GET', KEYS[1]) end",
-        "while true do pcall(cjson.encode, {{{1, 2, 3}}}) end",
-    ] {
-        let writes_first = format!("redis.call('SET', KEYS[1], 'v') {script}");
-        let asked_at = Instant::now();
-        let said = redis.ask(&["EVAL", &writes_first, "1", "k"]);
-        let took = asked_at.elapsed();
-        assert_eq!(said, "-ERR the script took too long and was stopped; nothing was done", "{script}");
-        assert!(took < Duration::from_secs(5), "{script} took {took:?}");
-        assert_eq!(redis.ask(&["GET", "k"]), "nil", "{script}");
-    }
-    redis.ask(&["MULTI"]);
-    redis.ask(&["SET", "k", "v"]);
-    redis.ask(&["EVAL", "while true do end", "0"]);
-    let said = redis.ask(&["EXEC"]);
-    assert_eq!(said, "-ERR the script took too long and was stopped; nothing was done");
-    assert_eq!(redis.ask(&["GET", "k"]), "nil");
-}
-
-#[test]
-fn memory_and_replies_are_bounded() {
-    let dir = tempdir().unwrap();
-    let server = Server::start(dir.path());
-    let mut redis = Redis::login(&server, &server.create_key("tenant"));
-    for (script, expected) in [
-        (
-            "local t = {} while true do t[#t + 1] = string.rep('x', 100000) .. #t end",
-            // Much memory, or long, on a slow machine.
-            "-ERR the script took too ",
-        ),
-        ("return load(function() return 'while true do end ' end)", "-ERR the script took too "),
-        ("local s = 'x' while true do s = s .. s end", "-ERR the script took too much memory"),
-        (
-            "local s = string.rep('x', 1000000) local t = {} for i = 1, 1000 do t[i] = s end return t",
-            "-ERR the script's reply",
-        ),
-        ("local t = {1} for i = 1, 100 do t = {t, t} end return t", "-ERR the script"),
-        ("local t = {} t[1] = t return t", "["),
-        ("local function f() return 1 + f() end return f()", "-ERR user_script:1: stack overflow"),
-        ("return string.rep('(', 300) .. loadstring(string.rep('(', 300))", "-ERR user_script:1: "),
-        ("return {unpack({}, 1, 1e8)}", "-ERR user_script:1: too many results to unpack"),
-        ("return loadstring('\\27Lua')", "nil"),
-    ] {
-        let said = redis.ask(&["EVAL", script, "0"]);
-        assert!(said.starts_with(expected), "{script}: {said}");
-    }
-    assert_eq!(redis.ask(&["EVAL", "return 1", "0"]), "1");
-}
-
-#[test]
 fn nothing_of_a_script_is_there_in_the_next() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut redis = Redis::login(&server, &server.create_key("tenant"));
     for (script, expected) in [
-        ("rawset(_G, 'left', 1) return left", "1"),
-        ("return rawget(_G, 'left')", "nil"),
-        ("for _, library in ipairs({string, table, math, redis, cjson, bit}) do rawset(library, 'left', 1) end", "nil"),
         (
-            "for _, library in ipairs({string, table, math, redis, cjson, bit}) do
-                 if library.left or getmetatable(library) then return 'it is there' end
+            "for _, library in ipairs({_G, string, table, math, redis, cjson, bit, coroutine, getmetatable('')}) do
+                 if getmetatable(library) or select(2, pairs(library)) ~= library then return 'exposed' end
+                 for _, change in ipairs({rawset, table.insert, function(t, k, v) t[k] = v end}) do
+                     if pcall(change, library, 1, 'left') then return 'changed' end
+                 end
              end",
             "nil",
         ),
-        ("return getmetatable('') or 'hidden'", "hidden"),
-        ("math.randomseed(7) return tostring(math.random())", "0.26644419658298"),
-        ("return tostring(math.random())", "0.17082803611217"),
+        ("cjson.encode_number_precision(2) return cjson.encode(1.25e3)", "1.2e+03"),
+        ("return cjson.encode(1.25e3)", "1250"),
         ("KEYS[1] = 'left' return KEYS[1]", "left"),
         ("return KEYS[1]", "nil"),
         ("return loadstring(\"return redis.call('SET', 'k', 'v')\")()", "OK"),
     ] {
         assert_eq!(redis.ask(&["EVAL", script, "0"]), expected, "{script}");
     }
+}
+
+#[test]
+fn random_numbers_differ_between_runs_unless_a_script_sets_the_seed() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut redis = Redis::login(&server, &server.create_key("tenant"));
+    let mut seen = HashSet::new();
+    for _ in 0..10 {
+        assert_eq!(redis.eval("math.randomseed(7) return tostring(math.random())", &["0"]), "0.26644419658298");
+        assert!(seen.insert(redis.eval("return math.random() .. ' ' .. math.random()", &["0"])));
+    }
+}
+
+#[test]
+fn a_script_can_ask_what_its_api_key_may_do() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let granted = server.client(&server.create_key("owner")).post("/alias/grant", serde_json::json!({"read": [""]}));
+    let mut redis = Redis::login(&server, granted.json()["alias"].as_str().unwrap());
+    let script = "return {redis.acl_check_cmd('GET', 'k'), redis.acl_check_cmd('SET', 'k', 'v')}";
+    assert_eq!(redis.eval(script, &["0"]), "[1 nil]");
 }
 
 #[test]

@@ -42,11 +42,8 @@ impl Command {
         let refused = |text: &str| Error::invalid(text.to_owned());
         let name =
             args.first().ok_or_else(|| refused("Please specify at least one argument for this redis lib call"))?;
-        let known = lookup(name).ok_or_else(|| refused("Unknown Redis command called from script"))?;
+        lookup(name).ok_or_else(|| refused("Unknown Redis command called from script"))?;
         let is_refused = |command: &Self| command.flags.split(' ').any(|flag| flag == "noscript");
-        if is_refused(known) {
-            return Err(refused("This Redis command is not allowed from script"));
-        }
         let command =
             Self::find(args).map_err(|_| refused("Wrong number of args calling Redis command from script"))?;
         if is_refused(command) { Err(refused("This Redis command is not allowed from script")) } else { Ok(command) }

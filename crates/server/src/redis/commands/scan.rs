@@ -21,7 +21,7 @@ pub(super) fn keys(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let (mut found, mut bytes, mut start) = (Vec::new(), 0, Some(PageStart::Offset(0)));
     while let Some(from) = start {
         let (keys, last) = call.transaction.keys(prefix, from, PAGE_KEYS)?;
-        let matching = keys.into_iter().filter(|key| glob::matches(pattern, key));
+        let matching = call.transaction.matching(pattern, keys)?.into_iter();
         found.extend(matching.inspect(|key| bytes += key.len()));
         if bytes > super::REPLY_BYTES_MAX {
             return Err(Error::REPLY_TOO_LARGE.into());
@@ -80,7 +80,7 @@ pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
         let wanted = count.saturating_sub(found.len()).clamp(COUNT_DEFAULT, PAGE_KEYS as usize) as u32;
         let (keys, last) = call.transaction.keys(prefix, start, wanted)?;
         looked_at += wanted as usize;
-        found.extend(keys.into_iter().filter(|key| has_type && glob::matches(pattern, key)));
+        found.extend(call.transaction.matching(pattern, keys)?.into_iter().filter(|_| has_type));
         let Some(last) = last else { break 0 };
         if found.len() >= count || looked_at >= LOOKS_MAX {
             break cursor_behind(call, prefix, last)?;

@@ -117,7 +117,7 @@ pub(super) static COMMANDS: &[Command] = &[
     row("eval_ro", -3, Reads, "noscript stale skip_monitor no_mandatory_keys movablekeys", NONE, Handler::Script(script::eval)),
     row("evalsha_ro", -3, Reads, "noscript stale skip_monitor no_mandatory_keys movablekeys", NONE, Handler::Script(script::eval_remembered)),
     row("script", -2, Nothing, "", NONE, run(client::no_subcommand)),
-    row("script|load", 3, Nothing, "noscript stale", NONE, run(script::load)),
+    row("script|load", 3, Nothing, "noscript stale", NONE, Handler::Script(script::load)),
     row("script|exists", -3, Nothing, "noscript", NONE, run(script::exist)),
     row("script|flush", -2, Nothing, "noscript", NONE, run(script::flush)),
 

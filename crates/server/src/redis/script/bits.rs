@@ -1,55 +1,54 @@
 //! The library `bit`: operations on integers of 32 bits.
 
-use mlua::{Error, Lua, Result, Table, Variadic};
+use mlua::MultiValue;
 
-use super::sandbox::offer;
+use super::host::{Arguments, Function, Result};
 
-/// What every number is taken modulo of.
-const MODULUS: f64 = 4_294_967_296.0;
+/// Adding 2^52 + 2^51 rounds a number to an integer, and leaves that integer in the low bits of the mantissa.
+const ROUNDING_BIAS: f64 = 6_755_399_441_055_744.0;
 
-/// What is done with two numbers.
-type Operation = fn(u32, u32) -> u32;
+pub(super) const FUNCTIONS: &[(&str, Function)] = &[
+    ("tobit", |args| signed(args, bits(args, 1)?)),
+    ("bnot", |args| signed(args, !bits(args, 1)?)),
+    ("bswap", |args| signed(args, bits(args, 1)?.swap_bytes())),
+    ("band", |args| fold(args, |a, b| a & b)),
+    ("bor", |args| fold(args, |a, b| a | b)),
+    ("bxor", |args| fold(args, |a, b| a ^ b)),
+    ("lshift", |args| shift(args, |number, distance| number << distance)),
+    ("rshift", |args| shift(args, |number, distance| number >> distance)),
+    ("arshift", |args| shift(args, |number, distance| (number.cast_signed() >> distance).cast_unsigned())),
+    ("rol", |args| shift(args, u32::rotate_left)),
+    ("ror", |args| shift(args, u32::rotate_right)),
+    ("tohex", to_hex),
+];
 
-/// The library.
-pub(super) fn library(lua: &Lua) -> Result<Table> {
-    let library = lua.create_table()?;
-    offer(lua, &library, "tobit", |_, number: f64| Ok(signed(bits(number))))?;
-    offer(lua, &library, "bnot", |_, number: f64| Ok(signed(!bits(number))))?;
-    offer(lua, &library, "bswap", |_, number: f64| Ok(signed(bits(number).swap_bytes())))?;
-    offer(lua, &library, "band", |_, numbers| fold(&numbers, |a, b| a & b))?;
-    offer(lua, &library, "bor", |_, numbers| fold(&numbers, |a, b| a | b))?;
-    offer(lua, &library, "bxor", |_, numbers| fold(&numbers, |a, b| a ^ b))?;
-    // Of the distance only the lowest five bits count.
-    let shifts: [(&str, Operation); 5] = [
-        ("lshift", u32::wrapping_shl),
-        ("rshift", u32::wrapping_shr),
-        ("arshift", |number, distance| number.cast_signed().wrapping_shr(distance).cast_unsigned()),
-        ("rol", u32::rotate_left),
-        ("ror", u32::rotate_right),
-    ];
-    for (name, shift) in shifts {
-        offer(lua, &library, name, move |_, (number, distance): (f64, f64)| {
-            Ok(signed(shift(bits(number), bits(distance) % u32::BITS)))
-        })?;
+fn bits(args: &Arguments<'_>, position: usize) -> Result<u32> {
+    Ok((args.number(position)? + ROUNDING_BIAS).to_bits() as u32)
+}
+
+fn signed(args: &Arguments<'_>, bits: u32) -> Result<MultiValue> {
+    args.results(bits.cast_signed())
+}
+
+/// Redis reads the further arguments from the last one backwards, which decides the position in an error.
+fn fold(args: &Arguments<'_>, join: fn(u32, u32) -> u32) -> Result<MultiValue> {
+    let mut joined = bits(args, 1)?;
+    for position in (2..=args.count).rev() {
+        // To parse a long string as a number takes milliseconds.
+        args.limits.check()?;
+        joined = join(joined, bits(args, position)?);
     }
-    offer(lua, &library, "tohex", |_, (number, digits): (f64, Option<f64>)| {
-        let digits = signed(bits(digits.unwrap_or(8.0)));
-        let width = digits.unsigned_abs().min(8) as usize;
-        let text = format!("{:08x}", bits(number))[8 - width..].to_owned();
-        Ok(if digits < 0 { text.to_uppercase() } else { text })
-    })?;
-    Ok(library)
+    signed(args, joined)
 }
 
-fn bits(number: f64) -> u32 {
-    number.round_ties_even().rem_euclid(MODULUS) as u32
+fn shift(args: &Arguments<'_>, shift: fn(u32, u32) -> u32) -> Result<MultiValue> {
+    signed(args, shift(bits(args, 1)?, bits(args, 2)? % u32::BITS))
 }
 
-fn signed(bits: u32) -> i32 {
-    bits.cast_signed()
-}
-
-fn fold(numbers: &Variadic<f64>, join: Operation) -> Result<i32> {
-    let joined = numbers.iter().copied().map(bits).reduce(join);
-    joined.map(signed).ok_or_else(|| Error::runtime("bad argument #1 (number expected, got no value)"))
+/// A negative number of digits asks for upper case.
+fn to_hex(args: &Arguments<'_>) -> Result<MultiValue> {
+    let text = format!("{:08x}", bits(args, 1)?);
+    let digits = if args.count < 2 { 8 } else { bits(args, 2)?.cast_signed() };
+    let text = &text[8 - digits.unsigned_abs().min(8) as usize..];
+    args.results(if digits < 0 { text.to_uppercase() } else { text.to_owned() })
 }

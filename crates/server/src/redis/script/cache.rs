@@ -87,6 +87,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_cache_is_bounded_in_bytes() {
+        let (scripts, text) = (Scripts::default(), vec![0; super::super::SCRIPT_BYTES_MAX]);
+        let digests: Vec<_> = (0..400_u32).map(|n| Digest::of(&n.to_le_bytes())).collect();
+        digests.iter().for_each(|digest| scripts.remember(ScopeId::ROOT, *digest, &text));
+        let kept: usize =
+            digests.iter().filter_map(|digest| scripts.get(ScopeId::ROOT, *digest)).map(|text| text.len()).sum();
+        assert!((BYTES_MAX / 2..=BYTES_MAX).contains(&(kept as u64)), "{kept}");
+    }
+
+    #[test]
     fn a_hash_is_read_as_it_is_written() {
         let digest = Digest::of(b"return 1");
         assert_eq!(digest.to_string(), "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");

@@ -1,14 +1,18 @@
-//! `redis.pcall`, on which `redis.call` is built: a script's commands run on its transaction.
+//! `redis.call` and its relatives, which run on the script's transaction.
 
 use std::{
     cell::{Cell, RefCell},
     mem,
 };
 
-use mlua::{Lua, MultiValue, Value};
+use mlua::{MultiValue, Value};
 use resp::reply::Version;
 
-use super::{convert, limits::Limits, numbers, sandbox::Raised};
+use super::{
+    api, convert,
+    host::{Arguments, Failure, Result},
+    numbers,
+};
 use crate::redis::{
     commands::{Args, Call, Command},
     errors::Error,
@@ -18,39 +22,29 @@ use crate::redis::{
 /// Digits that tell every number apart.
 const DIGITS: usize = 17;
 
+type Function = fn(&Commands<'_, '_>, &Arguments<'_>) -> Result<MultiValue>;
+
+pub(super) const FUNCTIONS: [(&str, Function); 4] =
+    [("acl_check_cmd", check_rights), ("call", call), ("pcall", protected_call), ("setresp", set_version)];
+
 /// Runs the commands of one script.
 pub(super) struct Commands<'c, 'a> {
     call: RefCell<&'c mut Call<'a>>,
-    limits: &'c Limits,
     is_readonly: bool,
     /// The version of the protocol whose replies the script wants to see.
     version: Cell<Version>,
 }
 
 impl<'c, 'a> Commands<'c, 'a> {
-    pub(super) fn new(call: &'c mut Call<'a>, limits: &'c Limits, is_readonly: bool) -> Self {
-        Self { call: RefCell::new(call), limits, is_readonly, version: Cell::new(Version::Resp2) }
+    pub(super) fn new(call: &'c mut Call<'a>, is_readonly: bool) -> Self {
+        Self { call: RefCell::new(call), is_readonly, version: Cell::new(Version::Resp2) }
     }
 
-    /// Carries out a command and returns its reply. An error is a table with the field `err`.
-    ///
-    /// # Errors
-    /// When the script was stopped.
-    pub(super) fn run(&self, lua: &Lua, words: &MultiValue) -> mlua::Result<Value> {
-        self.limits.check()?;
-        let words = words.iter().map(argument).collect::<Result<Vec<_>, _>>();
-        let reply = words.map_err(Stop::Error).and_then(|words| {
-            let args: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
-            self.execute(&args)
-        });
-        match reply {
-            Ok(reply) => convert::to_lua(lua, &mut &reply[..]),
-            Err(Stop::Error(error @ Error::Invalid(..))) => convert::table(lua, "err", error.to_text()),
-            Err(stop) => Err(self.limits.halt(stop)),
-        }
+    pub(super) fn version(&self) -> Version {
+        self.version.get()
     }
 
-    fn execute(&self, args: Args<'_>) -> Result<Vec<u8>, Stop> {
+    fn execute(&self, args: Args<'_>) -> std::result::Result<Vec<u8>, Stop> {
         let command = Command::find_for_script(args)?;
         let mut call = self.call.borrow_mut();
         if command.writes() && self.is_readonly {
@@ -63,30 +57,67 @@ impl<'c, 'a> Commands<'c, 'a> {
         let reply = mem::replace(call.out, before);
         done.map(|()| reply)
     }
+}
 
-    /// `redis.setresp`
-    ///
-    /// # Errors
-    /// When there is no such version.
-    pub(super) fn set_version(&self, version: f64) -> mlua::Result<()> {
-        self.version.set(match version {
-            2.0 => Version::Resp2,
-            3.0 => Version::Resp3,
-            _ => return Err(mlua::Error::external(Raised("ERR RESP version must be 2 or 3.".to_owned()))),
-        });
-        Ok(())
-    }
+/// `redis.call`
+fn call(commands: &Commands<'_, '_>, args: &Arguments<'_>) -> Result<MultiValue> {
+    args.limits.outside_lua(|| match with_words(args, |words| commands.execute(words))? {
+        Ok(reply) => args.results(convert::to_lua(args.lua, &mut &reply[..])?),
+        Err(Stop::Error(error @ Error::Invalid(..))) => Err(Failure::Redis(error.to_text().into())),
+        Err(stop) => Err(args.limits.halt(stop).into()),
+    })
+}
 
-    pub(super) fn version(&self) -> Version {
-        self.version.get()
+/// `redis.pcall`, which returns an error instead of raising it.
+fn protected_call(commands: &Commands<'_, '_>, args: &Arguments<'_>) -> Result<MultiValue> {
+    match call(commands, args) {
+        Err(Failure::Redis(text)) => args.results(convert::table(args.lua, "err", mlua::String::wrap(text))?),
+        result => result,
     }
 }
 
-fn argument(value: &Value) -> Result<Vec<u8>, Error> {
-    match value {
-        Value::String(text) => Ok(text.as_bytes().to_vec()),
-        Value::Integer(number) => Ok(number.to_string().into_bytes()),
-        Value::Number(number) => Ok(numbers::general(*number, DIGITS).into_bytes()),
-        _ => Err(Error::invalid("Lua redis lib command arguments must be strings or integers".to_owned())),
+/// `redis.acl_check_cmd`: whether the API key's rights cover the keys that a command names.
+fn check_rights(commands: &Commands<'_, '_>, args: &Arguments<'_>) -> Result<MultiValue> {
+    let rights = commands.call.borrow().transaction.rights();
+    let check = |words: Args<'_>| Command::find(words).map(|command| command.check_rights(words, rights).is_ok());
+    let is_allowed = with_words(args, check)?;
+    args.results(is_allowed.map_err(|_| Failure::redis("Invalid command passed to redis.acl_check_cmd()"))?)
+}
+
+/// `redis.setresp`
+fn set_version(commands: &Commands<'_, '_>, args: &Arguments<'_>) -> Result<MultiValue> {
+    if args.count != 1 {
+        return Err(Failure::redis("redis.setresp() requires one argument."));
     }
+    commands.version.set(match api::flag(args)? {
+        2 => Version::Resp2,
+        3 => Version::Resp3,
+        _ => return Err(Failure::redis("RESP version must be 2 or 3.")),
+    });
+    args.results(())
+}
+
+/// Copies the arguments out of Lua, as the words of a command. One long string can be passed thousands of times, so the
+/// copy is limited.
+fn with_words<T>(args: &Arguments<'_>, work: impl FnOnce(Args<'_>) -> T) -> Result<T> {
+    if args.count == 0 {
+        return Err(Failure::redis("Please specify at least one argument for this redis lib call"));
+    }
+    let (mut words, mut bytes) = (Vec::with_capacity(args.count), 0);
+    for position in 1..=args.count {
+        let word = match args.value(position)? {
+            Value::String(text) => {
+                let text = text.as_bytes();
+                bytes += text.len();
+                args.limits.check_buffer(bytes)?;
+                text.to_vec()
+            }
+            // Redis 7.0 writes 1e17 with an exponent, which no command takes as an integer. Later versions do not.
+            Value::Integer(number) => number.to_string().into_bytes(),
+            Value::Number(number) => numbers::general(number, DIGITS).into_bytes(),
+            _ => return Err(Failure::redis("Lua redis lib command arguments must be strings or integers")),
+        };
+        words.push(word);
+    }
+    Ok(work(&words.iter().map(Vec::as_slice).collect::<Vec<_>>()))
 }

@@ -3,7 +3,7 @@
 use mlua::{Error, IntoLua, Lua, Result, Table, Value};
 use resp::reply::{Version, Writer};
 
-use super::{limits::Limits, numbers};
+use super::{cache::Digest, host::c_string, limits::Limits, location::SCRIPT_CHUNK, numbers};
 use crate::redis::errors::Error as ServerError;
 
 /// How deeply a reply may be nested. Clients refuse what is much deeper.
@@ -70,14 +70,6 @@ fn unreadable() -> Error {
     Error::runtime("a reply that scripts cannot read")
 }
 
-/// A value as text.
-pub(super) fn text(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.to_string_lossy(),
-        value => value.to_string().unwrap_or_else(|_| value.type_name().to_owned()),
-    }
-}
-
 /// Writes what a script returns.
 pub(super) struct Replier<'a> {
     pub(super) reply: Vec<u8>,
@@ -94,20 +86,24 @@ impl Replier<'_> {
         Writer::new(&mut self.reply, self.version)
     }
 
+    /// Stops the script unless the reply may grow by `bytes`.
+    fn reserve(&self, bytes: usize) -> Result<()> {
+        if self.reply.len() + bytes > self.bytes_max {
+            return Err(self.limits.halt(ServerError::SCRIPT_REPLY_TOO_LARGE.into()));
+        }
+        self.limits.check()
+    }
+
     /// Writes a value.
     ///
     /// # Errors
-    /// When the reply becomes too large, which stops the script.
+    /// When the reply becomes too large or takes too long, which stops the script.
     pub(super) fn write(&mut self, value: &Value, depth: usize) -> Result<()> {
-        self.limits.check()?;
-        if self.reply.len() > self.bytes_max {
-            return Err(self.limits.halt(ServerError::SCRIPT_REPLY_TOO_LARGE.into()));
-        }
+        self.reserve(0)?;
         match value {
-            Value::String(text) => self.writer().bytes(&text.as_bytes()),
+            Value::String(text) => self.bytes(&text.as_bytes())?,
             Value::Integer(number) => self.writer().integer(*number),
-            // As in C, a fraction is cut off.
-            Value::Number(number) => self.writer().integer(*number as i64),
+            Value::Number(number) => self.writer().integer(numbers::to_long(*number)),
             Value::Boolean(value) if self.has_booleans => self.writer().boolean(*value),
             Value::Boolean(true) => self.writer().integer(1),
             Value::Table(_) if depth == DEPTH_MAX => self.writer().whole_error("ERR reached lua stack limit"),
@@ -117,15 +113,56 @@ impl Replier<'_> {
         Ok(())
     }
 
+    /// Writes the error with which a script has failed at `line`.
+    pub(super) fn write_failure(&mut self, error: &Value, digest: Digest, line: usize) -> Result<()> {
+        let text = match error {
+            Value::String(text) => [b"ERR ", c_string(&text.as_bytes())].concat(),
+            Value::Table(table) => match table.raw_get("err")? {
+                Value::String(text) => c_string(&text.as_bytes()).to_vec(),
+                _ => b"ERR unknown error".to_vec(),
+            },
+            error => format!("ERR {}", error.to_string()?).into_bytes(),
+        };
+        self.line(b'-', &[text, format!(" script: {digest}, on {SCRIPT_CHUNK}:{line}.").into_bytes()].concat())
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) -> Result<()> {
+        self.reserve(bytes.len())?;
+        self.writer().bytes(bytes);
+        Ok(())
+    }
+
+    /// Writes a reply of one line. Unlike [`Writer`], this takes any bytes.
+    fn line(&mut self, kind: u8, text: &[u8]) -> Result<()> {
+        self.reserve(text.len())?;
+        self.reply.push(kind);
+        self.reply.extend(on_one_line(text).chain(*b"\r\n"));
+        Ok(())
+    }
+
     /// A table with a field that names a type is of that type. All others are arrays.
     fn write_table(&mut self, table: &Table, depth: usize) -> Result<()> {
         let field = |name: &str| table.raw_get::<Value>(name);
-        if let text @ Value::String(_) = field("err")? {
-            self.writer().whole_error(self::text(&text));
-        } else if let text @ Value::String(_) = field("ok")? {
-            self.writer().simple(self::text(&text));
+        if let Value::String(text) = field("err")? {
+            let text = text.as_bytes();
+            let mut text = c_string(&text);
+            while let [rest @ .., b'\r' | b'\n'] = text {
+                text = rest;
+            }
+            self.line(b'-', text)?;
+        } else if let Value::String(text) = field("ok")? {
+            self.line(b'+', c_string(&text.as_bytes()))?;
         } else if let Some(number) = numbers::of(&field("double")?) {
             self.writer().double(number);
+        } else if let Value::String(digits) = field("big_number")? {
+            match self.version {
+                Version::Resp2 => self.bytes(&on_one_line(&digits.as_bytes()).collect::<Vec<_>>())?,
+                Version::Resp3 => self.line(b'(', &digits.as_bytes())?,
+            }
+        } else if let Value::Table(parts) = field("verbatim_string")?
+            && let (Value::String(format), Value::String(text)) = (parts.raw_get("format")?, parts.raw_get("string")?)
+        {
+            self.write_verbatim(c_string(&format.as_bytes()), &text.as_bytes())?;
         } else if let Value::Table(map) = field("map")? {
             self.writer().map(map.pairs::<Value, Value>().count());
             for pair in map.pairs() {
@@ -138,24 +175,32 @@ impl Replier<'_> {
             for pair in set.pairs::<Value, Value>() {
                 self.write(&pair?.0, depth + 1)?;
             }
-        } else if let Value::String(digits) = field("big_number")? {
-            let digits = digits.to_string_lossy();
-            self.writer().big_number(digits.trim_matches(|digit: char| !digit.is_ascii_digit() && digit != '-'));
-        } else if let Value::Table(parts) = field("verbatim_string")? {
-            self.writer().verbatim(&self::text(&parts.raw_get("string")?));
         } else {
             self.write_array(table, depth)?;
         }
         Ok(())
     }
 
-    /// An array ends where the first value is missing.
-    fn write_array(&mut self, table: &Table, depth: usize) -> Result<()> {
-        let length = (1..).take_while(|index| table.raw_get(*index).is_ok_and(|value: Value| !value.is_nil())).count();
-        self.writer().array(length);
-        for index in 1..=length {
-            self.write(&table.raw_get(index)?, depth + 1)?;
+    /// The format is cut or padded to three bytes.
+    fn write_verbatim(&mut self, format: &[u8], text: &[u8]) -> Result<()> {
+        if self.version == Version::Resp2 {
+            return self.bytes(text);
         }
+        self.reserve(text.len())?;
+        self.line(b'=', (VERBATIM.len() + text.len()).to_string().as_bytes())?;
+        self.reply.extend(format.iter().chain(b"   ").take(3).chain(b":").chain(text).chain(b"\r\n"));
         Ok(())
     }
+
+    /// An array ends where the first value is missing.
+    fn write_array(&mut self, table: &Table, depth: usize) -> Result<()> {
+        let length = table.sequence_values::<Value>().count();
+        self.writer().array(length);
+        table.sequence_values().try_for_each(|value| self.write(&value?, depth + 1))
+    }
+}
+
+/// The text with spaces for its line breaks, which would end a reply.
+fn on_one_line(text: &[u8]) -> impl Iterator<Item = u8> {
+    text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte })
 }

@@ -1,9 +1,9 @@
 //! Runs scripts.
 //!
-//! 1. To make an interpreter takes longer than most scripts run. So it is kept, for the next script of the same tenant.
-//! 2. Each run has globals of its own, and can change nothing else: see `sandbox.lua`.
+//! 1. Creating an interpreter takes longer than most scripts run. So it is kept for the tenant's next script.
+//! 2. `sandbox.lua` builds the globals. They are read-only, so a script leaves nothing behind for the next one.
 //! 3. The script's commands go through [`Commands`].
-//! 4. What it returns becomes the reply, and so does its error. If it was [stopped](super::limits), there is none, and the
+//! 4. Its result or its error becomes the reply. A script that was [stopped](super::limits) has no reply, and its
 //!    interpreter is not used again.
 
 use std::{
@@ -11,35 +11,43 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
 
-use mlua::{ChunkMode, Error, Function, Lua, LuaOptions, StdLib, Table, Value};
+use mlua::{
+    ChunkMode, DebugEvent, Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, String as Text, Table,
+    Value, VmState,
+};
 use resp::reply::Version;
 use state::ids::ScopeId;
 
 use super::{
-    Script,
+    Script, api, bits,
     cache::Digest,
-    calls::Commands,
+    calls::{self, Commands},
     convert::Replier,
-    limits::{Limits, bound_memory},
-    random::Random,
-    sandbox::{self, SCRIPT_NAME, raised},
+    host, json,
+    limits::{INSTRUCTIONS_PER_CHECK, Limits},
+    location::{CallSite, SANDBOX_CHUNK, SCRIPT_CHUNK},
+    random::{self, Random},
+    strings,
 };
-use crate::redis::errors::Error as ServerError;
+use crate::redis::{REDIS_VERSION, errors::Error as ServerError};
 
 const SANDBOX: &[u8] = include_bytes!("sandbox.lua");
-/// Its bytecode.
+/// The bytecode of `SANDBOX`.
 static COMPILED_SANDBOX: OnceLock<Vec<u8>> = OnceLock::new();
-/// The longest script, in bytes. Nothing stops Lua while it compiles.
-pub(super) const SCRIPT_BYTES_MAX: usize = 256 * 1024;
 
-/// How many interpreters wait for the next script, those of all tenants together.
+/// How many idle interpreters a node keeps, for all tenants together.
 const KEPT_MAX: usize = 32;
-/// An interpreter that has more memory in use, in bytes, is not kept.
+/// An interpreter that uses more memory is not kept.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// How many compiled scripts an interpreter keeps.
 const COMPILED_MAX: usize = 32;
 
-/// The interpreters that wait for a script. The one that was used last comes last.
+/// Lua 5.1 does not collect garbage when an allocation fails. So a collection starts as soon as the heap has grown to this
+/// percentage of its live size, and works so fast that it ends almost at once.
+const GARBAGE_PERCENT: i32 = 150;
+const STEP_PERCENT: i32 = 10_000;
+
+/// The idle interpreters, from the least to the most recently used.
 #[derive(Default)]
 pub(super) struct Interpreters(Mutex<Vec<(ScopeId, Interpreter)>>);
 
@@ -59,8 +67,8 @@ impl Interpreters {
         let mut kept = self.kept();
         let oldest = (kept.len() == KEPT_MAX).then(|| kept.remove(0));
         kept.push((scope, interpreter));
+        // Freeing an interpreter is slow, so the lock is released first.
         drop(kept);
-        // Which takes a while.
         drop(oldest);
     }
 
@@ -69,41 +77,61 @@ impl Interpreters {
     }
 }
 
-/// An interpreter of Lua with what scripts see.
+/// A Lua interpreter with the globals that scripts see.
 pub(super) struct Interpreter {
     lua: Lua,
-    /// The function of `sandbox.lua` that runs a script.
+    /// The functions of `sandbox.lua` that compile and run a script.
+    compiler: Function,
     runner: Function,
     compiled: HashMap<Digest, Function>,
     limits: Arc<Limits>,
-    random: Arc<Random>,
 }
 
 impl Interpreter {
-    /// A new one. No text of JSON that its scripts make has more than `json_bytes_max`.
+    /// Creates an interpreter.
     ///
     /// # Errors
     /// When there is no memory left.
-    pub(super) fn new(limits: Limits, value_bytes_max: usize, json_bytes_max: usize) -> mlua::Result<Self> {
+    pub(super) fn new(limits: Limits) -> Result<Self> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
-        bound_memory(&lua, value_bytes_max)?;
-        let (limits, random) = (Arc::new(limits), Arc::new(Random::default()));
+        let (limits, call_site) = (Arc::new(limits), Arc::new(CallSite::default()));
         // There is no garbage yet.
         lua.gc_stop();
-        let host = sandbox::host(&lua, &limits, &random, json_bytes_max)?;
-        let runner = compiled_sandbox(&lua)?.call(host)?;
+        let (compiler, runner) = compiled_sandbox(&lua)?.call(host_table(&lua, &limits, &call_site)?)?;
         lua.gc_restart();
-        let own = limits.clone();
-        lua.set_global_hook(Limits::triggers(), move |_, event| own.look(event))?;
-        Ok(Self { lua, runner, compiled: HashMap::new(), limits, random })
+        lua.gc_inc(GARBAGE_PERCENT, STEP_PERCENT, 0);
+        set_hook(&lua, limits.clone(), call_site)?;
+        Ok(Self { lua, compiler, runner, compiled: HashMap::new(), limits })
     }
 
-    /// What its run has left.
-    pub(super) fn limits(&self) -> &Arc<Limits> {
+    /// The limits of the current run.
+    pub(super) fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// Runs the script, and returns its reply, which has at most `bytes_max`.
+    /// Compiles a script, or finds it compiled.
+    ///
+    /// # Errors
+    /// When it has a syntax error, or was stopped.
+    pub(super) fn compile(&mut self, digest: Digest, code: &[u8]) -> Result<Function> {
+        if let Some(compiled) = self.compiled.get(&digest) {
+            return Ok(compiled.clone());
+        }
+        self.limits.limit_heap(&self.lua, 0)?;
+        let (compiled, problem): (Option<Function>, Option<Text>) =
+            self.compiler.call((Text::wrap(code), SCRIPT_CHUNK))?;
+        let compiled = compiled.ok_or_else(|| Error::SyntaxError {
+            message: problem.map(|problem| problem.to_string_lossy()).unwrap_or_default(),
+            incomplete_input: false,
+        })?;
+        if self.compiled.len() == COMPILED_MAX {
+            self.compiled.clear();
+        }
+        self.compiled.insert(digest, compiled.clone());
+        Ok(compiled)
+    }
+
+    /// Runs the script and returns its reply, which has at most `bytes_max`.
     ///
     /// # Errors
     /// When it cannot be compiled, or was stopped.
@@ -112,70 +140,104 @@ impl Interpreter {
         commands: &Commands<'_, '_>,
         script: &Script<'_>,
         (version, bytes_max): (Version, usize),
-    ) -> mlua::Result<Vec<u8>> {
-        let compiled = self.compile(script)?;
-        self.random.seed(0);
-        let Self { lua, runner, limits, .. } = self;
-        lua.scope(|scope| {
-            let redis = lua.create_table()?;
-            redis.raw_set("pcall", scope.create_function(|lua, words| commands.run(lua, &words))?)?;
-            redis.raw_set("call", scope.create_function(|lua, words| raised(commands.run(lua, &words)?))?)?;
-            redis.raw_set("setresp", scope.create_function(|_, version| commands.set_version(version))?)?;
-            let (keys, args) = (texts(lua, script.keys)?, texts(lua, script.args)?);
-            let digest = script.digest.to_string();
-            let (is_done, value): (bool, Value) = runner.call((compiled, digest, keys, args, redis))?;
-            let has_booleans = commands.version() == Version::Resp3;
-            let mut replier = Replier { reply: Vec::new(), bytes_max, limits, version, has_booleans };
-            if !is_done && !value.is_table() {
-                // There was no memory left even to say so.
-                return Err(limits.halt(ServerError::SCRIPT_TOO_LARGE.into()));
+    ) -> Result<Vec<u8>> {
+        let compiled = self.compile(script.digest, script.code)?;
+        let (lua, limits) = (&self.lua, &*self.limits);
+        lua.set_app_data(Random::new(script.random_seed));
+        let (keys, args) = limits.outside_lua(|| self.keys_and_args(script))?;
+        let (is_done, value): (bool, Value) = lua.scope(|scope| {
+            let functions = lua.create_table()?;
+            for (name, function) in calls::FUNCTIONS {
+                let call =
+                    move |lua: &Lua, packed| host::call(lua, limits, name, packed, &|args| function(commands, args));
+                functions.raw_set(name, scope.create_function(call)?)?;
             }
-            replier.write(&value, 0)?;
-            Ok(replier.reply)
-        })
+            let outcome = self.runner.call((compiled, keys, args, functions));
+            // The heap can be full now, and the rest only reads it.
+            lua.set_memory_limit(0)?;
+            outcome
+        })?;
+        let has_booleans = commands.version() == Version::Resp3;
+        let mut replier = Replier { reply: Vec::new(), bytes_max, limits, version, has_booleans };
+        limits.outside_lua(|| match value {
+            value if is_done => replier.write(&value, 0),
+            Value::Table(failure) => replier.write_failure(&failure.raw_get(1)?, script.digest, failure.raw_get(2)?),
+            // Lua calls no error handler when it is out of memory.
+            _ => Err(limits.halt(ServerError::SCRIPT_TOO_LARGE.into())),
+        })?;
+        Ok(replier.reply)
     }
 
-    fn compile(&mut self, script: &Script<'_>) -> mlua::Result<Function> {
-        if let Some(compiled) = self.compiled.get(&script.digest) {
-            return Ok(compiled.clone());
+    /// Creates `KEYS` and `ARGV`. The size of a request bounds them, so they do not count against the script's memory.
+    fn keys_and_args(&self, script: &Script<'_>) -> Result<(Table, Table)> {
+        self.lua.set_memory_limit(0)?;
+        let bytes_before = self.lua.used_memory();
+        let tables = (self.sequence(script.keys)?, self.sequence(script.args)?);
+        // Twice their size, because the collector lets garbage grow in proportion to the live heap.
+        let bytes = 2 * self.lua.used_memory().saturating_sub(bytes_before);
+        self.limits.limit_heap(&self.lua, bytes)?;
+        Ok(tables)
+    }
+
+    fn sequence(&self, texts: &[&[u8]]) -> Result<Table> {
+        let table = self.lua.create_table_with_capacity(texts.len(), 0)?;
+        for (index, text) in texts.iter().enumerate() {
+            self.limits.check()?;
+            table.raw_set(index + 1, Text::wrap(text))?;
         }
-        let compiled = compile(&self.lua, script.code, &format!("@{SCRIPT_NAME}"))?;
-        if self.compiled.len() == COMPILED_MAX {
-            self.compiled.clear();
-        }
-        self.compiled.insert(script.digest, compiled.clone());
-        Ok(compiled)
+        Ok(table)
     }
 }
 
-fn compiled_sandbox(lua: &Lua) -> mlua::Result<Function> {
+/// The functions and constants on which `sandbox.lua` builds.
+fn host_table(lua: &Lua, limits: &Arc<Limits>, call_site: &Arc<CallSite>) -> Result<Table> {
+    let table = lua.create_table()?;
+    for (name, functions) in [
+        ("bit", bits::FUNCTIONS),
+        ("cjson", json::FUNCTIONS),
+        ("math", random::FUNCTIONS),
+        ("redis", api::FUNCTIONS),
+        ("string", strings::FUNCTIONS),
+    ] {
+        table.set(name, host::library(lua, limits, functions)?)?;
+    }
+    table.set("null", Value::NULL)?;
+    table.set("redis_version", REDIS_VERSION)?;
+    table.set("redis_version_number", api::version_number())?;
+    let (site, own) = (call_site.clone(), limits.clone());
+    let relocate =
+        move |lua: &Lua, error| site.relocate(lua, error).map_err(|_| own.halt(ServerError::SCRIPT_TOO_LARGE.into()));
+    table.set("relocate", lua.create_function(relocate)?)?;
+    let site = call_site.clone();
+    let handle_error = move |lua: &Lua, error| {
+        let line = Value::Number(site.failed_line(lua) as f64);
+        lua.create_sequence_from([site.relocate(lua, error)?, line])
+    };
+    table.set("handle_error", lua.create_function(handle_error)?)?;
+    Ok(table)
+}
+
+/// Sets the hook that enforces the limits. Coroutines inherit it.
+fn set_hook(lua: &Lua, limits: Arc<Limits>, call_site: Arc<CallSite>) -> Result<()> {
+    let triggers = HookTriggers::new().on_calls().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
+    lua.set_global_hook(triggers, move |lua, event| {
+        if event.event() == DebugEvent::Count {
+            limits.check_in_hook(lua, INSTRUCTIONS_PER_CHECK)?;
+        } else if event.current_line().is_some() {
+            call_site.record(lua, event);
+        } else {
+            // A C function is called, in which no instructions are counted.
+            limits.check_in_hook(lua, 0)?;
+        }
+        Ok(VmState::Continue)
+    })
+}
+
+fn compiled_sandbox(lua: &Lua) -> Result<Function> {
     let Some(bytecode) = COMPILED_SANDBOX.get() else {
-        let compiled = compile(lua, SANDBOX, "=sandbox")?;
+        let compiled = lua.load(SANDBOX).set_name(SANDBOX_CHUNK).set_mode(ChunkMode::Text).into_function()?;
         COMPILED_SANDBOX.get_or_init(|| compiled.dump(false));
         return Ok(compiled);
     };
     lua.load(&bytecode[..]).set_mode(ChunkMode::Binary).into_function()
-}
-
-fn texts(lua: &Lua, texts: &[&[u8]]) -> mlua::Result<Table> {
-    let texts = texts.iter().map(|text| lua.create_string(text));
-    lua.create_sequence_from(texts.collect::<mlua::Result<Vec<_>>>()?)
-}
-
-/// Checks that a script can be compiled.
-pub(super) fn check(code: &[u8]) -> mlua::Result<()> {
-    let lua = Lua::new_with(StdLib::NONE, LuaOptions::default())?;
-    compile(&lua, code, &format!("@{SCRIPT_NAME}")).map(drop)
-}
-
-/// Compiles what a client sends. That is never bytecode, which could do anything to the process.
-pub(super) fn compile(lua: &Lua, code: &[u8], name: &str) -> mlua::Result<Function> {
-    if code.len() > SCRIPT_BYTES_MAX {
-        return Err(Error::runtime("a script has at most 256 KiB"));
-    }
-    // Lua 5.1 forgets to keep the chunk's name while it compiles: CVE-2025-49844.
-    lua.gc_stop();
-    let compiled = lua.load(code).set_name(name).set_mode(ChunkMode::Text).into_function();
-    lua.gc_restart();
-    compiled
 }

@@ -1,210 +1,114 @@
-//! The library `cjson`: values of Lua as JSON, and back.
+//! The library `cjson`: its functions and settings.
+//!
+//! It is not built on a JSON library, because it must accept and produce what `cjson` in Redis does: strings of any bytes,
+//! numbers as C reads them, and the same error messages.
 
-use std::{fmt, sync::Arc};
+use mlua::{MultiValue, Value};
 
-use mlua::{Error, Lua, Result, String as Text, Table, Value};
-use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use super::host::{Arguments, Function, Result, c_string};
 
-use super::{limits::Limits, numbers, sandbox::offer};
+mod decode;
+mod encode;
+mod tokens;
 
-/// How deeply tables may be nested.
-const DEPTH_MAX: usize = 128;
-/// A table whose largest index is above this, and twice the number of its values, is no array.
-const SPARSE_LENGTH_MAX: usize = 10;
+/// The deepest nesting, whatever the settings say. Each level takes frames of the stack and two of the 8,000 values
+/// that mlua can hold.
+const DEPTH_MAX: usize = 1_000;
 
-/// Digits of a number.
-const DIGITS: usize = 14;
+pub(super) const FUNCTIONS: &[(&str, Function)] = &[
+    ("decode", decode::decode),
+    ("encode", encode::encode),
+    ("decode_invalid_numbers", |args| configure(args, &[DECODE_INVALID_NUMBERS])),
+    ("decode_max_depth", |args| configure(args, &[DECODE_MAX_DEPTH])),
+    ("encode_invalid_numbers", |args| configure(args, &[ENCODE_INVALID_NUMBERS])),
+    ("encode_keep_buffer", |args| configure(args, &[ENCODE_KEEP_BUFFER])),
+    ("encode_max_depth", |args| configure(args, &[ENCODE_MAX_DEPTH])),
+    ("encode_number_precision", |args| configure(args, &[ENCODE_NUMBER_PRECISION])),
+    ("encode_sparse_array", |args| configure(args, &[SPARSE_CONVERT, SPARSE_RATIO, SPARSE_SAFE])),
+];
 
-/// The library. No text of JSON that it makes is longer than `bytes_max`.
-pub(super) fn library(lua: &Lua, limits: &Arc<Limits>, bytes_max: usize) -> Result<Table> {
-    let library = lua.create_table()?;
-    library.set("null", Value::NULL)?;
-    let own = limits.clone();
-    offer(lua, &library, "encode", move |lua, value: Value| {
-        let mut encoder = Encoder { json: Vec::new(), bytes_max, limits: &own };
-        encoder.value(&value, 0)?;
-        lua.create_string(encoder.json)
-    })?;
-    let own = limits.clone();
-    offer(lua, &library, "decode", move |lua, text: Text| {
-        let text = text.as_bytes();
-        let mut deserializer = serde_json::Deserializer::from_slice(&text);
-        let value = Decoder { lua, limits: &own }.deserialize(&mut deserializer);
-        value.and_then(|value| deserializer.end().map(|()| value)).map_err(|error| Error::runtime(error.to_string()))
-    })?;
-    Ok(library)
-}
-
-struct Encoder<'a> {
-    json: Vec<u8>,
-    bytes_max: usize,
-    limits: &'a Limits,
-}
-
-impl Encoder<'_> {
-    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
-        self.limits.check()?;
-        if depth > DEPTH_MAX {
-            return Err(Error::runtime("Cannot serialise, excessive nesting"));
-        }
-        if self.json.len() > self.bytes_max {
-            return Err(Error::runtime("not enough memory"));
-        }
-        match value {
-            Value::Nil => self.json.extend_from_slice(b"null"),
-            value if *value == Value::NULL => self.json.extend_from_slice(b"null"),
-            Value::Boolean(value) => self.json.extend_from_slice(if *value { b"true" } else { b"false" }),
-            Value::Integer(_) | Value::Number(_) => self.number(value)?,
-            Value::String(text) => self.text(&text.as_bytes()),
-            Value::Table(table) => match array_length(table)? {
-                Some(length) => self.array(table, length, depth)?,
-                None => self.object(table, depth)?,
-            },
-            other => {
-                let kind = other.type_name();
-                return Err(Error::runtime(format!("Cannot serialise {kind}: type not supported")));
-            }
-        }
-        Ok(())
-    }
-
-    fn number(&mut self, number: &Value) -> Result<()> {
-        let number = numbers::of(number).filter(|number| number.is_finite());
-        let number = number.ok_or_else(|| Error::runtime("Cannot serialise number: must not be NaN or Inf"))?;
-        self.json.extend_from_slice(numbers::general(number, DIGITS).as_bytes());
-        Ok(())
-    }
-
-    fn text(&mut self, text: &[u8]) {
-        self.json.push(b'"');
-        for &byte in text {
-            match byte {
-                b'"' | b'\\' | b'/' => self.json.extend_from_slice(&[b'\\', byte]),
-                b'\x08' => self.json.extend_from_slice(b"\\b"),
-                b'\x0c' => self.json.extend_from_slice(b"\\f"),
-                b'\n' => self.json.extend_from_slice(b"\\n"),
-                b'\r' => self.json.extend_from_slice(b"\\r"),
-                b'\t' => self.json.extend_from_slice(b"\\t"),
-                0..0x20 | 0x7f => self.json.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
-                _ => self.json.push(byte),
-            }
-        }
-        self.json.push(b'"');
-    }
-
-    fn array(&mut self, table: &Table, length: usize, depth: usize) -> Result<()> {
-        self.json.push(b'[');
-        for index in 1..=length {
-            if index > 1 {
-                self.json.push(b',');
-            }
-            self.value(&table.raw_get(index)?, depth + 1)?;
-        }
-        self.json.push(b']');
-        Ok(())
-    }
-
-    fn object(&mut self, table: &Table, depth: usize) -> Result<()> {
-        self.json.push(b'{');
-        for (count, pair) in table.pairs::<Value, Value>().enumerate() {
-            let (key, value) = pair?;
-            if count > 0 {
-                self.json.push(b',');
-            }
-            match &key {
-                Value::String(key) => self.text(&key.as_bytes()),
-                Value::Integer(_) | Value::Number(_) => {
-                    self.json.push(b'"');
-                    self.number(&key)?;
-                    self.json.push(b'"');
-                }
-                _ => return Err(Error::runtime("Cannot serialise table: table key must be a number or string")),
-            }
-            self.json.push(b':');
-            self.value(&value, depth + 1)?;
-        }
-        self.json.push(b'}');
-        Ok(())
-    }
-}
-
-/// The length of a table that is an array: all its keys are positive integers.
-fn array_length(table: &Table) -> Result<Option<usize>> {
-    let (mut length, mut count) = (0, 0);
-    for pair in table.pairs::<Value, Value>() {
-        let index = numbers::of(&pair?.0).filter(|index| *index >= 1.0 && index.fract() == 0.0);
-        let Some(index) = index else { return Ok(None) };
-        length = length.max(index as usize);
-        count += 1;
-    }
-    if length > SPARSE_LENGTH_MAX && length > 2 * count {
-        return Err(Error::runtime("Cannot serialise table: excessively sparse array"));
-    }
-    Ok(Some(length).filter(|length| *length > 0))
-}
-
-/// Reads JSON right into Lua, whose memory is bounded.
+/// A setting of a `cjson` instance. The instance's state has its value at `index`, unless it is the default.
 #[derive(Clone, Copy)]
-struct Decoder<'a> {
-    lua: &'a Lua,
-    limits: &'a Limits,
+struct Setting {
+    index: u8,
+    default: i32,
+    range: Range,
 }
 
-impl<'de> DeserializeSeed<'de> for Decoder<'_> {
-    type Value = Value;
+#[derive(Clone, Copy)]
+enum Range {
+    /// The index of one of these words. False and true stand for the first two.
+    Words(&'static [&'static str]),
+    /// The least and the greatest value.
+    Integers(i32, i32),
+}
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> std::result::Result<Value, D::Error> {
-        self.limits.check().map_err(de::Error::custom)?;
-        deserializer.deserialize_any(self)
+const OFF: i32 = 0;
+const ON: i32 = 1;
+const SWITCH: Range = Range::Words(&["off", "on"]);
+
+const DECODE_INVALID_NUMBERS: Setting = Setting { index: 1, default: ON, range: SWITCH };
+const DECODE_MAX_DEPTH: Setting = Setting { index: 2, default: 1_000, range: Range::Integers(1, i32::MAX) };
+const ENCODE_INVALID_NUMBERS: Setting = Setting { index: 3, default: OFF, range: Range::Words(&["off", "on", "null"]) };
+/// Has no effect: no buffer outlives a call.
+const ENCODE_KEEP_BUFFER: Setting = Setting { index: 4, default: ON, range: SWITCH };
+const ENCODE_MAX_DEPTH: Setting = Setting { index: 5, default: 1_000, range: Range::Integers(1, i32::MAX) };
+const ENCODE_NUMBER_PRECISION: Setting = Setting { index: 6, default: 14, range: Range::Integers(1, 14) };
+/// An array is too sparse if its length exceeds both `SPARSE_SAFE` and `SPARSE_RATIO` times its number of values. It is then
+/// an error, or with `SPARSE_CONVERT` an object.
+const SPARSE_CONVERT: Setting = Setting { index: 7, default: OFF, range: SWITCH };
+const SPARSE_RATIO: Setting = Setting { index: 8, default: 2, range: Range::Integers(0, i32::MAX) };
+const SPARSE_SAFE: Setting = Setting { index: 9, default: 10, range: Range::Integers(0, i32::MAX) };
+
+impl Setting {
+    fn get(self, args: &Arguments<'_>) -> Result<i32> {
+        let value: Option<i32> = args.state.as_ref().expect("cjson has a state").raw_get(self.index)?;
+        Ok(value.unwrap_or(self.default))
+    }
+
+    fn get_depth(self, args: &Arguments<'_>) -> Result<usize> {
+        Ok(DEPTH_MAX.min(self.get(args)?.unsigned_abs() as usize))
+    }
+
+    /// Sets it to an argument, unless that is nil.
+    fn set(self, args: &Arguments<'_>, position: usize) -> Result<()> {
+        let value = match (args.value(position)?, self.range) {
+            (Value::Nil, _) => return Ok(()),
+            (Value::Boolean(is_on), Range::Words(_)) => i32::from(is_on),
+            (_, Range::Words(words)) => {
+                let text = args.string(position)?;
+                let text = text.as_bytes();
+                let index = words.iter().position(|word| word.as_bytes() == c_string(&text));
+                index.ok_or_else(|| args.invalid(position, [b"invalid option '", c_string(&text), b"'"].concat()))?
+                    as i32
+            }
+            (_, Range::Integers(min, max)) => match args.int(position)? {
+                value if (min..=max).contains(&value) => value,
+                // Redis names the first argument, whichever is wrong.
+                _ => return Err(args.invalid(1, format!("expected integer between {min} and {max}"))),
+            },
+        };
+        Ok(args.state.as_ref().expect("cjson has a state").raw_set(self.index, value)?)
     }
 }
 
-impl<'de> Visitor<'de> for Decoder<'_> {
-    type Value = Value;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a value")
+/// Sets the settings for which there is an argument, and returns all of them.
+fn configure(args: &Arguments<'_>, settings: &[Setting]) -> Result<MultiValue> {
+    if args.count > settings.len() {
+        return Err(args.invalid(settings.len() + 1, "found too many arguments"));
     }
-
-    fn visit_unit<E>(self) -> std::result::Result<Value, E> {
-        Ok(Value::NULL)
+    let mut values = MultiValue::new();
+    for (index, setting) in settings.iter().enumerate() {
+        setting.set(args, index + 1)?;
+        values.push_back(match (setting.get(args)?, setting.range) {
+            (value, Range::Integers(..)) => Value::Number(value.into()),
+            (value @ (OFF | ON), Range::Words(_)) => Value::Boolean(value == ON),
+            (value, Range::Words(words)) => Value::String(args.lua.create_string(words[value as usize])?),
+        });
     }
+    Ok(values)
+}
 
-    fn visit_bool<E>(self, value: bool) -> std::result::Result<Value, E> {
-        Ok(Value::Boolean(value))
-    }
-
-    fn visit_i64<E>(self, value: i64) -> std::result::Result<Value, E> {
-        Ok(Value::Number(value as f64))
-    }
-
-    fn visit_u64<E>(self, value: u64) -> std::result::Result<Value, E> {
-        Ok(Value::Number(value as f64))
-    }
-
-    fn visit_f64<E>(self, value: f64) -> std::result::Result<Value, E> {
-        Ok(Value::Number(value))
-    }
-
-    fn visit_str<E: de::Error>(self, value: &str) -> std::result::Result<Value, E> {
-        self.lua.create_string(value).map(Value::String).map_err(E::custom)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> std::result::Result<Value, A::Error> {
-        let table = self.lua.create_table().map_err(de::Error::custom)?;
-        let mut count = 0;
-        while let Some(element) = elements.next_element_seed(self)? {
-            count += 1;
-            table.raw_set(count, element).map_err(de::Error::custom)?;
-        }
-        Ok(Value::Table(table))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> std::result::Result<Value, A::Error> {
-        let table = self.lua.create_table().map_err(de::Error::custom)?;
-        while let Some(key) = entries.next_key_seed(self)? {
-            table.raw_set(key, entries.next_value_seed(self)?).map_err(de::Error::custom)?;
-        }
-        Ok(Value::Table(table))
-    }
+fn expect_one_argument(args: &Arguments<'_>) -> Result<()> {
+    if args.count == 1 { Ok(()) } else { Err(args.invalid(1, "expected 1 argument")) }
 }

@@ -1,102 +1,137 @@
-//! How long a script may run, and how it is stopped for good.
+//! The time and memory limits of a script.
 //!
-//! Lua stops a script with an error, which the script can catch. So whatever stops it is remembered here, and the error is
-//! raised again by everything that catches errors, and at the next look at the clock.
+//! Lua can stop a script only with an error, which the script can catch. So the reason is recorded here, and the hook raises
+//! the error again before every call of a C function. Only C functions catch errors or have effects.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use mlua::{Debug, DebugEvent, HookTriggers, Lua, VmState};
+use mlua::Lua;
 use tokio::time::Instant;
 
 use crate::redis::{errors::Error, views::Stop};
 
-/// How long one run of a script takes at most.
+/// The time that one run of a script may spend in Lua.
 const TIME_MAX: Duration = Duration::from_millis(250);
-/// What is left of the command's time for the store.
+/// The part of a command's time that is reserved for the commit.
 const STORE_TIME_MIN: Duration = Duration::from_millis(150);
-/// How many instructions of Lua one run takes at most.
+/// The number of Lua instructions in one run.
 const INSTRUCTIONS_MAX: u64 = 50_000_000;
-/// After so many instructions there is a look at the clock, and at each call of a function. One instruction may join two
-/// long strings.
-const INSTRUCTIONS_PER_LOOK: u32 = 200;
-/// The memory of one run in bytes, and how many times the largest value comes on top.
+/// The hook reads the clock after this many instructions. The number is small, because one instruction can copy or compare
+/// megabytes.
+pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 32;
+/// A script's memory is `MEMORY_BYTES_MIN` plus `MEMORY_VALUES` values of the largest size.
 const MEMORY_BYTES_MIN: usize = 16 << 20;
 const MEMORY_VALUES: usize = 4;
+/// Room for the arguments of a call: see [`Limits::limit_heap`].
+const STACK_RESERVE_BYTES: usize = 1 << 20;
 
-/// Garbage is collected when there is so much memory in use, compared with what was left after the last time.
-const GARBAGE_PERCENT: i32 = 150;
-/// How much faster than the script's own requests for memory the collector works.
-const STEP_PERCENT: i32 = 10_000;
-
-/// What the run of a script has left. An interpreter has one for all its runs, one after another.
-pub(super) struct Limits(Mutex<Run>);
+/// The limits of an interpreter's current run.
+pub(super) struct Limits {
+    /// The size of the Lua heap without `KEYS` and `ARGV`, and of each buffer that Rust fills for the script.
+    memory_bytes_max: usize,
+    run: Mutex<Run>,
+}
 
 struct Run {
+    /// When the script is stopped. Work outside Lua postpones it, up to `deadline`.
     until: Instant,
+    deadline: Instant,
     instructions: u64,
+    heap_bytes_max: usize,
     has_stopped: bool,
     stop: Option<Stop>,
 }
 
 impl Limits {
-    /// Those of a run that begins now. The command has to be answered by `deadline`.
-    pub(super) fn new(deadline: Instant) -> Self {
-        Self(Mutex::new(Run::until(deadline)))
+    /// The limits of a run that begins now, for a command that must be answered by `deadline`.
+    pub(super) fn new(deadline: Instant, value_bytes_max: usize) -> Self {
+        let memory_bytes_max = MEMORY_BYTES_MIN + MEMORY_VALUES * value_bytes_max;
+        Self { memory_bytes_max, run: Mutex::new(Run::new(deadline)) }
     }
 
     /// Begins another run.
     pub(super) fn renew(&self, deadline: Instant) {
-        *self.run() = Run::until(deadline);
+        *self.run() = Run::new(deadline);
     }
 
     fn run(&self) -> MutexGuard<'_, Run> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.run.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// When Lua looks at the clock, in coroutines too.
-    pub(super) fn triggers() -> HookTriggers {
-        HookTriggers::new().on_calls().every_nth_instruction(INSTRUCTIONS_PER_LOOK)
+    /// Limits the Lua heap to the script's memory plus `extra_bytes`.
+    ///
+    /// The hook enforces this limit. The allocator refuses only what exceeds twice as much, so a C function can always double
+    /// a stack. If the stack of a coroutine, or mlua's stack of references, failed to grow, Lua would exit the process.
+    pub(super) fn limit_heap(&self, lua: &Lua, extra_bytes: usize) -> mlua::Result<()> {
+        let bytes_max = self.memory_bytes_max + extra_bytes;
+        self.run().heap_bytes_max = bytes_max;
+        lua.set_memory_limit(2 * bytes_max + STACK_RESERVE_BYTES).map(drop)
     }
 
-    /// What Lua does then.
-    pub(super) fn look(&self, event: &Debug<'_>) -> mlua::Result<VmState> {
-        if event.event() == DebugEvent::Count {
-            self.run().instructions += u64::from(INSTRUCTIONS_PER_LOOK);
-        }
-        self.check()?;
-        Ok(VmState::Continue)
-    }
-
-    /// Whether the script may go on. What works for long without instructions of Lua asks again and again.
+    /// Checks that the script has time left. Every long loop in Rust must call this.
     ///
     /// # Errors
-    /// When it was stopped, now or before.
+    /// When the script was stopped, now or before.
     pub(super) fn check(&self) -> mlua::Result<()> {
-        let mut run = self.run();
-        if !run.has_stopped && run.instructions <= INSTRUCTIONS_MAX && Instant::now() < run.until {
-            return Ok(());
-        }
-        Err(run.halt(Error::SCRIPT_TOO_LONG.into()))
+        self.run().check()
     }
 
-    /// Stops the script for good.
+    /// The hook's check: counts executed instructions, and checks the heap and the time.
+    pub(super) fn check_in_hook(&self, lua: &Lua, instructions: u32) -> mlua::Result<()> {
+        let mut run = self.run();
+        run.instructions += u64::from(instructions);
+        if lua.used_memory() > run.heap_bytes_max {
+            return Err(run.halt(Error::SCRIPT_TOO_LARGE.into()));
+        }
+        run.check()
+    }
+
+    /// Stops the script unless a buffer outside the Lua heap may grow to `bytes`.
+    pub(super) fn check_buffer(&self, bytes: usize) -> mlua::Result<()> {
+        if bytes <= self.memory_bytes_max { Ok(()) } else { Err(self.halt(Error::SCRIPT_TOO_LARGE.into())) }
+    }
+
+    /// Runs a command or a conversion. Only the command's deadline limits such work, so that a script can handle as many
+    /// keys as a transaction.
+    pub(super) fn outside_lua<T>(&self, work: impl FnOnce() -> T) -> T {
+        let left = {
+            let mut run = self.run();
+            let left = run.until.saturating_duration_since(Instant::now());
+            run.until = run.deadline;
+            left
+        };
+        let result = work();
+        let mut run = self.run();
+        run.until = run.deadline.min(Instant::now() + left);
+        result
+    }
+
+    /// Stops the script for good. The first reason is kept.
     pub(super) fn halt(&self, stop: Stop) -> mlua::Error {
         self.run().halt(stop)
     }
 
-    /// What has stopped the script, if anything has.
+    /// The reason why the script was stopped, if it was.
     pub(super) fn take_stop(&self) -> Option<Stop> {
         self.run().stop.take()
     }
 }
 
 impl Run {
-    fn until(deadline: Instant) -> Self {
-        let until = (Instant::now() + TIME_MAX).min(last_moment(deadline));
-        Self { until, instructions: 0, has_stopped: false, stop: None }
+    fn new(deadline: Instant) -> Self {
+        let deadline = last_moment(deadline);
+        let until = deadline.min(Instant::now() + TIME_MAX);
+        Self { until, deadline, instructions: 0, heap_bytes_max: usize::MAX, has_stopped: false, stop: None }
+    }
+
+    fn check(&mut self) -> mlua::Result<()> {
+        if !self.has_stopped && self.instructions <= INSTRUCTIONS_MAX && Instant::now() < self.until {
+            return Ok(());
+        }
+        Err(self.halt(Error::SCRIPT_TOO_LONG.into()))
     }
 
     fn halt(&mut self, stop: Stop) -> mlua::Error {
@@ -106,13 +141,6 @@ impl Run {
         }
         mlua::Error::runtime("the script was stopped")
     }
-}
-
-/// Bounds the memory of an interpreter.
-pub(super) fn bound_memory(lua: &Lua, value_bytes_max: usize) -> mlua::Result<()> {
-    // Lua 5.1 does not collect garbage when memory is short. So it collects early, and all of it at once.
-    lua.gc_inc(GARBAGE_PERCENT, STEP_PERCENT, 0);
-    lua.set_memory_limit(MEMORY_BYTES_MIN + MEMORY_VALUES * value_bytes_max).map(drop)
 }
 
 /// When a script must have ended whose command has to be answered by `deadline`.

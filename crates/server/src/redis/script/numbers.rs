@@ -11,10 +11,23 @@ pub(super) fn of(value: &Value) -> Option<f64> {
     }
 }
 
+/// Converts a number to `long` as C does on x86-64: the fraction is cut off, and a number out of range becomes the least one.
+pub(super) fn to_long(number: f64) -> i64 {
+    if number.abs() < -(i64::MIN as f64) { number as i64 } else { i64::MIN }
+}
+
+/// Converts a number to `int` in the same way.
+pub(super) fn to_int(number: f64) -> i32 {
+    i32::try_from(to_long(number)).unwrap_or(i32::MIN)
+}
+
 /// A number as `%.17g` writes it, with any count of digits.
 pub(super) fn general(number: f64, digits: usize) -> String {
+    if number.is_nan() {
+        return if number.is_sign_negative() { "-nan" } else { "nan" }.to_owned();
+    }
     let scientific = format!("{number:.*e}", digits - 1);
-    let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific.to_lowercase() };
+    let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific };
     let exponent: i32 = exponent.parse().unwrap_or_default();
     let decimals = i32::try_from(digits).unwrap_or(i32::MAX) - 1 - exponent;
     match usize::try_from(decimals) {

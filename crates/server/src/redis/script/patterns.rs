@@ -1,55 +1,59 @@
-//! The patterns of Lua's `string.find`, as `lstrlib.c` of Lua 5.1 matches them, but with a bound on the time.
-//!
-//! A short pattern can take years, and while Lua's own function looks for a match, nothing stops it.
+//! Lua's patterns, with a limit on the time. A short pattern can take years to match, and nothing stops Lua's own matcher.
 
-use mlua::{Error, Result};
+use super::{
+    host::{Failure, Result, c_string},
+    limits::Limits,
+};
 
-/// As many as Lua takes.
+/// Lua's limit on the captures of a pattern.
 const CAPTURES_MAX: usize = 32;
-/// How deeply repetitions and captures may be nested, the stack being bounded.
+/// How deeply the matcher may recurse: once for each repetition, optional item and parenthesis.
 const DEPTH_MAX: usize = 200;
-/// Steps between two calls of `check`.
-const STEPS_PER_CHECK: u32 = 4_096;
+/// Bytes of the pattern or the text that are examined between two checks of the time limit.
+const STEPS_PER_CHECK: usize = 4_096;
 
-/// What a pair of parentheses has found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A part of the text, by its offsets.
+#[derive(Clone, Copy)]
+pub(super) struct Span {
+    pub(super) start: usize,
+    pub(super) end: usize,
+}
+
+/// What a pair of parentheses has matched.
+#[derive(Clone, Copy)]
 pub(super) enum Capture {
-    /// It is not closed yet.
+    /// The closing parenthesis has not been reached.
     Open {
         start: usize,
     },
-    Text {
-        start: usize,
-        end: usize,
-    },
-    /// `()`, which finds a place.
-    Place(usize),
+    Text(Span),
+    /// `()`, which captures an offset.
+    Position(usize),
 }
 
 /// Looks for a pattern in a text.
 pub(super) struct Matcher<'a> {
     text: &'a [u8],
     pattern: &'a [u8],
-    pub(super) captures: Vec<Capture>,
+    captures: Vec<Capture>,
     depth: usize,
-    steps: u32,
-    /// Fails when there is no time left.
-    check: &'a dyn Fn() -> Result<()>,
+    steps: usize,
+    limits: &'a Limits,
 }
 
 impl<'a> Matcher<'a> {
-    pub(super) fn new(text: &'a [u8], pattern: &'a [u8], check: &'a dyn Fn() -> Result<()>) -> Self {
-        Self { text, pattern, captures: Vec::new(), depth: 0, steps: 0, check }
+    /// In Lua 5.1, a pattern ends at its first zero byte.
+    pub(super) fn new(text: &'a [u8], pattern: &'a [u8], limits: &'a Limits) -> Self {
+        Self { text, pattern: c_string(pattern), captures: Vec::new(), depth: 0, steps: 0, limits }
     }
 
-    /// The first match from `from` on: where it begins and ends. Where `anchors`, a `^` at the pattern's beginning admits a
-    /// match at `from` only.
-    pub(super) fn find(&mut self, from: usize, anchors: bool) -> Result<Option<(usize, usize)>> {
+    /// The first match from the offset `from` on. With `anchors`, a pattern that begins with `^` matches at `from` only.
+    pub(super) fn find(&mut self, from: usize, anchors: bool) -> Result<Option<Span>> {
         let is_anchored = anchors && self.pattern.first() == Some(&b'^');
         for start in from..=self.text.len() {
             self.captures.clear();
             if let Some(end) = self.matches(start, usize::from(is_anchored))? {
-                return Ok(Some((start, end)));
+                return Ok(Some(Span { start, end }));
             }
             if is_anchored {
                 break;
@@ -58,15 +62,34 @@ impl<'a> Matcher<'a> {
         Ok(None)
     }
 
-    fn step(&mut self) -> Result<()> {
-        self.steps += 1;
-        if self.steps.is_multiple_of(STEPS_PER_CHECK) { (self.check)() } else { Ok(()) }
+    pub(super) fn text(&self, span: Span) -> &'a [u8] {
+        &self.text[span.start..span.end]
+    }
+
+    pub(super) fn capture_count(&self) -> usize {
+        self.captures.len()
+    }
+
+    /// A capture of the match `found`. If the pattern has none, the whole match counts as the first.
+    pub(super) fn capture_at(&self, index: usize, found: Span) -> Result<Capture> {
+        let capture = self.captures.get(index).copied().or((index == 0).then_some(Capture::Text(found)));
+        capture.ok_or_else(|| Failure::library("invalid capture index"))
+    }
+
+    /// Counts work, and checks the time limit when enough has been done.
+    pub(super) fn charge(&mut self, steps: usize) -> Result<()> {
+        self.steps += steps;
+        if self.steps >= STEPS_PER_CHECK {
+            self.steps = 0;
+            self.limits.check()?;
+        }
+        Ok(())
     }
 
     /// Where a match of the pattern from `at` on ends that begins at `start`.
     fn matches(&mut self, start: usize, at: usize) -> Result<Option<usize>> {
         if self.depth == DEPTH_MAX {
-            return Err(Error::runtime("pattern too complex"));
+            return Err(Failure::library("pattern too complex"));
         }
         self.depth += 1;
         let end = self.match_items(start, at);
@@ -76,11 +99,11 @@ impl<'a> Matcher<'a> {
 
     fn match_items(&mut self, mut start: usize, mut at: usize) -> Result<Option<usize>> {
         loop {
-            self.step()?;
+            self.charge(1)?;
             let next = self.pattern.get(at + 1).copied();
             match self.pattern.get(at) {
                 None => return Ok(Some(start)),
-                Some(b'(') if next == Some(b')') => return self.capture(Capture::Place(start), start, at + 2),
+                Some(b'(') if next == Some(b')') => return self.capture(Capture::Position(start), start, at + 2),
                 Some(b'(') => return self.capture(Capture::Open { start }, start, at + 1),
                 Some(b')') => return self.close_capture(start, at + 1),
                 Some(b'$') if next.is_none() => return Ok((start == self.text.len()).then_some(start)),
@@ -102,7 +125,7 @@ impl<'a> Matcher<'a> {
                 Some(_) => {}
             }
             let after = self.class_end(at)?;
-            let is_match = self.is_single_match(start, at, after);
+            let is_match = self.is_single_match(start, at, after)?;
             match self.pattern.get(after) {
                 Some(b'?') => {
                     if is_match && let Some(end) = self.matches(start + 1, after + 1)? {
@@ -121,8 +144,7 @@ impl<'a> Matcher<'a> {
 
     fn match_most(&mut self, start: usize, at: usize, after: usize) -> Result<Option<usize>> {
         let mut end = start;
-        while self.is_single_match(end, at, after) {
-            self.step()?;
+        while self.is_single_match(end, at, after)? {
             end += 1;
         }
         for end in (start..=end).rev() {
@@ -138,7 +160,7 @@ impl<'a> Matcher<'a> {
             if let Some(end) = self.matches(start, after + 1)? {
                 return Ok(Some(end));
             }
-            if !self.is_single_match(start, at, after) {
+            if !self.is_single_match(start, at, after)? {
                 return Ok(None);
             }
             start += 1;
@@ -147,7 +169,7 @@ impl<'a> Matcher<'a> {
 
     fn capture(&mut self, capture: Capture, start: usize, at: usize) -> Result<Option<usize>> {
         if self.captures.len() == CAPTURES_MAX {
-            return Err(Error::runtime("too many captures"));
+            return Err(Failure::library("too many captures"));
         }
         self.captures.push(capture);
         let end = self.matches(start, at)?;
@@ -159,10 +181,10 @@ impl<'a> Matcher<'a> {
 
     fn close_capture(&mut self, end: usize, at: usize) -> Result<Option<usize>> {
         let open = self.captures.iter().rposition(|capture| matches!(capture, Capture::Open { .. }));
-        let index = open.ok_or_else(|| Error::runtime("invalid pattern capture"))?;
+        let index = open.ok_or_else(|| Failure::library("invalid pattern capture"))?;
         let before = self.captures[index];
         if let Capture::Open { start } = before {
-            self.captures[index] = Capture::Text { start, end };
+            self.captures[index] = Capture::Text(Span { start, end });
         }
         let matched = self.matches(end, at)?;
         if matched.is_none() {
@@ -174,24 +196,26 @@ impl<'a> Matcher<'a> {
     /// `%1`: the text of a capture once more.
     fn match_again(&mut self, start: usize, digit: Option<u8>) -> Result<Option<usize>> {
         let index = usize::from(digit.unwrap_or(b'0')).wrapping_sub(usize::from(b'1'));
-        let Some(Capture::Text { start: from, end }) = self.captures.get(index) else {
-            return Err(Error::runtime("invalid capture index"));
+        let text = match self.captures.get(index) {
+            Some(Capture::Text(span)) => self.text(*span),
+            Some(Capture::Position(_)) => return Ok(None),
+            Some(Capture::Open { .. }) | None => return Err(Failure::library("invalid capture index")),
         };
-        let text = &self.text[*from..*end];
+        self.charge(text.len())?;
         Ok(self.text[start..].starts_with(text).then_some(start + text.len()))
     }
 
     /// `%b()`
     fn match_balance(&mut self, start: usize, at: usize) -> Result<Option<usize>> {
         let (Some(&open), Some(&close)) = (self.pattern.get(at), self.pattern.get(at + 1)) else {
-            return Err(Error::runtime("unbalanced pattern"));
+            return Err(Failure::library("unbalanced pattern"));
         };
         if self.text.get(start) != Some(&open) {
             return Ok(None);
         }
         let mut depth = 1;
         for end in start + 1..self.text.len() {
-            self.step()?;
+            self.charge(1)?;
             if self.text[end] == close {
                 depth -= 1;
                 if depth == 0 {
@@ -207,26 +231,27 @@ impl<'a> Matcher<'a> {
     /// `%f[set]`: where the set begins to hold. Returns where the pattern goes on.
     fn match_frontier(&mut self, start: usize, at: usize) -> Result<Option<usize>> {
         if self.pattern.get(at) != Some(&b'[') {
-            return Err(Error::runtime("missing '[' after '%f' in pattern"));
+            return Err(Failure::library("missing '[' after '%f' in pattern"));
         }
         let after = self.class_end(at)?;
+        self.charge(after - at)?;
         let before = start.checked_sub(1).map_or(0, |before| self.text[before]);
         let here = self.text.get(start).copied().unwrap_or(0);
         let set = &self.pattern[at + 1..after - 1];
         Ok((!is_in_set(before, set) && is_in_set(here, set)).then_some(after))
     }
 
-    /// Behind the single character, class or set at `at`.
+    /// The offset after the single character, class or set at `at`.
     fn class_end(&self, at: usize) -> Result<usize> {
         match self.pattern[at] {
-            b'%' if at + 1 == self.pattern.len() => Err(Error::runtime("malformed pattern (ends with '%')")),
+            b'%' if at + 1 == self.pattern.len() => Err(Failure::library("malformed pattern (ends with '%')")),
             b'%' => Ok(at + 2),
             b'[' => {
                 let mut end = at + 1 + usize::from(self.pattern.get(at + 1) == Some(&b'^'));
                 // A bracket that comes first belongs to the set.
                 loop {
                     end += match self.pattern.get(end) {
-                        None => return Err(Error::runtime("malformed pattern (missing ']')")),
+                        None => return Err(Failure::library("malformed pattern (missing ']')")),
                         Some(b'%') => 2,
                         Some(_) => 1,
                     };
@@ -239,14 +264,15 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    fn is_single_match(&self, start: usize, at: usize, after: usize) -> bool {
-        let Some(&byte) = self.text.get(start) else { return false };
-        match self.pattern[at] {
+    fn is_single_match(&mut self, start: usize, at: usize, after: usize) -> Result<bool> {
+        self.charge(after - at)?;
+        let Some(&byte) = self.text.get(start) else { return Ok(false) };
+        Ok(match self.pattern[at] {
             b'.' => true,
             b'%' => is_in_class(byte, self.pattern[at + 1]),
             b'[' => is_in_set(byte, &self.pattern[at + 1..after - 1]),
             single => single == byte,
-        }
+        })
     }
 }
 
@@ -260,6 +286,8 @@ fn is_in_set(byte: u8, set: &[u8]) -> bool {
                 set = rest;
                 is_in_class(byte, *class)
             }
+            // A range has taken the `%` that escaped this one. Lua then applies it to the closing bracket.
+            [b'%'] => return (byte == b']') != is_negated,
             [low, b'-', high, rest @ ..] => {
                 set = rest;
                 (*low..=*high).contains(&byte)

@@ -1,257 +1,404 @@
--- What scripts see. This runs once in each interpreter, and returns the function that runs a script.
+-- The globals that scripts see. This chunk runs once in each interpreter, and returns the functions that compile and run a
+-- script. `host` has the functions that are written in Rust.
 --
--- `host` has the functions that Rust gives. A function of Lua that catches errors is replaced by one that asks
--- `host.caught` afterwards, which ends a script that was stopped. One that can work for long without a look at the
--- clock is replaced by one that cannot. What is kept here in locals no script can change.
+-- Lua's own functions are used wherever possible. One is replaced only if it
+--
+-- - can run for long in C, where the hook cannot stop it,
+-- - catches errors, whose location must be corrected (see location.rs), or
+-- - bypasses metatables, on which the read-only tables depend.
+--
+-- A replacement passes invalid arguments on to the original, which raises the usual error. The originals are kept under
+-- their own names, because Lua takes the name in that error from the variable.
 
 local host = ...
-local assert, error, getmetatable, ipairs, next, pairs = assert, error, getmetatable, ipairs, next, pairs
-local pcall, rawequal, rawget, rawset = pcall, rawequal, rawget, rawset
-local select, setfenv, setmetatable = select, setfenv, setmetatable
-local tonumber, tostring, type, unpack, xpcall = tonumber, tostring, type, unpack, xpcall
-local concat, sort = table.concat, table.sort
-local rep, sub = string.rep, string.sub
-local resume, count_memory = coroutine.resume, collectgarbage
-local caught, expand, load_text, random, search = host.caught, host.expand, host.load, host.random, host.search
+local relocate = host.relocate
 
--- Errors
+local collectgarbage, error, getmetatable, load, loadstring = collectgarbage, error, getmetatable, load, loadstring
+local next, pairs, pcall, rawget, rawset, select = next, pairs, pcall, rawget, rawset, select
+local setfenv, setmetatable, tonumber, tostring, type = setfenv, setmetatable, tonumber, tostring, type
+local unpack, xpcall = unpack, xpcall
+local concat, insert, remove, sort = table.concat, table.insert, table.remove, table.sort
+local gmatch, match, rep, sub = string.gmatch, string.match, string.rep, string.sub
+local modf, resume = math.modf, coroutine.resume
 
-local function protected_call(called, ...)
-  return caught(pcall(called, ...))
-end
-
--- Lua would call the handler inside the hook that stops a script, where nothing stops the handler.
-local function handle(handler, done, ...)
-  if done then return true, ... end
-  return false, handler(...)
-end
-
-local function protected_call_with_handler(called, handler)
-  return handle(handler, protected_call(called))
-end
-
-function coroutine.resume(...)
-  return caught(resume(...))
-end
-
--- Code that is made at run time. `load` takes a function that returns one piece after the other.
-
--- The globals of the script that runs.
-local environment
-
-local function with_globals(loaded, problem)
-  if loaded then setfenv(loaded, environment) end
-  return loaded, problem
-end
-
-local function load(next_piece, name)
-  local pieces, count = {}, 0
-  while true do
-    local piece = next_piece()
-    if piece == nil or piece == "" then break end
-    count = count + 1
-    pieces[count] = piece
-  end
-  return with_globals(load_text(concat(pieces), name or "=(load)"))
-end
-
-local function load_string(text, name)
-  return with_globals(load_text(text, name or text))
-end
-
--- Strings
-
-string.dump, string.gfind = nil, nil
-string.find, string.match = host.find, host.match
-
-function string.rep(text, times)
-  return text == "" and "" or rep(text, times)
-end
-
-function string.gmatch(text, pattern)
-  local from = 1
-  local function advance(first, last, ...)
-    if not first then return nil end
-    from = last < first and first + 1 or last + 1
-    return ...
-  end
-  return function()
-    return advance(search(text, pattern, from, false))
-  end
-end
-
-function string.gsub(text, pattern, with, count_max)
-  local kind = type(with)
-  if kind == "number" then
-    with, kind = tostring(with), "string"
-  elseif kind ~= "string" and kind ~= "table" and kind ~= "function" then
-    error("bad argument #3 to 'gsub' (string/function/table expected)", 2)
-  end
-  text = text .. ""
-  local is_anchored = sub(pattern, 1, 1) == "^"
-  local parts, count, from = {}, 0, 1
-
-  local function replace(first, last, ...)
-    if not first then return false end
-    local found, new = sub(text, first, last), nil
-    if kind == "string" then
-      new = expand(with, found, ...)
-    elseif kind == "table" then
-      new = with[(...)]
-    else
-      new = with(...)
-    end
-    if not new then
-      new = found
-    elseif type(new) ~= "string" and type(new) ~= "number" then
-      error("invalid replacement value (a " .. type(new) .. ")", 3)
-    end
-    -- After an empty match, the next character stays as it is.
-    local rest = last < first and sub(text, first, first) or ""
-    parts[3 * count + 1], parts[3 * count + 2], parts[3 * count + 3] = sub(text, from, first - 1), new, rest
-    count = count + 1
-    from = last < first and first + 1 or last + 1
-    return from <= #text + 1 and not is_anchored
-  end
-
-  while (not count_max or count < count_max) and replace(search(text, pattern, from, true)) do end
-  parts[3 * count + 1] = sub(text, from)
-  return concat(parts), count
-end
-
--- Tables
-
--- A comparison in Lua can be stopped.
-local function is_less(a, b)
-  return a < b
-end
-
-function table.sort(list, compare)
-  return sort(list, compare or is_less)
-end
-
-local VALUES_MAX = 8000
-
-local function checked_unpack(list, first, last)
-  first, last = first or 1, last or #list
-  -- Lua counts them in an integer that can overflow: CVE-2025-46817.
-  if last < first then return end
-  if not (last - first < VALUES_MAX) then error("too many results to unpack", 2) end
-  return unpack(list, first, last)
-end
-
--- Numbers. Chance is the same in each run of a script, as in Redis.
-
-function math.random(low, high)
-  local chance = random()
-  if not low then return chance end
-  if not high then low, high = 1, low end
-  if low > high then error("bad argument to 'random' (interval is empty)", 2) end
-  return math.floor(chance * (high - low + 1)) + low
-end
-
-math.randomseed = host.seed_random
-
--- Redis
-
-local redis = {
-  sha1hex = host.sha1hex,
-  LOG_DEBUG = 0,
-  LOG_VERBOSE = 1,
-  LOG_NOTICE = 2,
-  LOG_WARNING = 3,
-  REDIS_VERSION = host.redis_version,
-  REDIS_VERSION_NUM = host.redis_version_number,
-}
-
-function redis.log() end
-
-function redis.replicate_commands()
-  return true
-end
-
-function redis.status_reply(text)
-  if type(text) ~= "string" then return { err = "ERR wrong number or type of arguments" } end
-  return { ok = text }
-end
-
--- The first word is the error's code. A text of one word gets one.
-function redis.error_reply(text)
-  if type(text) ~= "string" then return { err = "ERR wrong number or type of arguments" } end
-  if sub(text, 1, 1) == "-" then text = sub(text, 2) end
-  return { err = host.find(text, " ", 1, true) and text or "ERR " .. text }
-end
-
--- Globals. Each run has its own, and can change nothing else, so that nothing of it is there in the next.
-
-getmetatable("").__metatable = false
-
-local function refuse_change()
-  error("Attempt to modify a readonly table", 2)
-end
-
-local function refuse_unknown(_, name)
-  error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
-end
-
-local function readonly(offered)
-  return setmetatable({}, { __index = offered, __newindex = refuse_change, __metatable = false })
-end
-
-local functions = {
+local globals = {
   _VERSION = _VERSION,
   assert = assert,
-  collectgarbage = function(what)
-    return what == "count" and count_memory("count") or 0
-  end,
   error = error,
+  gcinfo = gcinfo,
   getmetatable = getmetatable,
   ipairs = ipairs,
-  load = load,
-  loadstring = load_string,
-  next = next,
-  pairs = pairs,
-  pcall = protected_call,
   rawequal = rawequal,
-  rawget = rawget,
-  rawset = rawset,
   select = select,
   setmetatable = setmetatable,
   tonumber = tonumber,
   tostring = tostring,
   type = type,
-  unpack = checked_unpack,
-  xpcall = protected_call_with_handler,
-}
-local libraries = {
-  bit = host.bit,
-  cjson = host.cjson,
-  coroutine = coroutine,
-  math = math,
-  string = string,
-  table = table,
 }
 
-local globals = _G
-for name in next, globals do
-  globals[name] = nil
+-- Arguments
+
+local function is_text(value)
+  local kind = type(value)
+  return kind == "string" or kind == "number"
 end
 
--- `commands` has the functions of `redis` that belong to this run.
-return function(script, digest, keys, args, commands)
-  environment = {}
-  local offered = { _G = environment, KEYS = keys, ARGV = args }
-  for name, value in next, functions do
-    offered[name] = value
-  end
-  for name, library in next, libraries do
-    offered[name] = readonly(library)
-  end
-  offered.redis = readonly(setmetatable(commands, { __index = redis }))
-  setmetatable(offered, { __index = refuse_unknown })
-  setmetatable(environment, { __index = offered, __newindex = refuse_change, __metatable = false })
-  setfenv(script, environment)
-  return xpcall(script, function(problem)
-    return host.blame(problem, digest)
-  end)
+-- Converts an argument to 32 bits, as Lua's own functions do. Returns nil if it is not a number.
+local function to_int(value)
+  local number = tonumber(value)
+  if not number then return nil end
+  if not (-2 ^ 63 < number and number < 2 ^ 63) then return 0 end
+  return (modf(number) + 2 ^ 31) % 2 ^ 32 - 2 ^ 31
 end
+
+-- Functions in Rust: see host.rs. A function that does not use `...` finds its arguments in the table `arg`.
+
+local function results(succeeded, ...)
+  if succeeded then return ... end
+  error((...))
+end
+
+local function wrap(called, state)
+  return function(...)
+    return results(called(arg.n, arg, state))
+  end
+end
+
+local function wrap_all(library, functions, state)
+  for name, called in next, functions do
+    library[name] = wrap(called, state)
+  end
+  return library
+end
+
+-- Read-only tables. Each is an empty proxy, and `contents` maps it to the table with its fields.
+
+local READONLY = "Attempt to modify a readonly table"
+local contents = {}
+
+local function refuse_change()
+  error(READONLY, 2)
+end
+
+local function readonly(fields)
+  local proxy = setmetatable({}, { __index = fields, __newindex = refuse_change, __metatable = false })
+  contents[proxy] = fields
+  return proxy
+end
+
+local environment = readonly(globals)
+
+function globals.next(...)
+  local fields = contents[(...)]
+  if fields then return next(fields, select(2, ...)) end
+  return next(...)
+end
+
+function globals.pairs(...)
+  if contents[(...)] then return globals.next, (...), nil end
+  return pairs(...)
+end
+
+function globals.rawget(...)
+  local fields = contents[(...)]
+  if fields then return rawget(fields, select(2, ...)) end
+  return rawget(...)
+end
+
+function globals.rawset(...)
+  if contents[(...)] then error(READONLY, 0) end
+  return rawset(...)
+end
+
+-- Errors
+
+-- In Redis, pcall returns the text of an error that is a table with the field `err`.
+local function finish_pcall(succeeded, ...)
+  if succeeded then return true, ... end
+  local problem = ...
+  if type(problem) ~= "table" then return false, relocate(problem) end
+  local text = problem.err
+  if is_text(text) then return false, text end
+  return false, problem, text
+end
+
+function globals.pcall(...)
+  return finish_pcall(pcall(...))
+end
+
+-- Lua calls a failing handler again with its own error, until the C stack is this deep.
+local HANDLER_CALLS_MAX = 200
+
+-- The handler runs after the stack is unwound. Lua would call it inside the hook that stops a script, where nothing could
+-- stop the handler.
+local function finish_xpcall(handler, succeeded, ...)
+  if succeeded then return true, ... end
+  local problem = ...
+  for _ = 1, type(handler) == "function" and HANDLER_CALLS_MAX or 0 do
+    succeeded, problem = pcall(handler, relocate(problem))
+    if succeeded then return false, problem end
+  end
+  return false, "error in error handling"
+end
+
+function globals.xpcall(...)
+  if select("#", ...) < 2 then return xpcall(...) end
+  local called, handler = ...
+  return finish_xpcall(handler, pcall(called))
+end
+
+local function finish_resume(succeeded, ...)
+  if succeeded then return true, ... end
+  return false, relocate((...))
+end
+
+function coroutine.resume(...)
+  return finish_resume(resume(...))
+end
+
+-- Compilation
+
+-- Some code takes quadratic time to compile. The hook can stop the compiler each time it reads this many bytes.
+local PIECE_BYTES = 1024
+-- Messages show less of a chunk's name, and the hook reads the name at every call.
+local NAME_BYTES_MAX = 256
+
+local function compile(code, name)
+  -- With a space before it, the code cannot be taken for bytecode, which could corrupt the process.
+  code = " " .. code
+  local position = 0
+  local function read()
+    position = position + PIECE_BYTES
+    return sub(code, position - PIECE_BYTES + 1, position)
+  end
+  -- Lua 5.1 can collect the chunk's name while it compiles: CVE-2025-49844.
+  collectgarbage("stop")
+  local compiled, problem = load(read, sub(name, 1, NAME_BYTES_MAX))
+  collectgarbage("restart")
+  if not compiled then return nil, problem end
+  return setfenv(compiled, environment)
+end
+
+function globals.loadstring(...)
+  local code, name = ...
+  if not is_text(code) or name ~= nil and not is_text(name) then return loadstring(...) end
+  return compile(code, name or code)
+end
+
+-- All pieces are read first, so that no code of the script runs inside the compiler.
+function globals.load(...)
+  local read, name = ...
+  if type(read) ~= "function" or name ~= nil and not is_text(name) then return load(...) end
+  local pieces = {}
+  while true do
+    local succeeded, piece = pcall(read)
+    if not succeeded then return nil, relocate(piece) end
+    if piece == nil or piece == "" then return compile(concat(pieces), name or "=(load)") end
+    if not is_text(piece) then return nil, relocate("[sandbox]:0: reader function must return a string") end
+    pieces[#pieces + 1] = piece
+  end
+end
+
+-- Memory. A script cannot tune the collector: these options do nothing, and return Lua's defaults.
+
+local IGNORED_OPTIONS = { stop = 0, restart = 0, setpause = 200, setstepmul = 200 }
+
+function globals.collectgarbage(...)
+  local option, size = ...
+  -- Lua compares the option up to its first zero byte.
+  local default = type(option) == "string" and IGNORED_OPTIONS[match(option, "^%Z*")]
+  if default and (size == nil or tonumber(size)) then return default end
+  return collectgarbage(...)
+end
+
+-- Strings
+
+local search, substitute = wrap(host.string.search), wrap(host.string.gsub)
+
+string.dump = nil
+string.find, string.match = wrap(host.string.find), wrap(host.string.match)
+
+function string.rep(...)
+  local text, count = ...
+  if text == "" and tonumber(count) then return "" end
+  return rep(...)
+end
+
+function string.gmatch(...)
+  local text, pattern = ...
+  if not (is_text(text) and is_text(pattern)) then return gmatch(...) end
+  local from = 1
+  local function advance(first, last, ...)
+    if not first then return end
+    from = last < first and first + 1 or last + 1
+    return ...
+  end
+  return function()
+    return advance(search(text, pattern, from))
+  end
+end
+
+string.gfind = string.gmatch
+
+-- Rust substitutes strings. Tables and functions are handled here, so that Rust never calls back into a script.
+function string.gsub(...)
+  local text, pattern, with, count_max = ...
+  local kind = type(with)
+  count_max = count_max == nil and 2 ^ 31 or to_int(count_max)
+  if kind ~= "table" and kind ~= "function" or not (is_text(text) and is_text(pattern) and count_max) then
+    return substitute(...)
+  end
+  local is_anchored = sub(pattern, 1, 1) == "^"
+  local parts, copied, count, from = {}, 0, 0, 1
+
+  local function replace(first, last, ...)
+    if not first then return false end
+    local new
+    if kind == "table" then new = with[(...)] else new = with(...) end
+    if new then
+      if not is_text(new) then error("invalid replacement value (a " .. type(new) .. ")") end
+      parts[#parts + 1] = sub(text, copied + 1, first - 1)
+      parts[#parts + 1] = new
+      copied = last
+    end
+    count, from = count + 1, last < first and first + 1 or last + 1
+    return not is_anchored
+  end
+
+  while count < count_max and replace(search(text, pattern, from, kind)) do end
+  parts[#parts + 1] = sub(text, copied + 1)
+  return concat(parts), count
+end
+
+-- Tables
+
+-- Sets each element from `first` to `last` to its neighbour. The range can have billions of elements: a position may be
+-- negative, and a table with holes may be that long.
+local function shift(list, first, last, step)
+  if getmetatable(list) == nil then
+    for index = first, last, step do
+      list[index] = list[index + step]
+    end
+  else
+    for index = first, last, step do
+      rawset(list, index, rawget(list, index + step))
+    end
+  end
+end
+
+function table.insert(...)
+  local list, position, value = ...
+  if contents[list] then error(READONLY, 0) end
+  position = select("#", ...) == 3 and type(list) == "table" and to_int(position)
+  if not position then return insert(...) end
+  shift(list, #list + 1, position + 1, -1)
+  rawset(list, position, value)
+end
+
+function table.remove(...)
+  local list, position = ...
+  position = position and type(list) == "table" and to_int(position)
+  if not position then return remove(...) end
+  local last = #list
+  if position < 1 or position > last then return end
+  local value = rawget(list, position)
+  shift(list, position, last - 1, 1)
+  rawset(list, last, nil)
+  return value
+end
+
+local function is_less(a, b)
+  return a < b
+end
+
+function table.sort(...)
+  local list, compare = ...
+  if compare == nil and type(list) == "table" then return sort(list, is_less) end
+  return sort(...)
+end
+
+local RESULTS_MAX = 8000
+
+-- Lua counts the results in an integer that can overflow: CVE-2025-46817.
+function globals.unpack(...)
+  local list, first, last = ...
+  if first and type(list) == "table" then
+    first, last = to_int(first), last == nil and #list or to_int(last)
+    if first and last and last - first >= RESULTS_MAX then error("too many results to unpack") end
+  end
+  return unpack(...)
+end
+
+-- cjson. Each instance has a table with the settings that differ from the defaults.
+
+local function new_cjson(settings)
+  local library = { _NAME = "cjson", _VERSION = "2.1.0", null = host.null }
+  function library.new()
+    return new_cjson({})
+  end
+  return wrap_all(library, host.cjson, settings)
+end
+
+local cjson_settings = {}
+
+-- Redis
+
+local redis = wrap_all({
+  LOG_DEBUG = 0,
+  LOG_VERBOSE = 1,
+  LOG_NOTICE = 2,
+  LOG_WARNING = 3,
+  REPL_NONE = 0,
+  REPL_AOF = 1,
+  REPL_REPLICA = 2,
+  REPL_SLAVE = 2,
+  REPL_ALL = 3,
+  REDIS_VERSION = host.redis_version,
+  REDIS_VERSION_NUM = host.redis_version_number,
+}, host.redis)
+
+-- The functions of calls.rs, which belong to the transaction of the current run.
+local commands
+
+for _, name in next, { "acl_check_cmd", "call", "pcall", "setresp" } do
+  redis[name] = function(...)
+    return results(commands[name](arg.n, arg))
+  end
+end
+
+-- Globals
+
+globals._G = environment
+globals.bit = readonly(wrap_all({}, host.bit))
+globals.cjson = readonly(new_cjson(cjson_settings))
+globals.coroutine = readonly(coroutine)
+globals.math = readonly(wrap_all(math, host.math))
+globals.redis = readonly(redis)
+globals.string = readonly(string)
+globals.table = readonly(table)
+getmetatable("").__metatable = readonly({ __index = globals.string })
+
+setmetatable(globals, {
+  __index = function(_, name)
+    error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+  end,
+})
+
+-- No script can reach the interpreter's own globals. They are removed all the same, so a replacement must use locals only.
+local own_globals = _G
+for name in next, own_globals do
+  own_globals[name] = nil
+end
+
+-- Returns true and the script's result, or false and a table with the error and its line.
+local function run(script, keys, args, functions)
+  for setting in next, cjson_settings do
+    cjson_settings[setting] = nil
+  end
+  globals.KEYS, globals.ARGV, commands = keys, args, functions
+  local succeeded, result = xpcall(script, host.handle_error)
+  globals.KEYS, globals.ARGV, commands = nil, nil, nil
+  return succeeded, result
+end
+
+return compile, run

@@ -1,69 +1,112 @@
-//! What `string.find` and its relatives need, with a bound on the time. `sandbox.lua` has the others.
+//! The string functions that match [patterns](super::patterns). `sandbox.lua` builds the rest of them on `search`.
 
-use std::sync::Arc;
-
-use mlua::{Error, Lua, MultiValue, Result, String as Text, Table, Value};
+use mlua::{MultiValue, String as Text, Value};
 
 use super::{
+    host::{Arguments, Failure, Function, Result, c_string},
     limits::Limits,
-    patterns::{Capture, Matcher},
-    sandbox::offer,
+    patterns::{Capture, Matcher, Span},
 };
 
-/// Comparisons between two looks at the clock.
+/// `string.find` takes a pattern without these characters as plain text.
+const SPECIALS: &[u8] = b"^$*+?.([%-";
+/// Comparisons of plain text between two checks of the time limit.
 const COMPARISONS_PER_CHECK: usize = 4_096;
-/// So many bytes of a text that is looked for cost as much as another comparison.
+/// This many bytes of plain text cost as much as another comparison.
 const BYTES_PER_COMPARISON: usize = 256;
 
-/// Gives Lua the functions on strings.
-pub(super) fn install(lua: &Lua, host: &Table, limits: &Arc<Limits>) -> Result<()> {
-    let own = limits.clone();
-    offer(lua, host, "find", move |lua, (text, pattern, from, is_plain): (Text, Text, Option<f64>, bool)| {
-        find(lua, &own, &text.as_bytes(), &pattern.as_bytes(), from, is_plain)
-    })?;
-    let own = limits.clone();
-    offer(lua, host, "match", move |lua, (text, pattern, from): (Text, Text, Option<f64>)| {
-        let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
-        let check = || own.check();
-        let mut matcher = Matcher::new(&text, &pattern, &check);
-        let found = matcher.find(place(from, text.len()), true)?;
-        found.map_or_else(nothing, |found| captured(lua, &text, &matcher.captures, Some(found)))
-    })?;
-    let own = limits.clone();
-    // The first match from a place on, with its first and last place and its captures.
-    offer(lua, host, "search", move |lua, (text, pattern, from, anchors): (Text, Text, f64, bool)| {
-        let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
-        if from > text.len() as f64 + 1.0 {
-            return nothing();
-        }
-        let check = || own.check();
-        let mut matcher = Matcher::new(&text, &pattern, &check);
-        let Some(found) = matcher.find(place(Some(from), text.len()), anchors)? else { return nothing() };
-        with_places(found, captured(lua, &text, &matcher.captures, Some(found))?)
-    })?;
-    offer(lua, host, "expand", |lua, (template, found, captures): (Text, Text, MultiValue)| {
-        expand(lua, &template.as_bytes(), &found.as_bytes(), &captures)
-    })
+pub(super) const FUNCTIONS: &[(&str, Function)] =
+    &[("find", find), ("match", find_captures), ("gsub", substitute), ("search", search)];
+
+/// `string.find`
+fn find(args: &Arguments<'_>) -> Result<MultiValue> {
+    let (text, pattern) = (args.string(1)?, args.string(2)?);
+    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+    let from = start_offset(args, text.len())?;
+    let is_plain = !matches!(args.value(4)?, Value::Nil | Value::Boolean(false));
+    if is_plain || !c_string(&pattern).iter().any(|byte| SPECIALS.contains(byte)) {
+        return match find_plain(args.limits, &text[from..], &pattern)? {
+            Some(offset) => args.results((from + offset + 1, from + offset + pattern.len())),
+            None => args.results(Value::Nil),
+        };
+    }
+    let mut matcher = Matcher::new(&text, &pattern, args.limits);
+    let Some(found) = matcher.find(from, true)? else { return args.results(Value::Nil) };
+    args.results((found.start + 1, found.end, captures(args, &matcher, found, matcher.capture_count())?))
 }
 
-fn find(
-    lua: &Lua,
-    limits: &Limits,
-    text: &[u8],
-    pattern: &[u8],
-    from: Option<f64>,
-    is_plain: bool,
-) -> Result<MultiValue> {
-    let from = place(from, text.len());
-    if is_plain {
-        let start = find_plain(limits, &text[from..], pattern)?;
-        let places = start.map(|start| (from + start, from + start + pattern.len()));
-        return places.map_or_else(nothing, |found| with_places(found, MultiValue::new()));
+/// `string.match`
+fn find_captures(args: &Arguments<'_>) -> Result<MultiValue> {
+    let (text, pattern) = (args.string(1)?, args.string(2)?);
+    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+    let mut matcher = Matcher::new(&text, &pattern, args.limits);
+    let Some(found) = matcher.find(start_offset(args, text.len())?, true)? else { return args.results(Value::Nil) };
+    captures(args, &matcher, found, matcher.capture_count().max(1))
+}
+
+/// `search(text, pattern, from, kind)` returns the first and last position of the next match, and its captures. `kind` is
+/// the type of the replacement for `gsub`, and nil for `gmatch`, in whose patterns `^` is no anchor.
+fn search(args: &Arguments<'_>) -> Result<MultiValue> {
+    let (text, pattern, kind) = (args.string(1)?, args.string(2)?, args.optional(4, Arguments::string)?);
+    let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+    let mut matcher = Matcher::new(&text, &pattern, args.limits);
+    let Some(found) = matcher.find(args.number(3)? as usize - 1, kind.is_some())? else { return args.results(()) };
+    let count = if kind.is_some_and(|kind| kind == "table") { 1 } else { matcher.capture_count().max(1) };
+    args.results((found.start + 1, found.end, captures(args, &matcher, found, count)?))
+}
+
+/// `string.gsub` with a string as the replacement.
+fn substitute(args: &Arguments<'_>) -> Result<MultiValue> {
+    let (text, pattern) = (args.string(1)?, args.string(2)?);
+    let count_max = args.optional(4, Arguments::int)?.unwrap_or(i32::MAX);
+    let template = args.lua.coerce_string(args.value(3)?)?;
+    let template = template.ok_or_else(|| args.invalid(3, "string/function/table expected"))?;
+    let (text, pattern, template) = (text.as_bytes(), pattern.as_bytes(), template.as_bytes());
+    let mut matcher = Matcher::new(&text, &pattern, args.limits);
+    let (mut result, mut copied, mut from, mut count) = (Vec::new(), 0, 0, 0);
+    while count < count_max
+        && let Some(found) = matcher.find(from, true)?
+    {
+        append(args.limits, &mut result, &text[copied..found.start])?;
+        expand(args.limits, &mut result, &template, &mut matcher, found)?;
+        (copied, from, count) = (found.end, found.end.max(found.start + 1), count + 1);
+        if pattern.starts_with(b"^") {
+            break;
+        }
     }
-    let check = || limits.check();
-    let mut matcher = Matcher::new(text, pattern, &check);
-    let Some(found) = matcher.find(from, true)? else { return nothing() };
-    with_places(found, captured(lua, text, &matcher.captures, None)?)
+    append(args.limits, &mut result, &text[copied..])?;
+    args.results((Text::wrap(result), count))
+}
+
+/// Appends the replacement of a match. In the template, `%0` stands for the match and `%1` for its first capture.
+fn expand(
+    limits: &Limits,
+    result: &mut Vec<u8>,
+    template: &[u8],
+    matcher: &mut Matcher<'_>,
+    found: Span,
+) -> Result<()> {
+    let mut template = template.iter().copied();
+    while let Some(byte) = template.next() {
+        matcher.charge(1)?;
+        // After a `%` at the end, Lua reads the zero that terminates the template.
+        match (byte == b'%').then(|| template.next().unwrap_or(0)) {
+            Some(b'0') => append(limits, result, matcher.text(found))?,
+            Some(digit @ b'1'..=b'9') => match matcher.capture_at(usize::from(digit - b'1'), found)? {
+                Capture::Text(span) => append(limits, result, matcher.text(span))?,
+                Capture::Position(offset) => append(limits, result, (offset + 1).to_string().as_bytes())?,
+                Capture::Open { .. } => return Err(unfinished()),
+            },
+            escaped => append(limits, result, &[escaped.unwrap_or(byte)])?,
+        }
+    }
+    Ok(())
+}
+
+fn append(limits: &Limits, result: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
+    limits.check_buffer(result.len() + bytes.len())?;
+    result.extend_from_slice(bytes);
+    Ok(())
 }
 
 fn find_plain(limits: &Limits, text: &[u8], wanted: &[u8]) -> Result<Option<usize>> {
@@ -81,51 +124,23 @@ fn find_plain(limits: &Limits, text: &[u8], wanted: &[u8]) -> Result<Option<usiz
     Ok(None)
 }
 
-/// The place that Lua counts from 1, or from the end if it is negative.
-fn place(from: Option<f64>, length: usize) -> usize {
-    let from = from.unwrap_or(1.0);
-    let from = if from < 0.0 { from + length as f64 + 1.0 } else { from };
-    // A number that is too small or too large becomes the nearest one.
-    ((from - 1.0).max(0.0) as usize).min(length)
+/// The third argument as an offset in the text. Lua counts positions from 1, and negative ones from the end.
+fn start_offset(args: &Arguments<'_>, length: usize) -> Result<usize> {
+    let position = args.optional(3, Arguments::long)?.unwrap_or(1);
+    let distance = usize::try_from(position.unsigned_abs()).unwrap_or(usize::MAX);
+    Ok(if position < 0 { length.saturating_sub(distance) } else { distance.saturating_sub(1).min(length) })
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "it takes the place of a match")]
-fn nothing() -> Result<MultiValue> {
-    Ok(MultiValue::from_vec(vec![Value::Nil]))
+/// The first `count` captures as Lua values.
+fn captures(args: &Arguments<'_>, matcher: &Matcher<'_>, found: Span, count: usize) -> Result<MultiValue> {
+    let value = |index| match matcher.capture_at(index, found)? {
+        Capture::Text(span) => Ok(Value::String(args.lua.create_string(matcher.text(span))?)),
+        Capture::Position(offset) => Ok(Value::Number(offset as f64 + 1.0)),
+        Capture::Open { .. } => Err(unfinished()),
+    };
+    (0..count).map(value).collect()
 }
 
-fn with_places((start, end): (usize, usize), mut captures: MultiValue) -> Result<MultiValue> {
-    captures.push_front(Value::Number(end as f64));
-    captures.push_front(Value::Number(start as f64 + 1.0));
-    Ok(captures)
-}
-
-/// The captures as values of Lua. If there are none, the whole match is one, where it is given.
-fn captured(lua: &Lua, text: &[u8], captures: &[Capture], whole: Option<(usize, usize)>) -> Result<MultiValue> {
-    let whole = whole.filter(|_| captures.is_empty()).map(|(start, end)| Capture::Text { start, end });
-    let values = captures.iter().copied().chain(whole).map(|capture| match capture {
-        Capture::Open { .. } => Err(Error::runtime("unfinished capture")),
-        Capture::Text { start, end } => Ok(Value::String(lua.create_string(&text[start..end])?)),
-        Capture::Place(place) => Ok(Value::Number(place as f64 + 1.0)),
-    });
-    values.collect()
-}
-
-/// What `gsub` puts in the place of a match: `%0` in the template is the match, `%1` its first capture.
-fn expand(lua: &Lua, template: &[u8], found: &[u8], captures: &MultiValue) -> Result<Text> {
-    let (mut expanded, mut template) = (Vec::with_capacity(template.len()), template.iter().copied());
-    while let Some(byte) = template.next() {
-        match if byte == b'%' { template.next() } else { None } {
-            Some(b'0') => expanded.extend_from_slice(found),
-            Some(digit @ b'1'..=b'9') => {
-                let capture = captures.get(usize::from(digit - b'1')).cloned();
-                let capture = capture.ok_or_else(|| Error::runtime("invalid capture index"))?;
-                let capture = lua.coerce_string(capture)?.ok_or_else(|| Error::runtime("invalid capture index"))?;
-                expanded.extend_from_slice(&capture.as_bytes());
-            }
-            Some(escaped) => expanded.push(escaped),
-            None => expanded.push(byte),
-        }
-    }
-    lua.create_string(expanded)
+fn unfinished() -> Failure {
+    Failure::library("unfinished capture")
 }
