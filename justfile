@@ -49,6 +49,10 @@ crash-unsynced N="100":
 corruption N="500":
     INSIDB_CORRUPTION_CASES={{N}} cargo nextest run -p insidb-server --test soak --no-capture corruption::
 
+# Compare Lua's functions with those of redis-server 7.0, N calls of each.
+lua N="2000" SEED="1":
+    INSIDB_LUA_REQUIRED=1 INSIDB_LUA_CALLS={{N}} INSIDB_LUA_SEED={{SEED}} cargo test -p insidb-server --test redis lua:: -- --nocapture
+
 # Fuzz decoders, layout and messages, guided by coverage, so many seconds each (needs a C++ compiler).
 fuzz SECONDS="600" *TARGETS:
     fuzz/run.sh {{SECONDS}} {{TARGETS}}

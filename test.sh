@@ -33,6 +33,7 @@ lint() {
         tools=$(realpath "$target/redis-clients/python/bin")
         # The other programs in Python are older than these checks.
         typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/backup.py bench/large.py)
+        typed+=(crates/server/tests/redis/lua/*.py)
         "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
         "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"
         (cd $clients && "$tools/mypy" --cache-dir /dev/null .)
@@ -48,6 +49,8 @@ lint() {
 gate() {
     lint
     if has_nextest; then run_tests "not ($long_runs)"; else cargo test --workspace --tests --locked; fi
+    [[ $(redis-server --version 2>/dev/null) == *v=7.0.* ]] ||
+        echo "NOT COMPARED: the functions of Lua with those of Redis (needs redis-server 7.0)" >&2
     cargo test --workspace --doc --locked
     # How many instructions the hot paths take: counts, where seconds would say little.
     if command -v valgrind >/dev/null && command -v python3 >/dev/null; then

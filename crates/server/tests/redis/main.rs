@@ -10,6 +10,7 @@ mod clients;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod load;
+mod lua;
 mod rights;
 mod script_limits;
 mod scripts;
