@@ -13,6 +13,12 @@ const TOO_LONG: &str = "-ERR the script took too long and was stopped; nothing w
 /// Too much memory, or on a slow machine too much time.
 const STOPPED: &str = "-ERR the script took too ";
 
+const LONG_NUMERALS: &str = "local function long_numerals()
+    local numerals = {string.rep(string.rep('0', 2000), 2000)}
+    for i = 2, 7000 do numerals[i] = numerals[1] end
+    return numerals
+end";
+
 /// Scripts that would run for minutes or for ever. If one is not stopped, the client's read times out.
 const ENDLESS: &[&str] = &[
     "while true do end",
@@ -41,6 +47,12 @@ const ENDLESS: &[&str] = &[
          return ', [' .. 2 ^ (i + 2) .. '] = 1'
      end) .. ', [5] = 1}')() t[5] = 1 while true do table.remove(t, 1) table.insert(t, 1, 1) end",
     "while true do loadstring('local a return a' .. string.rep(' or a', 50000)) end",
+    // Many conversions of a long string to a number.
+    "math.max(unpack(long_numerals()))",
+    "math.min(unpack(long_numerals()))",
+    "string.char(unpack(long_numerals()))",
+    "string.format(string.rep('%d', 7000), unpack(long_numerals()))",
+    "bit.bor(unpack(long_numerals()))",
     // Single steps of a pattern that are long.
     "string.find(string.rep('a', 1e6), '[' .. string.rep('b', 1e6) .. 'a]*c')",
     "string.gsub(string.rep('a', 1e6), '(b?)', string.rep('%1', 1e6))",
@@ -59,7 +71,7 @@ fn a_script_that_does_not_end_is_stopped_wherever_it_hides() {
             let mut redis = Redis::login(&server, &server.create_key("tenant"));
             scope.spawn(move || {
                 for script in scripts {
-                    let writes_first = format!("redis.call('SET', KEYS[1], 'v') {script}");
+                    let writes_first = format!("redis.call('SET', KEYS[1], 'v') {LONG_NUMERALS} {script}");
                     assert_eq!(redis.ask(&["EVAL", &writes_first, "1", "k"]), TOO_LONG, "{script}");
                     assert_eq!(redis.ask(&["GET", "k"]), "nil", "{script}");
                 }

@@ -18,8 +18,9 @@ local next, pairs, pcall, rawget, rawset, select = next, pairs, pcall, rawget, r
 local setfenv, setmetatable, tonumber, tostring, type = setfenv, setmetatable, tonumber, tostring, type
 local unpack, xpcall = unpack, xpcall
 local concat, insert, remove, sort = table.concat, table.insert, table.remove, table.sort
-local gmatch, match, rep, sub = string.gmatch, string.match, string.rep, string.sub
-local modf, resume = math.modf, coroutine.resume
+local char, format, gmatch = string.char, string.format, string.gmatch
+local match, rep, sub = string.match, string.rep, string.sub
+local max, min, modf, resume = math.max, math.min, math.modf, coroutine.resume
 
 local globals = {
   _VERSION = _VERSION,
@@ -50,6 +51,26 @@ local function to_int(value)
   if not (-2 ^ 63 < number and number < 2 ^ 63) then return 0 end
   return (modf(number) + 2 ^ 31) % 2 ^ 32 - 2 ^ 31
 end
+
+-- The following functions can convert thousands of strings to numbers in one call, and a long string takes milliseconds. So
+-- with more than a few arguments, the conversions are tried in Lua first, where the hook can stop them.
+
+local function try_conversions(...)
+  for index = 1, arg.n do
+    tonumber(arg[index])
+  end
+end
+
+local function tried(...)
+  local _, _, _, _, _, _, _, _, ninth = ...
+  if ninth then try_conversions(...) end
+  return ...
+end
+
+function math.max(...) return max(tried(...)) end
+function math.min(...) return min(tried(...)) end
+function string.char(...) return char(tried(...)) end
+function string.format(...) return format(tried(...)) end
 
 -- Functions in Rust: see host.rs. A function that does not use `...` finds its arguments in the table `arg`.
 

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Compares the Lua environment of InsiDB with that of a Redis 7.0, which it starts.
 
-Every function that a script can reach in InsiDB is called on both servers with the same generated arguments. Results, errors
-and changes to the arguments must be equal. So must the replies for generated return values. Exits with 1 if anything differs.
+Every function that a script can reach in InsiDB is called on both servers with the same generated arguments. Results,
+errors and changes to the arguments must be equal. So must the replies for generated return values. Exits with 1 if
+anything differs.
 """
 
 import argparse

@@ -249,6 +249,9 @@ def arguments(random: Random, name: str) -> list[str]:
         values = values[: random.randrange(len(values))]
     elif random.random() < WRONG_SHARE:
         values.append(anything(random))
+    if name == "error":
+        # Above level 2 lie the frames of pcall, which is a Lua function in InsiDB.
+        values[1:] = [kinds[1](random) for _ in values[1:2]]
     return values
 
 

@@ -145,11 +145,11 @@ fn starts_with_word(text: &[u8], word: &str) -> bool {
 /// The character of a `\uXXXX` or of a surrogate pair at the start of `text`, and the length of the escape.
 fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
     const LENGTH: usize = 6;
-    let unit = |escape: &[u8]| {
+    let unit = |escape: &[u8; LENGTH]| {
         let digits = escape.strip_prefix(b"\\u")?;
         digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))
     };
-    let character = char::decode_utf16(text.chunks_exact(LENGTH).map_while(unit)).next()?.ok()?;
+    let character = char::decode_utf16(text.as_chunks().0.iter().map_while(unit)).next()?.ok()?;
     Some((character, LENGTH * character.len_utf16()))
 }
 
