@@ -53,6 +53,10 @@ corruption N="500":
 soak N="180":
     INSIDB_SOAK_WEEKS={{N}} cargo nextest run --release -p insidb-server --test soak --no-capture weeks::
 
+# Compare Lua's functions with those of redis-server 7.0, N calls of each.
+lua N="2000" SEED="1":
+    INSIDB_LUA_REQUIRED=1 INSIDB_LUA_CALLS={{N}} INSIDB_LUA_SEED={{SEED}} cargo test -p insidb-server --test redis lua:: -- --nocapture
+
 # Fuzz decoders, layout and messages, guided by coverage, so many seconds each (needs a C++ compiler).
 fuzz SECONDS="600" *TARGETS:
     fuzz/run.sh {{SECONDS}} {{TARGETS}}

@@ -86,7 +86,7 @@ impl<E: Engine> Group<E> {
     /// the time, since no reader can tell before whether a key has expired.
     pub(crate) async fn read_index(&self) -> ReadIndex {
         let index = self.confirmed_index().await?;
-        let term = index.map_or(0, |index| index.leader_id.term);
+        let term = index.map_or(0, |index| index.term);
         if self.time().await_leading(term).await { Ok(index) } else { Err(Error::NoLeader) }
     }
 

@@ -225,6 +225,7 @@ impl Command {
 
     /// Carries it out as one of several commands of a transaction.
     pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+        call.transaction.check_size(2 * call.reply_bytes_max())?;
         self.check_rights(args, call.transaction.rights())?;
         call.transaction.counts_lookups = self.is_readonly();
         match self.handler {

@@ -30,6 +30,7 @@ use super::{
 use crate::service::Service;
 
 mod commit;
+mod limits;
 
 pub(super) use self::commit::Commit;
 
@@ -43,21 +44,22 @@ pub(super) struct Entry {
 
 #[derive(Clone, Debug)]
 enum Content {
-    Stored(Stored),
+    /// The value in the view; none in a row, which does not keep it.
+    Stored(Option<Stored>),
     New(Arc<Value>),
 }
 
 impl Entry {
     pub(super) fn value(&self) -> &[u8] {
         match &self.content {
-            Content::Stored(stored) => stored.value(),
+            Content::Stored(stored) => stored.as_ref().map_or(&[], Stored::value),
             Content::New(value) => value.as_bytes(),
         }
     }
 
     fn of(stored: Stored) -> Self {
         let expires_at_ms = store::expires_at_ms(&stored);
-        Self { content: Content::Stored(stored), expires_at_ms }
+        Self { content: Content::Stored(Some(stored)), expires_at_ms }
     }
 }
 
@@ -91,6 +93,10 @@ pub(super) struct Transaction<'a> {
     sightings: Option<&'a Service>,
     /// The stores that have keys which must be unchanged for anything to be written.
     watched: Vec<Keyspace>,
+    /// When the script that runs now is stopped.
+    pub(super) script_deadline: Option<tokio::time::Instant>,
+    /// What was added to the rows since they were last measured.
+    added_bytes: usize,
     values: Rows,
     cache: Rows,
     listed_values: Listed,
@@ -115,6 +121,8 @@ impl<'a> Transaction<'a> {
             remembers,
             sightings: None,
             watched: Vec::new(),
+            script_deadline: None,
+            added_bytes: 0,
             values: Rows::new(),
             cache: Rows::new(),
             listed_values: Listed::default(),
@@ -152,6 +160,7 @@ impl<'a> Transaction<'a> {
     }
 
     fn permit_read(&self, key: &[u8]) -> Result<(), Error> {
+        self.check_deadline()?;
         if self.rights.may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
     }
 
@@ -188,7 +197,10 @@ impl<'a> Transaction<'a> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
         if let Some(row) = self.rows().get(key) {
-            let entry = row.entry.clone();
+            let mut entry = row.entry.clone();
+            if let Some(Entry { content: Content::Stored(stored), .. }) = &mut entry {
+                *stored = self.views.get(self.database, self.scope, key)?;
+            }
             self.count_lookup(entry.is_some());
             return Ok(entry);
         }
@@ -202,8 +214,9 @@ impl<'a> Transaction<'a> {
             service.note_sighting(self.scope, key);
         }
         if self.remembers {
-            let row = Row { seen: Some(seen), entry: entry.clone(), was_read: true, ..Row::default() };
-            self.rows().insert(key.clone(), row);
+            self.count_added(key.as_bytes().len());
+            let entry = entry.as_ref().map(Entry::without_stored_value);
+            self.rows().insert(key.clone(), Row { seen: Some(seen), entry, was_read: true, ..Row::default() });
         }
         self.count_lookup(entry.is_some());
         Ok(entry)
@@ -227,6 +240,7 @@ impl<'a> Transaction<'a> {
         if self.has_passed(expires_at_ms)? {
             return self.delete(&key).map(drop);
         }
+        self.count_added(key.as_bytes().len() + value.as_bytes().len());
         let entry = Some(Entry { content: Content::New(Arc::new(value)), expires_at_ms });
         let row = self.rows().entry(key).or_default();
         row.entry = entry;

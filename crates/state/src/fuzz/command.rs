@@ -13,8 +13,9 @@ use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Expiry, Fence, Flush,
-        Guarded, KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Reclaim, Registry, Seed, Sighted, Transaction, Write,
+        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Expiry,
+        Fence, Flush, Guarded, KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Reclaim, Registry, Seed, Sighted,
+        Transaction, Write,
     },
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},

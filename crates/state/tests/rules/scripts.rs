@@ -11,8 +11,8 @@ use state::{
     api_keys::{Limits, LimitsPatch, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Fence, Flush, Guarded,
-        KeyRef, Once, Pipeline, Reclaim, Registry, Seed, Sighted, Transaction, Write,
+        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Fence,
+        Flush, Guarded, KeyRef, Once, Pipeline, Reclaim, Registry, Seed, Sighted, Transaction, Write,
     },
     ids::{ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Page, PageStart},
