@@ -75,6 +75,8 @@ fn every_way_to_write_evicts_until_it_fits() {
     limit(&server, &uuid, &json!({"bytes_in_memory": 102}));
     assert_eq!(pipeline(&mut redis, &[&["SET", "k", "1"], &["DBSIZE"]]), ["OK", "11"], "after the quota was lowered");
     assert_eq!(metric(&server, "insidb_cache_evicted_keys_total") - before, 1_190);
+    let evicted = format!("evicted_keys:{}", before + 1_190);
+    assert!(redis.ask(&["INFO", "stats"]).contains(&evicted), "the only tenant has all evictions");
 }
 
 #[test]

@@ -192,7 +192,7 @@ fn seeds() -> Vec<Vec<u8>> {
             Command::Guarded(Box::new(guarded)),
             Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) }),
         ],
-        vec![Command::Guarded(Box::new(bulk)), execute(b"one", true), Command::Flush(flush)],
+        vec![Command::Guarded(Box::new(bulk)), execute(b"one", Eviction::Off), Command::Flush(flush)],
     ];
     let mut seeds: Vec<_> = batches.into_iter().map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();
     // 2^60 commands, none of which is there; and a write with as long a key.

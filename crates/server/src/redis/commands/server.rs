@@ -9,13 +9,16 @@ use state::{
 };
 
 use super::{Args, Call, is};
-use crate::redis::{
-    REDIS_VERSION,
-    errors::Error,
-    glob,
-    session::database_number,
-    statistics::{Expiring, Traffic},
-    views::Stop,
+use crate::{
+    redis::{
+        REDIS_VERSION,
+        errors::Error,
+        glob,
+        session::database_number,
+        statistics::{Expiring, Traffic},
+        views::Stop,
+    },
+    service::AnyReader,
 };
 
 pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
@@ -141,11 +144,16 @@ fn persistence(call: &mut Call<'_>) -> Result<String, Error> {
 fn stats(call: &mut Call<'_>) -> Result<String, Error> {
     let totals = call.session.meter.totals();
     let Traffic { commands, errors, hits, misses, input_bytes, output_bytes } = totals.traffic;
+    let evicted = match call.redis.app.service.local_reader(Keyspace::Cache) {
+        Some(AnyReader::Cache(reader)) => reader.evicted_keys(call.transaction.scope())?,
+        Some(AnyReader::Values(_)) | None => 0,
+    };
     let figures = [
         ("total_connections_received", totals.connections),
         ("total_commands_processed", commands),
         ("total_net_input_bytes", input_bytes),
         ("total_net_output_bytes", output_bytes),
+        ("evicted_keys", evicted),
         ("keyspace_hits", hits),
         ("keyspace_misses", misses),
         ("total_error_replies", errors),
