@@ -14,7 +14,7 @@ use state::{
     ids::{Keyspace, ScopeId},
     listing::Listing,
     outcome::{
-        DataOutcome, Executed, Outcome, PipelineOutcome, Rejection, TransactionOutcome, TransactionRefusal,
+        DataOutcome, Done, Executed, Outcome, PipelineOutcome, Rejection, TransactionOutcome, TransactionRefusal,
         WriteOutcome,
     },
 };
