@@ -36,6 +36,8 @@ pub(crate) struct Call {
     pub(crate) body: Option<Bytes>,
     /// Whether a refusal is itself the answer that is looked for, so that nothing is tried twice.
     pub(crate) is_probe: bool,
+    /// Whether a probe goes on to the next node when one cannot be reached.
+    pub(crate) skips_unreachable: bool,
     /// The name of a write that is carried out once however often it is sent.
     pub(crate) once: Option<String>,
 }
@@ -44,13 +46,28 @@ impl Call {
     /// A call without query and body; `route` lies below the API's base path.
     pub(crate) fn new(listener: Listener, effect: Effect, method: Method, route: &str) -> Self {
         let path = format!("{}{route}", api::path::BASE);
-        Self { listener, effect, method, path, query: Vec::new(), body: None, is_probe: false, once: None }
+        Self {
+            listener,
+            effect,
+            method,
+            path,
+            query: Vec::new(),
+            body: None,
+            is_probe: false,
+            skips_unreachable: false,
+            once: None,
+        }
     }
 
     /// The same call, tried once.
     pub(crate) fn probe(mut self) -> Self {
         self.is_probe = true;
         self
+    }
+
+    /// The same call, tried once at the first node that can be reached.
+    pub(crate) fn probe_any(self) -> Self {
+        Self { skips_unreachable: true, ..self.probe() }
     }
 
     /// The same write under a name, so that it can be sent again.

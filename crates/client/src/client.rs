@@ -138,13 +138,10 @@ impl Client {
         is_new: bool,
         refusal: &mut HeaderMap,
     ) -> Result<Success, Error> {
-        let call = if self.has_features().await {
-            call.once(self.new_name())
-        } else if is_new {
-            return Err(earlier_release());
-        } else {
-            call
-        };
+        if is_new {
+            self.require_features().await?;
+        }
+        let call = if self.has_features().await { call.once(self.new_name()) } else { call };
         self.transport.send(&call, refusal).await
     }
 
@@ -155,7 +152,14 @@ impl Client {
 
     /// Refuses to go on with a cluster of an earlier release, which would ignore what it does not know.
     pub(crate) async fn require_features(&self) -> Result<(), Error> {
-        if self.has_features().await { Ok(()) } else { Err(earlier_release()) }
+        let once = &self.transport.once;
+        let mut has_features = self.has_features().await;
+        if !has_features && !once.is_level_known() {
+            // No node has answered. Ask with the usual retries, so that a failure names its real cause.
+            let ping = self.read_json::<account::Ping>(&ping_call()).await?;
+            has_features = once.has_level(account::FEATURES_LEVEL, async { Some(ping) }).await;
+        }
+        if has_features { Ok(()) } else { Err(earlier_release()) }
     }
 
     /// Sends a request that issues a secret. It is repeated after a lost answer only if the cluster is known to honour its
@@ -163,7 +167,7 @@ impl Client {
     pub(crate) async fn issue<T: DeserializeOwned>(&self, call: Call, given: Option<String>) -> Result<T, Error> {
         let call = match (self.has_level(ISSUES_ONCE_LEVEL).await, given) {
             (true, given) => call.once(given.unwrap_or_else(|| self.new_name())),
-            (false, Some(given)) => call.once(given).probe(),
+            (false, Some(given)) => call.once(given).probe_any(),
             (false, None) => call,
         };
         self.read_json(&call).await
@@ -176,8 +180,7 @@ impl Client {
     async fn has_level(&self, level: u32) -> bool {
         let ask = async {
             // Once: a write must not wait long for that.
-            let call = Call::new(Listener::Public, Effect::Read, Method::GET, path::PING).probe();
-            self.read_json::<account::Ping>(&call).await.ok()
+            self.read_json::<account::Ping>(&ping_call().probe_any()).await.ok()
         };
         self.transport.once.has_level(level, ask).await
     }
@@ -194,6 +197,10 @@ impl Client {
     pub(crate) async fn read_json<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Error> {
         Ok(self.answer(call).await?.value)
     }
+}
+
+fn ping_call() -> Call {
+    Call::new(Listener::Public, Effect::Read, Method::GET, path::PING)
 }
 
 /// The feature level from which requests that issue a secret honour `Idempotency-Key`.

@@ -55,6 +55,11 @@ impl Once {
         knows()
     }
 
+    /// Whether a node has told the cluster's feature level.
+    pub(crate) fn is_level_known(&self) -> bool {
+        self.level.load(Ordering::Relaxed) > 0
+    }
+
     /// A name that no other request has.
     pub(crate) fn name(&self) -> String {
         let [high, low] = self.prefix;

@@ -107,6 +107,12 @@ impl Transport {
                 tried -= 1;
                 continue;
             }
+            if call.skips_unreachable
+                && matches!(error, Error::Unreachable { .. })
+                && (tried as usize) < nodes.urls.len()
+            {
+                continue;
+            }
             // A node that answered says more than one that cannot be reached: why, and how long to wait.
             let error = match (round.take(), error) {
                 (Some(said), Error::Unreachable { .. }) => said,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::scripted::{Reply, Server};
+use crate::scripted::{Reply, Server, nowhere};
 use insidb_client::{Batch, Client, Error, WriteOptions};
 
 fn client(server: &Server) -> Client {
@@ -51,6 +51,26 @@ async fn an_older_cluster_gets_no_names_and_nothing_that_it_would_ignore() {
     assert!(error.to_string().contains("earlier release"), "{error}");
     assert_eq!(server.requests().len(), 1, "it was not sent");
     assert!(matches!(values.set("k", "v").await.unwrap_err(), Error::OutcomeUnknown { .. }));
+}
+
+#[tokio::test]
+async fn a_node_that_is_down_is_not_taken_for_an_older_cluster() {
+    let server = Server::of_this_release([ok()]);
+    let second = WriteOptions::new().ttl(Duration::from_secs(1));
+    let both = Client::builder().url(nowhere()).url(server.url()).key("insi_test").build().unwrap();
+    both.values().set_with("k", "v", second.clone()).await.unwrap();
+    assert!(name(&server, 0).is_some());
+    let none = Client::builder().url(nowhere()).key("insi_test").build().unwrap();
+    let error = none.values().set_with("k", "v", second).await.unwrap_err();
+    assert!(matches!(error, Error::Unreachable { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn an_admin_call_with_an_idempotency_key_goes_to_the_next_node() {
+    let server = Server::start([Reply::json(200, r#"{"key_name":"a","key":"insi_a","key_uuid":"1"}"#)]);
+    let client = Client::builder().admin_url(nowhere()).admin_url(server.url()).key("insi_test").build().unwrap();
+    client.admin().idempotency_key("first").create_key("a", None).await.unwrap();
+    assert_eq!(name(&server, 0).as_deref(), Some("first"));
 }
 
 #[tokio::test]
