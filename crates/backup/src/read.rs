@@ -9,6 +9,8 @@ use crate::{Head, TITLE, TITLE_WITHOUT_RIGHTS};
 
 /// What is read at once.
 const PIECE_BYTES: usize = 256 * 1024;
+/// After this many bytes the decoder has accepted or refused the header of a Zstandard frame.
+const FRAME_HEADER_BYTES_MAX: u64 = 18;
 /// The longest line before the state.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 
@@ -69,6 +71,9 @@ impl<R: Read> Pieces<R> {
     fn line(&mut self) -> Result<String, Error> {
         let mut line = Vec::new();
         if let Err(error) = (&mut self.0).take(LINE_BYTES_MAX).read_until(b'\n', &mut line) {
+            if error.kind() == io::ErrorKind::UnexpectedEof && self.counted().bytes >= FRAME_HEADER_BYTES_MAX {
+                return Err(self.damaged(&error));
+            }
             // The first bytes are of no Zstandard frame, or nobody could read them.
             return Err(self.source_error().map_or(Error::Foreign, |_| Error::Source(error)));
         }

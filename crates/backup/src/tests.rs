@@ -76,8 +76,10 @@ fn a_part_and_a_damaged_one_are_refused() {
     }
     let longer = [&file[..], b"more"].concat();
     assert!(check(&longer[..]).is_err());
-    let error = check(&file[..file.len() / 2]).unwrap_err();
-    assert!(error.to_string().starts_with("it is damaged or cut off, within its first "), "{error}");
+    for length in [30, file.len() / 2] {
+        let error = check(&file[..length]).unwrap_err();
+        assert!(error.to_string().starts_with("it is damaged or cut off, within its first "), "{error}");
+    }
 }
 
 #[test]

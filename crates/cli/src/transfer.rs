@@ -3,6 +3,7 @@
 use std::{
     fs::File,
     io::{BufReader, stdin},
+    time::Duration,
 };
 
 use clap::Args;
@@ -72,7 +73,12 @@ struct Imported {
     keys: u64,
     /// Whose time was over.
     expired: u64,
+    /// Keys whose expiry was moved to the longest time to live that HTTP takes. Redis clients can set a longer one.
+    #[serde(skip)]
+    shortened: u64,
 }
+
+const TTL_MAX: Duration = Duration::from_millis(api::write::TTL_MS_MAX);
 
 pub(crate) async fn import<S: Keyspace>(import: Import, store: &Store<S>, out: &mut Output) -> Result<Exit, Failure> {
     let file: Box<dyn std::io::BufRead> = if import.file == "-" {
@@ -98,6 +104,10 @@ pub(crate) async fn import<S: Keyspace>(import: Import, store: &Store<S>, out: &
     for warning in records.warnings() {
         out.notice(&format!("warning: {warning}"))?;
     }
+    if imported.shortened > 0 {
+        let count = imported.shortened;
+        out.notice(&format!("warning: {count} keys had more than ten years to live, and now expire in ten years"))?;
+    }
     if out.json {
         out.json(&imported)?;
     } else if imported.expired == 0 {
@@ -117,6 +127,7 @@ async fn set_all<S: Keyspace>(records: &[Numbered], store: &Store<S>, imported: 
             Ok(Some((value, options))) => {
                 batch = batch.set(&record.key, value, options);
                 count += 1;
+                imported.shortened += u64::from(record.ttl().flatten().is_some_and(|ttl| ttl > TTL_MAX));
             }
             Ok(None) => imported.expired += 1,
             Err(wrong) => {
@@ -150,7 +161,7 @@ async fn set_all<S: Keyspace>(records: &[Numbered], store: &Store<S>, imported: 
 fn prepare(record: &Record) -> Result<Option<(Value, WriteOptions)>, String> {
     let value = record.value()?;
     let Some(ttl) = record.ttl() else { return Ok(None) };
-    Ok(Some((value, ttl.map_or_else(WriteOptions::new, |ttl| WriteOptions::new().ttl(ttl)))))
+    Ok(Some((value, ttl.map_or_else(WriteOptions::new, |ttl| WriteOptions::new().ttl(ttl.min(TTL_MAX))))))
 }
 
 /// Says how far the import has come. To run it again does no harm.

@@ -134,6 +134,14 @@ fn lock_runs_a_command_that_nobody_else_runs() {
 }
 
 #[test]
+fn import_shortens_an_expiry_beyond_ten_years_and_says_so() {
+    let server = Server::of_this_release([Reply::json(200, r#"{"revision":1,"results":[{"revision":1}]}"#)]);
+    let run = Insic::of(&server).pipe(br#"{"key":"a","value":"1","expires_at_ms":33177600000000}"#, &["import", "-"]);
+    run.is(0, "1 keys imported\n").says("1 keys had more than ten years to live");
+    assert!(server.requests()[0].body.contains(r#""ttl_ms":315360000000"#));
+}
+
+#[test]
 fn import_sends_every_column_that_it_knows_and_warns_of_the_others() {
     let server = Server::of_this_release([Reply::json(200, r#"{"revision":1,"results":[{"revision":1}]}"#)]);
     let insic = Insic::of(&server);

@@ -145,7 +145,7 @@ impl Conditions {
             (None, Some(value), None) => Ok(Condition::ValueIs(call.value(value)?)),
             (None, None, Some(precondition)) => Ok(precondition),
             (Some(_), Some(_), _) => Err(Error::invalid("Give `if_revision` or `if_value`, not both")),
-            (_, _, Some(_)) => Err(Error::invalid("Give a condition in the body or in the headers, not both")),
+            (_, _, Some(_)) => Err(Error::invalid("Give one condition: a field or a parameter, or a header, not both")),
         }
     }
 
