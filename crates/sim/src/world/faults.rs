@@ -237,6 +237,7 @@ impl World {
         match trial {
             _ if !is_next || !is_calm || !self.all_serve() => self.later(20, 20, End::Begin(trial)),
             Trial::Copies => self.start_copies(),
+            Trial::Names if !self.all_follow() => self.later(20, 20, End::Begin(trial)),
             Trial::Names => self.lose_names(),
         }
     }

@@ -1,6 +1,8 @@
 //! A time without names: none resolves, or each takes seconds to, and a node dies meanwhile. The others need no name server to
 //! go on.
 
+use server::embed::Embedded;
+
 use super::{MS_NS, World, faults::End};
 use crate::{
     invariants::{Invariant, Violation, holds},
@@ -11,6 +13,13 @@ use crate::{
 const ELECTION_MS: u64 = 3_000;
 
 impl World {
+    /// Whether every node is in the leader's term. A node that stayed while a majority moved accepts them only after 15 s. If
+    /// another node died before that, no majority would be left, with or without names.
+    pub(super) fn all_follow(&self) -> bool {
+        let term = |place: usize| self.hosts[place].look(Embedded::group_states).map(|(values, _)| values.term);
+        self.leader().is_some_and(|leader| (0..self.hosts.len()).all(|place| term(place) == term(leader)))
+    }
+
     pub(super) fn lose_names(&mut self) {
         let fails = self.random.chance(500);
         self.net.set_name_service(if fails { NameService::Fails } else { NameService::IsSlow });
