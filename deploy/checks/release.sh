@@ -22,4 +22,4 @@ import sys
 from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
 print(JsonStrictValidator(SchemaVersion.V1_5).validate_str(sys.stdin.read()))' <./*.cdx.json
-jq -e '[.components[].name] | index("openraft") and index("csv") and (index("proptest") | not)' ./*.cdx.json
+jq -e '[.components[].name] | index("openraft") and index("indicatif") and (index("proptest") | not)' ./*.cdx.json
