@@ -22,8 +22,8 @@ GROWTH_MAX = 0.05
 REQUESTS = 300
 # By path: the phase that is looked at, and the function. What a function is called has to stay what it is here.
 PATHS = {
-    "get": ("get", "server::http::connection::Answers::answer::{{closure}}"),
-    "set": ("set", "server::http::connection::Answers::answer::{{closure}}"),
+    "get": ("get", "http::connection::Answers::answer::{{closure}}"),
+    "set": ("set", "http::connection::Answers::answer::{{closure}}"),
     "apply": ("set", "consensus::apply::state_machine::Machine<E>::apply_chunk"),
     "append": ("set", "consensus::log::disk::writer::Writer::write"),
 }

@@ -131,3 +131,17 @@ pub trait Signal: Send + Sync + fmt::Debug {
     /// Blocks until the flag is raised, and lowers it. False when `timeout` has passed first.
     fn wait(&self, timeout: Option<Duration>) -> bool;
 }
+
+/// [`Env::boottime`] in nanoseconds, the unit of leases and rate shares. It overflows after 584 years.
+pub fn boottime_ns(env: &dyn Env) -> u64 {
+    u64::try_from(env.boottime().as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Unpredictable random bytes.
+pub fn random_bytes<const N: usize>(env: &dyn Env) -> [u8; N] {
+    let mut bytes = [0; N];
+    for chunk in bytes.chunks_mut(size_of::<u64>()) {
+        chunk.copy_from_slice(&env.random_u64().to_le_bytes()[..chunk.len()]);
+    }
+    bytes
+}

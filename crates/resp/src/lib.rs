@@ -13,3 +13,6 @@ mod integer;
 mod line;
 pub mod reply;
 pub mod request;
+
+/// The Redis version that InsiDB reports to clients and scripts.
+pub const REDIS_VERSION: &str = "7.0.15";

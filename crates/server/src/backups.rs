@@ -1,6 +1,6 @@
 //! Backups of the Value Store, while the node serves.
 //!
-//! 1. [`stream`] makes a backup of one view, within bounds of time and disk.
+//! 1. [`service::backups`] makes a backup of one view, within bounds of time and disk.
 //! 2. A client takes it over HTTP, or [`schedule`] does when one is due.
 //! 3. The schedule stores it at its [`destination`]: a [`directory`] or a [`bucket`].
 //! 4. [`retention`] then deletes old backups.
@@ -13,7 +13,6 @@ mod directory;
 mod retention;
 mod retry;
 mod schedule;
-mod stream;
 mod upload;
 
-pub(crate) use self::{schedule::Schedule, stream::Backups};
+pub(crate) use self::schedule::Schedule;

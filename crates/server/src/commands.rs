@@ -5,6 +5,9 @@ use std::{
     path::Path,
 };
 
+use host::files::{self, create_private_dir};
+use node::data_dir::WRITTEN_OFFLINE;
+
 mod addresses;
 mod certificates;
 mod check_config;
@@ -27,13 +30,7 @@ pub(crate) use restore::restore;
 pub(crate) use root_key::root_key;
 pub(crate) use run::run;
 
-use crate::{
-    config::ConfigError,
-    files::{self, create_private_dir},
-    node::data_dir::WRITTEN_OFFLINE,
-    owner::Owner,
-    server::attention::NeedsAttention,
-};
+use crate::{config::ConfigError, owner::Owner, server::attention::NeedsAttention};
 
 /// Why a command ended without success: decides the exit code.
 #[derive(Debug)]

@@ -9,7 +9,16 @@ use std::{net::IpAddr, net::Ipv4Addr, path::Path, sync::Arc};
 
 use axum::{body::Body, http::Request, response::Response};
 use consensus::env::Env;
+use http::{App, dispatch::Router, routes::Listener};
+use node::{
+    Node,
+    data_dir::{DataDir, Role},
+    options::PeerSide,
+    runtimes::Runtimes,
+};
+use peer::Network;
 use prometheus_client::metrics::counter::Counter;
+use service::{admission::callers, metrics::Metrics};
 use state::{
     hash::StateHash,
     ids::{NodeId, Position, ScopeId},
@@ -19,22 +28,7 @@ use storage::{View, fs::Disk};
 use tokio::{runtime::Handle, task::AbortHandle};
 use uuid::Uuid;
 
-use crate::{
-    config,
-    http::{App, caller::authentication, dispatch::Router, routes::Listener},
-    node::{
-        Node,
-        data_dir::{DataDir, Role},
-        options::PeerSide,
-        runtimes::Runtimes,
-    },
-    peer::Network,
-    reload::Reloader,
-    secret::InstanceSecret,
-    server,
-    telemetry::Metrics,
-    tls::certificates::Certificates,
-};
+use crate::{certificates::Certificates, config, reload::Reloader, secret::InstanceSecret, server};
 
 /// What surrounds a node.
 pub struct World {
@@ -152,7 +146,7 @@ impl Embedded {
     pub fn group_states(&self) -> (GroupState, Option<GroupState>) {
         let status = self.node.peer_service().status();
         let node = status.node;
-        let of = |group: &crate::peer::message::GroupStatus| GroupState {
+        let of = |group: &peer::message::GroupStatus| GroupState {
             is_leader: group.leader.is_some_and(|leader| leader.node == node),
             term: group.term,
             generation: group.generation,
@@ -165,7 +159,7 @@ impl Embedded {
     /// node does not know the key, or cannot read its state.
     pub fn usages(&self, key: &str) -> Option<(Usage, Option<Usage>)> {
         let values = self.node.values().local();
-        let scope = values.caller(&authentication::hash_api_key(key)).ok()??.entity.scope;
+        let scope = values.caller(&callers::hash_api_key(key)).ok()??.entity.scope;
         let in_values = usage(&values, scope, 0)?;
         let cache = self.node.cache().load_full();
         Some((in_values, cache.and_then(|cache| usage(&cache.group.local(), scope, cache.generation))))

@@ -14,13 +14,14 @@ use std::{
 
 use arc_swap::ArcSwap;
 use consensus::env::{self, Env};
-use ipnet::IpNet;
+use http::settings::{Changes, Settings};
+use service::admission::addresses::Networks;
 use tokio::{signal::unix::Signal, time::sleep};
 
 use crate::{
+    certificates::{self, Certificates},
     config::{Config, ConfigError},
     telemetry::{self, LogFilter},
-    tls::certificates::{self, Certificates},
 };
 
 /// How often the certificates' files are read. Their times of change say too little where links are swapped.
@@ -30,25 +31,6 @@ const RETRY_AFTER_LOOKS: u32 = 60;
 
 /// Reads the settings as a start would.
 pub(crate) type Source = Box<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
-
-/// The networks that the settings name.
-pub(crate) struct Networks {
-    /// None means that all are.
-    pub(crate) permitted: Vec<IpNet>,
-    pub(crate) trusted_proxies: Vec<IpNet>,
-}
-
-impl Networks {
-    fn of(config: &Config) -> Self {
-        Self { permitted: config.permitted_ips.clone(), trusted_proxies: config.trusted_proxies.clone() }
-    }
-}
-
-/// The settings that a reload has found changed.
-pub(crate) struct Changes {
-    pub(crate) applied: Vec<String>,
-    pub(crate) needs_restart: Vec<String>,
-}
 
 /// Holds everything that a reload changes.
 pub(crate) struct Reloader {
@@ -64,6 +46,20 @@ pub(crate) struct Reloader {
     has_failed: AtomicBool,
 }
 
+impl Settings for Reloader {
+    fn reload(&self) -> Result<Changes, String> {
+        Self::reload(self).map_err(|error| error.to_string())
+    }
+
+    fn has_reload_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
+    fn certificate_expiries(&self) -> Vec<(&'static str, i64)> {
+        self.certificates.expiries().collect()
+    }
+}
+
 impl Reloader {
     pub(crate) fn new(
         config: &Config,
@@ -75,24 +71,15 @@ impl Reloader {
             source,
             in_force: Mutex::new(config.clone()),
             certificates,
-            networks: Arc::new(ArcSwap::from_pointee(Networks::of(config))),
+            networks: Arc::new(ArcSwap::from_pointee(networks(config))),
             log_filter,
             secrets: secrets(config),
             has_failed: AtomicBool::new(false),
         }
     }
 
-    pub(crate) fn certificates(&self) -> &Certificates {
-        &self.certificates
-    }
-
     pub(crate) fn networks(&self) -> Arc<ArcSwap<Networks>> {
         self.networks.clone()
-    }
-
-    /// Whether the last reload, or renewal of certificates, has failed.
-    pub(crate) fn has_failed(&self) -> bool {
-        self.has_failed.load(Ordering::Relaxed)
     }
 
     /// Reloads, and logs what came of it. Blocks while it reads files.
@@ -113,7 +100,7 @@ impl Reloader {
         let wanted = self.source.as_ref().map_or_else(|| Ok(in_force.clone()), |source| source())?;
         let next = with_reloadable(&in_force, &wanted);
         let renewed = self.certificates.renew(&next)?;
-        self.networks.store(Arc::new(Networks::of(&next)));
+        self.networks.store(Arc::new(networks(&next)));
         if let Some(log_filter) = &self.log_filter {
             let filter = telemetry::parse_filter(&next.log_level).expect("the settings were checked");
             log_filter.reload(filter).expect("the log lasts as long as the process");
@@ -196,6 +183,10 @@ fn with_reloadable(in_force: &Config, wanted: &Config) -> Config {
         }
     }
     next
+}
+
+fn networks(config: &Config) -> Networks {
+    Networks { permitted: config.permitted_ips.clone(), trusted_proxies: config.trusted_proxies.clone() }
 }
 
 fn secrets(config: &Config) -> [Option<Vec<u8>>; 2] {

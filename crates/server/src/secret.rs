@@ -6,17 +6,15 @@ use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
-use consensus::env::Env;
+use consensus::env::{Env, random_bytes};
+use host::files::write_durably;
+use node::data_dir::identity::is_recovered;
+use peer::head::Token;
 use sha2::{Digest, Sha256};
 use text::file::BYTE_ORDER_MARK;
 use uuid::Uuid;
 
-use crate::{
-    config::{ConfigError, Environment},
-    env::random_bytes,
-    files::write_durably,
-    peer::head::Token,
-};
+use crate::config::{ConfigError, Environment};
 
 /// The variable that holds the instance secret.
 pub(crate) const VARIABLE: &str = "INSIDB_INSTANCE_SECRET";
@@ -165,24 +163,15 @@ fn peer_token(secret: &str) -> Token {
     Token::new(&Sha256::new().chain_update(b"insidb peer token v1\0").chain_update(secret.as_bytes()).finalize())
 }
 
-/// An id for a cluster that is made from the data of another. It is a UUID of version 8, where a founded cluster has
-/// one of version 4. So the id tells which kind of token the cluster has.
-pub(crate) fn recovered_cluster_id(env: &dyn Env) -> Uuid {
-    uuid::Builder::from_custom_bytes(random_bytes(env)).into_uuid()
-}
-
-fn is_recovered(cluster_id: &Uuid) -> bool {
-    cluster_id.get_version() == Some(uuid::Version::Custom)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use node::data_dir::identity::recovered_cluster_id;
     use state::ids::NodeId;
     use tonic::metadata::MetadataMap;
 
     use super::*;
-    use crate::peer::head::{self, Head};
+    use peer::head::{self, Head};
 
     fn secret(text: &str) -> InstanceSecret {
         InstanceSecret::new(text, "").unwrap()

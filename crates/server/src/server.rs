@@ -26,6 +26,12 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use consensus::env::{Env, System};
+use host::listen::{self, Threads};
+use http::{dispatch::Router, routes::Listener};
+use node::{Node, data_dir::DataDir, options::PeerSide, shutdown_reason::End};
+use peer::{Grpc, names::Names};
+use redis::Redis;
+use service::metrics::Metrics;
 use tokio::{
     net::TcpListener,
     runtime::{Builder, Handle, Runtime},
@@ -44,16 +50,11 @@ use self::{
 };
 use crate::{
     backups::Schedule,
+    certificates::Certificates,
     config::Config,
-    http::{dispatch::Router, routes::Listener},
-    listen::{self, Threads},
-    node::{self, Node, data_dir::DataDir, options::PeerSide, shutdown_reason::End},
-    peer::{Grpc, names::Names},
-    redis::Redis,
     reload::{self, Reloader},
     secret::InstanceSecret,
-    telemetry::{self, LogFilter, Metrics},
-    tls::certificates::Certificates,
+    telemetry::{self, LogFilter},
 };
 
 /// Threads of each group's own runtime. With one thread, a task that is woken up runs on the thread that woke it. Among
@@ -209,7 +210,13 @@ async fn serve(
         requests.clone(),
     ));
     let resp = resp.map(|listener| {
-        tokio::spawn(listen::serve(listener, Redis::new(app.clone()), public_options, stopping.clone(), requests))
+        tokio::spawn(listen::serve(
+            listener,
+            Redis::new(app.service.clone()),
+            public_options,
+            stopping.clone(),
+            requests,
+        ))
     });
     let resp = async move {
         if let Some(resp) = resp {
@@ -223,7 +230,7 @@ async fn serve(
         stopping,
         Threads::new([operators.clone()]),
     ));
-    let housekeeping = tokio::spawn(keep_house(app.clone()));
+    let housekeeping = tokio::spawn(keep_house(app.service.clone()));
     if let Some(schedule) = schedule {
         operators.spawn(schedule.run(app.backups.clone(), node.values().clone()));
     }

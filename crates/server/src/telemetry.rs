@@ -1,4 +1,4 @@
-//! What the node tells about itself: log events and metrics. Neither ever holds a key, a value or a secret.
+//! The node's log. No event holds a key, a value or a secret.
 
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
@@ -14,14 +14,9 @@ use crate::config::LogFormat;
 
 mod log_buffer;
 mod log_filter;
-mod metrics;
-mod process;
-mod upkeep;
 
 pub(crate) use log_buffer::LogBuffer;
-pub(crate) use log_filter::{AUDIT, parse as parse_filter};
-pub(crate) use metrics::Metrics;
-pub(crate) use upkeep::{BackupMetrics, Upkeep};
+pub(crate) use log_filter::parse as parse_filter;
 
 /// Changes which events are logged.
 pub(crate) type LogFilter = reload::Handle<EnvFilter, Registry>;

@@ -5,6 +5,7 @@
 use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
+use host::tls::{self, pem};
 use object_store::{
     Certificate, ClientOptions, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
     aws::{AmazonS3, AmazonS3Builder},
@@ -12,13 +13,11 @@ use object_store::{
     path::{DELIMITER, Path},
 };
 use reqwest::Url;
+use service::backups::Pieces;
 use state::applied::Totals;
 
-use super::{credentials, retry::Retrier, stream::Pieces, upload::Upload};
-use crate::{
-    config::{BucketAddressing, Config},
-    tls::{self, pem},
-};
+use super::{credentials, retry::Retrier, upload::Upload};
+use crate::config::{BucketAddressing, Config};
 
 /// The least size of a part. S3 asks for 5 MiB.
 const PART_BYTES_MIN: u64 = 8 << 20;

@@ -1,9 +1,10 @@
 //! Where scheduled backups go.
 
+use service::backups::Pieces;
 use state::applied::Totals;
 use tokio::task::block_in_place;
 
-use super::{bucket::Bucket, directory::Directory, stream::Pieces};
+use super::{bucket::Bucket, directory::Directory};
 use crate::config::Config;
 
 pub(super) enum Destination {

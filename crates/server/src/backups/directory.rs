@@ -9,11 +9,12 @@ use std::{
 
 use anyhow::{Context, ensure};
 use futures_util::TryStreamExt;
+use host::files::{create_private_dir, sync_dir};
+use service::backups::Pieces;
 use storage::fs::{Disk, OsDisk};
 use tokio::runtime::Handle;
 
-use super::{cause, stream::Pieces};
-use crate::files::{create_private_dir, sync_dir};
+use super::cause;
 
 /// What the name of an unfinished backup ends with.
 const PARTIAL: &str = ".part";

@@ -9,6 +9,7 @@
 use std::{sync::Arc, time::Duration};
 
 use consensus::Group;
+use service::backups::{Backups, timestamp};
 use state::{
     applied::FEATURE_LEVEL_ACCESS,
     command::{Command, LastBackup},
@@ -20,7 +21,6 @@ use super::{
     cause,
     destination::Destination,
     retention::{self, NAME_END},
-    stream::{Backups, timestamp},
 };
 use crate::config::{Config, ConfigError};
 

@@ -16,13 +16,10 @@ use object_store::{
     multipart::{MultipartStore, PartId},
     path::Path,
 };
+use service::backups::{Pieces, TOO_LONG};
 use tokio::time::timeout;
 
-use super::{
-    cause,
-    retry::Retrier,
-    stream::{Pieces, TOO_LONG},
-};
+use super::{cause, retry::Retrier};
 
 /// How long the first request is retried. No work is lost yet, and wrong settings should be reported at once.
 const BEGIN_BUDGET: Duration = Duration::from_secs(1);

@@ -3,12 +3,11 @@
 use std::path::Path;
 
 use anyhow::Context;
+use host::files::write_durably;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
-
-use crate::files::write_durably;
 
 /// A listener's certificate.
 pub(crate) const CERTIFICATE_FILE: &str = "tls.crt";

@@ -6,11 +6,11 @@ use anyhow::Context;
 
 use crate::{
     backups::Schedule,
+    certificates::Certificates,
     cli::CheckConfig,
     commands::{Failure, run::effective},
     config::{Config, ConfigError, Environment},
     secret::{self, InstanceSecret},
-    tls::certificates::Certificates,
 };
 
 /// Prints the settings in effect, the environment's included; a secret only as being there.

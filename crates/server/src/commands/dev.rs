@@ -4,6 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use anyhow::Context;
 use consensus::env::System;
+use host::files::write_durably;
+use node::data_dir::DataDir;
 
 use super::{
     Failure, dev_cluster,
@@ -13,13 +15,11 @@ use super::{
 };
 use crate::{
     backups::Schedule,
+    certificates::Certificates,
     cli::Dev,
     config::{Config, Environment},
-    files::write_durably,
-    node::data_dir::DataDir,
     secret::{self, InstanceSecret},
     server::{self, Start, addresses::ListenAddresses, notify::ServiceManager},
-    tls::certificates::Certificates,
 };
 
 /// Where Redis clients are taken when nobody says where.

@@ -22,6 +22,8 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use consensus::env::System;
+use host::files::{self, write_durably};
+use node::data_dir::DataDir;
 use serde::{Deserialize, Serialize};
 
 use self::{
@@ -37,8 +39,6 @@ use super::{
 use crate::{
     cli::Dev,
     config::Environment,
-    files::{self, write_durably},
-    node::data_dir::DataDir,
     secret::{self, InstanceSecret},
     server,
 };

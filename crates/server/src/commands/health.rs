@@ -6,13 +6,13 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use host::tls;
 
 use super::{Failure, run::effective};
 use crate::{
     cli::Health,
     config::{Config, Environment},
     server::addresses::{ADDRESSES_FILE, ListenAddresses},
-    tls,
 };
 
 const WAIT_MAX: Duration = Duration::from_secs(3);

@@ -16,6 +16,8 @@ use std::{
 
 use anyhow::{Context, ensure};
 use consensus::env::System;
+use host::files::{create_private_dir, write_durably};
+use node::data_dir::{DataDir, restore_target::CONFIG_FILE};
 
 use super::{
     Failure,
@@ -29,9 +31,7 @@ use super::{
 };
 use crate::{
     cli::Init,
-    config::{Config, Environment, file::CONFIG_FILE},
-    files::{create_private_dir, write_durably},
-    node::data_dir::DataDir,
+    config::{Config, Environment},
     secret::{self, InstanceSecret},
     server,
 };

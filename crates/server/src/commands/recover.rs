@@ -8,14 +8,14 @@ use std::{
 use anyhow::Context;
 use consensus::{recover::Findings, types::MemberId};
 use jiff::Timestamp;
+use node::{
+    data_dir::{DataDir, identity::Identity},
+    recover::Recovery,
+};
 
 use crate::{
     cli::Recover,
     commands::{Failure, for_owner, prepare_data_dir},
-    node::{
-        data_dir::{DataDir, identity::Identity},
-        recover::Recovery,
-    },
 };
 
 /// What has to be typed.

@@ -7,11 +7,14 @@ use std::{
 };
 
 use anyhow::Context;
+use node::{
+    data_dir::restore_target::ReadDataDir,
+    restore::{Restored, restore as make},
+};
 
 use crate::{
     cli::Restore,
     commands::{Failure, for_owner, recover::instructions, shell::quoted, unusable},
-    node::restore::{Restored, restore as make},
     owner::Owner,
 };
 
@@ -25,7 +28,10 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
         Box::new(file.map_err(unusable)?)
     };
     let runtime = tokio::runtime::Builder::new_current_thread().build().context("cannot start a runtime")?;
-    let Restored { head, totals, identity } = for_owner(&dir, &[], || Ok(runtime.block_on(make(source, &dir))?))?;
+    let read_data_dir: ReadDataDir =
+        |path| Ok(crate::config::file::read(path).map_err(|error| anyhow::anyhow!("{error}"))?.data_dir);
+    let Restored { head, totals, identity } =
+        for_owner(&dir, &[], || Ok(runtime.block_on(make(source, &dir, read_data_dir))?))?;
     let said = format!(
         "Restored {} keys, {} bytes and {} API keys of cluster {}, as of {}.\n\n{}",
         totals.keys,

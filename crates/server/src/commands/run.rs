@@ -3,16 +3,16 @@
 use std::path::Path;
 
 use consensus::env::System;
+use node::data_dir::DataDir;
 
 use crate::{
     backups::Schedule,
+    certificates::Certificates,
     cli::Run,
     commands::{Failure, prepare_data_dir},
     config::{Config, ConfigError, Environment, Flags, file},
-    node::data_dir::DataDir,
     secret::{self, InstanceSecret},
     server::{self, Start, attention::needs_attention, notify::ServiceManager},
-    tls::certificates::Certificates,
 };
 
 /// Runs until a signal ends it.

@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 
 use axum::http::{Uri, uri::Scheme};
+use http::request::body::BodyBounds;
 use state::bounds;
 
 use super::{Config, OnFollowerWrite};
-use crate::{http::request::body::BodyBounds, telemetry};
+use crate::telemetry;
 
 /// A setting's name, and what is wrong with it.
 pub(crate) type Fault = (&'static str, String);

@@ -9,8 +9,6 @@ use toml::de::DeTable;
 
 use super::{Config, ConfigError, Raw};
 
-/// The name of the file that `insid init` writes for a node.
-pub(crate) const CONFIG_FILE: &str = "insid.toml";
 /// The only table. `keep` in it is the setting `backup_keep`, and wins over that.
 const BACKUP: &str = "backup";
 

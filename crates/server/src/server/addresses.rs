@@ -3,10 +3,11 @@
 use std::{fs, io::ErrorKind, net::SocketAddr, path::Path};
 
 use anyhow::Context;
+use host::files;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpSocket};
 
-use crate::{config::ConfigError, files};
+use crate::config::ConfigError;
 
 /// New connections that the system keeps until the node accepts them. After a fault all clients connect at once, and
 /// one that finds no place tries again only after a second. The system has a bound of its own above this one,

@@ -10,27 +10,24 @@ use std::{
 
 use bytes::Bytes;
 use consensus::{
-    env::Env,
+    env::{Env, random_bytes},
     transport::wire::{Frames, Refusal, Route},
 };
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
+use node::{
+    data_dir::{DataDir, Role},
+    members::join::find_cluster,
+};
+use peer::{
+    Grpc, Inbound, Network as _, PeerOptions, PeerTls, Peers, Sender, ServeOptions,
+    head::Token,
+    message::{Ask, Identity, Told},
+};
 use state::ids::NodeId;
 use tokio::sync::watch;
 
 use super::{addresses::bind, attention::needs_attention};
-use crate::{
-    config::Config,
-    env::random_bytes,
-    node::{
-        data_dir::{DataDir, Role},
-        members::join::find_cluster,
-    },
-    peer::{
-        Grpc, Inbound, Network as _, PeerOptions, PeerTls, Peers, Sender, ServeOptions,
-        head::Token,
-        message::{Ask, Identity, Told},
-    },
-};
+use crate::config::Config;
 
 /// Makes the data directory of the first node of a new cluster.
 pub(crate) fn create_data_dir(path: &Path, env: &dyn Env) -> anyhow::Result<()> {

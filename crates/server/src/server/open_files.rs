@@ -7,8 +7,6 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::peer;
-
 /// What a node needs beside its connections, and those that it is turning away.
 const OWN_FILES: u64 = 256;
 

@@ -3,30 +3,33 @@
 use std::{net::SocketAddr, num::NonZero, sync::Arc, time::Duration};
 
 use consensus::{OnFollower, env::Env};
+use host::{
+    listen::{self, Times},
+    tls::acceptor::Acceptor,
+};
+use http::{
+    App,
+    long_texts::LongTexts,
+    request::{body::BodyBounds, id::RequestIds},
+};
+use node::{Node, options::PeerSide};
+use service::{
+    Bounds, Service,
+    admission::{
+        addresses::{AddressRates, AddressRules},
+        in_flight::{InFlight, Pool, Resource},
+    },
+    backups::Backups,
+    metrics::Metrics,
+};
 use state::api_keys::Limits;
 use storage::fs::OsDisk;
 use tokio::sync::Semaphore;
 
 use crate::{
-    backups::Backups,
     config::{Config, OnFollowerWrite},
-    http::{
-        App, Bounds,
-        caller::{
-            address::{AddressRates, AddressRules},
-            authentication::Callers,
-        },
-        in_flight::{Pool, Resource},
-        long_texts::LongTexts,
-        request::{body::BodyBounds, id::RequestIds},
-    },
-    listen::{self, Times},
-    node::{self, Node, options::PeerSide},
     reload::Reloader,
     secret::InstanceSecret,
-    service::{ClusterSide, Service},
-    telemetry::Metrics,
-    tls::acceptor::Acceptor,
 };
 
 /// How many processors this process may use.
@@ -68,15 +71,6 @@ pub(crate) fn app(
         stall_max: Duration::from_millis(config.body_stall_timeout_ms),
         time_max: Duration::from_millis(config.body_timeout_ms),
     };
-    let cluster = ClusterSide {
-        lease: node.lease(),
-        peer_service: node.peer_service(),
-        leader_url: node.leader_url(),
-        on_follower: match config.on_follower_write {
-            OnFollowerWrite::Forward => OnFollower::Forward,
-            OnFollowerWrite::Redirect => OnFollower::Refuse,
-        },
-    };
     let backups = Arc::new(Backups {
         env: env.clone(),
         turn: Arc::new(Semaphore::new(1)),
@@ -85,25 +79,9 @@ pub(crate) fn app(
         cluster_id: node.cluster_id(),
         counted: metrics.backups(),
     });
-    App {
-        request_ids: RequestIds::new(&*env),
-        service: Service::new(node.values().clone(), node.cache(), cluster),
-        callers: Callers::new(env.clone(), &secret.root_keys(), node.rates()),
-        addresses: AddressRules::new(reloader.networks(), rates),
-        metrics,
-        // Half of the processors: the others are for who waits for less.
-        long_texts: LongTexts::new(env.clone(), processors() / 2),
-        env,
-        bounds: Bounds {
-            value_bytes_max: config.max_value_size.0,
-            body,
-            request_time_max: Duration::from_millis(config.request_timeout_ms),
-        },
-        new_api_key_limits: Limits {
-            bytes_on_disk: config.new_key_bytes_on_disk.0,
-            bytes_in_memory: config.new_key_bytes_in_memory.0,
-            rate_per_second_data_limit: config.new_key_rate_per_second,
-        },
+    let in_flight = InFlight {
+        slots: Pool::new(Resource::Slots, config.requests_in_flight_max, 1),
+        operator_slots: Pool::new(Resource::Slots, config.requests_in_flight_max, 1),
         body_bytes: Pool::new(Resource::BodyBytes, config.body_bytes_in_flight_max.0, body.bytes_max),
         answer_bytes: Pool::new(
             Resource::AnswerBytes,
@@ -111,12 +89,37 @@ pub(crate) fn app(
             BodyBounds::answer_bytes_max(config.max_value_size.0),
         ),
         scans: Arc::new(Semaphore::new(config.scans_max)),
+    };
+    let options = service::Options {
+        env: env.clone(),
+        root_keys: secret.root_keys(),
+        addresses: AddressRules::new(reloader.networks(), rates),
+        in_flight,
+        bounds: Bounds {
+            value_bytes_max: config.max_value_size.0,
+            request_time_max: Duration::from_millis(config.request_timeout_ms),
+        },
+        metrics,
+        on_follower: match config.on_follower_write {
+            OnFollowerWrite::Forward => OnFollower::Forward,
+            OnFollowerWrite::Redirect => OnFollower::Refuse,
+        },
+    };
+    App {
+        request_ids: RequestIds::new(&*env),
+        service: Arc::new(Service::new(node, options)),
+        // The other half of the processors stays free for short requests.
+        long_texts: LongTexts::new(env, processors() / 2),
+        body_bounds: body,
+        new_api_key_limits: Limits {
+            bytes_on_disk: config.new_key_bytes_on_disk.0,
+            bytes_in_memory: config.new_key_bytes_in_memory.0,
+            rate_per_second_data_limit: config.new_key_rate_per_second,
+        },
         backups,
         backup_every_ms: config.backup_every.map(|every| every.as_millis() as u64),
-        reloader,
+        settings: reloader,
         is_draining: false.into(),
-        places: Pool::new(Resource::Places, config.requests_in_flight_max, 1),
-        operator_places: Pool::new(Resource::Places, config.requests_in_flight_max, 1),
     }
 }
 

@@ -2,28 +2,27 @@
 
 use std::{sync::Arc, time::Duration};
 
+use service::Service;
 use tokio::time::{MissedTickBehavior, interval};
-
-use crate::http::App;
 
 /// How often callers that are not there any more are forgotten, in ticks of a second.
 const SWEEP_TICKS: u64 = 60;
 
 /// Tells the log what was read of the Cache, samples the metrics, and forgets callers and addresses that have not come for a while. Runs for as long as the task
 /// lives.
-pub(crate) async fn keep_house(app: Arc<App>) {
-    tokio::join!(app.service.tell_sightings(), tidy(&app));
+pub(crate) async fn keep_house(service: Arc<Service>) {
+    tokio::join!(service.tell_sightings(), tidy(&service));
 }
 
-async fn tidy(app: &App) {
+async fn tidy(service: &Service) {
     let mut ticks = interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for tick in 0_u64.. {
         ticks.tick().await;
-        app.metrics.sample();
-        app.addresses.sweep();
+        service.metrics.sample();
+        service.addresses.sweep();
         if tick % SWEEP_TICKS == 0 {
-            app.callers.sweep(app.service.values().control_version());
+            service.callers.sweep();
         }
     }
 }

@@ -3,6 +3,7 @@
 //! The directives are those of `tracing_subscriber`. Its own parser takes every word that is no level for the name of a
 //! part of the program, so a misspelt level would silence all other parts, errors included. Here it is refused.
 
+use http::AUDIT;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 /// openraft logs its reasoning, and calls things errors that are none for an operator, such as a change of members that
@@ -11,8 +12,22 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 const OPENRAFT: &str = "openraft";
 const OPENRAFT_LEVEL: &str = "openraft=off";
 
-/// The target of the audit log's events, which no directive turns off.
-pub(crate) const AUDIT: &str = "audit";
+/// Settings name the parts of the program by their path in `server`. Events have the path in their own crate as target.
+const TARGETS: [(&str, &str); 13] = [
+    ("server::backups::stream", "service::backups"),
+    ("server::files", "host::files"),
+    ("server::http", "http"),
+    ("server::http::caller", "service::admission"),
+    ("server::listen", "host::listen"),
+    ("server::node", "node"),
+    ("server::peer", "peer"),
+    ("server::rate_limit", "node::rate_limit"),
+    ("server::redis", "redis"),
+    ("server::redis::script", "lua"),
+    ("server::service", "service"),
+    ("server::tls", "host::tls"),
+    ("server::tls::certificates", "server::certificates"),
+];
 
 /// Reads levels and directives with commas between them: `warn`, or `info,server::http=debug`.
 ///
@@ -24,6 +39,9 @@ pub(crate) fn parse(directives: &str) -> Result<EnvFilter, String> {
     if given.is_empty() {
         return Err(refusal(""));
     }
+    // Of two directives for one target the later wins, so the more specific name comes last.
+    given.sort_by_key(|directive| split_target(directive).0.len());
+    given = given.into_iter().flat_map(with_targets).collect();
     if !directives.contains(OPENRAFT) {
         given.insert(0, OPENRAFT_LEVEL.to_owned());
     }
@@ -43,6 +61,24 @@ fn directive(text: &str) -> Result<String, String> {
         None => level(text).map(|level| level.to_string()),
     };
     directive.ok_or_else(|| refusal(text))
+}
+
+/// The directive, and a copy of it for each of the [`TARGETS`] that it covers.
+fn with_targets(directive: String) -> Vec<String> {
+    let (name, rest) = split_target(&directive);
+    let target = |(part, target): &(&str, &str)| match name.strip_prefix(part) {
+        Some(module) => Some(format!("{target}{module}{rest}")),
+        None => (!name.is_empty() && part.starts_with(name)).then(|| format!("{target}{rest}")),
+    };
+    let mut directives: Vec<_> = TARGETS.iter().filter_map(target).collect();
+    directives.push(directive);
+    directives
+}
+
+/// Splits a directive after its target. A bare level has none.
+fn split_target(directive: &str) -> (&str, &str) {
+    let bare_end = if directive.contains("::") { directive.len() } else { 0 };
+    directive.split_at(directive.find(['[', '=']).unwrap_or(bare_end))
 }
 
 fn level(name: &str) -> Option<LevelFilter> {
@@ -76,9 +112,9 @@ mod tests {
             ("err", "openraft=off,error"),
             ("off", "openraft=off,off"),
             ("off,audit=off", "openraft=off,off"),
-            ("info, server::http=Warning", "openraft=off,server::http=warn,info"),
+            ("info, server::peer=Warning", "openraft=off,server::peer=warn,peer=warn,info"),
             ("info,openraft=debug", "openraft=debug,info"),
-            ("info,server::http", "openraft=off,server::http=trace,info"),
+            ("info,server::peer", "openraft=off,server::peer=trace,peer=trace,info"),
         ] {
             let mut found: Vec<String> = parse(text)
                 .map(|filter| filter.to_string().split(',').map(str::to_owned).collect())
@@ -89,6 +125,19 @@ mod tests {
             assert_eq!(found, expected, "{text}");
         }
         assert!(parse("info,[request{status=500}]=debug").is_ok());
+    }
+
+    #[test]
+    fn a_part_of_the_server_covers_the_crate_that_holds_it() {
+        for (text, expected) in [
+            ("info,server::http::layers=warn", "http::layers=warn"),
+            ("info,server=debug", "node=debug"),
+            ("server::http=debug,server=warn", "http=debug"),
+            ("server::http=debug,server=warn", "redis=warn"),
+        ] {
+            let filter = parse(text).unwrap().to_string();
+            assert!(filter.split(',').any(|directive| directive == expected), "{text}: {filter}");
+        }
     }
 
     #[test]

@@ -5,12 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    commands::addresses::NodeAddresses,
-    config::{Config, file::CONFIG_FILE},
-    files::{create_private_dir, write_durably},
-    secret,
-};
+use host::files::{create_private_dir, write_durably};
+use node::data_dir::restore_target::CONFIG_FILE;
+
+use crate::{commands::addresses::NodeAddresses, config::Config, secret};
 
 /// The cluster that lies in a directory.
 pub(super) struct Cluster {

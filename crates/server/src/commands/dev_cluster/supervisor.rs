@@ -4,6 +4,8 @@ use std::{io::Write, path::Path, process::ExitStatus, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use consensus::env::{Env, System};
+use host::files;
+use node::data_dir::restore_target::CONFIG_FILE;
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
@@ -16,8 +18,8 @@ use super::{
 };
 use crate::{
     commands::shell::quoted,
-    config::{Environment, file::CONFIG_FILE},
-    files, secret,
+    config::Environment,
+    secret,
     server::{addresses::ADDRESSES_FILE, signals::Signals},
 };
 

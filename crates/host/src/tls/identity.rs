@@ -1,0 +1,93 @@
+//! What a listener shows of itself, and whom it accepts, as the files had it at one moment.
+
+use std::{path::Path, sync::Arc};
+
+use anyhow::{Context, ensure};
+use rustls::{RootCertStore, ServerConfig, server::WebPkiClientVerifier};
+use rustls_pki_types::UnixTime;
+
+use super::{
+    pem,
+    validity::{PeerChecks, Period},
+};
+
+/// The PEM files of one listener.
+#[derive(Clone, Copy)]
+pub struct Files<'a> {
+    /// The certificate chain.
+    pub certificate: &'a Path,
+    /// The private key.
+    pub key: &'a Path,
+    /// Among the nodes: the authorities whose certificates both ends must have.
+    pub ca: Option<&'a Path>,
+}
+
+/// What those files hold.
+#[derive(PartialEq, Eq)]
+pub struct Pems {
+    /// The certificate chain.
+    pub certificate: Vec<u8>,
+    /// The private key.
+    pub key: Vec<u8>,
+    /// Empty for the listeners of clients.
+    pub ca: Vec<u8>,
+}
+
+impl Files<'_> {
+    /// Reads the files without checking their contents.
+    pub fn read(self) -> anyhow::Result<Pems> {
+        let (certificate, key) = (pem::read(self.certificate)?, pem::read(self.key)?);
+        Ok(Pems { certificate, key, ca: self.ca.map(pem::read).transpose()?.unwrap_or_default() })
+    }
+}
+
+/// Files that were read and fit together.
+pub struct Identity {
+    /// The contents of the files from which it was made.
+    pub pems: Pems,
+    pub(super) config: Arc<ServerConfig>,
+    /// When the certificate ends, in seconds since the Unix epoch.
+    pub expires_unix_s: Option<i64>,
+    /// Why clients, or nodes with the same authorities, would have refused this certificate when it was read.
+    pub refusal: Option<String>,
+}
+
+impl Identity {
+    /// `peer_host` is the name or IP address by which other nodes call this one, if it is known.
+    ///
+    /// # Errors
+    /// When a file cannot be read or holds no such thing, or certificate and key do not fit together.
+    pub fn read(files: Files<'_>, peer_host: Option<&str>) -> anyhow::Result<Self> {
+        let pems = files.read()?;
+        let chain = pem::certificates(&pems.certificate, files.certificate)?;
+        let key = pem::private_key(&pems.key, files.key)?;
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let (period, now) = (Period::of(&chain[0]), UnixTime::now());
+        let (verifier, peers_refusal, protocol) = match files.ca {
+            None => (WebPkiClientVerifier::no_client_auth(), None, "http/1.1"),
+            Some(path) => {
+                let mut authorities = RootCertStore::empty();
+                let (added, _) = authorities.add_parsable_certificates(pem::certificates(&pems.ca, path)?);
+                ensure!(added > 0, "{} holds no authority's certificate that can be read", path.display());
+                let authorities = Arc::new(authorities);
+                let client_verifier =
+                    WebPkiClientVerifier::builder_with_provider(authorities.clone(), provider.clone()).build()?;
+                let checks = PeerChecks { provider: &provider, authorities, client_verifier, host: peer_host };
+                let refusal = checks.refusal(&chain, now);
+                (checks.client_verifier, refusal, "h2")
+            }
+        };
+        let refusal = period.and_then(|period| period.refusal(now)).or(peers_refusal);
+        let refusal = refusal.map(|reason| format!("{} {reason}", files.certificate.display()));
+        let expires_unix_s = period.map(|period| period.not_after);
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(chain, key)
+            .with_context(|| {
+                format!("{} and {} do not fit together", files.certificate.display(), files.key.display())
+            })?;
+        config.alpn_protocols = vec![protocol.into()];
+        Ok(Self { pems, config: Arc::new(config), expires_unix_s, refusal })
+    }
+}

@@ -1,0 +1,114 @@
+//! The audit log: who has changed or taken what, when, and from where.
+//!
+//! Its events stand in the node's log under a target of their own, which no log level turns off. They cover the operators'
+//! routes and changes of aliases. A request that only looks is left out unless it is refused for its key.
+
+use std::net::IpAddr;
+
+use peer::message::Change;
+use service::admission::{addresses::Client, callers::KnownCaller};
+use state::{
+    command::{Admin, KeyRef},
+    ids::ApiKeyId,
+    query::Reader,
+};
+use storage::View;
+
+use super::{
+    handlers::timestamp,
+    routes::{Listener, Operation, Permission, Route},
+};
+
+/// The target of the audit log's events, which no log level turns off.
+pub const AUDIT: &str = "audit";
+
+/// What is known of a request so far. Nothing in it is secret.
+#[derive(Default)]
+pub(crate) struct Audit {
+    only_looks: bool,
+    is_public: bool,
+    from: Option<IpAddr>,
+    who: Option<String>,
+    role: Option<&'static str>,
+    /// The API key, alias, operator or node that the request is about.
+    subject: Option<String>,
+    /// What it is to become.
+    change: Option<String>,
+}
+
+impl Audit {
+    /// None on the routes that the audit log does not cover.
+    pub(crate) fn begin(route: &Route, client: Client) -> Option<Box<Self>> {
+        let only_looks = match (route.permission, route.operation) {
+            (Permission::Observer, _) => true,
+            (Permission::Admin | Permission::Root, _)
+            | (_, Operation::AliasCreate | Operation::AliasGrant | Operation::AliasDelete) => false,
+            (Permission::Open | Permission::AnyKey | Permission::Tenant, _) => return None,
+        };
+        let from = match client {
+            Client::At(address) => Some(address),
+            Client::Unnamed => None,
+        };
+        Some(Box::new(Self { only_looks, is_public: route.listener == Listener::Public, from, ..Self::default() }))
+    }
+
+    pub(crate) fn note_caller(&mut self, known: &KnownCaller) {
+        self.who = Some(known.caller.entity.name.clone());
+        self.role = Some(known.kind.name());
+    }
+
+    /// Notes a change before it is made, while `state` still knows the key that it names.
+    pub(crate) fn note_admin(&mut self, admin: &Admin, state: &Reader<impl View>) {
+        let id_of = |key: &KeyRef| match key {
+            KeyRef::Id(id) => Some(id.to_string()),
+            KeyRef::Hash(hash) => Some(state.caller(hash).ok()??.id.to_string()),
+        };
+        (self.subject, self.change) = match admin {
+            Admin::CreateKey { id, name, .. } => (Some(id.to_string()), Some(format!("name: {name:?}"))),
+            Admin::DeleteKey(key) | Admin::DeleteAlias { alias: key, .. } => (id_of(key), None),
+            Admin::SetLimits(key, patch) => (id_of(key), Some(format!("{patch:?}"))),
+            Admin::SetCachePolicy(key, patch, when_full) => (id_of(key), Some(format!("{patch:?}, {when_full:?}"))),
+            // Prefixes are parts of stored keys, which no log holds.
+            Admin::CreateAlias { id, .. } | Admin::GrantAlias { id, .. } => (Some(id.to_string()), None),
+            Admin::SetRights(key, _) => (id_of(key), None),
+            Admin::RotateKey { key, hash, deletes_aliases, .. } => {
+                // A repeated request may name the key by a secret that its first try has ended.
+                let id = id_of(key).or_else(|| id_of(&KeyRef::Hash(*hash)));
+                (id, Some(format!("delete_aliases: {deletes_aliases}")))
+            }
+            Admin::SetExpiry(key, at_unix_ms) => {
+                let expires_at = at_unix_ms.map_or_else(|| "never".to_owned(), timestamp::format);
+                (id_of(key), Some(format!("expires_at: {expires_at}")))
+            }
+            Admin::CreateOperator(_, operator) => {
+                (Some(operator.name.clone()), Some(format!("role: {:?}", operator.role)))
+            }
+            Admin::DeleteOperator(name) => (Some(name.clone()), None),
+        };
+    }
+
+    /// Notes that the request repeated an earlier one, which made the change `first`.
+    pub(crate) fn note_replay(&mut self, first: &Admin, state: &Reader<impl View>) {
+        self.note_admin(first, state);
+        self.change = Some("none: the request was a replay".to_owned());
+    }
+
+    pub(crate) fn note_cluster(&mut self, change: &Change) {
+        self.subject = match change {
+            Change::Add { address } => Some(address.clone()),
+            Change::Remove { node } => Some(node.to_string()),
+            Change::Transfer { node } => node.map(|node| node.to_string()),
+        };
+    }
+
+    /// Writes the event, once the request has its status.
+    pub(crate) fn record(&self, route: &str, status: u16, caller: Option<ApiKeyId>, request_id: &str) {
+        let Self { only_looks, is_public, from, who, role, subject, change } = self;
+        // Strangers on the public listener must not fill a log that cannot be turned off.
+        if (*only_looks && !matches!(status, 401 | 403)) || (*is_public && who.is_none()) {
+            return;
+        }
+        let (from, caller) = (from.map(tracing::field::display), caller.map(tracing::field::display));
+        tracing::info!(target: AUDIT, who, role, caller, from, route, subject, change, status, request_id, "audit");
+    }
+}

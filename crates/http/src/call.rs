@@ -1,0 +1,167 @@
+//! One request as its handler sees it, after the layers.
+
+use std::{borrow::Cow, sync::Arc};
+
+use axum::http::{HeaderMap, Uri};
+use serde::de::DeserializeOwned;
+use service::{
+    admission::{callers::KnownCaller, in_flight::ScopeInFlight},
+    permit,
+};
+use state::{
+    command::Admin,
+    kv::{Key, Value},
+};
+use tokio::time::Instant;
+
+use super::app::App;
+use crate::{
+    audit::Audit,
+    error::Error,
+    request::{body::Payload, json, query::Query},
+};
+
+/// One request, past the layers: what its handler works with.
+pub(crate) struct Call<'a> {
+    /// What every request shares.
+    pub app: &'a App,
+    /// The URL.
+    pub uri: &'a Uri,
+    /// The headers.
+    pub(crate) headers: &'a HeaderMap,
+    /// The body, unread.
+    pub(crate) payload: &'a mut Payload,
+    /// What the audit log will say of it, on the routes that it covers.
+    pub(crate) audit: Option<&'a mut Audit>,
+}
+
+impl<'a> Call<'a> {
+    /// The parameters in the URL.
+    ///
+    /// # Errors
+    /// 400, see [`Query::parse`].
+    pub(crate) fn query(&self) -> Result<Query<'a>, Error> {
+        Query::parse(self.uri.query())
+    }
+
+    /// The body's text.
+    ///
+    /// # Errors
+    /// See [`Payload::read`].
+    pub(crate) async fn text(&mut self) -> Result<String, Error> {
+        self.payload.read(self.app.body_bounds).await
+    }
+
+    /// The body as JSON.
+    ///
+    /// # Errors
+    /// See [`Payload::read`] and [`json::parse`].
+    pub(crate) async fn json<T: DeserializeOwned + Send + 'static>(&mut self) -> Result<T, Error> {
+        let text = self.text().await?;
+        self.parse(text).await
+    }
+
+    /// The body's text as JSON.
+    ///
+    /// # Errors
+    /// See [`json::parse`].
+    pub(crate) async fn parse<T: DeserializeOwned + Send + 'static>(&mut self, text: String) -> Result<T, Error> {
+        let (body, ignored) = self.app.long_texts.work(text.len(), move || json::parse(&text)).await?;
+        if !ignored.is_empty() {
+            self.payload.note_ignored(ignored);
+        }
+        Ok(body)
+    }
+
+    /// As [`Call::json`], and names ignored fields inside of others too.
+    ///
+    /// # Errors
+    /// As [`Call::json`].
+    pub(crate) async fn json_nested<T: DeserializeOwned + Send + 'static>(&mut self) -> Result<T, Error> {
+        let (body, ignored) = json::parse_nested(&self.text().await?)?;
+        self.payload.note_ignored(ignored);
+        Ok(body)
+    }
+
+    /// The body as JSON; nothing at all is the default.
+    ///
+    /// # Errors
+    /// As [`Call::json`].
+    pub(crate) async fn json_or_default<T: DeserializeOwned + Default + Send + 'static>(&mut self) -> Result<T, Error> {
+        let text = self.text().await?;
+        if text.is_empty() { Ok(T::default()) } else { self.parse(text).await }
+    }
+
+    /// When the store must have answered, counted from now. Called when the whole request has arrived.
+    pub(crate) fn deadline(&self) -> Instant {
+        Instant::now() + self.app.service.bounds.request_time_max
+    }
+
+    /// A tenant's key.
+    ///
+    /// # Errors
+    /// 400 when it is empty or too large.
+    pub(crate) fn key<'t>(&self, text: impl Into<Cow<'t, str>>) -> Result<Key, Error> {
+        Ok(Key::new(text.into().into_owned(), self.app.service.bounds.value_bytes_max)?)
+    }
+
+    /// A value to store.
+    ///
+    /// # Errors
+    /// 400 when it is too large.
+    pub(crate) fn value(&self, bytes: impl Into<Vec<u8>>) -> Result<Value, Error> {
+        Ok(Value::new(bytes, self.app.service.bounds.value_bytes_max)?)
+    }
+}
+
+/// A caller and its request.
+pub(crate) struct KnownCall<'a> {
+    /// The request.
+    pub(crate) call: Call<'a>,
+    /// Who makes it.
+    pub(crate) known: Arc<KnownCaller>,
+}
+
+impl KnownCall<'_> {
+    /// On whose account the request's parts of what all share are; the root key has none.
+    pub(crate) fn scope_in_flight(&self) -> Option<Arc<ScopeInFlight>> {
+        self.known.scope_in_flight().cloned()
+    }
+
+    /// Refuses a key, or a prefix of keys, that the caller may not read.
+    ///
+    /// # Errors
+    /// 403.
+    pub(crate) fn permit_read(&self, key: &[u8]) -> Result<(), Error> {
+        Ok(permit(self.known.caller.rights.may_read(key))?)
+    }
+
+    /// Changes keys, aliases, limits or operators if the caller is still valid, and tells the audit log what it is about.
+    ///
+    /// # Errors
+    /// As [`KnownCall::renew_caller`], and refusals of the state.
+    pub(crate) async fn administer(&mut self, admin: Admin) -> Result<(), Error> {
+        self.prepare_admin(&admin)?;
+        Ok(self.call.app.service.administer(admin, self.call.deadline()).await?)
+    }
+
+    /// Notes a change in the audit log and checks the caller again, before the change is proposed.
+    ///
+    /// # Errors
+    /// As [`KnownCall::renew_caller`].
+    pub(crate) fn prepare_admin(&mut self, admin: &Admin) -> Result<(), Error> {
+        if let Some(audit) = &mut self.call.audit {
+            audit.note_admin(admin, &self.call.app.service.values().local());
+        }
+        self.renew_caller()
+    }
+
+    /// Checks the caller again once the body has arrived. Meanwhile its API key may have been deleted, or its limits
+    /// changed.
+    ///
+    /// # Errors
+    /// 401 when the API key is not valid any more.
+    pub(crate) fn renew_caller(&mut self) -> Result<(), Error> {
+        Ok(self.call.app.service.callers.renew(&mut self.known)?)
+    }
+}

@@ -1,0 +1,352 @@
+//! Every answer that is not a success. This is the only place that maps errors to status, code, text and headers.
+
+mod describe;
+
+use std::borrow::Cow;
+
+use api::{
+    code::{Code, Reason},
+    header,
+};
+use axum::{
+    body::Body,
+    http::{
+        HeaderMap, HeaderName, HeaderValue, StatusCode,
+        header::{ACCEPT, ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
+    },
+    response::Response,
+};
+use serde::Serialize;
+use state::{Fault, ids::Keyspace, kv, outcome::Rejection};
+
+/// The value of `WWW-Authenticate`. RFC 6750, section 3, requires a parameter after the scheme.
+const CHALLENGE: &str = "Bearer realm=\"insidb\"";
+
+/// Why a connection refuses a request before anybody looks at what it asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectionRefusal {
+    /// The bytes are no HTTP/1 request.
+    NotHttp,
+    /// `Host` is missing, or given twice.
+    Host,
+    /// The URL is over 65,534 bytes.
+    UrlTooLong,
+    /// The headers are too large, or too many.
+    HeadersTooLarge,
+    /// The head did not arrive in time.
+    HeadTooSlow,
+    /// The listener has as many connections as it may have, and this is one more.
+    TooManyConnections,
+}
+
+/// Why a request was not served.
+#[derive(Debug)]
+pub(crate) enum Error {
+    /// The connection refuses the request.
+    Connection(ConnectionRefusal),
+    /// The body is no JSON, or not of the shape that the route takes.
+    MalformedBody(Cow<'static, str>),
+    /// A parameter or field is missing, given twice, or not of its kind.
+    Invalid(Cow<'static, str>),
+    /// The key or the value is not within its bounds.
+    Bound(kv::Invalid),
+    /// An alias asks for an alias.
+    AliasCannotCreate,
+    /// There is no such alias.
+    AliasNotFound,
+    /// No valid API key; why, without a word of the key.
+    Unauthorized(&'static str),
+    /// A valid API key that may not do this; why.
+    Forbidden(&'static str),
+    /// There is no such path on this listener.
+    RouteNotFound,
+    /// The path has other methods, as the `Allow` header lists them.
+    MethodNotAllowed(String),
+    /// No path has this method, which no HTTP standard knows.
+    MethodUnknown,
+    /// The body did not arrive in time.
+    BodyTimeout,
+    /// The body has a `Content-Encoding`.
+    EncodedBody,
+    /// To a probe: the node is about to stop.
+    Draining,
+    /// A handler panicked: a bug.
+    Panicked,
+    /// What was asked for is too much for one answer.
+    AnswerTooLarge,
+    /// `If-Match` or `If-None-Match` does not hold.
+    PreconditionFailed,
+    /// The value is not text, and the route answers text.
+    NotText,
+    /// A write of a batch, by its place from 0, and why it was refused.
+    OfWrite(u32, Box<Self>),
+    /// The product's own answer.
+    Service(service::Error),
+}
+
+/// What a client is told.
+#[derive(Debug)]
+pub(crate) struct Described {
+    /// The stable code, which brings the status.
+    pub(crate) code: Reason,
+    /// What happened, in a line.
+    pub text: Cow<'static, str>,
+}
+
+impl Described {
+    fn new(code: impl Into<Reason>, text: impl Into<Cow<'static, str>>) -> Self {
+        Self { code: code.into(), text: text.into() }
+    }
+}
+
+impl From<service::Error> for Error {
+    fn from(error: service::Error) -> Self {
+        Self::Service(error)
+    }
+}
+
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Self {
+        service::Error::from(fault).into()
+    }
+}
+
+impl From<kv::Invalid> for Error {
+    fn from(error: kv::Invalid) -> Self {
+        Self::Bound(error)
+    }
+}
+
+impl Error {
+    /// 400 for a parameter or a field; the text must not hold what the client sent.
+    pub(crate) fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
+        Self::Invalid(text.into())
+    }
+
+    /// 400 for a field that the body lacks.
+    pub(crate) fn missing_field(name: &str) -> Self {
+        Self::invalid(format!("Field `{name}` is missing"))
+    }
+
+    /// The same, of a write of a batch.
+    pub(crate) fn of_write(self, at: u32) -> Self {
+        Self::OfWrite(at, Box::new(self))
+    }
+
+    /// The answer to a request with these headers.
+    pub(crate) fn respond(&self, request: &HeaderMap) -> Response {
+        let Described { code, text } = self.describe();
+        let status = self.status(code);
+        let (content_type, body) = if wants_problem(request) {
+            ("application/problem+json", problem(code, status, &text))
+        } else {
+            ("text/plain; charset=utf-8", text.into_owned().into_bytes())
+        };
+        let mut response = Response::new(Body::from(body));
+        *response.status_mut() = status;
+        response.extensions_mut().insert(code);
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+        self.add_headers(code, response.headers_mut());
+        response
+    }
+
+    /// The status belongs to the code, with one exception: a method that no route has. HTTP tells it from a method that
+    /// only this route lacks.
+    fn status(&self, code: Reason) -> StatusCode {
+        match self {
+            Self::MethodUnknown => StatusCode::NOT_IMPLEMENTED,
+            _ => StatusCode::from_u16(code.status()).expect("every code's status is a valid one"),
+        }
+    }
+
+    fn add_headers(&self, code: Reason, headers: &mut HeaderMap) {
+        if code == Code::Unauthorized.into() {
+            headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
+        }
+        if proves_nothing_done(code) {
+            headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        match self {
+            Self::MethodNotAllowed(allowed) => {
+                let allowed = HeaderValue::from_str(allowed).expect("method names are visible ASCII");
+                headers.insert(ALLOW, allowed);
+            }
+            Self::OfWrite(at, error) => {
+                headers.insert(HeaderName::from_static(header::FAILED_WRITE), (*at).into());
+                error.add_headers(code, headers);
+            }
+            Self::Service(service::Error::RateLimited(limited) | service::Error::AddressRateLimited(limited)) => {
+                headers.insert(RETRY_AFTER, limited.retry_after_s.into());
+                headers.insert(HeaderName::from_static(header::RATE_LIMIT), limited.per_second.into());
+                headers.insert(HeaderName::from_static(header::RATE_BURST), limited.per_second.into());
+            }
+            Self::Service(service::Error::Refused { rejection, keyspace, revision }) => {
+                if let Some(revision) = *revision {
+                    headers.insert(HeaderName::from_static(header::REVISION), revision.into());
+                }
+                add_quota(rejection, *keyspace, headers);
+            }
+            Self::Connection(_)
+            | Self::MalformedBody(_)
+            | Self::Invalid(_)
+            | Self::Bound(_)
+            | Self::AliasCannotCreate
+            | Self::AliasNotFound
+            | Self::Unauthorized(_)
+            | Self::Forbidden(_)
+            | Self::RouteNotFound
+            | Self::MethodUnknown
+            | Self::BodyTimeout
+            | Self::EncodedBody
+            | Self::Draining
+            | Self::Panicked
+            | Self::AnswerTooLarge
+            | Self::PreconditionFailed
+            | Self::NotText
+            | Self::Service(_) => {}
+        }
+    }
+}
+
+/// Whether the node could not serve the request now, and certainly did nothing of it. `Retry-After` tells HTTP
+/// libraries that, and many of them then repeat the request by themselves, writes included. So no answer that leaves
+/// doubt may have it.
+fn proves_nothing_done(code: Reason) -> bool {
+    match code {
+        Reason::Code(code) => {
+            matches!(code, Code::NoLeader | Code::NoQuorum | Code::Overloaded | Code::DiskFull | Code::MemoryFull)
+        }
+        Reason::UpgradeUnfinished => true,
+        _ => false,
+    }
+}
+
+fn add_quota(rejection: &Rejection, keyspace: Keyspace, headers: &mut HeaderMap) {
+    if let Rejection::QuotaExceeded { used_bytes, quota_bytes } = rejection {
+        let (used, quota) = match keyspace {
+            Keyspace::Values => (header::CURRENT_DISK_USAGE, header::DISK_USAGE_LIMIT),
+            Keyspace::Cache => (header::CURRENT_MEMORY_USAGE, header::MEMORY_USAGE_LIMIT),
+        };
+        headers.insert(HeaderName::from_static(used), (*used_bytes).into());
+        headers.insert(HeaderName::from_static(quota), (*quota_bytes).into());
+    }
+}
+
+/// [`api::response::Problem`], with the codes of this release.
+fn problem(code: Reason, status: StatusCode, detail: &str) -> Vec<u8> {
+    #[derive(Serialize)]
+    struct Problem<'a> {
+        r#type: &'a str,
+        title: &'a str,
+        status: u16,
+        detail: &'a str,
+        code: &'a str,
+    }
+    let title = status.canonical_reason().unwrap_or_default();
+    let problem = Problem { r#type: "about:blank", title, status: status.as_u16(), detail, code: code.as_str() };
+    serde_json::to_vec(&problem).expect("a struct of text and numbers always serializes")
+}
+
+/// Whether `Accept` names JSON; a mere `*/*` does not.
+fn wants_problem(request: &HeaderMap) -> bool {
+    request.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(',')).any(
+        |range| {
+            let media_type = range.split(';').next().unwrap_or_default().trim();
+            ["application/json", "application/problem+json"].iter().any(|json| media_type.eq_ignore_ascii_case(json))
+        },
+    )
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn refused(rejection: Rejection, keyspace: Keyspace) -> Error {
+        Error::Service(service::Error::Refused { rejection, keyspace, revision: Some(7) })
+    }
+
+    /// One line per error: status, code, text, and the headers that come with it.
+    #[test]
+    fn the_table() {
+        let limited = node::rate_limit::Limited { per_second: 25, retry_after_s: 1 };
+        let quota = Rejection::QuotaExceeded { used_bytes: 9, quota_bytes: 10 };
+        let errors = [
+            Error::Connection(ConnectionRefusal::Host),
+            Error::Connection(ConnectionRefusal::HeadTooSlow),
+            Error::Connection(ConnectionRefusal::TooManyConnections),
+            Error::MalformedBody("The body is not JSON".into()),
+            Error::invalid("Parameter `key` is missing"),
+            kv::Invalid::EmptyKey.into(),
+            kv::Invalid::KeyTooLarge.into(),
+            kv::Invalid::ValueTooLarge.into(),
+            refused(quota, Keyspace::Values),
+            refused(quota, Keyspace::Cache),
+            refused(Rejection::NotAnInteger, Keyspace::Values),
+            Error::Unauthorized("Give an API key"),
+            Error::Forbidden("No"),
+            Error::RouteNotFound,
+            Error::MethodNotAllowed("GET, HEAD".to_owned()),
+            Error::MethodUnknown,
+            Error::EncodedBody,
+            refused(Rejection::KeyExists, Keyspace::Cache),
+            service::Error::RateLimited(limited).into(),
+            service::Error::Redirect("http://127.0.0.1:9".to_owned()).into(),
+            service::Error::NoLeader.into(),
+            service::Error::OutcomeUnknown.into(),
+            service::Error::Internal("the reason".to_owned()).into(),
+        ];
+        let expected = "\
+400 malformed_request Send the Host header, and send it once
+408 head_timeout The request did not arrive in time
+503 overloaded The node has too many connections; try again shortly retry-after=1
+400 malformed_body The body is not JSON
+400 invalid_parameter Parameter `key` is missing
+400 key_empty Key is empty
+400 key_too_large Key is too large
+400 value_too_large Value is too large
+400 disk_quota_exceeded Disk usage limit exceeded x-insidb-revision=7 x-current-disk-usage=9 x-disk-usage-limit=10
+400 memory_quota_exceeded Memory usage limit exceeded x-insidb-revision=7 x-current-memory-usage=9 x-memory-usage-limit=10
+400 not_an_integer The stored value is not an integer x-insidb-revision=7
+401 unauthorized Give an API key www-authenticate=Bearer realm=\"insidb\"
+403 forbidden No
+404 route_not_found There is no such route
+405 method_not_allowed This route takes GET, HEAD allow=GET, HEAD
+501 method_not_allowed There is no such method in HTTP
+415 encoded_body Send the body without a Content-Encoding
+409 key_exists Key already exists x-insidb-revision=7
+429 rate_limited Rate limit exceeded retry-after=1 x-ratelimit-limit=25 x-ratelimit-burst=25
+307 leader_elsewhere Another node leads; nothing was done, send the write there
+503 no_leader No leader is known; nothing was done, try again shortly retry-after=1
+503 outcome_unknown The outcome is unknown: the write may or may not have been done; read before writing again
+500 internal Internal error: the node's log has the reason
+";
+        let mut table = String::new();
+        for error in errors {
+            let response = error.respond(&HeaderMap::new());
+            let Described { code, text } = error.describe();
+            assert_eq!(response.headers()[CONTENT_TYPE], "text/plain; charset=utf-8");
+            table += &format!("{} {code} {text}", response.status().as_u16());
+            for (name, value) in response.headers().iter().filter(|(name, _)| *name != CONTENT_TYPE) {
+                table += &format!(" {name}={}", value.to_str().unwrap());
+            }
+            table.push('\n');
+        }
+        assert_eq!(table, expected);
+    }
+
+    #[test]
+    fn accept_chooses_the_form() {
+        for (accept, problem) in [
+            ("*/*", false),
+            ("text/plain", false),
+            ("application/json", true),
+            ("text/html, Application/Problem+JSON;q=0.9", true),
+            ("application/jsonp", false),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert(ACCEPT, HeaderValue::from_static(accept));
+            assert_eq!(wants_problem(&headers), problem, "{accept}");
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! What clients are told of each error: a stable code, and what happened in a line.
+
+use api::code::{Code, Reason};
+use state::{ids::Keyspace, kv, outcome::Rejection};
+
+use super::{ConnectionRefusal, Described, Error};
+
+impl Error {
+    /// The code and the text of this error.
+    pub(crate) fn describe(&self) -> Described {
+        match self {
+            Self::Connection(refusal) => describe_connection(*refusal),
+            Self::MalformedBody(text) => Described::new(Code::MalformedBody, text.clone()),
+            Self::Invalid(text) => Described::new(Code::InvalidParameter, text.clone()),
+            Self::Bound(kv::Invalid::EmptyKey) => Described::new(Code::KeyEmpty, "Key is empty"),
+            Self::Bound(kv::Invalid::KeyTooLarge) => Described::new(Code::KeyTooLarge, "Key is too large"),
+            Self::Bound(kv::Invalid::ValueTooLarge) => Described::new(Code::ValueTooLarge, "Value is too large"),
+            Self::AliasCannotCreate => {
+                Described::new(Code::AliasCannotCreate, "Cannot create an alias from an alias key")
+            }
+            Self::AliasNotFound => Described::new(Code::ApiKeyNotFound, "Alias not found"),
+            Self::Unauthorized(why) => Described::new(Code::Unauthorized, *why),
+            Self::Forbidden(why) => Described::new(Code::Forbidden, *why),
+            Self::RouteNotFound => Described::new(Code::RouteNotFound, "There is no such route"),
+            Self::MethodNotAllowed(allowed) => {
+                Described::new(Code::MethodNotAllowed, format!("This route takes {allowed}"))
+            }
+            Self::MethodUnknown => Described::new(Code::MethodNotAllowed, "There is no such method in HTTP"),
+            Self::BodyTimeout => Described::new(Code::BodyTimeout, "The body did not arrive in time"),
+            Self::EncodedBody => Described::new(Code::EncodedBody, "Send the body without a Content-Encoding"),
+            Self::Draining => Described::new(Code::Overloaded, "The node is about to stop; use another"),
+            Self::Panicked => internal(),
+            Self::AnswerTooLarge => {
+                Described::new(Reason::AnswerTooLarge, "The values are over 16 MiB together: ask for fewer keys")
+            }
+            Self::PreconditionFailed => {
+                Described::new(Reason::PreconditionFailed, "The key is not what If-Match or If-None-Match asks for")
+            }
+            Self::NotText => Described::new(
+                Reason::NotText,
+                "The value is not text: get it with GET /vs/raw or /cache/raw, or in base64 with POST /vs/get and `keys`",
+            ),
+            Self::OfWrite(_, error) => error.describe(),
+            Self::Service(error) => describe_service(error),
+        }
+    }
+}
+
+fn describe_connection(refusal: ConnectionRefusal) -> Described {
+    match refusal {
+        ConnectionRefusal::NotHttp => Described::new(Code::MalformedRequest, "This is no HTTP/1.1 request"),
+        ConnectionRefusal::Host => Described::new(Code::MalformedRequest, "Send the Host header, and send it once"),
+        ConnectionRefusal::UrlTooLong => Described::new(
+            Code::UrlTooLong,
+            "The URL is over 65534 bytes; send the key in the body of POST /vs/get or /cache/get",
+        ),
+        ConnectionRefusal::HeadersTooLarge => Described::new(Code::HeadersTooLarge, "The headers are too large"),
+        ConnectionRefusal::HeadTooSlow => Described::new(Code::HeadTimeout, "The request did not arrive in time"),
+        ConnectionRefusal::TooManyConnections => {
+            Described::new(Code::Overloaded, "The node has too many connections; try again shortly")
+        }
+    }
+}
+
+fn describe_service(error: &service::Error) -> Described {
+    match error {
+        service::Error::Refused { rejection, keyspace, .. } => describe_rejection(rejection, *keyspace),
+        service::Error::Unauthorized => {
+            Described::new(Code::Unauthorized, "The API key is unknown, deleted or expired")
+        }
+        service::Error::AddressForbidden => {
+            Described::new(Code::AddressForbidden, "This address may not use this node (see permitted_ips)")
+        }
+        service::Error::AddressUnnamed => Described::new(
+            Code::AddressForbidden,
+            "The proxy names no client address in X-Forwarded-For, and only some may use this node (see permitted_ips)",
+        ),
+        service::Error::RateLimited(_) => Described::new(Code::RateLimited, "Rate limit exceeded"),
+        service::Error::AddressRateLimited(_) => {
+            Described::new(Code::AddressRateLimited, "Rate limit of this address exceeded")
+        }
+        service::Error::NotPermitted => {
+            Described::new(Code::Forbidden, "The rights of this API key do not cover that key or prefix")
+        }
+        service::Error::KeyNotFound => Described::new(Code::KeyNotFound, "Key not found"),
+        service::Error::ApiKeyNotFound => Described::new(Code::ApiKeyNotFound, "API key not found"),
+        service::Error::ApiKeyGone => Described::new(Code::Unauthorized, "The API key has been deleted"),
+        service::Error::NotAnInteger => Described::new(Code::NotAnInteger, "Field `value` must be an integer as text"),
+        service::Error::ClusterChangeRefused(reason) => Described::new(Code::ClusterChangeRefused, reason.clone()),
+        service::Error::Redirect(_) => {
+            Described::new(Code::LeaderElsewhere, "Another node leads; nothing was done, send the write there")
+        }
+        service::Error::NoLeader => {
+            Described::new(Code::NoLeader, "No leader is known; nothing was done, try again shortly")
+        }
+        service::Error::NoQuorum => {
+            Described::new(Code::NoQuorum, "The leader cannot reach a majority; nothing was done, try again shortly")
+        }
+        service::Error::Overloaded => overloaded(),
+        service::Error::Fenced => Described::new(
+            Code::Overloaded,
+            "The API key or its limits are being changed; nothing was done, try again shortly",
+        ),
+        service::Error::DiskFull => Described::new(
+            Code::DiskFull,
+            "The disk of the node is full; nothing was done, and reads go on, in a cluster perhaps through another node",
+        ),
+        service::Error::MemoryFull => {
+            Described::new(Code::MemoryFull, "The node's cache memory is full; nothing was done, and reads go on")
+        }
+        service::Error::UpgradeUnfinished(laggard) => Described::new(
+            Reason::UpgradeUnfinished,
+            format!("{laggard}; nothing was done, try again when every node runs this release"),
+        ),
+        service::Error::OutcomeUnknown => Described::new(
+            Code::OutcomeUnknown,
+            "The outcome is unknown: the write may or may not have been done; read before writing again",
+        ),
+        service::Error::Internal(_) => internal(),
+    }
+}
+
+fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
+    match rejection {
+        Rejection::KeyExists => Described::new(Code::KeyExists, "Key already exists"),
+        Rejection::ValueDiffers => Described::new(Code::ValueDiffers, "The stored value differs, or the key is absent"),
+        Rejection::QuotaExceeded { .. } => match keyspace {
+            Keyspace::Values => Described::new(Code::DiskQuotaExceeded, "Disk usage limit exceeded"),
+            Keyspace::Cache => Described::new(Code::MemoryQuotaExceeded, "Memory usage limit exceeded"),
+        },
+        Rejection::NotAnInteger => Described::new(Code::NotAnInteger, "The stored value is not an integer"),
+        Rejection::SumOutOfRange => {
+            Described::new(Code::SumOutOfRange, "The sum is above the range of a 64-bit integer")
+        }
+        Rejection::ScopeGone | Rejection::KeyGone => Described::new(Code::Unauthorized, "The API key has been deleted"),
+        Rejection::NoSuchKey => Described::new(Code::ApiKeyNotFound, "API key not found"),
+        Rejection::NotItsAlias => {
+            Described::new(Code::Forbidden, "Forbidden: you can only delete aliases belonging to the authenticated key")
+        }
+        Rejection::TooManyAliases => {
+            Described::new(Code::TooManyAliases, format!("Alias limit of {} reached", state::bounds::ALIASES_MAX))
+        }
+        Rejection::RevisionDiffers => {
+            Described::new(Reason::RevisionDiffers, "The key was last written at another revision")
+        }
+        Rejection::KeyAbsent => Described::new(Code::KeyNotFound, "Key not found"),
+        Rejection::RequestReused => {
+            Described::new(Reason::IdempotencyKeyReused, "This Idempotency-Key was sent with another request")
+        }
+        Rejection::NameInUse => Described::new(Code::InvalidParameter, "An operator has this name already"),
+        Rejection::TooManyOperators => Described::new(
+            Code::InvalidParameter,
+            format!("There are {} operators already: delete one", state::bounds::OPERATORS_MAX),
+        ),
+        // The node drew an id that is in use, or sent a command to the wrong group. A client can do nothing about it.
+        Rejection::IdInUse
+        | Rejection::NotReady
+        | Rejection::RegistryConflict
+        | Rejection::WrongGroup
+        | Rejection::Fenced
+        | Rejection::RoomUnfinished
+        | Rejection::MembersChanged => internal(),
+    }
+}
+
+fn overloaded() -> Described {
+    Described::new(Code::Overloaded, "The node is overloaded; nothing was done, try again shortly")
+}
+
+fn internal() -> Described {
+    Described::new(Code::Internal, "Internal error: the node's log has the reason")
+}

@@ -1,0 +1,139 @@
+//! What a caller can see and change of its own API key: usage, limits and aliases.
+
+use api::{
+    access::GrantedAlias,
+    account::{Limits, MaxLimits, Ping},
+    request, response,
+};
+use axum::response::Response;
+use state::{
+    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
+    command::Admin,
+    outcome::Rejection,
+    rights::Rights,
+};
+
+use super::{
+    api_keys::{Subject, id_or_hash, max_limits, subject_of},
+    rights,
+    secrets::{Issued, issue},
+};
+use crate::{KnownCall, error::Error, response::json::json};
+
+/// `GET /limits`.
+pub(crate) async fn limits(call: KnownCall<'_>) -> Result<Response, Error> {
+    let both = call.call.app.service.both(call.call.deadline()).await?;
+    let usage = both.usage(call.known.scope())?;
+    let entity = &call.known.caller.entity;
+    let max_limits = if call.known.is_root() { MaxLimits::default() } else { max_limits(entity) };
+    Ok(json(&Limits::new(usage, max_limits)))
+}
+
+/// `GET /ping`.
+pub(crate) fn ping(call: &KnownCall<'_>) -> Result<Response, Error> {
+    let status = call.call.app.service.values().status();
+    let ping = response::Ping {
+        status: "ok".to_owned(),
+        entity: call.known.caller.entity.name.clone(),
+        node: status.member.node.to_string(),
+        leader: status.leader.map(|leader| leader.node.to_string()).unwrap_or_default(),
+        uptime: uptime(call.call.app.service.env.monotonic().as_secs()),
+    };
+    // Clients rely on all that the page on the API says, or on none of it.
+    let level = call.call.app.service.peer_service().level();
+    Ok(json(&Ping::new(ping, if level >= FEATURE_LEVEL_ONCE { level } else { FEATURE_LEVEL_FIRST })))
+}
+
+/// `/alias/set`.
+pub(crate) async fn alias_create(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let issued = make_alias(&mut call, Rights::All).await?;
+    Ok(issued.respond(&response::Alias { alias: issued.secret.clone() }))
+}
+
+/// `POST /alias/grant`. It has a route of its own, because an earlier release would ignore rights in the body of the other.
+pub(crate) async fn alias_grant(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let rights = rights::parse(call.call.json().await?)?;
+    let issued = make_alias(&mut call, rights).await?;
+    Ok(issued.respond(&GrantedAlias::new(issued.secret.clone(), issued.id.to_string())))
+}
+
+async fn make_alias(call: &mut KnownCall<'_>, rights: Rights) -> Result<Issued, Error> {
+    if call.known.is_root() {
+        return Err(Error::Forbidden("Cannot set alias for root key"));
+    }
+    if call.known.caller.is_alias {
+        return Err(Error::AliasCannotCreate);
+    }
+    permit_aliases(call)?;
+    let is_plain = rights == Rights::All && !call.call.app.service.peer_service().has_level(FEATURE_LEVEL_ACCESS);
+    let (owner, asked_by) = (call.known.caller.entity.id, call.known.hash);
+    let change = |&Issued { id, hash, .. }: &Issued| {
+        if is_plain {
+            Admin::CreateAlias { owner, id, hash }
+        } else {
+            Admin::GrantAlias { asked_by, id, hash, rights: rights.clone() }
+        }
+    };
+    issue(call, &rights, change).await
+}
+
+/// Only the present secret of a key with all rights makes and deletes aliases.
+fn permit_aliases(call: &mut KnownCall<'_>) -> Result<(), Error> {
+    call.renew_caller()?;
+    if call.known.caller.grace_until_unix_ms.is_some() {
+        return Err(Error::Forbidden("This key was rotated: change aliases with the new one"));
+    }
+    if call.known.caller.rights != Rights::All {
+        return Err(Error::Forbidden("A key with restricted rights cannot change aliases"));
+    }
+    Ok(())
+}
+
+/// `POST /alias/delete`.
+pub(crate) async fn alias_delete(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    if call.known.caller.is_alias {
+        return Err(Error::Forbidden("Forbidden: an alias key cannot be used to delete an alias, use the parent key"));
+    }
+    let request::Alias { alias } = call.call.json().await?;
+    permit_aliases(&mut call)?;
+    let admin = Admin::DeleteAlias { owner: call.known.caller.entity.id, alias: id_or_hash(&alias) };
+    match call.administer(admin).await {
+        Ok(()) => Ok(json(&response::Status { status: "ok".to_owned() })),
+        Err(Error::Service(service::Error::Refused { rejection: Rejection::NoSuchKey, .. })) => {
+            Err(Error::AliasNotFound)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// `GET /alias/list`.
+pub(crate) async fn alias_list(call: KnownCall<'_>) -> Result<Response, Error> {
+    let aliases = match subject_of(&call.known) {
+        Subject::Root => Vec::new(),
+        Subject::Key(which) => {
+            let entity = call.call.app.service.entity(&which, call.call.deadline()).await?;
+            entity.aliases.iter().map(ToString::to_string).collect()
+        }
+    };
+    Ok(json(&response::Aliases { aliases }))
+}
+
+/// For people: `3h 12m 5s`, without the leading units that are 0.
+fn uptime(seconds: u64) -> String {
+    let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
+    let units = [(days, "d"), (hours, "h"), (minutes, "m"), (seconds % 60, "s")];
+    let begin = units.iter().position(|(count, _)| *count > 0).unwrap_or(units.len() - 1);
+    units[begin..].iter().map(|(count, unit)| format!("{count}{unit}")).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uptime_is_for_people() {
+        for (seconds, text) in [(0, "0s"), (59, "59s"), (11_525, "3h 12m 5s"), (90_000, "1d 1h 0m 0s")] {
+            assert_eq!(uptime(seconds), text);
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! API keys and their limits, for operators.
+
+use api::{
+    access::{GRACE_MS_DEFAULT, GRACE_MS_MAX, Rotate, Rotated, SetExpiry},
+    account::{self, CacheWhenFull, Entities, MaxLimits, OneEntity, SetLimits},
+    request, response,
+};
+use axum::{body::Body, response::Response};
+use service::{
+    BothStores,
+    admission::callers::{KnownCaller, hash_api_key},
+};
+use state::{
+    api_keys::{Entity, LimitsPatch, WhenFull},
+    bounds,
+    command::{Admin, KeyRef},
+    ids::ApiKeyId,
+};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{secrets::issue, timestamp};
+use crate::{App, KnownCall, error::Error, response::json::json};
+
+/// How routes name an API key, for their errors.
+pub(super) const KEY_NAMES: &str = "`key` or `key_uuid`";
+const API_KEY_NAMES: &str = "`api_key` or `key_uuid`";
+const ROOT_API_KEY_NAMES: &str = "`root_api_key` or `key_uuid`";
+
+/// `POST /admin/api/create`.
+pub(crate) async fn admin_create(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let body: request::CreateKey = call.call.json().await?;
+    let request::CreateKey { key_name, expires_at } = &body;
+    if !(1..=bounds::KEY_NAME_BYTES_MAX).contains(&key_name.len()) {
+        return Err(Error::invalid(format!("Field `key_name` must have 1 to {} bytes", bounds::KEY_NAME_BYTES_MAX)));
+    }
+    let expires_at_unix_ms = expires_at.as_deref().map(timestamp::parse).transpose()?;
+    let limits = call.call.app.new_api_key_limits;
+    let issued = issue(&mut call, &body, |new| Admin::CreateKey {
+        id: new.id,
+        scope: new.scope,
+        hash: new.hash,
+        name: key_name.clone(),
+        limits,
+        expires_at_unix_ms,
+    });
+    let issued = issued.await?;
+    let (key, key_uuid) = (issued.secret.clone(), issued.id.to_string());
+    Ok(issued.respond(&response::CreatedKey { key_name: body.key_name, key, key_uuid }))
+}
+
+/// `POST /admin/api/delete`.
+pub(crate) async fn admin_delete(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let which: request::WhichKey = call.call.json().await?;
+    let which = match subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, KEY_NAMES).await? {
+        Subject::Root => return Err(Error::Forbidden("The root key cannot be deleted")),
+        Subject::Key(which) => which,
+    };
+    call.administer(Admin::DeleteKey(which)).await?;
+    Ok(json(&response::Deleted { success: "true".to_owned() }))
+}
+
+/// `POST /admin/api/rotate`.
+pub(crate) async fn admin_rotate(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let body: Rotate = call.call.json().await?;
+    let grace_ms = body.grace_ms.unwrap_or(GRACE_MS_DEFAULT);
+    if grace_ms > GRACE_MS_MAX {
+        return Err(Error::invalid(format!("Field `grace_ms` must be 0 to {GRACE_MS_MAX}, which is a year")));
+    }
+    let (app, deadline) = (call.call.app, call.call.deadline());
+    let key = match subject(app, deadline, body.key.clone(), body.key_uuid.clone(), KEY_NAMES).await? {
+        Subject::Root => return Err(Error::Forbidden("The root key changes with the instance secret")),
+        Subject::Key(which) => which,
+    };
+    // The state refuses an unknown key. A replay may name the key by a secret that its first try has ended.
+    let before = app.service.values().read(deadline).await.map_err(service::Error::from)?.entity(&key)?;
+    let expires_at_unix_ms = before.as_ref().and_then(|entity| entity.expires_at_unix_ms);
+    if let Some(at) = expires_at_unix_ms.filter(|at| *at <= app.service.env.unix_ms()).map(timestamp::format) {
+        return Err(Error::invalid(format!(
+            "The API key expired at {at}, and a new secret would not work. Change the expiry first, with `insic keys expiry` or POST /admin/api/expiry"
+        )));
+    }
+    let grace_until = |unix_ms: u64| (grace_ms > 0).then_some(unix_ms + grace_ms);
+    let issued = issue(&mut call, &body, |new| Admin::RotateKey {
+        key: key.clone(),
+        hash: new.hash,
+        grace_until_unix_ms: grace_until(new.unix_ms),
+        deletes_aliases: body.delete_aliases,
+    });
+    let issued = issued.await?;
+    // The former secret may have made an alias until a moment ago.
+    let after = app.service.values().local().entity(&KeyRef::Hash(issued.hash))?;
+    let entity = after.or(before).ok_or(service::Error::OutcomeUnknown)?;
+    let aliases = entity.aliases.iter().map(ToString::to_string).collect();
+    let former_end = grace_until(issued.unix_ms).map(|until| until.min(entity.expires_at_unix_ms.unwrap_or(until)));
+    let rotated =
+        Rotated::new(issued.secret.clone(), entity.id.to_string(), former_end.map(timestamp::format), aliases);
+    Ok(issued.respond(&rotated))
+}
+
+/// `POST /admin/api/expiry`.
+pub(crate) async fn admin_expiry(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let SetExpiry { key, key_uuid, expires_at, .. } = call.call.json().await?;
+    let expires_at_unix_ms = expires_at.as_deref().map(timestamp::parse).transpose()?;
+    match subject(call.call.app, call.call.deadline(), key, key_uuid, KEY_NAMES).await? {
+        Subject::Root => return Err(Error::Forbidden("The root key never expires")),
+        Subject::Key(which) => call.administer(Admin::SetExpiry(which, expires_at_unix_ms)).await?,
+    }
+    Ok(Response::new(Body::empty()))
+}
+
+/// `POST /admin/limits/set`.
+pub(crate) async fn admin_limits_set(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let SetLimits { api_key, key_uuid, limits, .. } = call.call.json_nested().await?;
+    let patch = LimitsPatch {
+        bytes_on_disk: limit("bytes_on_disk", limits.bytes_on_disk)?,
+        bytes_in_memory: limit("bytes_in_memory", limits.bytes_in_memory)?,
+        rate_per_second_data_limit: limit("rate_per_second_data_limit", limits.rate_per_second_data_limit)?,
+    };
+    let which = match subject(call.call.app, call.call.deadline(), api_key, key_uuid, API_KEY_NAMES).await? {
+        Subject::Root => return Err(Error::Forbidden("The root key has no limits")),
+        Subject::Key(which) => which,
+    };
+    let admin = match limits.cache_when_full {
+        None => Admin::SetLimits(which, patch),
+        Some(CacheWhenFull::Refuse) => Admin::SetCachePolicy(which, patch, WhenFull::Refuse),
+        Some(CacheWhenFull::Evict) => Admin::SetCachePolicy(which, patch, WhenFull::Evict),
+        Some(_) => return Err(Error::invalid("Field `limits.cache_when_full` must be refuse or evict")),
+    };
+    call.administer(admin).await?;
+    Ok(Response::new(Body::empty()))
+}
+
+/// `POST /admin/limits/get`.
+pub(crate) async fn admin_limits_get(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let which: request::WhichKey = call.call.json().await?;
+    let subject = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, API_KEY_NAMES).await?;
+    let both = call.call.app.service.both(call.call.deadline()).await?;
+    Ok(json(&described(&call, &both, &subject)?.usage))
+}
+
+/// `POST /admin/insight/entity`.
+pub(crate) async fn admin_entity(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let which: request::WhichKey = call.call.json().await?;
+    let subject = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, ROOT_API_KEY_NAMES).await?;
+    let both = call.call.app.service.both(call.call.deadline()).await?;
+    Ok(json(&OneEntity::new(described(&call, &both, &subject)?)))
+}
+
+/// `POST /admin/insight/entities`.
+pub(crate) async fn admin_entities(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let request::Entities { offset, limit } = call.call.json_or_default().await?;
+    let limit = limit.unwrap_or(bounds::PAGE_KEYS_DEFAULT.into());
+    let limit = u32::try_from(limit).ok().filter(|limit| (1..=bounds::PAGE_KEYS_MAX).contains(limit));
+    let limit = limit.ok_or_else(|| Error::invalid(format!("Field `limit` must be 1 to {}", bounds::PAGE_KEYS_MAX)))?;
+    let both = call.call.app.service.both(call.call.deadline()).await?;
+    let entities = both.entities(offset, limit)?;
+    let entities = entities.into_iter().map(|entity| describe(&both, entity)).collect::<Result<_, _>>()?;
+    Ok(json(&Entities::new(entities)))
+}
+
+/// `POST /admin/insight/entity_by_alias`.
+pub(crate) async fn admin_entity_by_alias(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let request::Alias { alias } = call.call.json().await?;
+    let both = call.call.app.service.both(call.call.deadline()).await?;
+    let entity = both.entity_by_alias(&id_or_hash(&alias))?.ok_or(Error::AliasNotFound)?;
+    Ok(json(&OneEntity::new(describe(&both, entity)?)))
+}
+
+/// Whom an operator means.
+pub(crate) enum Subject {
+    Root,
+    Key(KeyRef),
+}
+
+pub(crate) fn subject_of(known: &KnownCaller) -> Subject {
+    if known.is_root() { Subject::Root } else { Subject::Key(KeyRef::Id(known.caller.entity.id)) }
+}
+
+/// The API key that an operator names, either by its text or by its public id. A name that only one key has works in
+/// place of the id. But what reads as an id is never taken for a name.
+pub(super) async fn subject(
+    app: &App,
+    deadline: Instant,
+    key: Option<String>,
+    key_uuid: Option<String>,
+    names: &str,
+) -> Result<Subject, Error> {
+    match (key, key_uuid) {
+        (Some(key), None) if app.service.callers.is_root(&key) => Ok(Subject::Root),
+        (Some(key), None) => Ok(Subject::Key(KeyRef::Hash(hash_api_key(&key)))),
+        (None, Some(id_or_name)) => match Uuid::try_parse(&id_or_name).map(ApiKeyId) {
+            Ok(ApiKeyId::ROOT) => Ok(Subject::Root),
+            Ok(id) => Ok(Subject::Key(KeyRef::Id(id))),
+            Err(_) => Ok(Subject::Key(KeyRef::Id(named(app, deadline, &id_or_name).await?))),
+        },
+        (Some(_), Some(_)) => Err(Error::invalid(format!("Give the key or its `key_uuid`, not both: {names}"))),
+        (None, None) => Err(Error::invalid(format!("The key is missing: give {names}"))),
+    }
+}
+
+/// Of keys that share a name, how many ids an error shows.
+const NAMESAKES_SHOWN_MAX: usize = 8;
+
+/// The only API key with this name.
+async fn named(app: &App, deadline: Instant, name: &str) -> Result<ApiKeyId, Error> {
+    let ids = app.service.api_keys_named(name, NAMESAKES_SHOWN_MAX + 1, deadline).await?;
+    match ids.as_slice() {
+        [] => Err(service::Error::ApiKeyNotFound.into()),
+        [id] => Ok(*id),
+        ids => {
+            let shown: Vec<_> = ids.iter().take(NAMESAKES_SHOWN_MAX).map(ToString::to_string).collect();
+            let more = if ids.len() > shown.len() { " and more" } else { "" };
+            Err(Error::invalid(format!("Several API keys have this name, give one's id: {}{more}", shown.join(", "))))
+        }
+    }
+}
+
+fn described(call: &KnownCall<'_>, both: &BothStores, subject: &Subject) -> Result<account::Entity, Error> {
+    match subject {
+        Subject::Key(which) => describe(both, both.entity(which)?),
+        Subject::Root => {
+            let mut root = describe(both, call.call.app.service.callers.root().caller.entity.clone())?;
+            root.usage.max_limits = MaxLimits::default();
+            Ok(root)
+        }
+    }
+}
+
+fn describe(both: &BothStores, entity: Entity) -> Result<account::Entity, Error> {
+    let usage = account::Limits::new(both.usage(entity.scope)?, max_limits(&entity));
+    Ok(account::Entity::new(
+        entity.name,
+        entity.id.to_string(),
+        entity.scope.to_string(),
+        entity.aliases.iter().map(ToString::to_string).collect(),
+        entity.expires_at_unix_ms.map(timestamp::format),
+        usage,
+    ))
+}
+
+pub(crate) fn max_limits(entity: &Entity) -> MaxLimits {
+    let limits = entity.limits;
+    let numbers = response::MaxLimits {
+        bytes_on_disk: Some(limits.bytes_on_disk),
+        bytes_in_memory: Some(limits.bytes_in_memory),
+        rate_per_second_data_limit: Some(limits.rate_per_second_data_limit),
+    };
+    let when_full = match entity.cache_when_full {
+        WhenFull::Refuse => CacheWhenFull::Refuse,
+        WhenFull::Evict => CacheWhenFull::Evict,
+    };
+    MaxLimits::new(numbers, when_full)
+}
+
+fn limit(name: &str, value: Option<i64>) -> Result<Option<u64>, Error> {
+    value.map(u64::try_from).transpose().map_err(|_| Error::invalid(format!("Field `limits.{name}` must be 0 or more")))
+}
+
+/// An alias's text never parses as a UUID: it begins with `insi_`.
+pub(crate) fn id_or_hash(alias: &str) -> KeyRef {
+    match Uuid::try_parse(alias) {
+        Ok(id) => KeyRef::Id(ApiKeyId(id)),
+        Err(_) => KeyRef::Hash(hash_api_key(alias)),
+    }
+}

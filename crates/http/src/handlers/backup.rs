@@ -1,0 +1,21 @@
+//! `GET /admin/backup`: the whole Value Store as of one moment. A backup that ends early cuts the connection.
+
+use axum::{
+    body::Body,
+    http::{HeaderValue, header::CONTENT_TYPE},
+    response::Response,
+};
+
+use crate::{KnownCall, error::Error};
+
+/// `GET /admin/backup`.
+pub(crate) async fn backup(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let app = call.call.app;
+    let turn = app.backups.turn.clone().try_acquire_owned().map_err(|_| service::Error::Overloaded)?;
+    let reader = app.service.values().read(call.call.deadline()).await.map_err(service::Error::from)?;
+    call.renew_caller()?;
+    let pieces = app.backups.begin(turn, reader, app.service.values().unix_offset_ms());
+    let mut response = Response::new(Body::from_stream(pieces));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/zstd"));
+    Ok(response)
+}

@@ -1,0 +1,43 @@
+//! clear: deletes the keys of a prefix, in bounded steps.
+
+use api::{many::Cleared, write::Clear};
+use axum::response::Response;
+use consensus::env;
+use service::{Consistency, permit};
+use state::ids::Keyspace;
+
+use super::{
+    fields::required,
+    kv::add_revision,
+    write::{add_replay, write_many},
+};
+use crate::{KnownCall, error::Error, request::query::agree, response::json::json};
+
+/// One step. Who asks again with the revision that it answers deletes what was there at the first step, and nothing newer.
+pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    let body: Clear = call.call.json().await?;
+    let prefix = required("prefix", body.prefix)?;
+    if prefix.is_empty() {
+        return Err(Error::invalid("Field `prefix` must not be empty"));
+    }
+    let up_to_revision = agree("up_to_revision", call.call.query()?.number("up_to_revision")?, body.up_to_revision)?;
+    let app = call.call.app;
+    let reader = app.service.reader(keyspace, Consistency::Linearizable, call.call.deadline()).await?;
+    call.renew_caller()?;
+    permit(call.known.caller.rights.may_write(prefix.as_bytes()))?;
+    let scope = call.known.scope();
+    let now = reader.revision(scope)?;
+    let revision = up_to_revision.map_or(now, |revision| revision.min(now));
+    let permit = app.service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
+    let doomed = env::blocking(&*app.service.env, move || reader.doomed(scope, prefix, revision)).await?;
+    drop(permit);
+    if doomed.writes.is_empty() {
+        return Ok(json(&Cleared::new(0, true, revision)));
+    }
+    let done = write_many(&mut call, keyspace, doomed.writes, false).await?;
+    let deleted = done.writes.iter().filter(|write| write.changed).count();
+    let mut response = json(&Cleared::new(deleted as u64, doomed.is_last, revision));
+    add_revision(&mut response, done.revision);
+    add_replay(response.headers_mut(), done.is_replay);
+    Ok(response)
+}

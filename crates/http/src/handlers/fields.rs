@@ -1,0 +1,196 @@
+//! From the fields of a body to a write: the same rules for a single write and for one of a batch.
+
+use std::str::FromStr;
+
+use api::write::{BatchWrite, Op, TTL_MS_MAX};
+use base64::{
+    Engine as _, alphabet,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+};
+use state::{
+    command::{Condition, Expiry, Write},
+    ids::Keyspace,
+    kv::{Key, Value},
+};
+
+use crate::{
+    Call,
+    error::Error,
+    request::query::{Query, agree},
+};
+
+/// Takes base64 with its padding or without.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+/// The write that the fields say. `precondition` is what the request's headers ask of the key.
+///
+/// # Errors
+/// 400 with the name of the field that is missing, wrong, or one too many.
+pub(super) fn parse(
+    call: &Call<'_>,
+    keyspace: Keyspace,
+    op: Op,
+    fields: BatchWrite,
+    precondition: Option<Condition>,
+) -> Result<Write, Error> {
+    let BatchWrite { key, ttl_ms, keep_ttl, if_revision, if_value, if_value_base64, .. } = fields;
+    let key = required("key", key)?;
+    let conditions = Conditions { if_revision, if_value: bytes("if_value", if_value, if_value_base64)?, precondition };
+    let ttl_ms = match (op, ttl_ms) {
+        (Op::Touch, ttl_ms) => required("ttl_ms", ttl_ms)?,
+        (_, Some(None)) => return Err(Error::invalid("Field `ttl_ms` must be a whole number, 1 or more")),
+        (_, ttl_ms) => ttl_ms.flatten(),
+    };
+    match op {
+        Op::Set => {
+            let value = required("value", bytes("value", fields.value, fields.value_base64)?)?;
+            let (key, value) = (call.key(key)?, call.value(value)?);
+            Ok(put(key, value, conditions.of(call)?, expiry(ttl_ms, keep_ttl)?))
+        }
+        Op::SetNx => {
+            let value = required("value", bytes("value", fields.value, fields.value_base64)?)?;
+            let (key, value) = (call.key(key)?, call.value(value)?);
+            conditions.refuse("setnx")?;
+            if keep_ttl.is_some() {
+                return Err(Error::invalid("Field `keep_ttl` is for a key that exists: setnx makes one"));
+            }
+            Ok(put(key, value, Condition::Absent, expiry(ttl_ms, None)?))
+        }
+        Op::Cas => {
+            let old = required("old_value", bytes("old_value", fields.old_value, fields.old_value_base64)?)?;
+            let new = required("new_value", bytes("new_value", fields.new_value, fields.new_value_base64)?)?;
+            let (key, old, new) = (call.key(key)?, call.value(old)?, call.value(new)?);
+            conditions.refuse("cas")?;
+            Ok(put(key, new, Condition::ValueIs(old), expiry(ttl_ms, keep_ttl)?))
+        }
+        Op::Delete => Ok(Write::Delete { key: call.key(key)?, condition: conditions.of(call)? }),
+        Op::Bump if keyspace == Keyspace::Cache => Err(Error::invalid("bump is for the Value Store alone")),
+        Op::Bump => {
+            let value = required("value", fields.value)?;
+            let key = call.key(key)?;
+            let delta = i64::from_str(&value).map_err(|_| service::Error::NotAnInteger)?;
+            Ok(add(key, delta, conditions.of(call)?, ttl_ms.map(checked_ttl_ms).transpose()?))
+        }
+        Op::Touch => {
+            let (key, condition) = (call.key(key)?, conditions.of(call)?);
+            Ok(Write::Touch { key, condition, ttl_ms: ttl_ms.map(checked_ttl_ms).transpose()? })
+        }
+        Op::Check => match conditions.of(call)? {
+            Condition::Always => Err(Error::invalid("A check takes `if_revision` or `if_value`")),
+            condition => Ok(Write::Check { key: call.key(key)?, condition }),
+        },
+        _ => Err(Error::invalid("Field `op` is not known")),
+    }
+}
+
+/// Adds the conditions and the time to live in a URL to the fields of its body. Parameters that the route does not take
+/// have been [refused](crate::request::parameters) already.
+///
+/// # Errors
+/// 400 when a parameter is malformed, or differs from the field of the same name.
+pub(super) fn add_parameters(query: &Query<'_>, fields: &mut BatchWrite) -> Result<(), Error> {
+    fields.ttl_ms = agree("ttl_ms", query.number("ttl_ms")?.map(Some), fields.ttl_ms)?;
+    fields.keep_ttl = agree("keep_ttl", query.truth("keep_ttl")?, fields.keep_ttl)?;
+    fields.if_revision = agree("if_revision", query.number("if_revision")?, fields.if_revision)?;
+    for (name, field) in [
+        ("if_value", &mut fields.if_value),
+        ("if_value_base64", &mut fields.if_value_base64),
+        ("old_value", &mut fields.old_value),
+        ("old_value_base64", &mut fields.old_value_base64),
+    ] {
+        *field = agree(name, query.text(name)?.map(str::to_owned), field.take())?;
+    }
+    Ok(())
+}
+
+/// A field that must be there.
+///
+/// # Errors
+/// 400 with its name.
+pub(super) fn required<T>(name: &str, field: Option<T>) -> Result<T, Error> {
+    field.ok_or_else(|| Error::missing_field(name))
+}
+
+/// A value that is given as text or in base64.
+fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, Error> {
+    match (text, base64) {
+        (None, None) => Ok(None),
+        (Some(text), None) => Ok(Some(text.into_bytes())),
+        (None, Some(base64)) => {
+            let decoded = BASE64.decode(base64);
+            decoded.map(Some).map_err(|_| Error::invalid(format!("Field `{name}_base64` must be base64")))
+        }
+        (Some(_), Some(_)) => Err(Error::invalid(format!("Give `{name}` or `{name}_base64`, not both"))),
+    }
+}
+
+/// What a request asks of the key, of which one may be there.
+struct Conditions {
+    if_revision: Option<u64>,
+    if_value: Option<Vec<u8>>,
+    precondition: Option<Condition>,
+}
+
+impl Conditions {
+    fn of(self, call: &Call<'_>) -> Result<Condition, Error> {
+        match (self.if_revision, self.if_value, self.precondition) {
+            (None, None, None) => Ok(Condition::Always),
+            (Some(revision), None, None) => Ok(Condition::RevisionAmong(vec![revision])),
+            (None, Some(value), None) => Ok(Condition::ValueIs(call.value(value)?)),
+            (None, None, Some(precondition)) => Ok(precondition),
+            (Some(_), Some(_), _) => Err(Error::invalid("Give `if_revision` or `if_value`, not both")),
+            (_, _, Some(_)) => Err(Error::invalid("Give one condition: a field or a parameter, or a header, not both")),
+        }
+    }
+
+    /// For a write that has a condition of its own.
+    fn refuse(&self, write: &str) -> Result<(), Error> {
+        let given = [
+            (self.if_revision.is_some(), "`if_revision`"),
+            (self.if_value.is_some(), "`if_value`"),
+            (self.precondition.is_some(), "If-Match and no If-None-Match"),
+        ];
+        match given.iter().find(|(is_given, _)| *is_given) {
+            Some((_, name)) => Err(Error::invalid(format!("{write} takes no {name}: it has a condition of its own"))),
+            None => Ok(()),
+        }
+    }
+}
+
+pub(super) fn put(key: Key, value: Value, condition: Condition, expiry: Option<Expiry>) -> Write {
+    match expiry {
+        None => Write::Put { key, value, condition },
+        Some(expiry) => Write::PutExpiring { key, value, condition, expiry },
+    }
+}
+
+fn add(key: Key, delta: i64, condition: Condition, ttl_ms: Option<u64>) -> Write {
+    match (&condition, ttl_ms) {
+        (Condition::Always, None) => Write::Bump { key, delta },
+        _ => Write::BumpIf { key, delta, condition, ttl_ms },
+    }
+}
+
+/// When a written key expires; none when never.
+///
+/// # Errors
+/// 400 when both are given, or the time is out of its range.
+pub(super) fn expiry(ttl_ms: Option<u64>, keep_ttl: Option<bool>) -> Result<Option<Expiry>, Error> {
+    match (ttl_ms, keep_ttl) {
+        (Some(_), Some(true)) => Err(Error::invalid("Give `ttl_ms` or `keep_ttl`, not both")),
+        (Some(ttl_ms), _) => checked_ttl_ms(ttl_ms).map(|ttl_ms| Some(Expiry::After(ttl_ms))),
+        (None, Some(true)) => Ok(Some(Expiry::Kept)),
+        (None, _) => Ok(None),
+    }
+}
+
+fn checked_ttl_ms(ttl_ms: u64) -> Result<u64, Error> {
+    if (1..=TTL_MS_MAX).contains(&ttl_ms) {
+        Ok(ttl_ms)
+    } else {
+        Err(Error::invalid(format!("Field `ttl_ms` must be 1 to {TTL_MS_MAX}")))
+    }
+}

@@ -1,0 +1,154 @@
+//! iterate: the keys of a prefix, a page at a time.
+
+use api::many::Iterate;
+use axum::response::Response;
+use state::{
+    bounds,
+    ids::Keyspace,
+    kv::{Page, PageStart},
+};
+
+use super::kv::{add_staleness, consistency, staleness};
+use crate::{
+    KnownCall,
+    error::Error,
+    request::query::{Query, agree},
+    response::{entries, key_page},
+    routes::IterateForm,
+};
+
+/// iterate with its parameters in the URL.
+pub(crate) async fn iterate(call: KnownCall<'_>, keyspace: Keyspace, form: IterateForm) -> Result<Response, Error> {
+    let query = call.call.query()?;
+    respond_page(call, keyspace, form, &query, Iterate::default()).await
+}
+
+/// iterate with its parameters in the body, for prefixes that no URL can hold.
+pub(crate) async fn iterate_by_body(
+    mut call: KnownCall<'_>,
+    keyspace: Keyspace,
+    form: IterateForm,
+) -> Result<Response, Error> {
+    let in_body = call.call.json_or_default().await?;
+    let query = call.call.query()?;
+    respond_page(call, keyspace, form, &query, in_body).await
+}
+
+async fn respond_page(
+    mut call: KnownCall<'_>,
+    keyspace: Keyspace,
+    form: IterateForm,
+    query: &Query<'_>,
+    in_body: Iterate,
+) -> Result<Response, Error> {
+    let consistency = consistency(query)?;
+    let with_entries = agree("entries", query.truth("entries")?, in_body.entries)?.unwrap_or(false);
+    // The rule about prefixes is older than entries, which whoever moves data asks for without one.
+    let page = parse_page(query, in_body, form, call.known.is_root() || with_entries)?;
+    let staleness = staleness(&call, keyspace, consistency)?;
+    let reader = call.call.app.service.reader(keyspace, consistency, call.call.deadline()).await?;
+    call.renew_caller()?;
+    call.permit_read(page.prefix())?;
+    if with_entries && form == IterateForm::Plain {
+        let mut response =
+            entries::respond(call.call.app, call.scope_in_flight(), reader, (call.known.scope(), page)).await?;
+        add_staleness(&mut response, staleness);
+        return Ok(response);
+    }
+    let request =
+        key_page::Request { reader, scope: call.known.scope(), scope_in_flight: call.scope_in_flight(), page, form };
+    let mut response = key_page::respond(call.call.app, request, call.call.deadline()).await?;
+    add_staleness(&mut response, staleness);
+    Ok(response)
+}
+
+fn parse_page(query: &Query<'_>, in_body: Iterate, form: IterateForm, is_root: bool) -> Result<Page, Error> {
+    let (offset, limit) = match form {
+        IterateForm::Plain => (query.number("offset")?, query.number("limit")?),
+        IterateForm::LegacyArray | IterateForm::LegacyData => {
+            (query.number_from_0("offset")?, query.number_from_0("limit")?)
+        }
+    };
+    let prefix = agree("prefix", query.text("prefix")?.map(str::to_owned), in_body.prefix)?.unwrap_or_default();
+    let offset = agree("offset", offset, in_body.offset)?.unwrap_or(0);
+    let limit = agree("limit", limit, in_body.limit)?.unwrap_or(bounds::PAGE_KEYS_DEFAULT.into());
+    let limit = u32::try_from(limit).unwrap_or(u32::MAX);
+    let after = agree("after", query.text("after")?.map(str::to_owned), in_body.after)?;
+    let start = match after {
+        Some(_) if offset != 0 => return Err(Error::invalid("Parameter `after` goes with `offset` 0 alone")),
+        Some(after) => PageStart::After(after.into_bytes()),
+        None => PageStart::Offset(offset),
+    };
+    match form {
+        IterateForm::Plain if prefix.is_empty() && !is_root => {
+            Err(Error::invalid("Parameter `prefix` is missing or empty"))
+        }
+        IterateForm::Plain => Page::new(prefix, start, limit)
+            .ok_or_else(|| Error::invalid(format!("Parameter `limit` must be 1 to {}", bounds::PAGE_KEYS_MAX))),
+        IterateForm::LegacyArray | IterateForm::LegacyData => {
+            let limit = if limit == 0 { bounds::PAGE_KEYS_DEFAULT } else { limit };
+            Ok(Page::unbounded(prefix.strip_suffix('*').unwrap_or(&prefix), start, limit))
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn page(query: &str, form: IterateForm, is_root: bool) -> Result<Page, String> {
+        let query = Query::parse(Some(query)).unwrap();
+        parse_page(&query, Iterate::default(), form, is_root).map_err(|error| error.describe().text.into_owned())
+    }
+
+    fn expected(prefix: &str, start: PageStart, limit: u32) -> Result<Page, String> {
+        Ok(Page::new(prefix, start, limit).unwrap())
+    }
+
+    #[test]
+    fn pages_are_parsed_by_the_rules_of_their_form() {
+        use IterateForm::{LegacyArray, LegacyData, Plain};
+        let missing = || Err("Parameter `prefix` is missing or empty".to_owned());
+        let limit = || Err("Parameter `limit` must be 1 to 1000".to_owned());
+        let offset = PageStart::Offset;
+        for (query, form, is_root, wanted) in [
+            ("prefix=a", Plain, false, expected("a", offset(0), 100)),
+            ("prefix=a*&offset=2&limit=1000", Plain, false, expected("a*", offset(2), 1000)),
+            ("prefix=a*", LegacyArray, false, expected("a", offset(0), 100)),
+            ("prefix=a**", LegacyData, false, expected("a*", offset(0), 100)),
+            ("", LegacyData, false, expected("", offset(0), 100)),
+            ("prefix=*", LegacyData, false, expected("", offset(0), 100)),
+            ("prefix=a&offset=-3&limit=0", LegacyData, false, expected("a", offset(0), 100)),
+            ("offset=5&limit=-1", LegacyArray, false, expected("", offset(5), 100)),
+            ("limit=2048", LegacyData, false, Ok(Page::unbounded("", offset(0), 2_048))),
+            ("limit=9223372036854775807", LegacyArray, false, Ok(Page::unbounded("", offset(0), u32::MAX))),
+            ("limit=x", LegacyData, false, Err("Parameter `limit` must be a whole number, 0 or more".to_owned())),
+            ("", Plain, true, expected("", offset(0), 100)),
+            ("prefix=a&after=ab&offset=0", Plain, false, expected("a", PageStart::After(b"ab".to_vec()), 100)),
+            ("", Plain, false, missing()),
+            ("prefix=", Plain, false, missing()),
+            ("prefix=a&limit=0", Plain, false, limit()),
+            ("prefix=a&limit=1001", Plain, false, limit()),
+            ("prefix=a&limit=4294967297", Plain, false, limit()),
+            ("prefix=a&limit=-1", Plain, false, Err("Parameter `limit` must be a whole number, 0 or more".to_owned())),
+            ("prefix=a&offset=x", Plain, false, Err("Parameter `offset` must be a whole number, 0 or more".to_owned())),
+            ("prefix=a&after=b&offset=1", Plain, false, Err("Parameter `after` goes with `offset` 0 alone".to_owned())),
+            ("prefix=a&prefix=a", Plain, false, Err("Parameter `prefix` is given twice".to_owned())),
+        ] {
+            assert_eq!(page(query, form, is_root), wanted, "{query}");
+        }
+    }
+
+    #[test]
+    fn query_and_body_must_agree() {
+        let query = Query::parse(Some("prefix=a&limit=5")).unwrap();
+        let in_body = |prefix: &str| serde_json::from_value(serde_json::json!({ "prefix": prefix })).unwrap();
+        assert_eq!(
+            parse_page(&query, in_body("a"), IterateForm::Plain, false).unwrap(),
+            Page::new("a", PageStart::Offset(0), 5).unwrap()
+        );
+        let error = parse_page(&query, in_body("b"), IterateForm::Plain, false).unwrap_err();
+        assert_eq!(error.describe().text, "`prefix` differs between the query and the body");
+    }
+}

@@ -1,0 +1,224 @@
+//! get: the value of a key. Both stores have the same handler, with the [`Keyspace`] as a parameter.
+
+use std::{sync::Arc, time::Duration};
+
+use api::header;
+use axum::{
+    body::Body,
+    http::{
+        HeaderName, HeaderValue, StatusCode,
+        header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS},
+    },
+    response::Response,
+};
+use service::{
+    Consistency, Place,
+    admission::in_flight::{ScopeInFlight, count_answer},
+};
+use state::{api_keys::WhenFull, ids::Keyspace, kv::Key, query::Stored};
+
+use super::many;
+use crate::{
+    App, KnownCall,
+    error::Error,
+    request::{
+        precondition::{Precondition, entity_tag},
+        query::{Query, agree},
+    },
+    response::value,
+};
+
+static REVISION: HeaderName = HeaderName::from_static(header::REVISION);
+static TTL_MS: HeaderName = HeaderName::from_static(header::TTL_MS);
+static STALENESS_MS: HeaderName = HeaderName::from_static(header::STALENESS_MS);
+
+/// get with the key in the URL.
+pub(crate) async fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    // The query is dropped before the `await`, which keeps the future of every request small.
+    let (key, consistency) = {
+        let query = call.call.query()?;
+        (call.call.key(query.text("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
+    };
+    let found = find(&mut call, keyspace, consistency, &key).await?;
+    match not_new(&call, &found)? {
+        Some(response) => Ok(response),
+        None => respond(call.call.app, call.scope_in_flight(), found).await,
+    }
+}
+
+/// get with the key in the body, for keys that no URL can hold.
+pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    let consistency = consistency(&call.call.query()?)?;
+    let text = call.call.text().await?;
+    let has_body = !text.is_empty();
+    let body: KeyOrKeys = if has_body { call.call.parse(text).await? } else { KeyOrKeys::default() };
+    let in_query = call.call.query()?.text("key")?.map(str::to_owned);
+    match (body.keys, body.key.is_some() || in_query.is_some()) {
+        (Some(_), true) => Err(Error::invalid("Give `key` or `keys`, not both")),
+        (Some(keys), false) => many::get(call, keyspace, consistency, keys).await,
+        (None, _) => {
+            let missing = || if has_body { Error::missing_field("key") } else { missing_key() };
+            let is_in_url = in_query.is_some();
+            let key = agree("key", in_query, body.key)?.ok_or_else(missing)?;
+            let key = call.call.key(key)?;
+            let found = find(&mut call, keyspace, consistency, &key).await?;
+            let not_new = if is_in_url { not_new(&call, &found)? } else { None };
+            match not_new {
+                Some(response) => Ok(response),
+                None => respond(call.call.app, call.scope_in_flight(), found).await,
+            }
+        }
+    }
+}
+
+/// `GET /{store}/raw`: the value as it is.
+pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    let query = call.call.query()?;
+    let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
+    let found = find(&mut call, keyspace, consistency(&query)?, &key).await?;
+    // Afterwards, so that nothing has to be kept meanwhile.
+    let precondition = Precondition::parse(call.call.headers)?;
+    let has_it =
+        precondition.map(|precondition| precondition.allows(found.stored.revision())).transpose()? == Some(false);
+    let mut response = if has_it {
+        not_modified(&found)
+    } else {
+        let bytes = found.stored.value().to_vec();
+        let mut response = Response::new(Body::from(count_answer(
+            &call.call.app.service.in_flight.answer_bytes,
+            call.scope_in_flight(),
+            bytes,
+        )?));
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        found.add_headers(&mut response);
+        response
+    };
+    let headers = response.headers_mut();
+    headers.insert(ETAG, entity_tag(found.stored.revision()));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    Ok(response)
+}
+
+/// What a read has found.
+struct Found {
+    stored: Stored,
+    /// How long the key has left, if it expires.
+    ttl_ms: Option<u64>,
+    staleness: Option<Duration>,
+}
+
+impl Found {
+    fn add_headers(&self, response: &mut Response) {
+        add_revision(response, self.stored.revision());
+        if let Some(ttl_ms) = self.ttl_ms {
+            response.headers_mut().insert(TTL_MS.clone(), ttl_ms.into());
+        }
+        add_staleness(response, self.staleness);
+    }
+}
+
+async fn find(
+    call: &mut KnownCall<'_>,
+    keyspace: Keyspace,
+    consistency: Consistency,
+    key: &Key,
+) -> Result<Found, Error> {
+    let staleness = staleness(call, keyspace, consistency)?;
+    let reader = call.call.app.service.reader(keyspace, consistency, call.call.deadline()).await?;
+    // After the view was taken. So a caller that is still valid sees nothing that was written after it had become
+    // invalid.
+    call.renew_caller()?;
+    call.permit_read(key.as_bytes())?;
+    let scope = call.known.scope();
+    let mut stored = reader.get(scope, key)?.ok_or(service::Error::KeyNotFound)?;
+    let mut ttl_ms = None;
+    if let Some(slot) = stored.slot() {
+        let (service, deadline) = (&call.call.app.service, call.call.deadline());
+        let (place, found) = (Place { keyspace, scope, key }, (reader, stored, slot));
+        (stored, ttl_ms) = service.unless_expired(place, consistency, found, deadline).await?;
+        // Another view may have been taken.
+        call.renew_caller()?;
+        call.permit_read(key.as_bytes())?;
+    }
+    if keyspace == Keyspace::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
+        call.call.app.service.note_sighting(scope, key);
+    }
+    Ok(Found { stored, ttl_ms, staleness })
+}
+
+/// The answer where the headers say that the client has it already.
+fn not_new(call: &KnownCall<'_>, found: &Found) -> Result<Option<Response>, Error> {
+    match Precondition::parse(call.call.headers)? {
+        Some(precondition) if !precondition.allows(found.stored.revision())? => Ok(Some(not_modified(found))),
+        _ => Ok(None),
+    }
+}
+
+async fn respond(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, found: Found) -> Result<Response, Error> {
+    let Found { stored, ttl_ms, staleness } = found;
+    let revision = stored.revision();
+    let mut response = value::found(app, scope_in_flight, stored).await?;
+    add_revision(&mut response, revision);
+    if let Some(ttl_ms) = ttl_ms {
+        response.headers_mut().insert(TTL_MS.clone(), ttl_ms.into());
+    }
+    add_staleness(&mut response, staleness);
+    Ok(response)
+}
+
+/// The client has what there is.
+fn not_modified(found: &Found) -> Response {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::NOT_MODIFIED;
+    found.add_headers(&mut response);
+    response.headers_mut().insert(ETAG, entity_tag(found.stored.revision()));
+    response
+}
+
+/// The body of a get. Its key may stand in the URL instead.
+#[derive(Default, serde::Deserialize)]
+struct KeyOrKeys {
+    #[serde(default, deserialize_with = "api::request::present")]
+    key: Option<String>,
+    #[serde(default, deserialize_with = "api::request::present")]
+    keys: Option<Vec<String>>,
+}
+
+/// 400 for a key that is nowhere.
+pub(super) fn missing_key() -> Error {
+    Error::invalid("Parameter `key` is missing")
+}
+
+/// Which state a read asks for.
+pub(crate) fn consistency(query: &Query<'_>) -> Result<Consistency, Error> {
+    match query.text("consistency")? {
+        None | Some("linearizable") => Ok(Consistency::Linearizable),
+        Some("stale") => Ok(Consistency::Stale),
+        Some(_) => Err(Error::invalid("Parameter `consistency` must be `linearizable` or `stale`")),
+    }
+}
+
+pub(super) fn add_revision(response: &mut Response, revision: u64) {
+    response.headers_mut().insert(REVISION.clone(), revision.into());
+}
+
+/// For a stale read: how old the state that it sees can be at most. A single node is its own leader, so its state is
+/// never old.
+pub(crate) fn staleness(
+    call: &KnownCall<'_>,
+    keyspace: Keyspace,
+    consistency: Consistency,
+) -> Result<Option<Duration>, Error> {
+    match consistency {
+        Consistency::Linearizable => Ok(None),
+        Consistency::Stale => Ok(Some(call.call.app.service.staleness(keyspace)?)),
+    }
+}
+
+pub(crate) fn add_staleness(response: &mut Response, staleness: Option<Duration>) {
+    if let Some(staleness) = staleness {
+        let age_ms = u64::try_from(staleness.as_millis()).unwrap_or(u64::MAX);
+        response.headers_mut().insert(STALENESS_MS.clone(), age_ms.into());
+    }
+}

@@ -1,0 +1,170 @@
+//! Many keys in one request: a batch of writes, and a get of several keys.
+
+use std::sync::Arc;
+
+use api::{
+    many::{Entries, WriteResult, Written},
+    write::{Batch, BatchWrite, KEYS_MAX, Op},
+};
+use axum::response::Response;
+use consensus::env;
+use service::{Consistency, admission::in_flight::count_answer};
+use state::{
+    api_keys::WhenFull,
+    command::Write,
+    ids::{Keyspace, Slot},
+    kv::{self, Key},
+    query::Stored,
+};
+
+use super::{
+    fields::{self, required},
+    kv::{add_revision, add_staleness, staleness},
+    write::{add_replay, write_many},
+};
+use crate::{
+    Call, KnownCall,
+    error::Error,
+    request::body::BodyBounds,
+    response::{
+        entries::{ANSWER_BYTES_MAX, entry},
+        json::{json, written},
+    },
+};
+
+/// What the JSON around a write may take beside its texts.
+const SYNTAX_BYTES_MAX: usize = 512;
+
+/// batch: all writes, or none.
+pub(crate) async fn batch(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    let bounds = call.call.app.body_bounds;
+    let bytes_max = bounds.bytes_max + KEYS_MAX * SYNTAX_BYTES_MAX;
+    let text = call.call.payload.read(BodyBounds { bytes_max, ..bounds }).await?;
+    let body: Batch = call.call.parse(text).await?;
+    let given = required("writes", body.writes)?;
+    if !(1..=KEYS_MAX).contains(&given.len()) {
+        return Err(Error::invalid(format!("Field `writes` must hold 1 to {KEYS_MAX} writes")));
+    }
+    let is_check: Vec<bool> = given.iter().map(|write| write.op == Some(Op::Check)).collect();
+    let writes =
+        (0..).zip(given).map(|(at, write)| parse(&call.call, keyspace, write).map_err(|error| error.of_write(at)));
+    let writes = writes.collect::<Result<Vec<_>, _>>()?;
+    if writes.iter().map(Write::weight_bytes).sum::<usize>() > 3 * call.call.app.service.bounds.value_bytes_max {
+        return Err(kv::Invalid::ValueTooLarge.into());
+    }
+    let done = write_many(&mut call, keyspace, writes, true).await?;
+    let results = is_check.into_iter().zip(&done.writes).map(|(is_check, write)| {
+        WriteResult::new(write.sum.map(|sum| sum.to_string()), (!is_check).then_some(write.revision))
+    });
+    let mut response = json(&Written::new(done.revision, results.collect()));
+    add_revision(&mut response, done.revision);
+    add_replay(response.headers_mut(), done.is_replay);
+    Ok(response)
+}
+
+fn parse(call: &Call<'_>, keyspace: Keyspace, write: BatchWrite) -> Result<Write, Error> {
+    let op = required("op", write.op)?;
+    only_its_fields(op, &write)?;
+    fields::parse(call, keyspace, op, write, None)
+}
+
+/// Refuses fields that the operation would ignore: who gives one wants something.
+fn only_its_fields(op: Op, write: &BatchWrite) -> Result<(), Error> {
+    let given = [
+        ("value", write.value.is_some(), matches!(op, Op::Set | Op::SetNx | Op::Bump)),
+        ("value_base64", write.value_base64.is_some(), matches!(op, Op::Set | Op::SetNx)),
+        ("old_value", write.old_value.is_some(), op == Op::Cas),
+        ("old_value_base64", write.old_value_base64.is_some(), op == Op::Cas),
+        ("new_value", write.new_value.is_some(), op == Op::Cas),
+        ("new_value_base64", write.new_value_base64.is_some(), op == Op::Cas),
+        ("ttl_ms", write.ttl_ms.is_some(), !matches!(op, Op::Delete | Op::Check)),
+        ("keep_ttl", write.keep_ttl.is_some(), matches!(op, Op::Set | Op::SetNx | Op::Cas)),
+    ];
+    match given.iter().find(|(_, is_given, is_its)| *is_given && !is_its) {
+        Some((name, ..)) => Err(Error::invalid(format!("This operation takes no `{name}`"))),
+        None => Ok(()),
+    }
+}
+
+/// get of several keys, all as of one moment.
+pub(super) async fn get(
+    mut call: KnownCall<'_>,
+    keyspace: Keyspace,
+    consistency: Consistency,
+    keys: Vec<String>,
+) -> Result<Response, Error> {
+    if !(1..=KEYS_MAX).contains(&keys.len()) {
+        return Err(Error::invalid(format!("Field `keys` must hold 1 to {KEYS_MAX} keys")));
+    }
+    let keys = keys.into_iter().map(|key| call.call.key(key)).collect::<Result<Arc<[Key]>, _>>()?;
+    let staleness = staleness(&call, keyspace, consistency)?;
+    let app = call.call.app;
+    let mut found = look_up(&mut call, keyspace, consistency, &keys).await?;
+    let mut now_ms = app.service.now_ms(keyspace)?;
+    if consistency == Consistency::Linearizable
+        && let Some(slot) = found.passed_since(now_ms)
+    {
+        // As for a single key, the log learns first how late it is (`Service::unless_expired`).
+        app.service.log_time(keyspace, call.known.scope(), slot, call.call.deadline()).await?;
+        found = look_up(&mut call, keyspace, consistency, &keys).await?;
+        now_ms = found.time_ms;
+    }
+    if keyspace == Keyspace::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
+        let read = keys.iter().zip(&found.stored).filter(|(_, stored)| stored.is_some());
+        read.for_each(|(key, _)| app.service.note_sighting(call.known.scope(), key));
+    }
+    let bytes = found.bytes;
+    let write = move || {
+        let live = |stored: &Stored| !stored.has_expired(now_ms);
+        let entries = keys.iter().zip(found.stored);
+        let entries = entries
+            .map(|(key, stored)| stored.filter(live).map(|stored| entry(key.as_bytes(), &stored, now_ms)).transpose());
+        let entries = Entries::new(entries.collect::<Result<_, _>>()?);
+        Ok::<_, Error>(serde_json::to_vec(&entries).expect("a struct of text and numbers always serializes"))
+    };
+    let json = app.long_texts.work(bytes, write).await?;
+    let mut response = written(count_answer(&app.service.in_flight.answer_bytes, call.scope_in_flight(), json)?);
+    add_staleness(&mut response, staleness);
+    Ok(response)
+}
+
+/// What one view has of some keys.
+struct Found {
+    stored: Vec<Option<Stored>>,
+    bytes: usize,
+    /// The view's time.
+    time_ms: u64,
+}
+
+impl Found {
+    /// A slot in which a key expires whose time has passed since the view.
+    fn passed_since(&self, now_ms: u64) -> Option<Slot> {
+        let has_passed = |stored: &&Stored| stored.has_expired(now_ms) && !stored.has_expired(self.time_ms);
+        self.stored.iter().flatten().find(has_passed)?.slot()
+    }
+}
+
+async fn look_up(
+    call: &mut KnownCall<'_>,
+    keyspace: Keyspace,
+    consistency: Consistency,
+    keys: &Arc<[Key]>,
+) -> Result<Found, Error> {
+    let app = call.call.app;
+    let reader = app.service.reader(keyspace, consistency, call.call.deadline()).await?;
+    call.renew_caller()?;
+    keys.iter().try_for_each(|key| call.permit_read(key.as_bytes()))?;
+    let (keys, scope) = (keys.clone(), call.known.scope());
+    // On a thread that may block: each key may have to be read from the disk.
+    let read = move || {
+        let mut bytes = 0;
+        let stored = keys.iter().map(|key| {
+            let stored = reader.get(scope, key)?;
+            bytes += key.as_bytes().len() + stored.as_ref().map_or(0, |stored| stored.value().len());
+            if bytes > ANSWER_BYTES_MAX { Err(Error::AnswerTooLarge) } else { Ok(stored) }
+        });
+        let stored = stored.collect::<Result<Vec<_>, _>>()?;
+        Ok(Found { stored, bytes, time_ms: reader.time_ms()? })
+    };
+    env::blocking(&*app.service.env, read).await
+}

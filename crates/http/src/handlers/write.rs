@@ -1,0 +1,243 @@
+//! Writes of single keys. Both stores have the same handlers, with the [`Keyspace`] as a parameter.
+
+use api::{
+    header,
+    write::{BatchWrite, Bump, CompareAndSwap, Delete, Op, Set, Touch},
+};
+use axum::{
+    body::Body,
+    http::{
+        HeaderMap, HeaderName, HeaderValue, StatusCode,
+        header::{CONTENT_RANGE, ETAG, IF_MATCH, IF_NONE_MATCH},
+    },
+    response::Response,
+};
+use serde::de::DeserializeOwned;
+use service::{Request, Transacted, Written};
+use state::{
+    command::{Condition, Write},
+    ids::Keyspace,
+    outcome::Rejection,
+};
+
+use super::{
+    fields::{self, expiry, put},
+    kv::{add_revision, missing_key},
+};
+use crate::{
+    Call, KnownCall,
+    error::Error,
+    request::{
+        body::BodyBounds,
+        idempotency,
+        precondition::{Precondition, entity_tag},
+        query::agree,
+    },
+    response::value,
+};
+
+static IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static(header::IDEMPOTENT_REPLAYED);
+
+/// set.
+pub(crate) async fn set(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    by_body::<Set>(call, keyspace, Op::Set).await
+}
+
+/// setnx.
+pub(crate) async fn set_if_absent(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    by_body::<Set>(call, keyspace, Op::SetNx).await
+}
+
+/// cas.
+pub(crate) async fn compare_and_swap(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    by_body::<CompareAndSwap>(call, keyspace, Op::Cas).await
+}
+
+/// touch.
+pub(crate) async fn touch(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    by_body::<Touch>(call, keyspace, Op::Touch).await
+}
+
+/// bump.
+pub(crate) async fn bump(call: KnownCall<'_>) -> Result<Response, Error> {
+    by_body::<Bump>(call, Keyspace::Values, Op::Bump).await
+}
+
+/// A write whose body names the key.
+async fn by_body<B>(mut call: KnownCall<'_>, keyspace: Keyspace, op: Op) -> Result<Response, Error>
+where
+    B: DeserializeOwned + Into<BatchWrite> + Send + 'static,
+{
+    let mut fields: BatchWrite = call.call.json::<B>().await?.into();
+    let precondition = read_url(&mut call.call, &mut fields)?;
+    let write = fields::parse(&call.call, keyspace, op, fields, precondition.clone())?;
+    let written = write_one(&mut call, keyspace, write, false).await;
+    respond(&call, op, written, precondition.is_some())
+}
+
+/// delete, with the key in the URL or in the body.
+pub(crate) async fn delete(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    let text = call.call.text().await?;
+    let has_body = !text.is_empty();
+    // With a key in the URL, the body need not repeat it. What the body says must still be well formed.
+    let body = if has_body { call.call.parse::<Delete>(text).await? } else { Delete::default() };
+    let mut fields = BatchWrite::from(body);
+    let precondition = read_url(&mut call.call, &mut fields)?;
+    if fields.key.is_none() {
+        let in_query = call.call.query()?.text("key")?.map(str::to_owned);
+        fields.key = Some(in_query.ok_or_else(|| if has_body { Error::missing_field("key") } else { missing_key() })?);
+    }
+    let write = fields::parse(&call.call, keyspace, Op::Delete, fields, precondition.clone())?;
+    let written = write_one(&mut call, keyspace, write, false).await;
+    respond(&call, Op::Delete, written, precondition.is_some())
+}
+
+/// `PUT /{store}/raw`: any bytes as a value.
+pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    if call.call.headers.contains_key(CONTENT_RANGE) {
+        return Err(Error::invalid("A value is replaced as a whole: send it without Content-Range"));
+    }
+    let query = call.call.query()?;
+    let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
+    let expiry = expiry(query.number("ttl_ms")?, query.truth("keep_ttl")?)?;
+    let precondition = Precondition::parse(call.call.headers)?.map(Precondition::into_condition);
+    let bounds = BodyBounds { bytes_max: call.call.app.service.bounds.value_bytes_max, ..call.call.app.body_bounds };
+    let body = call.call.payload.read_bytes(bounds).await?;
+    let write = put(key, call.call.value(body)?, precondition.clone().unwrap_or(Condition::Always), expiry);
+    let written = write_one(&mut call, keyspace, write, true).await;
+    let written = written.map_err(|error| of_precondition(error, precondition.is_some()))?;
+    let mut response = done(&written);
+    *response.status_mut() = if written.has_made_key { StatusCode::CREATED } else { StatusCode::NO_CONTENT };
+    response.headers_mut().insert(ETAG, entity_tag(written.revision));
+    Ok(response)
+}
+
+/// `DELETE /{store}/raw`.
+pub(crate) async fn delete_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+    let query = call.call.query()?;
+    let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
+    let precondition = Precondition::parse(call.call.headers)?.map(Precondition::into_condition);
+    let write = Write::Delete { key, condition: precondition.clone().unwrap_or(Condition::Always) };
+    let written = write_one(&mut call, keyspace, write, false).await;
+    let mut response = done(&written.map_err(|error| of_precondition(error, precondition.is_some()))?);
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    Ok(response)
+}
+
+/// Adds the URL's conditions and time to live to the body's fields. Returns the condition of the headers, which applies only
+/// if the URL names the key.
+fn read_url(call: &mut Call<'_>, fields: &mut BatchWrite) -> Result<Option<Condition>, Error> {
+    if call.uri.query().is_some() {
+        let query = call.query()?;
+        fields::add_parameters(&query, fields)?;
+        if let Some(key) = query.text("key")? {
+            agree("key", Some(key), fields.key.as_deref())?;
+            return Ok(Precondition::parse(call.headers)?.map(Precondition::into_condition));
+        }
+    }
+    ignore_preconditions(call);
+    Ok(None)
+}
+
+/// Names `If-Match` and `If-None-Match` as ignored, for a request whose URL names no key.
+fn ignore_preconditions(call: &mut Call<'_>) {
+    // Requests have few headers: going through them costs less than hashing two names.
+    for name in call.headers.keys() {
+        if name == IF_MATCH {
+            call.payload.note_ignored(["If-Match"]);
+        } else if name == IF_NONE_MATCH {
+            call.payload.note_ignored(["If-None-Match"]);
+        }
+    }
+}
+
+/// Every write goes into the log in this order: take the store, check the caller again, write.
+///
+/// The state of the cache group knows no API keys. While the body arrived, the key may have been deleted and its data
+/// removed, and a new generation may have begun that has never heard of the scope. So the group is taken first. A
+/// deletion that is acknowledged before the second check is answered with 401 here. One that is acknowledged after it
+/// goes on to close the scope in this very group, unless the group has ended. Either way nothing of the write stays.
+///
+/// The write also says up to which index this node knew of keys and limits before the check. If a change is
+/// acknowledged while the write is on its way, the group refuses the write. The Value Store's state knows the keys
+/// itself, and refuses those that are gone.
+async fn write_one(
+    call: &mut KnownCall<'_>,
+    keyspace: Keyspace,
+    write: Write,
+    asks_if_made: bool,
+) -> Result<Written, Error> {
+    let once = idempotency::once(call.call.headers, std::slice::from_ref(&write))?;
+    let service = &call.call.app.service;
+    let store = service.store(keyspace)?;
+    let control_index = service.control_index();
+    call.renew_caller()?;
+    let request = Request { caller: &call.known.caller, control_index, once, asks_if_made, follows_redirects: true };
+    Ok(store.write(request, write, call.call.deadline()).await?)
+}
+
+/// As [`write_one`], for several writes, of which all are done or none. A request that [may come again](idempotency) is one
+/// only where `may_come_again`.
+pub(super) async fn write_many(
+    call: &mut KnownCall<'_>,
+    keyspace: Keyspace,
+    writes: Vec<Write>,
+    may_come_again: bool,
+) -> Result<Transacted, Error> {
+    ignore_preconditions(&mut call.call);
+    let once = if may_come_again { idempotency::once(call.call.headers, &writes)? } else { None };
+    let service = &call.call.app.service;
+    let store = service.store(keyspace)?;
+    let control_index = service.control_index();
+    call.renew_caller()?;
+    let request =
+        Request { caller: &call.known.caller, control_index, once, asks_if_made: false, follows_redirects: true };
+    let done = store.transact(request, writes, call.call.deadline()).await;
+    done.map_err(|(at, error)| match at {
+        Some(at) => Error::from(error).of_write(at),
+        None => error.into(),
+    })
+}
+
+/// The answer to a write that was named by its operation.
+fn respond(
+    call: &KnownCall<'_>,
+    op: Op,
+    written: Result<Written, Error>,
+    has_precondition: bool,
+) -> Result<Response, Error> {
+    let written = written.map_err(|error| of_precondition(error, has_precondition))?;
+    if op != Op::Bump {
+        return Ok(done(&written));
+    }
+    let sum = written.sum.ok_or_else(|| service::Error::Internal("a bump was answered without its sum".to_owned()))?;
+    let mut response = value::data(call.call.app, call.scope_in_flight(), &sum.to_string())?;
+    add_revision(&mut response, written.revision);
+    add_replay(response.headers_mut(), written.is_replay);
+    Ok(response)
+}
+
+/// Who asks by a header is answered as HTTP says.
+fn of_precondition(error: Error, has_precondition: bool) -> Error {
+    match error {
+        Error::Service(service::Error::Refused { rejection: Rejection::RevisionDiffers, .. }) if has_precondition => {
+            Error::PreconditionFailed
+        }
+        error => error,
+    }
+}
+
+/// The answer to a write that has nothing to say but that it was done.
+fn done(written: &Written) -> Response {
+    let mut response = Response::new(Body::empty());
+    add_revision(&mut response, written.revision);
+    add_replay(response.headers_mut(), written.is_replay);
+    response
+}
+
+/// Says that the answer is the first one, to a request that came again.
+pub(super) fn add_replay(headers: &mut HeaderMap, is_replay: bool) {
+    if is_replay {
+        headers.insert(IDEMPOTENT_REPLAYED.clone(), HeaderValue::from_static("true"));
+    }
+}

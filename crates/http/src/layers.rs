@@ -1,0 +1,249 @@
+//! What every request passes, whatever it asks for:
+//!
+//! 1. It gets an id and a place among the requests in flight (503). Operators have places of their own, and monitors
+//!    need none.
+//! 2. Its client's address is checked: is it permitted (403), and within its rate (429)? The public probes answer everybody.
+//! 3. The routing table must have its path (404) and its method (405, or 501 for a method that HTTP does not have).
+//! 4. Its caller is checked: the API key (401, 403), what the caller's scope has in flight already (503), and its rate
+//!    limit (429). Up to here no byte of the body is read, and no store is asked.
+//! 5. The names of its URL's parameters are checked (400), and the handler runs. A panic in it becomes a 500.
+//! 6. The rest of the body is read, the common headers are added, and the request is logged and counted.
+//!
+//! A request that its connection refuses passes 1 and 6 alone, so that its answer keeps the same contract.
+
+mod request_log;
+
+use std::{net::IpAddr, panic::AssertUnwindSafe, time::Instant};
+
+use api::header;
+use axum::{
+    body::Body,
+    extract::Request,
+    http::{
+        HeaderName, HeaderValue, Method,
+        header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, LOCATION},
+        request::Parts,
+    },
+    response::Response,
+};
+use consensus::env::boottime_ns;
+use futures_util::{FutureExt, future::Either};
+use hyper::body::Body as _;
+use service::{
+    Class,
+    admission::{callers::Kind, in_flight::Reservation},
+};
+use state::api_keys::Role;
+
+use crate::{
+    App, Call, KnownCall,
+    audit::Audit,
+    error::{ConnectionRefusal, Error},
+    handlers::{monitoring, operate},
+    layers::request_log::RequestEvent,
+    path::Path,
+    request::{authorization::presented, body::Payload, id::RequestId, parameters},
+    routes::{Permission, Route, standard_method},
+};
+
+static REQUEST_ID: HeaderName = HeaderName::from_static(header::REQUEST_ID);
+static CACHE_GENERATION: HeaderName = HeaderName::from_static(header::CACHE_GENERATION);
+
+static IGNORED_FIELDS: HeaderName = HeaderName::from_static(header::IGNORED_FIELDS);
+
+/// The address that a request's connection comes from, or why the connection refuses the request.
+pub(crate) type Admission = Result<IpAddr, ConnectionRefusal>;
+
+/// Answers one request.
+pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission, request: Request<Body>) -> Response {
+    let start = Instant::now();
+    let (parts, body) = request.into_parts();
+    let id = app.request_ids.of(&parts.headers);
+    let mut payload = Payload::new(&parts.headers, body, &app.service.in_flight.body_bytes);
+    let class = path.map_or(Class::System, Path::class);
+    let mut event = RequestEvent::begin(app, &id, path, &parts, start);
+
+    let answered = match admission {
+        Ok(peer) => guard(walk(app, path, peer, &parts, &mut payload, &mut event)).await,
+        Err(refusal) => Err(Error::Connection(refusal)),
+    };
+    let mut response = answered.unwrap_or_else(|error| refuse(&error, &parts));
+    if !payload.settle().await {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    if let Some(ignored) = payload.ignored() {
+        response.headers_mut().insert(IGNORED_FIELDS.clone(), ignored.header());
+    }
+    finish(app, class, &id, &parts.method, &mut response);
+    event.record(&payload, &response);
+    response
+}
+
+/// Turns a panic into an error. So a bug fails its own request, and not the connection's others or the node. This is no
+/// `async fn`, since that would hold `walk` twice: as its argument, and as what it waits for.
+fn guard(walk: impl Future<Output = Result<Response, Error>>) -> impl Future<Output = Result<Response, Error>> {
+    AssertUnwindSafe(walk).catch_unwind().map(|walked| walked.unwrap_or(Err(Error::Panicked)))
+}
+
+/// Steps 1 to 5.
+async fn walk(
+    app: &App,
+    path: Option<&Path>,
+    peer: IpAddr,
+    parts: &Parts,
+    payload: &mut Payload,
+    event: &mut RequestEvent<'_>,
+) -> Result<Response, Error> {
+    // An overloaded node is alive, and its metrics are never wanted more.
+    let mut place = match path {
+        Some(path) if path.is_probe() && !path.is_private() => {
+            let row = path.row(&parts.method).ok_or_else(|| no_row(Some(path), &parts.method))?;
+            return Ok(Box::pin(monitoring::serve_publicly(app, row.operation)).await);
+        }
+        Some(path) if path.is_probe() => None,
+        Some(path) if path.is_private() => Some(Reservation::new(&app.service.in_flight.operator_slots, None)),
+        Some(_) | None => Some(Reservation::new(&app.service.in_flight.slots, None)),
+    };
+    if let Some(place) = &mut place {
+        place.add(1)?;
+    }
+    let client = {
+        let networks = app.service.addresses.networks();
+        let client =
+            networks.client(peer, || parts.headers.get_all("x-forwarded-for").iter().map(HeaderValue::as_bytes));
+        networks.admit(client)?;
+        client
+    };
+    let class = path.map_or(Class::System, Path::class);
+    app.service.addresses.take(client, class)?;
+    let row = path.and_then(|path| path.row(&parts.method)).ok_or_else(|| no_row(path, &parts.method))?;
+    if row.permission == Permission::Open {
+        return Box::pin(monitoring::serve(app, row.operation)).await;
+    }
+    event.audit = Audit::begin(row, client);
+    let key = presented(&parts.headers)?;
+    let known = if row.is_served_anytime() {
+        app.service.callers.authenticate_without_lease(key)?
+    } else {
+        app.service.callers.authenticate(key)?
+    };
+    event.note_caller(&known);
+    authorize(row.permission, known.kind)?;
+    if let (Some(place), Some(scope_in_flight)) = (&mut place, known.scope_in_flight()) {
+        place.charge_to(scope_in_flight.clone())?;
+        payload.charge_to(scope_in_flight.clone())?;
+    }
+    if let Some(query) = parts.uri.query() {
+        parameters::check(query, row.operation, payload)?;
+    }
+    let call = Call { app, uri: &parts.uri, headers: &parts.headers, payload, audit: event.audit.as_deref_mut() };
+    operate_within_rate(row, KnownCall { call, known }).await
+}
+
+/// Takes a token of the rate limit and runs the operation. This is no `async fn`, since a second `await` would enlarge the
+/// future of every request.
+fn operate_within_rate<'a>(
+    row: &Route,
+    call: KnownCall<'a>,
+) -> impl Future<Output = Result<Response, Error>> + use<'a> {
+    let (operation, env) = (row.operation, &*call.call.app.service.env);
+    if row.class == Class::System || call.known.take_token(boottime_ns(env)).is_ok() {
+        return Either::Left(operate(operation, call));
+    }
+    Either::Right(Box::pin(async move {
+        call.known.await_token(env).await?;
+        operate(operation, call).await
+    }))
+}
+
+/// Why the table has nothing for a request.
+fn no_row(path: Option<&Path>, method: &Method) -> Error {
+    if standard_method(method).is_none() {
+        return Error::MethodUnknown;
+    }
+    path.map_or(Error::RouteNotFound, |path| Error::MethodNotAllowed(path.allow()))
+}
+
+/// Whether a caller of this kind may use a row.
+fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
+    match (permission, kind) {
+        (Permission::Open | Permission::AnyKey, _)
+        | (_, Kind::Root)
+        | (Permission::Tenant, Kind::Tenant)
+        | (Permission::Observer, Kind::Operator(_))
+        | (Permission::Admin, Kind::Operator(Role::Admin)) => Ok(()),
+        (Permission::Tenant, Kind::Operator(_)) => Err(Error::Forbidden("An operator's key has no data")),
+        (Permission::Admin, Kind::Operator(Role::Observer)) => Err(Error::Forbidden("An observer may only look")),
+        (Permission::Root, Kind::Operator(_)) => Err(Error::Forbidden("This route takes the root key alone")),
+        (Permission::Observer | Permission::Admin | Permission::Root, Kind::Tenant) => {
+            Err(Error::Unauthorized("This route takes the root key or an operator's"))
+        }
+    }
+}
+
+/// The answer to an error. An error that only the node can explain is logged with its reason.
+fn refuse(error: &Error, parts: &Parts) -> Response {
+    if let Error::Service(service::Error::Internal(reason)) = error {
+        tracing::error!(reason, "request failed");
+    }
+    let mut response = error.respond(&parts.headers);
+    if let Error::Service(service::Error::Redirect(base)) = error {
+        let rest = parts.uri.path_and_query().map_or("/", |rest| rest.as_str());
+        // A leader whose URL no header can hold is told of without it.
+        if let Ok(url) = HeaderValue::from_str(&format!("{}{rest}", base.trim_end_matches('/'))) {
+            response.headers_mut().insert(LOCATION, url);
+        }
+    }
+    response
+}
+
+/// Adds what every answer has. No cache on the way may keep an answer, since it belongs to one caller and one moment, unless it
+/// says that the cache must ask anew.
+fn finish(app: &App, class: Class, id: &RequestId, method: &Method, response: &mut Response) {
+    response.headers_mut().insert(REQUEST_ID.clone(), id.header());
+    response.headers_mut().entry(CACHE_CONTROL).or_insert(const { HeaderValue::from_static("no-store") });
+    if class == Class::Cache
+        && !response.headers().contains_key(header::CACHE_GENERATION)
+        && let Some(cache) = app.service.cache()
+    {
+        response.headers_mut().insert(CACHE_GENERATION.clone(), cache.generation.into());
+    }
+    if *method == Method::HEAD {
+        if let Some(bytes) = response.body().size_hint().exact() {
+            response.headers_mut().insert(CONTENT_LENGTH, bytes.into());
+        }
+        *response.body_mut() = Body::empty();
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use api::code::{Code, Reason};
+    use axum::http::HeaderMap;
+
+    use super::*;
+
+    fn future_bytes<'a, F: Future>(_: fn(&'a App, Option<&'a Path>, Admission, Request<Body>) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    #[test]
+    fn what_a_request_carries_with_it_stays_small() {
+        let bytes = future_bytes(answer);
+        assert!(bytes <= 1_500, "{bytes}: what grew belongs into a box, see `operate`");
+    }
+
+    #[tokio::test]
+    async fn a_panic_is_an_internal_error() {
+        let panicking = guard(async { panic!("the reason is for the log alone") }).await;
+        let answer = panicking.unwrap_err().respond(&HeaderMap::new());
+        assert_eq!(
+            (answer.status().as_u16(), answer.extensions().get::<Reason>()),
+            (500, Some(&Code::Internal.into()))
+        );
+        let refused = guard(async { Err(Error::RouteNotFound) }).await;
+        assert!(matches!(refused, Err(Error::RouteNotFound)));
+        assert_eq!(guard(async { Ok(Response::default()) }).await.unwrap().status().as_u16(), 200);
+    }
+}

@@ -1,0 +1,124 @@
+//! Logs and counts each request once, whatever became of it.
+
+use std::time::{Duration, Instant};
+
+use api::code::Reason;
+use axum::{http::request::Parts, response::Response};
+use hyper::body::Body as _;
+use service::{Class, admission::callers::KnownCaller};
+use state::ids::ApiKeyId;
+
+use crate::{
+    App,
+    audit::Audit,
+    path::Path,
+    request::{body::Payload, id::RequestId},
+    routes::standard_method,
+};
+
+/// The part of the program that the events name, by which operators filter them.
+const TARGET: &str = "server::http::layers";
+
+/// The status in log and metrics of a request whose client left before the answer. What it asked for may have been
+/// done.
+const ABANDONED_STATUS: u16 = 499;
+
+/// The one log event of a request. It holds no query, no body, and no header but its ids. If it is dropped before it is recorded,
+/// the client has left, and it logs that: no request goes without a trace.
+pub(crate) struct RequestEvent<'a> {
+    app: &'a App,
+    id: &'a RequestId,
+    class: Class,
+    path: Option<&'a Path>,
+    parts: &'a Parts,
+    /// Whose key the request has, once that is known.
+    caller: Option<ApiKeyId>,
+    /// Its event in the audit log, if it has one.
+    pub(crate) audit: Option<Box<Audit>>,
+    start: Instant,
+    answered: bool,
+}
+
+impl<'a> RequestEvent<'a> {
+    /// The event of a request that has come at `start`.
+    pub(crate) fn begin(
+        app: &'a App,
+        id: &'a RequestId,
+        path: Option<&'a Path>,
+        parts: &'a Parts,
+        start: Instant,
+    ) -> Self {
+        let class = path.map_or(Class::System, Path::class);
+        Self { app, id, class, path, parts, caller: None, audit: None, start, answered: false }
+    }
+
+    pub(crate) fn note_caller(&mut self, known: &KnownCaller) {
+        self.caller = Some(known.caller.id);
+        if let Some(audit) = &mut self.audit {
+            audit.note_caller(known);
+        }
+    }
+
+    fn record_audit(&self, route: &str, status: u16) {
+        if let Some(audit) = &self.audit {
+            audit.record(route, status, self.caller, self.id.text());
+        }
+    }
+
+    /// Logs and counts the request with its answer.
+    pub(crate) fn record(mut self, payload: &Payload, response: &Response) {
+        self.answered = true;
+        let status = response.status();
+        let code = response.extensions().get::<Reason>().copied();
+        let took = self.start.elapsed();
+        self.app.service.metrics.observe_request(self.class, status.as_u16(), code, took);
+        let code = code.map(Reason::as_str);
+        let method = standard_method(&self.parts.method).unwrap_or("other");
+        let route = self.path.map_or("unknown", Path::text);
+        let bytes_in = payload.bytes_read();
+        let ignored_fields = payload.ignored().and_then(|ignored| ignored.loggable());
+        let ignored_fields = ignored_fields.as_deref();
+        let bytes_out = response.body().size_hint().exact();
+        let duration_us = micros(took);
+        let caller = self.caller.as_ref().map(tracing::field::display);
+        let status = status.as_u16();
+        self.record_audit(route, status);
+        if status == 500 {
+            tracing::error!(
+                target: TARGET,
+                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields,
+                request_id = self.id.text(), traceparent = self.id.traceparent(), "request"
+            );
+        } else {
+            tracing::info!(
+                target: TARGET,
+                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields,
+                request_id = self.id.text(), traceparent = self.id.traceparent(), "request"
+            );
+        }
+    }
+}
+
+impl Drop for RequestEvent<'_> {
+    fn drop(&mut self) {
+        if self.answered {
+            return;
+        }
+        let took = self.start.elapsed();
+        self.app.service.metrics.observe_request(self.class, ABANDONED_STATUS, None, took);
+        let method = standard_method(&self.parts.method).unwrap_or("other");
+        let route = self.path.map_or("unknown", Path::text);
+        let duration_us = micros(took);
+        let caller = self.caller.as_ref().map(tracing::field::display);
+        let (request_id, traceparent) = (self.id.text(), self.id.traceparent());
+        self.record_audit(route, ABANDONED_STATUS);
+        tracing::info!(
+            target: TARGET,
+            method, route, status = ABANDONED_STATUS, duration_us, caller, request_id, traceparent, "request"
+        );
+    }
+}
+
+fn micros(took: Duration) -> u64 {
+    u64::try_from(took.as_micros()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,31 @@
+//! HTTP: from a request to the product's verbs, and back.
+//!
+//! 1. [`connection`] reads the requests of a connection.
+//! 2. [`routes`] has a row for each path and method: what it does, on which listener, and who may use it. [`dispatch`]
+//!    finds the rows of a request's path.
+//! 3. [`layers`] is what every request passes, whatever it asks for. It calls
+//!    [`service::admission`] to check the client and its API key.
+//! 4. [`handlers`] has a function for each operation. It parses the [`request`], calls the service, and writes the
+//!    [`response`].
+//! 5. [`error`] writes every answer that is not a success.
+//!
+//! [`long_texts`] keeps a long text
+//! from delaying the other connections of its thread.
+
+mod app;
+mod audit;
+mod call;
+mod connection;
+pub mod dispatch;
+pub(crate) mod error;
+pub(crate) mod handlers;
+pub mod layers;
+pub mod long_texts;
+pub(crate) mod path;
+pub mod request;
+pub(crate) mod response;
+pub mod routes;
+pub mod settings;
+
+pub(crate) use self::call::{Call, KnownCall};
+pub use self::{app::App, audit::AUDIT};

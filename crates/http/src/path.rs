@@ -1,0 +1,54 @@
+//! One path of the routing table, with its rows for all methods.
+
+use axum::http::Method;
+use service::Class;
+
+use crate::routes::{Listener, Permission, Route};
+
+/// All rows of one path on one listener.
+#[derive(Debug, Default)]
+pub(crate) struct Path {
+    rows: Vec<Route>,
+}
+
+impl Path {
+    /// Adds a row of this path.
+    pub(crate) fn add(&mut self, row: Route) {
+        self.rows.push(row);
+    }
+
+    /// What the path counts as.
+    pub(crate) fn class(&self) -> Class {
+        self.rows[0].class
+    }
+
+    /// Whether it is one of the paths that monitors ask, without a key.
+    pub(crate) fn is_probe(&self) -> bool {
+        self.rows[0].permission == Permission::Open
+    }
+
+    /// Whether it is for operators.
+    pub(crate) fn is_private(&self) -> bool {
+        self.rows[0].listener == Listener::Private
+    }
+
+    /// The path's text.
+    pub(crate) fn text(&self) -> &str {
+        &self.rows[0].path
+    }
+
+    /// The row for the method.
+    pub(crate) fn row(&self, method: &Method) -> Option<&Route> {
+        self.rows.iter().find(|row| row.serves(method))
+    }
+
+    /// The path's methods, as `Allow` lists them.
+    pub(crate) fn allow(&self) -> String {
+        let mut methods: Vec<&str> = self.rows.iter().map(|row| row.method.as_str()).collect();
+        if self.rows.iter().any(Route::has_head) {
+            methods.push("HEAD");
+        }
+        methods.sort_unstable();
+        methods.join(", ")
+    }
+}

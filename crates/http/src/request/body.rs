@@ -1,0 +1,274 @@
+//! Request bodies. Their size and time are bounded, and only handlers read them.
+//!
+//! 1. A [`Payload`] wraps the unread body. A request that is refused before its handler runs never has it read.
+//! 2. [`Payload::read`] takes the frames as they arrive. Each counts against the body's bound and against the bytes
+//!    that all bodies may have together, so a large announced length costs nothing.
+//! 3. [`parse`](super::json::parse) reads the text as JSON, and names the field that is wrong.
+//! 4. [`Payload::settle`] runs once the answer is known. It reads a small rest, or says that the connection must end.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    body::Body,
+    http::{
+        HeaderMap,
+        header::{CONTENT_ENCODING, EXPECT, TRANSFER_ENCODING},
+    },
+};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use http_body_util::BodyExt;
+use hyper::body::Body as _;
+use service::admission::in_flight::{Pool, Reservation, ScopeInFlight};
+use state::kv;
+use tokio::time::{Instant, timeout_at};
+
+use super::ignored::Ignored;
+use crate::error::Error;
+
+/// An unread body up to this size is read to its end, so that the connection can be kept.
+const DRAIN_BYTES_MAX: u64 = 64 * 1024;
+/// How long the rest of a small unread body is waited for.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// What a body may cost.
+#[derive(Clone, Copy, Debug)]
+pub struct BodyBounds {
+    /// The most bytes of one body.
+    pub bytes_max: usize,
+    /// The longest time without a byte.
+    pub stall_max: Duration,
+    /// The longest time for a whole body.
+    pub time_max: Duration,
+}
+
+impl BodyBounds {
+    /// The most bytes of a body. Every legal request fits, however its JSON is escaped: cas holds three strings, and
+    /// one byte takes six at worst (`docs/api.md` section 1).
+    pub fn bytes_max(value_bytes_max: usize) -> usize {
+        18 * value_bytes_max + 4 * 1024
+    }
+
+    /// The most bytes of an answer that is written as a whole: a value, of which one byte takes six at worst.
+    pub fn answer_bytes_max(value_bytes_max: usize) -> usize {
+        6 * value_bytes_max + 4 * 1024
+    }
+}
+
+/// A request's body. What it takes of the bytes for all bodies is given back when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Payload {
+    body: Body,
+    encoded: bool,
+    expects_continue: bool,
+    progress: Progress,
+    reservation: Reservation,
+    bytes_read: u64,
+    ignored: Option<Box<Ignored>>,
+}
+
+/// How far a body has been read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    Untouched,
+    Begun,
+    Ended,
+    /// Broken off, or too slow: nothing more is to be had of it.
+    Broken,
+}
+
+/// Whether the body has a transfer coding other than chunks, which do not encode the content.
+fn has_transfer_coding(headers: &HeaderMap) -> bool {
+    let codings = headers.get_all(TRANSFER_ENCODING).iter();
+    codings.filter_map(|value| value.to_str().ok()).any(|value| !value.trim().eq_ignore_ascii_case("chunked"))
+}
+
+impl Payload {
+    /// Wraps the body of a request with these headers, whose bytes come out of `pool`.
+    pub(crate) fn new(headers: &HeaderMap, body: Body, pool: &Arc<Pool>) -> Self {
+        // Most reads have no body, and their headers need not be looked through.
+        let has_body = !body.is_end_stream();
+        Self {
+            body,
+            encoded: has_body && (headers.contains_key(CONTENT_ENCODING) || has_transfer_coding(headers)),
+            expects_continue: has_body && headers.contains_key(EXPECT),
+            progress: Progress::Untouched,
+            reservation: Reservation::new(pool, None),
+            bytes_read: 0,
+            ignored: None,
+        }
+    }
+
+    /// Puts the body on a scope's account, before anything of it is read.
+    pub(crate) fn charge_to(&mut self, scope_in_flight: Arc<ScopeInFlight>) -> Result<(), Error> {
+        Ok(self.reservation.charge_to(scope_in_flight)?)
+    }
+
+    /// The names that the route has ignored, if any.
+    pub(crate) fn ignored(&self) -> Option<&Ignored> {
+        self.ignored.as_deref()
+    }
+
+    /// Notes fields of the body, or headers, that the route ignores.
+    pub(crate) fn note_ignored(&mut self, names: impl IntoIterator<Item = impl AsRef<str>>) {
+        for name in names {
+            self.ignored.get_or_insert_default().add_field(name.as_ref());
+        }
+    }
+
+    /// Notes a URL parameter that the route ignores.
+    pub(super) fn note_ignored_parameter(&mut self, name: &str) {
+        self.ignored.get_or_insert_default().add_parameter(name);
+    }
+
+    /// How many bytes have been read.
+    pub(crate) fn bytes_read(&self) -> u64 {
+        self.bytes_read
+    }
+
+    /// Reads the whole body as text.
+    ///
+    /// # Errors
+    /// 415 for an encoded body. 400 for one that is over the bound, not UTF-8, or broken off; when its length shows
+    /// that it is over the bound, it is not read. 408 for one that stalls. 503 when all bodies, or those of the scope,
+    /// have as many bytes as they may.
+    pub(crate) async fn read(&mut self, bounds: BodyBounds) -> Result<String, Error> {
+        let bytes = self.read_bytes(bounds).await?;
+        String::from_utf8(bytes).map_err(|_| Error::MalformedBody("The body is not UTF-8".into()))
+    }
+
+    /// Reads the whole body as it is.
+    ///
+    /// # Errors
+    /// As [`Payload::read`].
+    pub(crate) async fn read_bytes(&mut self, bounds: BodyBounds) -> Result<Vec<u8>, Error> {
+        if self.encoded {
+            return Err(Error::EncodedBody);
+        }
+        if self.body.size_hint().lower() > bounds.bytes_max as u64 {
+            return Err(Error::Bound(kv::Invalid::ValueTooLarge));
+        }
+        let deadline = Instant::now() + bounds.time_max;
+        let mut bytes = match self.frame(bounds.stall_max, deadline).await? {
+            None => return Ok(Vec::new()),
+            Some(first) => {
+                self.charge(first.len(), bounds.bytes_max)?;
+                Vec::from(first)
+            }
+        };
+        while let Some(frame) = self.frame(bounds.stall_max, deadline).await? {
+            self.charge(frame.len(), bounds.bytes_max)?;
+            bytes.extend_from_slice(&frame);
+        }
+        Ok(bytes)
+    }
+
+    fn charge(&mut self, bytes: usize, bytes_max: usize) -> Result<(), Error> {
+        self.bytes_read += bytes as u64;
+        if self.bytes_read > bytes_max as u64 {
+            return Err(Error::Bound(kv::Invalid::ValueTooLarge));
+        }
+        Ok(self.reservation.add(bytes)?)
+    }
+
+    /// The next piece of data; none at the end.
+    async fn frame(&mut self, stall_max: Duration, deadline: Instant) -> Result<Option<Bytes>, Error> {
+        while self.progress != Progress::Ended && !self.body.is_end_stream() {
+            self.progress = Progress::Begun;
+            // A short body has arrived with its head, and needs no timer.
+            let frame = match self.body.frame().now_or_never() {
+                Some(frame) => Ok(frame),
+                None => timeout_at(deadline.min(Instant::now() + stall_max), self.body.frame()).await,
+            };
+            match frame {
+                Err(_) => {
+                    self.progress = Progress::Broken;
+                    return Err(Error::BodyTimeout);
+                }
+                Ok(Some(Err(_))) => {
+                    self.progress = Progress::Broken;
+                    return Err(Error::MalformedBody("The body is broken off or badly framed".into()));
+                }
+                Ok(None) => self.progress = Progress::Ended,
+                // A frame that is no data is trailers: nothing to us.
+                Ok(Some(Ok(frame))) => {
+                    if let Ok(data) = frame.into_data() {
+                        return Ok(Some(data));
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Leaves the body in a state in which the connection can go on. Answers false when it cannot. A client that waits
+    /// for `100 Continue` is not asked to send what nobody will read.
+    pub(crate) async fn settle(&mut self) -> bool {
+        if self.progress == Progress::Ended || self.body.is_end_stream() {
+            return true;
+        }
+        let awaits_leave = self.expects_continue && self.progress == Progress::Untouched;
+        let large = self.body.size_hint().lower() > DRAIN_BYTES_MAX;
+        if self.progress == Progress::Broken || awaits_leave || large {
+            return false;
+        }
+        let deadline = Instant::now() + DRAIN_TIME_MAX;
+        let mut drained_bytes = 0;
+        loop {
+            match self.frame(DRAIN_TIME_MAX, deadline).await {
+                Ok(None) => return true,
+                Ok(Some(data)) => drained_bytes += data.len() as u64,
+                Err(_) => return false,
+            }
+            if drained_bytes > DRAIN_BYTES_MAX {
+                return false;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use service::admission::in_flight::Resource;
+
+    fn payload(body: Body, pool: &Arc<Pool>) -> Payload {
+        Payload::new(&HeaderMap::new(), body, pool)
+    }
+
+    fn pool() -> Arc<Pool> {
+        Pool::new(Resource::BodyBytes, 15, 10)
+    }
+
+    const BOUNDS: BodyBounds =
+        BodyBounds { bytes_max: 10, stall_max: Duration::from_millis(20), time_max: Duration::from_secs(5) };
+
+    #[tokio::test]
+    async fn bodies_are_bounded_and_their_bytes_come_back() {
+        let pool = pool();
+        let mut first = payload(Body::from("0123456789"), &pool);
+        assert_eq!(first.read(BOUNDS).await.unwrap(), "0123456789");
+        let mut second = payload(Body::from("012345"), &pool);
+        assert!(matches!(second.read(BOUNDS).await, Err(Error::Service(service::Error::Overloaded))));
+        drop(first);
+        let mut third = payload(Body::from("0123456"), &pool);
+        assert_eq!(third.read(BOUNDS).await.unwrap(), "0123456");
+        let mut long = payload(Body::from("0123456789a"), &pool);
+        assert!(matches!(long.read(BOUNDS).await, Err(Error::Bound(kv::Invalid::ValueTooLarge))));
+        assert_eq!(long.bytes_read(), 0, "its length says enough");
+        let mut broken = payload(Body::from(vec![0xff]), &pool);
+        assert_eq!(broken.read(BOUNDS).await.unwrap_err().describe().text, "The body is not UTF-8");
+        drop((second, third, long, broken));
+        assert_eq!(pool.taken(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_stalled_body_is_given_up() {
+        let pool = pool();
+        let stream = futures_util::stream::pending::<Result<Bytes, std::io::Error>>();
+        let mut stalled = payload(Body::from_stream(stream), &pool);
+        assert!(matches!(stalled.read(BOUNDS).await, Err(Error::BodyTimeout)));
+        assert!(!stalled.settle().await);
+    }
+}

@@ -1,0 +1,164 @@
+//! Reads a body's text as JSON, and names the field that is wrong.
+
+use api::request::Object;
+use serde::de::{DeserializeOwned, IgnoredAny};
+
+use super::ignored::{self, Noted};
+use crate::error::Error;
+
+/// Takes a body as JSON. Answers also which of its fields are ignored, for a header.
+///
+/// # Errors
+/// 400, which names the field, and never repeats what the client sent.
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), Error> {
+    match serde_json::from_str::<Noted<T>>(text) {
+        Ok(Noted { body, has_ignored }) => Ok((body, if has_ignored { ignored::names::<T>(text) } else { Vec::new() })),
+        Err(error) => Err(explain::<T>(text, &error)),
+    }
+}
+
+/// As [`parse`], and looks for ignored fields inside of the others too.
+///
+/// # Errors
+/// As [`parse`].
+pub(crate) fn parse_nested<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), Error> {
+    parse::<T>(text).map(|(body, _)| (body, ignored::names::<T>(text)))
+}
+
+/// Reads the text once more, slowly, to learn which field is wrong.
+fn explain<T: DeserializeOwned>(text: &str, error: &serde_json::Error) -> Error {
+    // Where an enum's name belongs, serde_json takes any other type for an error of syntax.
+    let lacks_name = error.is_syntax()
+        && error.to_string().starts_with("expected value")
+        && serde_json::from_str::<IgnoredAny>(text).is_ok();
+    if !error.is_data() && !lacks_name {
+        return Error::MalformedBody("The body is not JSON".into());
+    }
+    let mut deserializer = serde_json::Deserializer::from_str(text);
+    let Err(located) = serde_path_to_error::deserialize::<_, Object<T>>(&mut deserializer) else {
+        return Error::MalformedBody("The body is not JSON".into());
+    };
+    let path = located.path().to_string();
+    let message = located.inner().to_string();
+    if let Some((unknown, known)) =
+        message.strip_prefix("unknown field `").and_then(|rest| rest.rsplit_once(", expected "))
+    {
+        let known: Vec<&str> = known.split('`').skip(1).step_by(2).collect();
+        let nearest = nearest(unknown.trim_end_matches('`'), &known);
+        return Error::invalid(format!("A field is not known here: did you mean `{nearest}`?"));
+    }
+    // For missing and doubled fields serde quotes names of our own structs. Everything else in its message may be the
+    // client's text.
+    for (start, fault) in [("missing field `", "is missing"), ("duplicate field `", "is given twice")] {
+        if let Some(field) = message.strip_prefix(start).and_then(|rest| rest.split('`').next()) {
+            return Error::invalid(format!("Field `{field}` {fault}"));
+        }
+    }
+    match path.as_str() {
+        "." => Error::MalformedBody("The body is not a JSON object".into()),
+        field if lacks_name => Error::invalid(format!("Field `{field}` must be a string")),
+        field => Error::invalid(format!("Field `{field}` must be {}", expected(field, &message))),
+    }
+}
+
+/// The known name that is most like the client's.
+pub(super) fn nearest<'a>(unknown: &str, known: &[&'a str]) -> &'a str {
+    let unknown: String = unknown.chars().take(64).collect();
+    let likeness = |name: &&str| strsim::jaro_winkler(name, &unknown);
+    known.iter().copied().max_by(|one, other| likeness(one).total_cmp(&likeness(other))).unwrap_or_default()
+}
+
+/// What serde expected, in words for people.
+fn expected<'a>(field: &str, message: &'a str) -> &'a str {
+    let expected = message.rsplit_once(", expected ").map_or("", |(_, expected)| expected);
+    match expected.split(" at line ").next().unwrap_or_default() {
+        "a string" => "a string",
+        "u64" => expected_number(field),
+        "i64" => "a whole number",
+        "an object" => "an object",
+        "a boolean" => "true or false",
+        "a sequence" => "a list",
+        // The client's text comes before the last "expected". These names are ours.
+        names if message.starts_with("unknown variant `") => names,
+        other if other.starts_with("struct ") => "an object",
+        _ => "of another type",
+    }
+}
+
+/// What an unsigned field or parameter takes. A time to live cannot be 0.
+pub(super) fn expected_number(name: &str) -> &'static str {
+    if name.rsplit('.').next() == Some("ttl_ms") { "a whole number, 1 or more" } else { "a whole number, 0 or more" }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use api::request;
+
+    use super::*;
+
+    fn fault<T: DeserializeOwned>(text: &str) -> String {
+        parse::<T>(text).map(drop).unwrap_err().describe().text.into_owned()
+    }
+
+    #[test]
+    fn faults_name_the_field_and_never_its_value() {
+        for (text, expected) in [
+            ("", "The body is not JSON"),
+            ("{", "The body is not JSON"),
+            (r#"{"key":"a","value":"b"}x"#, "The body is not JSON"),
+            (r#"{"key":"\ud800","value":"b"}"#, "The body is not JSON"),
+            (r#"["a","b"]"#, "The body is not a JSON object"),
+            ("null", "The body is not a JSON object"),
+            (r#""secret""#, "The body is not a JSON object"),
+            (r#"{"key":"a"}"#, "Field `value` is missing"),
+            (r#"{"value":"b"}"#, "Field `key` is missing"),
+            (r#"{"key":null,"value":"b"}"#, "Field `key` must be a string"),
+            (r#"{"key":5,"value":"b"}"#, "Field `key` must be a string"),
+            (r#"{"key":"a","value":{"secret":1}}"#, "Field `value` must be a string"),
+            (r#"{"key":"a","key":"a","value":"b"}"#, "Field `key` is given twice"),
+        ] {
+            assert_eq!(fault::<request::Set>(text), expected, "{text}");
+        }
+        for (text, expected) in [
+            (r#"{"api_key":"a"}"#, "Field `limits` is missing"),
+            (r#"{"api_key":"a","limits":[1,2,3]}"#, "Field `limits` must be an object"),
+            (
+                r#"{"api_key":"a","limits":{"bytes_on_disk":"9"}}"#,
+                "Field `limits.bytes_on_disk` must be a whole number",
+            ),
+            (
+                r#"{"api_key":"a","limits":{"bytes_on_disk":null}}"#,
+                "Field `limits.bytes_on_disk` must be a whole number",
+            ),
+            (r#"{"api_key":"a","key":"a","limits":{}}"#, "Field `api_key` is given twice"),
+        ] {
+            assert_eq!(fault::<request::SetLimits>(text), expected, "{text}");
+        }
+        assert_eq!(fault::<request::Iterate>(r#"{"limit":-1}"#), "Field `limit` must be a whole number, 0 or more");
+        assert_eq!(fault::<request::Iterate>(r#"{"prefix":null}"#), "Field `prefix` must be a string");
+    }
+
+    #[test]
+    fn faults_in_a_batch_say_what_belongs_there() {
+        let ops = "Field `writes[0].op` must be one of `set`, `setnx`, `cas`, `delete`, `bump`, `touch`, `check`";
+        for (text, expected) in [
+            (r#"{"writes":{"op":"set"}}"#, "Field `writes` must be a list"),
+            (r#"{"writes":["set"]}"#, "Field `writes[0]` must be an object"),
+            (r#"{"writes":[{"op":5}]}"#, "Field `writes[0].op` must be a string"),
+            (r#"{"writes":[{"op":null}]}"#, "Field `writes[0].op` must be a string"),
+            (r#"{"writes":[{"ttl_ms":-1}]}"#, "Field `writes[0].ttl_ms` must be a whole number, 1 or more"),
+            (r#"{"writes":[{"op":set}]}"#, "The body is not JSON"),
+            (r#"{"writes":[{"op":"put"}]}"#, ops),
+            (r#"{"writes":[{"op":"`, expected secret"}]}"#, ops),
+        ] {
+            assert_eq!(fault::<api::write::Batch>(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn all_text_is_legal() {
+        let (set, _) = parse::<request::Set>(r#" {"x":{"y":[1]},"key":"\u0000€\ud83d\ude00","value":""} "#).unwrap();
+        assert_eq!((set.key.as_str(), set.value.as_str()), ("\0€😀", ""));
+    }
+}

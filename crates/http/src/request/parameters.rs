@@ -1,0 +1,129 @@
+//! The URL parameters that each route reads, and the treatment of all others.
+//!
+//! An unknown parameter is ignored and named in the answer, like an unknown field. A condition or a lifetime is never
+//! ignored: a route that does not read it refuses the request.
+
+use percent_encoding::percent_decode_str;
+
+use super::{body::Payload, json::nearest};
+use crate::{
+    error::Error,
+    routes::{IterateForm, Operation},
+};
+
+/// The conditions and lifetimes of all routes. Ignoring one would do something that the client has ruled out.
+const NEVER_IGNORED: [&str; 15] = [
+    "if_revision",
+    "if_value",
+    "if_value_base64",
+    "old_value",
+    "old_value_base64",
+    "up_to_revision",
+    "If-Match",
+    "If-None-Match",
+    "Idempotency-Key",
+    "ttl_ms",
+    "keep_ttl",
+    "expires_at",
+    "expires_at_ms",
+    "grace_ms",
+    "delete_aliases",
+];
+
+/// Checks the names in a query string, and notes those that the operation ignores.
+///
+/// # Errors
+/// 400 for a condition or a lifetime that the operation does not read, and for any unknown parameter of `raw`.
+pub(crate) fn check(query: &str, operation: Operation, payload: &mut Payload) -> Result<(), Error> {
+    let known = known(operation);
+    // Almost every query is one key.
+    if query.starts_with("key=") && matches!(known, ["key", ..]) && !query.as_bytes().contains(&b'&') {
+        return Ok(());
+    }
+    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        let name = pair.split_once('=').map_or(pair, |(name, _)| name);
+        if !known.contains(&name) {
+            let name = percent_decode_str(name).decode_utf8_lossy();
+            if !known.contains(&&*name) {
+                permit_unknown(&name, operation)?;
+                payload.note_ignored_parameter(&name);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn permit_unknown(name: &str, operation: Operation) -> Result<(), Error> {
+    let known = known(operation);
+    let is_strict = matches!(operation, Operation::GetRaw(_) | Operation::PutRaw(_) | Operation::DeleteRaw(_));
+    let meant = match NEVER_IGNORED.into_iter().find(|listed| letters(listed).eq(letters(name))) {
+        Some(listed) if known.contains(&listed) => listed,
+        Some(listed) => {
+            return Err(Error::invalid(format!(
+                "This route has no parameter `{listed}`; nothing was done. Remove it, or use a field or header that the route takes"
+            )));
+        }
+        None if is_strict => nearest(name, known),
+        None => return Ok(()),
+    };
+    Err(Error::invalid(format!("A parameter is not known here: did you mean `{meant}`?")))
+}
+
+/// A name without case and punctuation, so that `ifValue` and `if-value` match `if_value`.
+fn letters(name: &str) -> impl Iterator<Item = u8> {
+    name.bytes().filter(u8::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase())
+}
+
+/// The parameters that an operation's handler reads.
+fn known(operation: Operation) -> &'static [&'static str] {
+    match operation {
+        Operation::Get(_) | Operation::GetByBody(_) | Operation::GetRaw(_) => &["key", "consistency"],
+        Operation::Set(_) | Operation::SetIfAbsent(_) => {
+            &["key", "ttl_ms", "keep_ttl", "if_revision", "if_value", "if_value_base64"]
+        }
+        Operation::CompareAndSwap(_) => &["key", "ttl_ms", "keep_ttl", "old_value", "old_value_base64"],
+        Operation::Touch(_) | Operation::Bump => &["key", "ttl_ms", "if_revision", "if_value", "if_value_base64"],
+        Operation::Delete(_) => &["key", "if_revision", "if_value", "if_value_base64"],
+        Operation::PutRaw(_) => &["key", "ttl_ms", "keep_ttl"],
+        Operation::DeleteRaw(_) => &["key"],
+        Operation::Clear(_) => &["up_to_revision"],
+        Operation::Iterate(_, form) | Operation::IterateByBody(_, form) => match form {
+            IterateForm::Plain => &["prefix", "offset", "limit", "after", "consistency", "entries"],
+            IterateForm::LegacyArray | IterateForm::LegacyData => {
+                &["prefix", "offset", "limit", "after", "consistency"]
+            }
+        },
+        Operation::Batch(_)
+        | Operation::Limits
+        | Operation::Ping
+        | Operation::AliasCreate
+        | Operation::AliasGrant
+        | Operation::AliasDelete
+        | Operation::AliasList
+        | Operation::Rights
+        | Operation::AdminCreate
+        | Operation::AdminDelete
+        | Operation::AdminRotate
+        | Operation::AdminExpiry
+        | Operation::AdminRightsSet
+        | Operation::AdminRightsGet
+        | Operation::AdminLimitsSet
+        | Operation::AdminLimitsGet
+        | Operation::AdminEntity
+        | Operation::AdminEntities
+        | Operation::AdminEntityByAlias
+        | Operation::AdminOps
+        | Operation::Backup
+        | Operation::Reload
+        | Operation::OperatorsCreate
+        | Operation::OperatorsDelete
+        | Operation::OperatorsList
+        | Operation::ClusterStatus
+        | Operation::ClusterAdd
+        | Operation::ClusterRemove
+        | Operation::ClusterTransfer
+        | Operation::Live
+        | Operation::Ready
+        | Operation::Metrics => &[],
+    }
+}

@@ -1,0 +1,165 @@
+//! `If-Match` and `If-None-Match` (RFC 9110, section 13): conditions on the revision of the key that the URL names.
+//!
+//! A key's entity tag is its revision in quotes. Tags that are no revision come from elsewhere, and no key has them.
+
+use axum::http::{
+    HeaderMap, HeaderName, HeaderValue,
+    header::{IF_MATCH, IF_NONE_MATCH},
+};
+use state::command::Condition;
+
+use crate::error::Error;
+
+/// The most tags that one request names.
+const TAGS_MAX: usize = 100;
+
+/// What a request asks of the key's revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Precondition {
+    /// `If-Match`: go on only with one of these.
+    Match(Condition),
+    /// `If-None-Match`: go on only with none of these.
+    NoneMatch(Condition),
+}
+
+impl Precondition {
+    /// What the headers ask, if anything.
+    ///
+    /// # Errors
+    /// 400 when both are there, or one is not readable.
+    pub(crate) fn parse(headers: &HeaderMap) -> Result<Option<Self>, Error> {
+        match (headers.contains_key(IF_MATCH), headers.contains_key(IF_NONE_MATCH)) {
+            (false, false) => Ok(None),
+            (true, true) => Err(Error::invalid("Send If-Match or If-None-Match, not both")),
+            (true, false) => Ok(Some(Self::Match(match tags(headers, &IF_MATCH)? {
+                None => Condition::RevisionNotAmong(vec![0]),
+                // Only a strong tag says that all bytes are the same.
+                Some(tags) => Condition::RevisionAmong(revisions(tags.into_iter().filter(|tag| !tag.is_weak))),
+            }))),
+            (false, true) => Ok(Some(Self::NoneMatch(match tags(headers, &IF_NONE_MATCH)? {
+                None => Condition::RevisionAmong(vec![0]),
+                Some(tags) => Condition::RevisionNotAmong(revisions(tags.into_iter())),
+            }))),
+        }
+    }
+
+    /// The condition of a write.
+    pub(crate) fn into_condition(self) -> Condition {
+        match self {
+            Self::Match(condition) | Self::NoneMatch(condition) => condition,
+        }
+    }
+
+    /// Whether a read of a key with this revision goes on. `Ok(false)`: the client has it already.
+    ///
+    /// # Errors
+    /// 412 when the client wants another one.
+    pub(crate) fn allows(&self, revision: u64) -> Result<bool, Error> {
+        match self {
+            Self::Match(condition) if !holds(condition, revision) => Err(Error::PreconditionFailed),
+            Self::Match(_) => Ok(true),
+            Self::NoneMatch(condition) => Ok(holds(condition, revision)),
+        }
+    }
+}
+
+/// The entity tag of a key with this revision.
+pub(crate) fn entity_tag(revision: u64) -> HeaderValue {
+    HeaderValue::from_str(&format!("\"{revision}\"")).expect("digits in quotes are a header value")
+}
+
+fn holds(condition: &Condition, revision: u64) -> bool {
+    match condition {
+        Condition::RevisionAmong(revisions) => revisions.contains(&revision),
+        Condition::RevisionNotAmong(revisions) => !revisions.contains(&revision),
+        Condition::Always
+        | Condition::Absent
+        | Condition::ValueIs(_)
+        | Condition::RevisionIs(_)
+        | Condition::Unchanged { .. } => true,
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Tag<'a> {
+    text: &'a str,
+    is_weak: bool,
+}
+
+fn revisions<'a>(tags: impl Iterator<Item = Tag<'a>>) -> Vec<u64> {
+    // A key that does not exist has no tag, also not "0".
+    tags.filter_map(|tag| tag.text.parse().ok()).filter(|revision| *revision > 0).collect()
+}
+
+/// The tags that a header lists; none for `*`, which stands for any.
+fn tags<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<Vec<Tag<'a>>>, Error> {
+    let malformed = || {
+        let name = if *name == IF_MATCH { "If-Match" } else { "If-None-Match" };
+        Error::invalid(format!("Header {name} takes *, or revisions in quotes, such as \"17\""))
+    };
+    let mut tags = Vec::new();
+    for line in headers.get_all(name) {
+        let mut rest = line.to_str().map_err(|_| malformed())?.trim();
+        if rest == "*" && headers.get_all(name).iter().count() == 1 {
+            return Ok(None);
+        }
+        while !rest.is_empty() {
+            let is_weak = rest.starts_with("W/");
+            let quoted = rest.strip_prefix("W/").unwrap_or(rest).strip_prefix('"').ok_or_else(malformed)?;
+            let (text, behind) = quoted.split_once('"').ok_or_else(malformed)?;
+            tags.push(Tag { text, is_weak });
+            let behind = behind.trim_start();
+            rest = match behind.strip_prefix(',') {
+                Some(next) => next.trim_start(),
+                None if behind.is_empty() => behind,
+                None => return Err(malformed()),
+            };
+        }
+    }
+    match tags.len() {
+        0 => Err(malformed()),
+        1..=TAGS_MAX => Ok(Some(tags)),
+        _ => Err(Error::invalid(format!("A condition takes {TAGS_MAX} tags at most"))),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn parse(name: HeaderName, values: &[&'static str]) -> Result<Precondition, String> {
+        let mut headers = HeaderMap::new();
+        for value in values {
+            headers.append(name.clone(), HeaderValue::from_static(value));
+        }
+        let parsed = Precondition::parse(&headers).map_err(|error| error.describe().text.into_owned());
+        parsed.map(Option::unwrap)
+    }
+
+    #[test]
+    fn tags_are_revisions_in_quotes() {
+        let among = |revisions: &[u64]| Ok(Precondition::Match(Condition::RevisionAmong(revisions.to_vec())));
+        assert_eq!(parse(IF_MATCH, &["\"17\""]), among(&[17]));
+        assert_eq!(parse(IF_MATCH, &["\"17\" , \"5\",", "\"9\""]), among(&[17, 5, 9]));
+        assert_eq!(parse(IF_MATCH, &["W/\"17\", \"a,b\", \"0\""]), among(&[]), "weak, of somebody else, and of no key");
+        assert_eq!(parse(IF_MATCH, &["*"]), Ok(Precondition::Match(Condition::RevisionNotAmong(vec![0]))));
+        assert_eq!(parse(IF_NONE_MATCH, &["*"]), Ok(Precondition::NoneMatch(Condition::RevisionAmong(vec![0]))));
+        let weak = parse(IF_NONE_MATCH, &["W/\"17\""]);
+        assert_eq!(weak, Ok(Precondition::NoneMatch(Condition::RevisionNotAmong(vec![17]))));
+        for malformed in ["17", "", "\"17", "\"17\" \"18\"", "*, \"17\"", "x\"17\""] {
+            let expected = "Header If-Match takes *, or revisions in quotes, such as \"17\"";
+            assert_eq!(parse(IF_MATCH, &[malformed]).unwrap_err(), expected, "{malformed}");
+        }
+    }
+
+    #[test]
+    fn a_read_goes_on_or_has_nothing_new() {
+        let known = parse(IF_NONE_MATCH, &["\"17\""]).unwrap();
+        assert!(!known.allows(17).unwrap());
+        assert!(known.allows(18).unwrap());
+        let wanted = parse(IF_MATCH, &["\"17\""]).unwrap();
+        assert!(wanted.allows(17).unwrap());
+        assert!(matches!(wanted.allows(18), Err(Error::PreconditionFailed)));
+    }
+}

@@ -1,0 +1,68 @@
+//! Keys with what they hold, as JSON.
+
+use std::sync::Arc;
+
+use api::many::{Entry, Page};
+use axum::response::Response;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use consensus::env;
+use service::{
+    AnyReader,
+    admission::in_flight::{ScopeInFlight, count_answer},
+};
+use state::{ids::ScopeId, kv, query::Stored};
+
+use super::json::written;
+use crate::{App, error::Error};
+
+/// The most bytes of keys and values that one answer has.
+pub(crate) const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+/// A key with what it holds. Bytes that are no text are written in base64.
+pub(crate) fn entry(key: &[u8], stored: &Stored, now_ms: u64) -> Result<Entry, Error> {
+    let mut entry = Entry::new(key_text(key)?, stored.revision(), stored.ttl_ms(now_ms));
+    match std::str::from_utf8(stored.value()) {
+        Ok(text) => entry.value = Some(text.to_owned()),
+        Err(_) => entry.value_base64 = Some(STANDARD.encode(stored.value())),
+    }
+    Ok(entry)
+}
+
+/// A page of entries. It ends early when it has as many bytes as an answer may have, but holds one entry at least.
+pub(crate) async fn respond(
+    app: &App,
+    scope_in_flight: Option<Arc<ScopeInFlight>>,
+    reader: AnyReader,
+    (scope, page): (ScopeId, kv::Page),
+) -> Result<Response, Error> {
+    let permit = app.service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
+    let read = move || {
+        // Who asks for the entries after one that expires meanwhile still finds those after it.
+        let now_ms = reader.time_ms()?;
+        let (mut entries, mut bytes, mut has_more) = (Vec::<Entry>::new(), 0, false);
+        let all = kv::Page::unbounded(page.prefix(), page.start().clone(), u32::MAX);
+        reader.visit_entries(scope, &all, |key, stored| {
+            if stored.has_expired(now_ms) {
+                return Ok::<_, Error>(true);
+            }
+            bytes += key.len() + stored.value().len();
+            has_more = entries.len() >= page.limit() as usize || (bytes > ANSWER_BYTES_MAX && !entries.is_empty());
+            if !has_more {
+                entries.push(entry(key, &stored, now_ms)?);
+            }
+            Ok(!has_more)
+        })?;
+        let next = entries.last().filter(|_| has_more).map(|last| last.key.clone());
+        Ok::<_, Error>(
+            serde_json::to_vec(&Page::new(entries, next)).expect("a struct of text and numbers always serializes"),
+        )
+    };
+    let json = env::blocking(&*app.service.env, read).await?;
+    drop(permit);
+    Ok(written(count_answer(&app.service.in_flight.answer_bytes, scope_in_flight, json)?))
+}
+
+fn key_text(key: &[u8]) -> Result<String, Error> {
+    let text = String::from_utf8(key.to_vec());
+    text.map_err(|_| service::Error::Internal("a stored key is not UTF-8".to_owned()).into())
+}

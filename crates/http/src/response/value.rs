@@ -1,0 +1,72 @@
+//! A stored value as an answer: `{"data":…}`.
+
+use std::sync::Arc;
+
+use axum::{
+    body::Body,
+    http::{HeaderValue, header::CONTENT_TYPE},
+    response::Response,
+};
+use bytes::Bytes;
+use service::admission::in_flight::{self, ScopeInFlight};
+use state::query::Stored;
+
+use crate::{
+    App,
+    error::Error,
+    long_texts::{LongTexts, json_bytes},
+};
+
+fn text(stored: &[u8]) -> Result<&str, Error> {
+    std::str::from_utf8(stored).map_err(|_| Error::NotText)
+}
+
+/// What `data` stands in.
+const DATA: (&[u8], &[u8]) = (b"{\"data\":", b"}");
+
+/// `{"data":…}` of what was found.
+pub(crate) async fn found(
+    app: &App,
+    scope_in_flight: Option<Arc<ScopeInFlight>>,
+    stored: Stored,
+) -> Result<Response, Error> {
+    let value_bytes = stored.value().len();
+    if !LongTexts::is_long(value_bytes) {
+        return data(app, scope_in_flight, text(stored.value())?);
+    }
+    // In a box, so that short ones do not carry it with them.
+    Box::pin(found_long(app, scope_in_flight, stored)).await
+}
+
+async fn found_long(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, stored: Stored) -> Result<Response, Error> {
+    let value_bytes = stored.value().len();
+    // Where there is no room for it, it is not looked at, and not written, first.
+    let mut reservation = in_flight::reserve_answer(&app.service.in_flight.answer_bytes, scope_in_flight, value_bytes)?;
+    let write = move || {
+        let text = text(stored.value())?;
+        let bytes = DATA.0.len() + json_bytes(text) + DATA.1.len();
+        reservation.grow_to(bytes)?;
+        Ok(reservation.hold(written(text, bytes)))
+    };
+    app.long_texts.work(value_bytes, write).await.map(as_json)
+}
+
+/// `{"data":…}`, written straight from the stored text.
+pub(crate) fn data(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, text: &str) -> Result<Response, Error> {
+    let json = written(text, text.len() + 16);
+    Ok(as_json(in_flight::count_answer(&app.service.in_flight.answer_bytes, scope_in_flight, json)?))
+}
+
+fn written(text: &str, capacity: usize) -> Vec<u8> {
+    let mut json = Vec::with_capacity(capacity);
+    json.extend_from_slice(DATA.0);
+    serde_json::to_writer(&mut json, text).expect("text always serializes, and memory takes every write");
+    json.extend_from_slice(DATA.1);
+    json
+}
+
+fn as_json(json: Bytes) -> Response {
+    let mut response = Response::new(Body::from(json));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}

@@ -1,0 +1,358 @@
+//! The routing table: a row for each path and method. The paths of existing InsiDB clients are rows here, not code.
+
+use api::path;
+use axum::http::Method;
+use service::Class;
+use state::ids::Keyspace;
+
+/// Which listener serves a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listener {
+    /// For tenants.
+    Public,
+    /// For operators and the cluster itself.
+    Private,
+}
+
+/// Who may use a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Permission {
+    /// Anybody, without a key.
+    Open,
+    /// Every valid key.
+    AnyKey,
+    /// The keys that have data: those of tenants, and the root key.
+    Tenant,
+    /// Every operator, and the root key. Here and below, a tenant's key is answered like an unknown one.
+    Observer,
+    /// Operators with the role of an admin, and the root key.
+    Admin,
+    /// The root key alone.
+    Root,
+}
+
+/// What the keys of an iterate look like, and what it takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IterateForm {
+    /// A bare array; a prefix is required of every key but the root key.
+    Plain,
+    /// What existing clients of the cache expect: a bare array. No prefix means all keys, a trailing `*` is dropped,
+    /// and any limit is allowed.
+    LegacyArray,
+    /// As existing clients of the value store know it: the same inside `{"data":…}`.
+    LegacyData,
+}
+
+/// What a row does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "named as in the specification")]
+pub(crate) enum Operation {
+    Get(Keyspace),
+    /// get with the key in the body too.
+    GetByBody(Keyspace),
+    Set(Keyspace),
+    SetIfAbsent(Keyspace),
+    CompareAndSwap(Keyspace),
+    Delete(Keyspace),
+    Touch(Keyspace),
+    Batch(Keyspace),
+    /// The value as it is.
+    GetRaw(Keyspace),
+    PutRaw(Keyspace),
+    DeleteRaw(Keyspace),
+    Clear(Keyspace),
+    Bump,
+    Iterate(Keyspace, IterateForm),
+    /// iterate with its parameters in the body too.
+    IterateByBody(Keyspace, IterateForm),
+    Limits,
+    Ping,
+    AliasCreate,
+    AliasGrant,
+    AliasDelete,
+    AliasList,
+    Rights,
+    AdminCreate,
+    AdminDelete,
+    AdminRotate,
+    AdminExpiry,
+    AdminRightsSet,
+    AdminRightsGet,
+    AdminLimitsSet,
+    AdminLimitsGet,
+    AdminEntity,
+    AdminEntities,
+    AdminEntityByAlias,
+    AdminOps,
+    Backup,
+    Reload,
+    OperatorsCreate,
+    OperatorsDelete,
+    OperatorsList,
+    ClusterStatus,
+    ClusterAdd,
+    ClusterRemove,
+    ClusterTransfer,
+    Live,
+    Ready,
+    Metrics,
+}
+
+/// The name of a method that an HTTP standard defines (RFC 9110, RFC 5789). Any other name is the client's own text, of
+/// any length.
+pub(crate) fn standard_method(method: &Method) -> Option<&'static str> {
+    match *method {
+        Method::GET => Some("GET"),
+        Method::HEAD => Some("HEAD"),
+        Method::POST => Some("POST"),
+        Method::PUT => Some("PUT"),
+        Method::PATCH => Some("PATCH"),
+        Method::DELETE => Some("DELETE"),
+        Method::OPTIONS => Some("OPTIONS"),
+        Method::CONNECT => Some("CONNECT"),
+        Method::TRACE => Some("TRACE"),
+        _ => None,
+    }
+}
+
+/// One row.
+#[derive(Debug)]
+pub(crate) struct Route {
+    /// The path, as the log shows it.
+    pub path: String,
+    /// The method; GET rows serve HEAD too.
+    pub(crate) method: Method,
+    /// Where it is served.
+    pub listener: Listener,
+    /// What it counts as.
+    pub(crate) class: Class,
+    /// Who may use it.
+    pub(crate) permission: Permission,
+    /// What it does.
+    pub(crate) operation: Operation,
+}
+
+impl Route {
+    /// Whether the row serves a request with this method.
+    pub(crate) fn serves(&self, method: &Method) -> bool {
+        self.method == *method || (*method == Method::HEAD && self.has_head())
+    }
+
+    /// Whether a node without a lease serves it. Operators need these most when the cluster does not serve.
+    pub(crate) fn is_served_anytime(&self) -> bool {
+        matches!(self.operation, Operation::ClusterStatus | Operation::Reload)
+    }
+
+    /// HEAD is GET without the body. A GET that creates something has none, since the body alone shows what was created, and a
+    /// backup is made for its body.
+    pub(crate) fn has_head(&self) -> bool {
+        self.method == Method::GET && !matches!(self.operation, Operation::AliasCreate | Operation::Backup)
+    }
+}
+
+/// The whole table.
+pub(crate) fn routes() -> Vec<Route> {
+    let mut routes = [store(Keyspace::Values, path::VS), store(Keyspace::Cache, path::CACHE), system()].concat();
+    routes.extend(existing_clients());
+    let rows = routes.into_iter().map(|(method, path, operation)| row(method, path::BASE, &path, operation));
+    rows.chain(probes()).collect()
+}
+
+type Row = (Method, String, Operation);
+
+fn store(keyspace: Keyspace, store: &str) -> Vec<Row> {
+    let below = |path: &str| format!("{store}{path}");
+    let mut rows = vec![
+        (Method::GET, below(""), Operation::Get(keyspace)),
+        (Method::POST, below(path::GET), Operation::GetByBody(keyspace)),
+        (Method::POST, below(""), Operation::Set(keyspace)),
+        (Method::POST, below(path::SETNX), Operation::SetIfAbsent(keyspace)),
+        (Method::POST, below(path::CAS), Operation::CompareAndSwap(keyspace)),
+        (Method::DELETE, below(""), Operation::Delete(keyspace)),
+        (Method::POST, below(path::TOUCH), Operation::Touch(keyspace)),
+        (Method::POST, below(path::BATCH), Operation::Batch(keyspace)),
+        (Method::GET, below(path::RAW), Operation::GetRaw(keyspace)),
+        (Method::PUT, below(path::RAW), Operation::PutRaw(keyspace)),
+        (Method::DELETE, below(path::RAW), Operation::DeleteRaw(keyspace)),
+        (Method::POST, below(path::CLEAR), Operation::Clear(keyspace)),
+        (Method::GET, below(path::ITERATE), Operation::Iterate(keyspace, IterateForm::Plain)),
+        (Method::POST, below(path::ITERATE), Operation::IterateByBody(keyspace, IterateForm::Plain)),
+    ];
+    if keyspace == Keyspace::Values {
+        rows.push((Method::POST, below(path::BUMP), Operation::Bump));
+    }
+    rows
+}
+
+fn system() -> Vec<Row> {
+    [
+        (Method::GET, path::LIMITS, Operation::Limits),
+        (Method::GET, path::PING, Operation::Ping),
+        (Method::GET, path::ALIAS_SET, Operation::AliasCreate),
+        (Method::POST, path::ALIAS_SET, Operation::AliasCreate),
+        (Method::POST, path::ALIAS_DELETE, Operation::AliasDelete),
+        (Method::GET, path::ALIAS_LIST, Operation::AliasList),
+        (Method::POST, path::ALIAS_GRANT, Operation::AliasGrant),
+        (Method::GET, path::RIGHTS, Operation::Rights),
+        (Method::POST, path::ADMIN_CREATE, Operation::AdminCreate),
+        (Method::POST, path::ADMIN_DELETE, Operation::AdminDelete),
+        (Method::POST, path::ADMIN_ROTATE, Operation::AdminRotate),
+        (Method::POST, path::ADMIN_EXPIRY, Operation::AdminExpiry),
+        (Method::POST, path::ADMIN_RIGHTS_SET, Operation::AdminRightsSet),
+        (Method::POST, path::ADMIN_RIGHTS_GET, Operation::AdminRightsGet),
+        (Method::POST, path::ADMIN_LIMITS_SET, Operation::AdminLimitsSet),
+        (Method::POST, path::ADMIN_LIMITS_GET, Operation::AdminLimitsGet),
+        (Method::POST, path::ADMIN_ENTITY, Operation::AdminEntity),
+        (Method::POST, path::ADMIN_ENTITIES, Operation::AdminEntities),
+        (Method::POST, path::ADMIN_ENTITY_BY_ALIAS, Operation::AdminEntityByAlias),
+        (Method::GET, path::ADMIN_OPS, Operation::AdminOps),
+        (Method::GET, path::ADMIN_BACKUP, Operation::Backup),
+        (Method::POST, path::ADMIN_RELOAD, Operation::Reload),
+        (Method::POST, path::OPERATORS_CREATE, Operation::OperatorsCreate),
+        (Method::POST, path::OPERATORS_DELETE, Operation::OperatorsDelete),
+        (Method::GET, path::OPERATORS_LIST, Operation::OperatorsList),
+        (Method::GET, path::CLUSTER_STATUS, Operation::ClusterStatus),
+        (Method::POST, path::CLUSTER_ADD, Operation::ClusterAdd),
+        (Method::POST, path::CLUSTER_REMOVE, Operation::ClusterRemove),
+        (Method::POST, path::CLUSTER_TRANSFER, Operation::ClusterTransfer),
+    ]
+    .map(|(method, path, operation)| (method, path.to_owned(), operation))
+    .to_vec()
+}
+
+/// `docs/api.md` section 8.
+fn existing_clients() -> Vec<Row> {
+    let (values, cache) = (Keyspace::Values, Keyspace::Cache);
+    [
+        (Method::GET, "/get", Operation::Get(values)),
+        (Method::POST, "/set", Operation::Set(values)),
+        (Method::POST, "/delete", Operation::Delete(values)),
+        (Method::DELETE, "/delete", Operation::Delete(values)),
+        (Method::POST, "/setnx", Operation::SetIfAbsent(values)),
+        (Method::POST, "/cas", Operation::CompareAndSwap(values)),
+        (Method::POST, "/bump", Operation::Bump),
+        (Method::GET, "/iterate/prefix", Operation::Iterate(values, IterateForm::LegacyData)),
+        (Method::POST, "/iterate/prefix", Operation::IterateByBody(values, IterateForm::LegacyData)),
+        // POST /cache/get, /cache/setnx and /cache/cas are the store's own rows.
+        (Method::GET, "/cache/get", Operation::Get(cache)),
+        (Method::POST, "/cache/set", Operation::Set(cache)),
+        (Method::POST, "/cache/delete", Operation::Delete(cache)),
+        (Method::DELETE, "/cache/delete", Operation::Delete(cache)),
+        (Method::GET, "/cache/iterate/prefix", Operation::Iterate(cache, IterateForm::LegacyArray)),
+        (Method::POST, "/cache/iterate/prefix", Operation::IterateByBody(cache, IterateForm::LegacyArray)),
+    ]
+    .map(|(method, path, operation)| (method, path.to_owned(), operation))
+    .to_vec()
+}
+
+/// The probes are at the root, where monitoring tools expect them, and also below the base path like everything else.
+fn probes() -> impl Iterator<Item = Route> {
+    ["", path::BASE].into_iter().flat_map(|base| {
+        let private = |path, operation| row(Method::GET, base, path, operation);
+        let public = |path, operation| Route { listener: Listener::Public, ..private(path, operation) };
+        [
+            private(path::LIVEZ, Operation::Live),
+            private(path::READYZ, Operation::Ready),
+            private(path::METRICS, Operation::Metrics),
+            public(path::LIVEZ, Operation::Live),
+            public(path::READYZ, Operation::Ready),
+        ]
+    })
+}
+
+fn row(method: Method, base: &str, path: &str, operation: Operation) -> Route {
+    let (listener, class, permission) = attributes(operation);
+    Route { path: format!("{base}{path}"), method, listener, class, permission, operation }
+}
+
+/// Where an operation is served, what it counts as, and who may use it.
+fn attributes(operation: Operation) -> (Listener, Class, Permission) {
+    match operation {
+        Operation::Get(keyspace)
+        | Operation::GetByBody(keyspace)
+        | Operation::Set(keyspace)
+        | Operation::SetIfAbsent(keyspace)
+        | Operation::CompareAndSwap(keyspace)
+        | Operation::Delete(keyspace)
+        | Operation::Touch(keyspace)
+        | Operation::Batch(keyspace)
+        | Operation::GetRaw(keyspace)
+        | Operation::PutRaw(keyspace)
+        | Operation::DeleteRaw(keyspace)
+        | Operation::Clear(keyspace)
+        | Operation::Iterate(keyspace, _)
+        | Operation::IterateByBody(keyspace, _) => (Listener::Public, class(keyspace), Permission::Tenant),
+        Operation::Bump => (Listener::Public, Class::Values, Permission::Tenant),
+        Operation::Ping => (Listener::Public, Class::System, Permission::AnyKey),
+        Operation::Limits
+        | Operation::Rights
+        | Operation::AliasCreate
+        | Operation::AliasGrant
+        | Operation::AliasDelete
+        | Operation::AliasList => (Listener::Public, Class::System, Permission::Tenant),
+        Operation::AdminLimitsGet
+        | Operation::AdminRightsGet
+        | Operation::AdminEntity
+        | Operation::AdminEntities
+        | Operation::AdminEntityByAlias
+        | Operation::AdminOps
+        | Operation::OperatorsList
+        | Operation::ClusterStatus => (Listener::Private, Class::System, Permission::Observer),
+        Operation::AdminCreate
+        | Operation::AdminDelete
+        | Operation::AdminRotate
+        | Operation::AdminExpiry
+        | Operation::AdminRightsSet
+        | Operation::AdminLimitsSet
+        | Operation::Backup
+        | Operation::Reload
+        | Operation::ClusterAdd
+        | Operation::ClusterRemove
+        | Operation::ClusterTransfer => (Listener::Private, Class::System, Permission::Admin),
+        // Otherwise an admin could outlive its expiry, or act under another name.
+        Operation::OperatorsCreate | Operation::OperatorsDelete => (Listener::Private, Class::System, Permission::Root),
+        Operation::Live | Operation::Ready | Operation::Metrics => (Listener::Private, Class::System, Permission::Open),
+    }
+}
+
+fn class(keyspace: Keyspace) -> Class {
+    match keyspace {
+        Keyspace::Values => Class::Values,
+        Keyspace::Cache => Class::Cache,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn no_row_is_there_twice() {
+        let mut seen = BTreeSet::new();
+        for route in routes() {
+            assert!(
+                seen.insert((route.listener == Listener::Public, route.path.clone(), route.method.to_string())),
+                "{route:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn every_admin_row_is_private_and_for_operators_alone() {
+        for route in routes().iter().filter(|route| route.path.contains("/admin/")) {
+            assert_eq!(route.listener, Listener::Private, "{route:?}");
+            assert!(
+                matches!(route.permission, Permission::Observer | Permission::Admin | Permission::Root),
+                "{route:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn bump_is_the_value_stores_alone() {
+        assert!(!routes().iter().any(|route| route.path.ends_with("/cache/bump")));
+        assert!(routes().iter().any(|route| route.path.ends_with("/vs/bump")));
+    }
+}

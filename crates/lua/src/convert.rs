@@ -1,0 +1,205 @@
+//! Replies as values of Lua, and values of Lua as replies.
+
+use mlua::{Error, IntoLua, Lua, Result, Table, Value};
+use resp::reply::{Version, Writer};
+
+use super::{Digest, host::c_string, limits::Limits, location::SCRIPT_CHUNK, numbers};
+
+/// How deeply a reply may be nested. Clients refuse what is much deeper.
+const DEPTH_MAX: usize = 30;
+
+/// A table with one field.
+pub(super) fn table(lua: &Lua, field: &str, value: impl IntoLua) -> Result<Value> {
+    let table = lua.create_table()?;
+    table.raw_set(field, value)?;
+    Ok(Value::Table(table))
+}
+
+/// Reads a reply that a command has written.
+pub(super) fn to_lua(lua: &Lua, reply: &mut &[u8]) -> Result<Value> {
+    let (&kind, rest) = reply.split_first().ok_or_else(unreadable)?;
+    let end = rest.windows(2).position(|end| end == b"\r\n").ok_or_else(unreadable)?;
+    let (line, rest) = (&rest[..end], &rest[end + 2..]);
+    *reply = rest;
+    let count = || std::str::from_utf8(line).ok().and_then(|line| line.parse::<i64>().ok()).ok_or_else(unreadable);
+    match kind {
+        b'+' => table(lua, "ok", lua.create_string(line)?),
+        b'-' => table(lua, "err", lua.create_string(line)?),
+        b':' => Ok(Value::Number(count()? as f64)),
+        b'_' => Ok(Value::Nil),
+        b'$' | b'=' => {
+            let Ok(length) = usize::try_from(count()?) else { return Ok(Value::Boolean(false)) };
+            let text = rest.get(..length).ok_or_else(unreadable)?;
+            *reply = &rest[length + 2..];
+            match text.split_at_checked(VERBATIM.len()) {
+                Some((VERBATIM, text)) if kind == b'=' => {
+                    let parts = lua.create_table()?;
+                    parts.raw_set("format", "txt")?;
+                    parts.raw_set("string", lua.create_string(text)?)?;
+                    table(lua, "verbatim_string", parts)
+                }
+                _ => lua.create_string(text).map(Value::String),
+            }
+        }
+        b'*' => {
+            let Ok(length) = usize::try_from(count()?) else { return Ok(Value::Boolean(false)) };
+            let items = lua.create_table()?;
+            for index in 1..=length {
+                items.raw_set(index, to_lua(lua, reply)?)?;
+            }
+            Ok(Value::Table(items))
+        }
+        b'%' | b'~' => {
+            let items = lua.create_table()?;
+            for _ in 0..count()? {
+                let item = to_lua(lua, reply)?;
+                let value = if kind == b'%' { to_lua(lua, reply)? } else { Value::Boolean(true) };
+                items.raw_set(item, value)?;
+            }
+            table(lua, if kind == b'%' { "map" } else { "set" }, items)
+        }
+        _ => Err(unreadable()),
+    }
+}
+
+/// How a text begins that is for people.
+const VERBATIM: &[u8] = b"txt:";
+
+fn unreadable() -> Error {
+    Error::runtime("a reply that scripts cannot read")
+}
+
+/// Writes what a script returns.
+pub(super) struct Replier<'a> {
+    pub(super) reply: Vec<u8>,
+    pub(super) bytes_max: usize,
+    pub(super) limits: &'a Limits,
+    /// The version of the protocol that the client speaks.
+    pub(super) version: Version,
+    /// Whether the script uses the types of RESP3.
+    pub(super) has_booleans: bool,
+}
+
+impl Replier<'_> {
+    fn writer(&mut self) -> Writer<'_> {
+        Writer::new(&mut self.reply, self.version)
+    }
+
+    /// Stops the script unless the reply may grow by `bytes`.
+    fn reserve(&self, bytes: usize) -> Result<()> {
+        if self.reply.len() + bytes > self.bytes_max {
+            return Err(self.limits.halt(crate::Error::ReplyTooLarge));
+        }
+        self.limits.check()
+    }
+
+    /// Writes a value.
+    ///
+    /// # Errors
+    /// When the reply becomes too large or takes too long, which stops the script.
+    pub(super) fn write(&mut self, value: &Value, depth: usize) -> Result<()> {
+        self.reserve(0)?;
+        match value {
+            Value::String(text) => self.bytes(&text.as_bytes())?,
+            Value::Integer(number) => self.writer().integer(*number),
+            Value::Number(number) => self.writer().integer(numbers::to_long(*number)),
+            Value::Boolean(value) if self.has_booleans => self.writer().boolean(*value),
+            Value::Boolean(true) => self.writer().integer(1),
+            Value::Table(_) if depth == DEPTH_MAX => self.writer().whole_error("ERR reached lua stack limit"),
+            Value::Table(table) => return self.write_table(table, depth),
+            _ => self.writer().null(),
+        }
+        Ok(())
+    }
+
+    /// Writes the error with which a script has failed at `line`.
+    pub(super) fn write_failure(&mut self, error: &Value, digest: Digest, line: usize) -> Result<()> {
+        let text = match error {
+            Value::String(text) => [b"ERR ", c_string(&text.as_bytes())].concat(),
+            Value::Table(table) => match table.raw_get("err")? {
+                Value::String(text) => c_string(&text.as_bytes()).to_vec(),
+                _ => b"ERR unknown error".to_vec(),
+            },
+            error => format!("ERR {}", error.to_string()?).into_bytes(),
+        };
+        self.line(b'-', &[text, format!(" script: {digest}, on {SCRIPT_CHUNK}:{line}.").into_bytes()].concat())
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) -> Result<()> {
+        self.reserve(bytes.len())?;
+        self.writer().bytes(bytes);
+        Ok(())
+    }
+
+    /// Writes a reply of one line. Unlike [`Writer`], this takes any bytes.
+    fn line(&mut self, kind: u8, text: &[u8]) -> Result<()> {
+        self.reserve(text.len())?;
+        self.reply.push(kind);
+        self.reply.extend(on_one_line(text).chain(*b"\r\n"));
+        Ok(())
+    }
+
+    /// A table with a field that names a type is of that type. All others are arrays.
+    fn write_table(&mut self, table: &Table, depth: usize) -> Result<()> {
+        let field = |name: &str| table.raw_get::<Value>(name);
+        if let Value::String(text) = field("err")? {
+            let text = text.as_bytes();
+            let mut text = c_string(&text);
+            while let [rest @ .., b'\r' | b'\n'] = text {
+                text = rest;
+            }
+            self.line(b'-', text)?;
+        } else if let Value::String(text) = field("ok")? {
+            self.line(b'+', c_string(&text.as_bytes()))?;
+        } else if let Some(number) = numbers::of(&field("double")?) {
+            self.writer().double(number);
+        } else if let Value::String(digits) = field("big_number")? {
+            match self.version {
+                Version::Resp2 => self.bytes(&on_one_line(&digits.as_bytes()).collect::<Vec<_>>())?,
+                Version::Resp3 => self.line(b'(', &digits.as_bytes())?,
+            }
+        } else if let Value::Table(parts) = field("verbatim_string")?
+            && let (Value::String(format), Value::String(text)) = (parts.raw_get("format")?, parts.raw_get("string")?)
+        {
+            self.write_verbatim(c_string(&format.as_bytes()), &text.as_bytes())?;
+        } else if let Value::Table(map) = field("map")? {
+            self.writer().map(map.pairs::<Value, Value>().count());
+            for pair in map.pairs() {
+                let (key, value) = pair?;
+                self.write(&key, depth + 1)?;
+                self.write(&value, depth + 1)?;
+            }
+        } else if let Value::Table(set) = field("set")? {
+            self.writer().set(set.pairs::<Value, Value>().count());
+            for pair in set.pairs::<Value, Value>() {
+                self.write(&pair?.0, depth + 1)?;
+            }
+        } else {
+            self.write_array(table, depth)?;
+        }
+        Ok(())
+    }
+
+    /// The format is cut or padded to three bytes.
+    fn write_verbatim(&mut self, format: &[u8], text: &[u8]) -> Result<()> {
+        if self.version == Version::Resp2 {
+            return self.bytes(text);
+        }
+        self.reserve(text.len())?;
+        self.line(b'=', (VERBATIM.len() + text.len()).to_string().as_bytes())?;
+        self.reply.extend(format.iter().chain(b"   ").take(3).chain(b":").chain(text).chain(b"\r\n"));
+        Ok(())
+    }
+
+    /// An array ends where the first value is missing.
+    fn write_array(&mut self, table: &Table, depth: usize) -> Result<()> {
+        let length = table.sequence_values::<Value>().count();
+        self.writer().array(length);
+        table.sequence_values().try_for_each(|value| self.write(&value?, depth + 1))
+    }
+}
+
+/// The text with spaces for its line breaks, which would end a reply.
+fn on_one_line(text: &[u8]) -> impl Iterator<Item = u8> {
+    text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte })
+}

@@ -1,0 +1,279 @@
+//! Runs scripts.
+//!
+//! 1. Creating an interpreter takes longer than most scripts run. So it is kept for the tenant's next script.
+//! 2. `sandbox.lua` builds the globals. They are read-only, so a script leaves nothing behind for the next one.
+//! 3. The script's commands go through [`Commands`].
+//! 4. Its result or its error becomes the reply. A script that was [stopped](super::limits) has no reply, and its
+//!    interpreter is not used again.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+};
+
+use mlua::{
+    ChunkMode, DebugEvent, Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, String as Text, Table,
+    Value, VmState,
+};
+use resp::{REDIS_VERSION, reply::Version};
+
+use super::{
+    Bounds, Commands, Digest, Script, api, bits, calls,
+    calls::Calls,
+    convert::Replier,
+    host, json,
+    limits::{INSTRUCTIONS_PER_CHECK, Limits},
+    location::{CallSite, SANDBOX_CHUNK, SCRIPT_CHUNK},
+    random::{self, Random},
+    strings,
+};
+
+const SANDBOX: &[u8] = include_bytes!("sandbox.lua");
+/// The bytecode of `SANDBOX`.
+static COMPILED_SANDBOX: OnceLock<Vec<u8>> = OnceLock::new();
+
+/// How many idle interpreters a node keeps, for all tenants together.
+const KEPT_MAX: usize = 32;
+/// An interpreter that uses more memory is not kept.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+/// How many compiled scripts an interpreter keeps.
+const COMPILED_MAX: usize = 32;
+
+/// Lua 5.1 does not collect garbage when an allocation fails. So a collection starts as soon as the heap has grown to this
+/// percentage of its live size, and works so fast that it ends almost at once.
+const GARBAGE_PERCENT: i32 = 150;
+const STEP_PERCENT: i32 = 10_000;
+
+type Outcome<T> = std::result::Result<T, crate::Error>;
+
+/// The idle interpreters, from the least to the most recently used.
+#[derive(Default)]
+pub struct Interpreters(Mutex<Vec<(u128, Interpreter)>>);
+
+impl Interpreters {
+    /// Checks that the code compiles. The tenant's interpreter keeps the compiled script.
+    ///
+    /// # Errors
+    /// When the code has a syntax error, or compiling it exceeds a limit.
+    pub fn compile(&self, tenant: u128, bounds: Bounds, digest: Digest, code: &[u8]) -> Outcome<()> {
+        self.with(tenant, bounds, |interpreter| interpreter.compile(digest, code).map(drop))
+    }
+
+    /// Runs a script and returns its encoded reply. An error that the script raises is such a reply.
+    ///
+    /// # Errors
+    /// When the script does not compile, or was stopped.
+    pub fn run(
+        &self,
+        tenant: u128,
+        bounds: Bounds,
+        script: &Script<'_>,
+        commands: &mut dyn Commands,
+    ) -> Outcome<Vec<u8>> {
+        self.with(tenant, bounds, |interpreter| interpreter.run(&Calls::new(commands), script))
+    }
+
+    /// Runs `work` in the tenant's interpreter, under the limits of one run.
+    fn with<T>(&self, tenant: u128, bounds: Bounds, work: impl FnOnce(&mut Interpreter) -> Result<T>) -> Outcome<T> {
+        let mut interpreter = match self.take(tenant) {
+            Some(interpreter) => interpreter,
+            None => Interpreter::new(Limits::new(bounds.deadline, bounds.value_bytes_max)).map_err(refusal)?,
+        };
+        interpreter.limits.renew(bounds.deadline);
+        let result = work(&mut interpreter);
+        if let Some(stop) = interpreter.limits.take_stop() {
+            return Err(stop);
+        }
+        if matches!(result, Ok(_) | Err(Error::SyntaxError { .. })) {
+            self.put(tenant, interpreter);
+        }
+        result.map_err(refusal)
+    }
+
+    /// The tenant's interpreter, if there is one.
+    fn take(&self, tenant: u128) -> Option<Interpreter> {
+        let mut kept = self.kept();
+        let index = kept.iter().rposition(|(owner, _)| *owner == tenant)?;
+        Some(kept.remove(index).1)
+    }
+
+    /// Keeps an interpreter for the tenant's next script.
+    fn put(&self, tenant: u128, interpreter: Interpreter) {
+        if interpreter.lua.used_memory() > KEPT_BYTES_MAX {
+            return;
+        }
+        let mut kept = self.kept();
+        let oldest = (kept.len() == KEPT_MAX).then(|| kept.remove(0));
+        kept.push((tenant, interpreter));
+        // Freeing an interpreter is slow, so the lock is released first.
+        drop(kept);
+        drop(oldest);
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Vec<(u128, Interpreter)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Apart from syntax errors, mlua fails only when memory runs out.
+fn refusal(error: Error) -> crate::Error {
+    match error {
+        Error::SyntaxError { message, .. } => crate::Error::Syntax(message),
+        _ => crate::Error::TooLarge,
+    }
+}
+
+/// A Lua interpreter with the globals that scripts see.
+struct Interpreter {
+    lua: Lua,
+    /// The functions of `sandbox.lua` that compile and run a script.
+    compiler: Function,
+    runner: Function,
+    compiled: HashMap<Digest, Function>,
+    limits: Arc<Limits>,
+}
+
+impl Interpreter {
+    /// Creates an interpreter.
+    ///
+    /// # Errors
+    /// When there is no memory left.
+    fn new(limits: Limits) -> Result<Self> {
+        let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
+        let (limits, call_site) = (Arc::new(limits), Arc::new(CallSite::default()));
+        // There is no garbage yet.
+        lua.gc_stop();
+        let (compiler, runner) = compiled_sandbox(&lua)?.call(host_table(&lua, &limits, &call_site)?)?;
+        lua.gc_restart();
+        lua.gc_inc(GARBAGE_PERCENT, STEP_PERCENT, 0);
+        set_hook(&lua, limits.clone(), call_site)?;
+        Ok(Self { lua, compiler, runner, compiled: HashMap::new(), limits })
+    }
+
+    /// Compiles a script, or finds it compiled.
+    ///
+    /// # Errors
+    /// When it has a syntax error, or was stopped.
+    fn compile(&mut self, digest: Digest, code: &[u8]) -> Result<Function> {
+        if let Some(compiled) = self.compiled.get(&digest) {
+            return Ok(compiled.clone());
+        }
+        self.limits.limit_heap(&self.lua, 0)?;
+        let (compiled, problem): (Option<Function>, Option<Text>) =
+            self.compiler.call((Text::wrap(code), SCRIPT_CHUNK))?;
+        let compiled = compiled.ok_or_else(|| Error::SyntaxError {
+            message: problem.map(|problem| problem.to_string_lossy()).unwrap_or_default(),
+            incomplete_input: false,
+        })?;
+        if self.compiled.len() == COMPILED_MAX {
+            self.compiled.clear();
+        }
+        self.compiled.insert(digest, compiled.clone());
+        Ok(compiled)
+    }
+
+    /// Runs the script and returns its reply.
+    ///
+    /// # Errors
+    /// When it cannot be compiled, or was stopped.
+    fn run(&mut self, commands: &Calls<'_>, script: &Script<'_>) -> Result<Vec<u8>> {
+        let compiled = self.compile(script.digest, script.code)?;
+        let (lua, limits) = (&self.lua, &*self.limits);
+        lua.set_app_data(Random::new(script.random_seed));
+        let (keys, args) = limits.outside_lua(|| self.keys_and_args(script))?;
+        let (is_done, value): (bool, Value) = lua.scope(|scope| {
+            let functions = lua.create_table()?;
+            for (name, function) in calls::FUNCTIONS {
+                let call =
+                    move |lua: &Lua, packed| host::call(lua, limits, name, packed, &|args| function(commands, args));
+                functions.raw_set(name, scope.create_function(call)?)?;
+            }
+            let outcome = self.runner.call((compiled, keys, args, functions));
+            // The heap can be full now, and the rest only reads it.
+            lua.set_memory_limit(0)?;
+            outcome
+        })?;
+        let has_booleans = commands.version() == Version::Resp3;
+        let (version, bytes_max) = (script.reply_version, script.reply_bytes_max);
+        let mut replier = Replier { reply: Vec::new(), bytes_max, limits, version, has_booleans };
+        limits.outside_lua(|| match value {
+            value if is_done => replier.write(&value, 0),
+            Value::Table(failure) => replier.write_failure(&failure.raw_get(1)?, script.digest, failure.raw_get(2)?),
+            // Lua calls no error handler when it is out of memory.
+            _ => Err(limits.halt(crate::Error::TooLarge)),
+        })?;
+        Ok(replier.reply)
+    }
+
+    /// Creates `KEYS` and `ARGV`. The size of a request bounds them, so they do not count against the script's memory.
+    fn keys_and_args(&self, script: &Script<'_>) -> Result<(Table, Table)> {
+        self.lua.set_memory_limit(0)?;
+        let bytes_before = self.lua.used_memory();
+        let tables = (self.sequence(script.keys)?, self.sequence(script.args)?);
+        // Twice their size, because the collector lets garbage grow in proportion to the live heap.
+        let bytes = 2 * self.lua.used_memory().saturating_sub(bytes_before);
+        self.limits.limit_heap(&self.lua, bytes)?;
+        Ok(tables)
+    }
+
+    fn sequence(&self, texts: &[&[u8]]) -> Result<Table> {
+        let table = self.lua.create_table_with_capacity(texts.len(), 0)?;
+        for (index, text) in texts.iter().enumerate() {
+            self.limits.check()?;
+            table.raw_set(index + 1, Text::wrap(text))?;
+        }
+        Ok(table)
+    }
+}
+
+/// The functions and constants on which `sandbox.lua` builds.
+fn host_table(lua: &Lua, limits: &Arc<Limits>, call_site: &Arc<CallSite>) -> Result<Table> {
+    let table = lua.create_table()?;
+    for (name, functions) in [
+        ("bit", bits::FUNCTIONS),
+        ("cjson", json::FUNCTIONS),
+        ("math", random::FUNCTIONS),
+        ("redis", api::FUNCTIONS),
+        ("string", strings::FUNCTIONS),
+    ] {
+        table.set(name, host::library(lua, limits, functions)?)?;
+    }
+    table.set("null", Value::NULL)?;
+    table.set("redis_version", REDIS_VERSION)?;
+    table.set("redis_version_number", api::version_number())?;
+    let (site, own) = (call_site.clone(), limits.clone());
+    let relocate = move |lua: &Lua, error| site.relocate(lua, error).map_err(|_| own.halt(crate::Error::TooLarge));
+    table.set("relocate", lua.create_function(relocate)?)?;
+    let site = call_site.clone();
+    let handle_error = move |lua: &Lua, error| {
+        let line = Value::Number(site.failed_line(lua) as f64);
+        lua.create_sequence_from([site.relocate(lua, error)?, line])
+    };
+    table.set("handle_error", lua.create_function(handle_error)?)?;
+    Ok(table)
+}
+
+/// Sets the hook that enforces the limits. Coroutines inherit it.
+fn set_hook(lua: &Lua, limits: Arc<Limits>, call_site: Arc<CallSite>) -> Result<()> {
+    let triggers = HookTriggers::new().on_calls().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
+    lua.set_global_hook(triggers, move |lua, event| {
+        if event.event() == DebugEvent::Count {
+            limits.check_in_hook(lua, INSTRUCTIONS_PER_CHECK)?;
+        } else if event.current_line().is_some() {
+            call_site.record(lua, event);
+        } else {
+            // A C function is called, in which no instructions are counted.
+            limits.check_in_hook(lua, 0)?;
+        }
+        Ok(VmState::Continue)
+    })
+}
+
+fn compiled_sandbox(lua: &Lua) -> Result<Function> {
+    let Some(bytecode) = COMPILED_SANDBOX.get() else {
+        let compiled = lua.load(SANDBOX).set_name(SANDBOX_CHUNK).set_mode(ChunkMode::Text).into_function()?;
+        COMPILED_SANDBOX.get_or_init(|| compiled.dump(false));
+        return Ok(compiled);
+    };
+    lua.load(&bytecode[..]).set_mode(ChunkMode::Binary).into_function()
+}

@@ -1,0 +1,163 @@
+//! `cjson.encode`
+
+use mlua::{MultiValue, String as Text, Table, Value};
+
+use super::{
+    ENCODE_INVALID_NUMBERS, ENCODE_MAX_DEPTH, ENCODE_NUMBER_PRECISION, OFF, ON, SPARSE_CONVERT, SPARSE_RATIO,
+    SPARSE_SAFE, expect_one_argument,
+};
+use crate::{
+    host::{Arguments, Failure, Result, type_name},
+    numbers,
+};
+
+/// Bytes of a string that are escaped between two checks of the limits.
+const BYTES_PER_CHECK: usize = 16 * 1024;
+
+pub(super) fn encode(args: &Arguments<'_>) -> Result<MultiValue> {
+    expect_one_argument(args)?;
+    let (depth_max, digits) = (ENCODE_MAX_DEPTH.get_depth(args)?, ENCODE_NUMBER_PRECISION.get(args)? as usize);
+    let mut encoder = Encoder { args, json: Vec::new(), depth_max, digits };
+    encoder.value(&args.value(1)?, 0)?;
+    args.results(Text::wrap(encoder.json))
+}
+
+struct Encoder<'a> {
+    args: &'a Arguments<'a>,
+    json: Vec<u8>,
+    depth_max: usize,
+    digits: usize,
+}
+
+impl Encoder<'_> {
+    fn check_limits(&self) -> Result<()> {
+        self.args.limits.check()?;
+        Ok(self.args.limits.check_buffer(self.json.len())?)
+    }
+
+    fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
+        self.check_limits()?;
+        let Value::Table(table) = value else { return self.scalar(value) };
+        match self.array_length(table, depth + 1)? {
+            Some(length) => self.array(table, length, depth + 1),
+            None => self.object(table, depth + 1),
+        }
+    }
+
+    fn scalar(&mut self, value: &Value) -> Result<()> {
+        match value {
+            Value::Boolean(value) => self.json.extend_from_slice(if *value { b"true" } else { b"false" }),
+            Value::Integer(number) => self.number(*number as f64)?,
+            Value::Number(number) => self.number(*number)?,
+            Value::String(text) => self.text(&text.as_bytes())?,
+            value if value.is_nil() || value.is_null() => self.json.extend_from_slice(b"null"),
+            value => return Err(refusal(type_name(value), "type not supported")),
+        }
+        Ok(())
+    }
+
+    fn number(&mut self, number: f64) -> Result<()> {
+        let invalid_numbers = if number.is_finite() { ON } else { ENCODE_INVALID_NUMBERS.get(self.args)? };
+        match invalid_numbers {
+            OFF => return Err(refusal("number", "must not be NaN or Inf")),
+            ON if number.is_nan() => self.json.extend_from_slice(b"nan"),
+            ON => self.json.extend_from_slice(numbers::general(number, self.digits).as_bytes()),
+            _ => self.json.extend_from_slice(b"null"),
+        }
+        Ok(())
+    }
+
+    fn text(&mut self, text: &[u8]) -> Result<()> {
+        self.json.push(b'"');
+        for chunk in text.chunks(BYTES_PER_CHECK) {
+            self.check_limits()?;
+            chunk.iter().for_each(|byte| self.escape(*byte));
+        }
+        self.json.push(b'"');
+        Ok(())
+    }
+
+    fn escape(&mut self, byte: u8) {
+        match byte {
+            b'"' | b'\\' | b'/' => self.json.extend_from_slice(&[b'\\', byte]),
+            b'\x08' => self.json.extend_from_slice(b"\\b"),
+            b'\x0c' => self.json.extend_from_slice(b"\\f"),
+            b'\n' => self.json.extend_from_slice(b"\\n"),
+            b'\r' => self.json.extend_from_slice(b"\\r"),
+            b'\t' => self.json.extend_from_slice(b"\\t"),
+            0..0x20 | 0x7f => self.json.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
+            _ => self.json.push(byte),
+        }
+    }
+
+    fn array(&mut self, table: &Table, length: i32, depth: usize) -> Result<()> {
+        self.json.push(b'[');
+        for index in 1..=length {
+            if index > 1 {
+                self.json.push(b',');
+            }
+            self.value(&element(table, index)?, depth)?;
+        }
+        self.json.push(b']');
+        Ok(())
+    }
+
+    fn object(&mut self, table: &Table, depth: usize) -> Result<()> {
+        self.json.push(b'{');
+        let mut pairs = table.pairs();
+        while let Some(value) = self.key(&mut pairs)? {
+            self.value(&value, depth)?;
+        }
+        self.json.push(b'}');
+        Ok(())
+    }
+
+    /// Writes the next key of an object, and returns its value. This is apart from the recursion to keep its frames small.
+    fn key(&mut self, pairs: &mut dyn Iterator<Item = mlua::Result<(Value, Value)>>) -> Result<Option<Value>> {
+        let Some((key, value)) = pairs.next().transpose()? else { return Ok(None) };
+        if self.json.last() != Some(&b'{') {
+            self.json.push(b',');
+        }
+        if let Value::String(key) = &key {
+            self.text(&key.as_bytes())?;
+        } else if let Some(key) = numbers::of(&key) {
+            self.json.push(b'"');
+            self.number(key)?;
+            self.json.push(b'"');
+        } else {
+            return Err(refusal(type_name(&key), "table key must be a number or string"));
+        }
+        self.json.push(b':');
+        Ok(Some(value))
+    }
+
+    /// The length of a table at this depth, if it is an array: it is not empty, and all its keys are positive integers.
+    fn array_length(&self, table: &Table, depth: usize) -> Result<Option<i32>> {
+        if depth > self.depth_max {
+            return Err(Failure::library(format!("Cannot serialise, excessive nesting ({depth})")));
+        }
+        let (mut length, mut count) = (0, 0_i32);
+        for pair in table.pairs::<Value, Value>() {
+            let index = numbers::of(&pair?.0).filter(|index| *index >= 1.0 && index.floor() == *index);
+            let Some(index) = index else { return Ok(None) };
+            if index > f64::from(length) {
+                // As in Redis, an index above 32 bits makes the length negative, and so the table an object.
+                length = numbers::to_int(index);
+            }
+            count += 1;
+        }
+        let ratio = if length > count { SPARSE_RATIO.get(self.args)? } else { 0 };
+        if ratio == 0 || length <= count.wrapping_mul(ratio) || length <= SPARSE_SAFE.get(self.args)? {
+            return Ok(Some(length).filter(|length| *length > 0));
+        }
+        if SPARSE_CONVERT.get(self.args)? == ON { Ok(None) } else { Err(refusal("table", "excessively sparse array")) }
+    }
+}
+
+fn element(table: &Table, index: i32) -> Result<Value> {
+    Ok(table.raw_get(index)?)
+}
+
+fn refusal(kind: &str, reason: &str) -> Failure {
+    Failure::library(format!("Cannot serialise {kind}: {reason}"))
+}

@@ -1,0 +1,156 @@
+//! The time and memory limits of a script.
+//!
+//! Lua can stop a script only with an error, which the script can catch. So the reason is recorded here, and the hook raises
+//! the error again before every call of a C function. Only C functions catch errors or have effects.
+
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use mlua::Lua;
+use tokio::time::Instant;
+
+use crate::Error;
+
+/// The time that one run of a script may spend in Lua.
+const TIME_MAX: Duration = Duration::from_millis(250);
+/// The number of Lua instructions in one run.
+const INSTRUCTIONS_MAX: u64 = 50_000_000;
+/// The hook reads the clock after this many instructions. The number is small, because one instruction can copy or compare
+/// megabytes.
+pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 32;
+/// A script's memory is `MEMORY_BYTES_MIN` plus `MEMORY_VALUES` values of the largest size.
+const MEMORY_BYTES_MIN: usize = 16 << 20;
+const MEMORY_VALUES: usize = 4;
+/// Room for the arguments of a call: see [`Limits::limit_heap`].
+const STACK_RESERVE_BYTES: usize = 1 << 20;
+
+/// The limits of an interpreter's current run.
+pub(super) struct Limits {
+    /// The size of the Lua heap without `KEYS` and `ARGV`, and of each buffer that Rust fills for the script.
+    memory_bytes_max: usize,
+    budget: Mutex<Budget>,
+}
+
+struct Budget {
+    /// When the script is stopped. Work outside Lua postpones it, up to `deadline`.
+    until: Instant,
+    deadline: Instant,
+    /// The time beyond `until` that the script has earned by deleting keys.
+    extra: Duration,
+    instructions: u64,
+    heap_bytes_max: usize,
+    has_stopped: bool,
+    stop: Option<Error>,
+}
+
+impl Limits {
+    /// The limits of a run that begins now, and ends by `deadline`.
+    pub(super) fn new(deadline: Instant, value_bytes_max: usize) -> Self {
+        let memory_bytes_max = MEMORY_BYTES_MIN + MEMORY_VALUES * value_bytes_max;
+        Self { memory_bytes_max, budget: Mutex::new(Budget::new(deadline)) }
+    }
+
+    /// Begins another run.
+    pub(super) fn renew(&self, deadline: Instant) {
+        *self.budget() = Budget::new(deadline);
+    }
+
+    /// Lets the run take `extra` longer than usual.
+    pub(super) fn extend(&self, extra: Duration) {
+        self.budget().extra = extra;
+    }
+
+    fn budget(&self) -> MutexGuard<'_, Budget> {
+        self.budget.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Limits the Lua heap to the script's memory plus `extra_bytes`.
+    ///
+    /// The hook enforces this limit. The allocator refuses only what exceeds twice as much, so a C function can always double
+    /// a stack. If the stack of a coroutine, or mlua's stack of references, failed to grow, Lua would exit the process.
+    pub(super) fn limit_heap(&self, lua: &Lua, extra_bytes: usize) -> mlua::Result<()> {
+        let bytes_max = self.memory_bytes_max + extra_bytes;
+        self.budget().heap_bytes_max = bytes_max;
+        lua.set_memory_limit(2 * bytes_max + STACK_RESERVE_BYTES).map(drop)
+    }
+
+    /// Checks that the script has time left. Every long loop in Rust must call this.
+    ///
+    /// # Errors
+    /// When the script was stopped, now or before.
+    pub(super) fn check(&self) -> mlua::Result<()> {
+        self.budget().check()
+    }
+
+    /// The hook's check: counts executed instructions, and checks the heap and the time.
+    pub(super) fn check_in_hook(&self, lua: &Lua, instructions: u32) -> mlua::Result<()> {
+        let mut budget = self.budget();
+        budget.instructions += u64::from(instructions);
+        if lua.used_memory() > budget.heap_bytes_max {
+            return Err(budget.halt(Error::TooLarge));
+        }
+        budget.check()
+    }
+
+    /// Stops the script unless a buffer outside the Lua heap may grow to `bytes`.
+    pub(super) fn check_buffer(&self, bytes: usize) -> mlua::Result<()> {
+        if bytes <= self.memory_bytes_max { Ok(()) } else { Err(self.halt(Error::TooLarge)) }
+    }
+
+    /// Runs a command or a conversion. Only the command's deadline limits such work, so that a script can handle as many
+    /// keys as a transaction.
+    pub(super) fn outside_lua<T>(&self, work: impl FnOnce() -> T) -> T {
+        let left = {
+            let mut budget = self.budget();
+            let left = budget.until.saturating_duration_since(Instant::now());
+            budget.until = budget.deadline;
+            left
+        };
+        let result = work();
+        let mut budget = self.budget();
+        budget.until = budget.deadline.min(Instant::now() + left);
+        result
+    }
+
+    /// Stops the script for good. The first reason is kept.
+    pub(super) fn halt(&self, stop: Error) -> mlua::Error {
+        self.budget().halt(stop)
+    }
+
+    /// The reason why the script was stopped, if it was.
+    pub(super) fn take_stop(&self) -> Option<Error> {
+        self.budget().stop.take()
+    }
+}
+
+impl Budget {
+    fn new(deadline: Instant) -> Self {
+        let until = deadline.min(Instant::now() + TIME_MAX);
+        Self {
+            until,
+            deadline,
+            extra: Duration::ZERO,
+            instructions: 0,
+            heap_bytes_max: usize::MAX,
+            has_stopped: false,
+            stop: None,
+        }
+    }
+
+    fn check(&mut self) -> mlua::Result<()> {
+        if !self.has_stopped && self.instructions <= INSTRUCTIONS_MAX && Instant::now() < self.until + self.extra {
+            return Ok(());
+        }
+        Err(self.halt(Error::TooLong))
+    }
+
+    fn halt(&mut self, stop: Error) -> mlua::Error {
+        if !self.has_stopped {
+            self.has_stopped = true;
+            self.stop = Some(stop);
+        }
+        mlua::Error::runtime("the script was stopped")
+    }
+}

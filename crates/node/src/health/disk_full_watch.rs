@@ -1,0 +1,37 @@
+//! The leader's task that acts on full disks. The rules are in `disk_full.rs`.
+
+use std::sync::Arc;
+
+use consensus::Group;
+use storage::disk::DiskEngine;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use super::disk_full::lacks_room;
+use crate::{
+    peer_service::PeerService,
+    timing::{HAND_OVER_WAIT_MAX, LOOK},
+};
+
+/// Acts on full disks while this node leads the `values` group, for as long as the task lives. It has writes refused
+/// while a majority has no room, and hands over when only this node has none.
+pub(crate) async fn run(values: Group<DiskEngine>, peer_service: Arc<PeerService>) {
+    let full_nodes = peer_service.full_nodes();
+    let mut looks = interval(LOOK);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        looks.tick().await;
+        let leads = values.status().is_leader;
+        values.note_majority(leads && lacks_room(values.member(), &values.members().members, &full_nodes()));
+        if !(values.is_disk_full() && leads) {
+            continue;
+        }
+        let successor =
+            peer_service.health().disks.successor(values.member(), &values.members().members, peer_service.now());
+        let Some(successor) = successor else { continue };
+        tracing::warn!(to = %successor, "this node's disk is full: handing the leadership over to one that has room");
+        if let Err(error) = values.transfer(successor, HAND_OVER_WAIT_MAX).await {
+            tracing::warn!(%error, "the leadership was not taken over");
+            sleep(HAND_OVER_WAIT_MAX).await;
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The side that introduces itself: a task that runs for as long as the process.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use peer::{
+    message::{Ask, Condemned, Greeting, Hello, Told, Verdict},
+    starts::Starts,
+};
+use state::ids::NodeId;
+use tokio::time::{Instant, sleep};
+
+use super::is_of_earlier_release;
+use crate::{
+    peer_service::PeerService,
+    shutdown_reason::Ending,
+    timing::{JOIN_PAUSE, STEP_WAIT_MAX},
+};
+
+/// Introduces this process to every member.
+pub(crate) struct Introducer {
+    pub peer_service: Arc<PeerService>,
+    /// The starts of this node's data directory.
+    pub(crate) starts: Starts,
+    /// Peer addresses of the cluster, as configured.
+    pub join: Vec<String>,
+    pub ending: Ending,
+}
+
+impl Introducer {
+    /// Runs for as long as the task lives.
+    pub(crate) async fn run(self) {
+        let mut calls = FuturesUnordered::new();
+        let mut called_at = BTreeMap::new();
+        loop {
+            // An answer may be lost, so an address is called again while the last call there is still under way.
+            called_at.retain(|_, at: &mut Instant| at.elapsed() < JOIN_PAUSE);
+            for address in self.targets() {
+                if !called_at.contains_key(&address) {
+                    called_at.insert(address.clone(), Instant::now());
+                    calls.push(self.call(address));
+                }
+            }
+            tokio::select! {
+                Some(()) = calls.next() => {}
+                () = self.peer_service.fence().changed() => {}
+                () = sleep(JOIN_PAUSE) => {}
+            }
+        }
+    }
+
+    /// Where somebody may be who has not accepted this process.
+    fn targets(&self) -> BTreeSet<String> {
+        let (peer_service, fence) = (&self.peer_service, self.peer_service.fence());
+        let members = peer_service.values.members().members;
+        let own = members.iter().find(|member| member.id.node == peer_service.node).map(|own| own.peer.address.clone());
+        let others = members
+            .iter()
+            .filter(|member| member.id.node != peer_service.node && !fence.is_accepted_by(member.id.node));
+        // Where a peer said that it was, it may have left again.
+        let mut targets: BTreeSet<String> =
+            others.flat_map(|member| [peer_service.address_of(member), member.peer.address.clone()]).collect();
+        targets.extend(fence.heard_of());
+        if !targets.is_empty()
+            || peer_service.heard_leader().is_none()
+            || own.as_deref() != Some(peer_service.address())
+        {
+            // The other nodes may have moved. And if this is a copy, its original is where the membership has this
+            // node.
+            targets.extend(self.join.iter().cloned().chain(own));
+        }
+        targets.remove(peer_service.address());
+        targets.remove("");
+        targets
+    }
+
+    /// Introduces this process to whoever is at the address.
+    async fn call(&self, address: String) {
+        let hello = Hello {
+            node: self.peer_service.node,
+            process: self.peer_service.process,
+            starts: self.starts.clone(),
+            address: self.peer_service.address().to_owned(),
+            last_index: self.peer_service.values.status().last_index,
+        };
+        let fence = self.peer_service.fence();
+        match self.peer_service.peers().ask(&address, &Ask::Handshake(hello), STEP_WAIT_MAX).await {
+            Ok(Told::Handshake(greeting)) => self.take(&address, greeting),
+            Err(error) if is_of_earlier_release(&error) => {
+                // Such a peer accepts every process, as it always did. Only if this node's original runs there does it
+                // answer under this node's name.
+                if let Ok(Told::Identity(it)) =
+                    self.peer_service.peers().ask(&address, &Ask::Identify, STEP_WAIT_MAX).await
+                {
+                    let verdict = if it.node == self.peer_service.node {
+                        Verdict::Condemned(Condemned::Copied { address: address.clone() })
+                    } else {
+                        Verdict::Accepted
+                    };
+                    self.take(&address, Greeting { node: it.node, verdict, addresses: Vec::new() });
+                }
+            }
+            Ok(_) | Err(_) => fence.note_silence(&address),
+        }
+    }
+
+    fn take(&self, address: &str, greeting: Greeting) {
+        let Greeting { node, verdict, addresses } = greeting;
+        let fence = self.peer_service.fence();
+        match verdict {
+            Verdict::Accepted => fence.note_acceptance(node),
+            Verdict::NotYet(reason) => tracing::debug!(address, reason, "a peer does not accept this process yet"),
+            Verdict::Condemned(why) if self.is_credible(node, address) => {
+                self.peer_service.lease.give_up();
+                self.ending.send_replace(Some(why.into()));
+            }
+            Verdict::Condemned(why) => {
+                tracing::warn!(%node, address, reason = %why, "a process that may be a copy refuses this one");
+            }
+        }
+        for (node, address) in addresses.into_iter().filter(|(node, _)| *node != self.peer_service.node) {
+            fence.hear_of(node, address);
+        }
+    }
+
+    /// Whether the node is known to be at the address. If not, it may be a copy itself, which must not end an original.
+    fn is_credible(&self, node: NodeId, address: &str) -> bool {
+        let members = self.peer_service.values.members().members;
+        members.iter().any(|member| member.id.node == node && member.peer.address == address)
+            || self.peer_service.fence().address(node).as_deref() == Some(address)
+    }
+}

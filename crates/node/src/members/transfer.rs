@@ -1,0 +1,158 @@
+//! Hands the leadership of both groups to another node.
+
+use consensus::{Member, Members, types::MemberId};
+use peer::message::{Ask, Told};
+use state::ids::NodeId;
+
+use super::majority::is_heard;
+use crate::{
+    peer_service::PeerService,
+    timing::{HAND_OVER_WAIT_MAX, RENEWAL_WAIT_MAX},
+};
+
+impl PeerService {
+    /// Hands the leadership of both groups to `to`, or to the voter that has come furthest. A refusal says which of the
+    /// two leaderships has moved.
+    pub async fn transfer(&self, to: Option<NodeId>) -> Told {
+        let own = self.values.member();
+        let to = to.map(|node| MemberId { node, incarnation: 0 });
+        if to != Some(own) {
+            self.await_answers(|members| successor(own, members, to) != Err(NoSuccessor::Silent)).await;
+            if !self.values.status().is_leader {
+                // A request that names a node may go on to the new leader. One that names none would make it hand over
+                // what it has just got.
+                let moved = || Told::Refused("another node has taken the leadership over meanwhile".to_owned());
+                return if to.is_some() { self.leader() } else { moved() };
+            }
+        }
+        let target = match (successor(own, &self.values.members(), to), to) {
+            (Ok(target), _) => target,
+            (Err(NoSuccessor::NoVoter), Some(to)) => return Told::Refused(format!("node {} is no voter", to.node)),
+            (Err(NoSuccessor::Silent), Some(to)) => {
+                return Told::Refused(format!("node {} does not answer; nothing was changed", to.node));
+            }
+            (Err(NoSuccessor::NoVoter), None) => return Told::Refused("there is no other voter".to_owned()),
+            (Err(NoSuccessor::Silent), None) => {
+                return Told::Refused("there is no other voter that answers".to_owned());
+            }
+        };
+        if self.full_nodes()().contains(&target.node) {
+            return Told::Refused(format!(
+                "node {}'s disk is full: make room there first; nothing was changed",
+                target.node
+            ));
+        }
+        // The cache's leadership first: once another node leads the Value Store, that node answers the request.
+        if let Err(reason) = self.transfer_cache_from_its_leader(target.node).await {
+            return Told::Refused(format!(
+                "the Cache's leadership was not taken over: {reason}; the Value Store's stays"
+            ));
+        }
+        if target == own {
+            return Told::Done;
+        }
+        match self.values.transfer(target, HAND_OVER_WAIT_MAX).await {
+            Ok(()) => Told::Done,
+            Err(error) => Told::Refused(format!(
+                "the Value Store's leadership was not taken over: {error}; node {} leads the Cache",
+                target.node
+            )),
+        }
+    }
+
+    async fn transfer_cache_from_its_leader(&self, to: NodeId) -> Result<(), String> {
+        let Some(cache) = self.cache.load_full() else { return Err("this node has no part in it yet".to_owned()) };
+        let Some(leader) = cache.group.status().leader else { return Err("it has no leader now".to_owned()) };
+        if leader.node == to {
+            return Ok(());
+        }
+        let told = if leader.node == self.node {
+            self.transfer_cache(to).await
+        } else {
+            let members = self.values.members().members;
+            let member = members.iter().find(|member| member.id.node == leader.node);
+            let Some(address) = member.map(|member| self.address_of(member)) else {
+                return Err(format!("its leader {} is no member", leader.node));
+            };
+            let ask = Ask::TransferCache { node: to };
+            let wait_max = HAND_OVER_WAIT_MAX + RENEWAL_WAIT_MAX;
+            self.peers.ask(&address, &ask, wait_max).await.map_err(|error| error.to_string())?
+        };
+        match told {
+            Told::Done => Ok(()),
+            Told::Refused(reason) => Err(reason),
+            other => Err(format!("its leader {} answers {other:?}", leader.node)),
+        }
+    }
+
+    /// Hands the cache group's leadership, which this node has, to the member of `to`.
+    pub(crate) async fn transfer_cache(&self, to: NodeId) -> Told {
+        let Some(cache) = self.cache.load_full() else {
+            return Told::Refused("this node has no member of the cache group".to_owned());
+        };
+        if !cache.group.status().is_leader {
+            return Told::Refused("this node does not lead the cache group".to_owned());
+        }
+        let voters = cache.group.members().voters;
+        let Some(target) = voters.iter().filter(|voter| voter.node == to).max() else {
+            return Told::Refused(format!("node {to} is no voter of the cache group"));
+        };
+        match cache.group.transfer(*target, HAND_OVER_WAIT_MAX).await {
+            Ok(()) => Told::Done,
+            Err(error) => Told::Refused(error.to_string()),
+        }
+    }
+}
+
+/// Why the leadership cannot be handed to the one that was asked for.
+#[derive(Debug, PartialEq, Eq)]
+enum NoSuccessor {
+    NoVoter,
+    /// The attempt itself would cost the group its writes for as long as it is waited for.
+    Silent,
+}
+
+/// Which member is to lead: `to`, or else the other voter that has come furthest. Asked on the leader, which is `own`.
+fn successor(own: MemberId, members: &Members, to: Option<MemberId>) -> Result<MemberId, NoSuccessor> {
+    // Not one that is about to be none.
+    let is_other = |member: &&Member| members.voters.contains(&member.id) && member.id != own;
+    let others = || members.members.iter().filter(is_other);
+    let heard = || others().filter(|member| is_heard(member));
+    let furthest = || heard().max_by_key(|member| member.matched_index).map(|member| member.id);
+    match to {
+        None if others().next().is_none() => Err(NoSuccessor::NoVoter),
+        Some(to) if !members.voters.contains(&to) => Err(NoSuccessor::NoVoter),
+        Some(to) if to == own || heard().any(|member| member.id == to) => Ok(to),
+        Some(_) => Err(NoSuccessor::Silent),
+        None => furthest().ok_or(NoSuccessor::Silent),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::cases::{HEARD, OWN, SILENT, members},
+        *,
+    };
+
+    #[test]
+    fn leadership_goes_to_a_voter_that_is_heard() {
+        let mut all =
+            members(&[(2, true, "b", HEARD), (3, true, "c", SILENT), (4, true, "d", HEARD), (5, false, "e", HEARD)]);
+        all.members[3].matched_index = Some(2);
+        for (to, expected) in [
+            (None, Ok(4)),
+            (Some(1), Ok(1)),
+            (Some(2), Ok(2)),
+            (Some(3), Err(NoSuccessor::Silent)),
+            (Some(5), Err(NoSuccessor::NoVoter)),
+            (Some(6), Err(NoSuccessor::NoVoter)),
+        ] {
+            assert_eq!(successor(OWN, &all, to.map(MemberId::from)), expected.map(MemberId::from), "{to:?}");
+        }
+        assert_eq!(successor(OWN, &members(&[(2, true, "b", None)]), None), Err(NoSuccessor::Silent));
+        assert_eq!(successor(OWN, &members(&[(2, false, "b", HEARD)]), None), Err(NoSuccessor::NoVoter), "alone");
+        all.voters.remove(&MemberId::from(4));
+        assert_eq!(successor(OWN, &all, None), Ok(MemberId::from(2)), "the fourth is leaving");
+    }
+}

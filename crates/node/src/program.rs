@@ -1,0 +1,40 @@
+//! Which nodes still run an old program. Installing a new one restarts nothing.
+
+use std::{os::unix::fs::MetadataExt, time::Duration};
+
+use futures_util::future::join_all;
+use peer::message::{Ask, Program, Told};
+use state::{applied::FEATURE_LEVEL, ids::NodeId};
+
+use super::{members::handshake::is_of_earlier_release, peer_service::PeerService};
+
+/// What this process runs.
+pub(super) fn own() -> Program {
+    let version = [env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR"), env!("CARGO_PKG_VERSION_PATCH")];
+    Program {
+        release: (FEATURE_LEVEL, version.map(|part| part.parse().expect("cargo gives numbers"))),
+        // Installers put a new file in its place, and the running one has no name left.
+        is_replaced: std::fs::metadata("/proc/self/exe").is_ok_and(|file| file.nlink() == 0),
+    }
+}
+
+impl PeerService {
+    /// Of the members that answer, those whose program was replaced or is older than another's.
+    pub async fn outdated_nodes(&self, wait_max: Duration) -> Vec<NodeId> {
+        let members = self.values.members().members;
+        let asked = members.iter().map(async |member| {
+            if member.id.node == self.node {
+                return Some((self.node, own()));
+            }
+            match self.peers.ask(&self.address_of(member), &Ask::Program, wait_max).await {
+                Ok(Told::Program(program)) => Some((member.id.node, program)),
+                Err(error) if is_of_earlier_release(&error) => Some((member.id.node, Program::default())),
+                Ok(_) | Err(_) => None,
+            }
+        });
+        let programs: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        let latest = programs.iter().map(|(_, program)| program.release).max().unwrap_or_default();
+        let outdated = programs.iter().filter(|(_, program)| program.is_replaced || program.release < latest);
+        outdated.map(|(node, _)| *node).collect()
+    }
+}

@@ -1,0 +1,160 @@
+//! Makes a stopped node's data directory, or a copy of one, the first node of a new cluster.
+//!
+//! 1. [`Recovery::open`] locks the directory and reads all of log and store. Damage is refused here, and nothing is
+//!    changed yet.
+//! 2. [`Recovery::finish`] notes in `node.json` that the directory is between two nodes. It changes the store in one
+//!    transaction, and replaces the log with an empty one: the store holds all that was in it.
+//! 3. If the process is killed in between, the directory belongs to no node. The same two steps then finish the work.
+//!    Each of them finds what the one before has left, and can be repeated.
+
+use std::{path::Path, sync::Arc};
+
+use anyhow::{Context, anyhow, ensure};
+use consensus::{
+    TimeFile,
+    env::{Env, System},
+    log::disk::{CACHE_BYTES_DEFAULT, DiskLog, SEGMENT_BYTES_DEFAULT, Setup},
+    recover::{self, Findings, Survivor},
+    types::MemberId,
+};
+use state::{
+    apply::StateMachine,
+    ids::{Keyspace, NodeId, Position},
+};
+use storage::{
+    disk::DiskEngine,
+    fs::{Disk, OsDisk},
+};
+
+use super::data_dir::{
+    handover::{ELSEWHERE, Handover},
+    identity::Identity,
+};
+use crate::data_dir::identity::recovered_cluster_id;
+
+/// Bytes of the store file that are cached in memory.
+pub(super) const PAGE_CACHE_BYTES: usize = 256 << 20;
+
+/// A data directory that is to become another node's.
+pub struct Recovery {
+    handover: Handover,
+    data: Data,
+    env: Arc<dyn Env>,
+}
+
+enum Data {
+    /// The former node's.
+    Former { survivor: Box<Survivor<DiskEngine>>, log: DiskLog },
+    /// An earlier attempt has handed the store over, which holds all up to here.
+    HandedOver(Position),
+}
+
+impl Recovery {
+    /// Opens the data directory at `path`.
+    ///
+    /// # Errors
+    /// When it is in use, holds no data, or is damaged. Nothing is changed.
+    pub async fn open(path: &Path) -> anyhow::Result<Self> {
+        let env: Arc<dyn Env> = Arc::new(System::new());
+        let handover = Handover::open(path)?;
+        let (log, store) = (handover.data_dir.log(), handover.data_dir.store());
+        ensure!(store.exists(), "{} has no data: there is no store in it", path.display());
+        let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
+        let engine = DiskEngine::open(Arc::new(OsDisk), &store, options).map_err(unusable)?;
+        let machine = StateMachine::open(Arc::new(engine), Keyspace::Values).map_err(unusable)?;
+        if let (Some(successor), Some(position)) = (handover.successor, machine.applied().position)
+            && recover::was_handed_to(machine.applied(), member(successor)).map_err(anyhow::Error::msg)?
+        {
+            return Ok(Self { handover, data: Data::HandedOver(position), env });
+        }
+        ensure!(log.exists(), "{} is damaged: there is no log in it. {ELSEWHERE}", path.display());
+        let log = open_log(&log, handover.data_dir.identity(), &env).map_err(unusable)?;
+        let survivor = Box::new(Survivor::open(log.clone(), machine, env.clone()).await.map_err(unusable)?);
+        Ok(Self { handover, data: Data::Former { survivor, log }, env })
+    }
+
+    /// Who the directory belonged to.
+    pub fn former(&self) -> Identity {
+        self.handover.data_dir.identity()
+    }
+
+    /// What to add to a time of the store to get the time of day.
+    pub fn unix_offset_ms(&self) -> i64 {
+        TimeFile::new(Arc::new(OsDisk), self.handover.data_dir.time()).unix_offset_ms().unwrap_or(0)
+    }
+
+    /// What the directory holds. None when an earlier attempt has begun to change it: then it can only be finished.
+    pub fn findings(&self) -> Option<&Findings> {
+        match &self.data {
+            Data::Former { survivor, .. } if self.handover.successor.is_none() => Some(survivor.findings()),
+            Data::Former { .. } | Data::HandedOver(_) => None,
+        }
+    }
+
+    /// Makes the directory the first node's of a new cluster, and answers who that is.
+    ///
+    /// # Errors
+    /// When the disk fails or is full. The directory is still the former node's then, or says that it must be recovered
+    /// again.
+    pub async fn finish(mut self) -> anyhow::Result<Identity> {
+        let successor = match self.handover.successor {
+            Some(successor) => successor,
+            None => self.handover.begin(recovered_cluster_id(&*self.env), NodeId(self.env.random_u64()))?,
+        };
+        self.hand_over(successor)
+            .await
+            .context("the recovery has begun; run the same command again when the cause of this is mended")?;
+        Ok(successor)
+    }
+
+    async fn hand_over(self, successor: Identity) -> anyhow::Result<()> {
+        let position = match self.data {
+            Data::Former { survivor, log } => {
+                let position = survivor.hand_to(member(successor)).map_err(anyhow::Error::msg)?;
+                log.close().context("closing the former log")?;
+                position
+            }
+            Data::HandedOver(position) => position,
+        };
+        let path = self.handover.data_dir.log();
+        empty(&path).with_context(|| format!("cannot empty {}", path.display()))?;
+        let mut log = open_log(&path, successor, &self.env)?;
+        recover::begin_log(&mut log, member(successor), position).await.context("beginning the new log")?;
+        log.close().context("closing the new log")?;
+        self.handover.end(successor)
+    }
+}
+
+pub(super) fn member(identity: Identity) -> MemberId {
+    MemberId { node: identity.node_id, incarnation: 0 }
+}
+
+pub(super) fn open_log(
+    dir: &Path,
+    identity: Identity,
+    env: &Arc<dyn Env>,
+) -> Result<DiskLog, consensus::log::disk::Error> {
+    DiskLog::open(Setup {
+        disk: Arc::new(OsDisk),
+        env: env.clone(),
+        observer: Arc::new(()),
+        dir: dir.to_owned(),
+        identity: identity.of_log(),
+        segment_bytes: SEGMENT_BYTES_DEFAULT,
+        cache_bytes_max: CACHE_BYTES_DEFAULT,
+        tail_bytes: 0,
+    })
+}
+
+/// Removes the files in `dir`, durably: none of them may come back beside the new log's.
+fn empty(dir: &Path) -> std::io::Result<()> {
+    for file in OsDisk.list(dir)? {
+        OsDisk.remove(&dir.join(file))?;
+    }
+    OsDisk.sync_dir(dir)
+}
+
+/// Why log or store cannot be recovered from.
+fn unusable(error: impl std::fmt::Display) -> anyhow::Error {
+    anyhow!("{error}. Nothing was changed. {ELSEWHERE}")
+}

@@ -1,0 +1,81 @@
+//! Makes a data directory out of a backup: that of the first node of a new cluster.
+//!
+//! The identity is written last. Until then the directory is no node's, and after an error it is as before.
+
+use std::{io::Read, path::Path, sync::Arc};
+
+use anyhow::{Context, anyhow};
+use backup::{Backup, Head};
+use consensus::{
+    TimeFile,
+    env::{Env, System},
+    recover,
+};
+use host::files::sync_dir;
+use state::{
+    applied::Totals,
+    apply::StateMachine,
+    ids::{Keyspace, NodeId},
+};
+use storage::{disk::DiskEngine, fs::OsDisk};
+
+use super::{
+    data_dir::{
+        TIME,
+        identity::{FORMAT, Identity},
+        restore_target::{ReadDataDir, RestoreTarget},
+    },
+    recover::{PAGE_CACHE_BYTES, member, open_log},
+};
+use crate::data_dir::identity::recovered_cluster_id;
+
+/// What a directory was made of.
+pub struct Restored {
+    /// The head of the backup.
+    pub head: Head,
+    /// The numbers of keys, bytes and API keys.
+    pub totals: Totals,
+    /// Whose it is.
+    pub identity: Identity,
+}
+
+/// Restores the backup into the directory at `path`.
+///
+/// # Errors
+/// When the backup is damaged, the directory is no [`RestoreTarget`], or the disk fails or is full.
+pub async fn restore(source: impl Read, path: &Path, read_data_dir: ReadDataDir) -> anyhow::Result<Restored> {
+    let target = RestoreTarget::claim(path, read_data_dir)?;
+    let restored = fill(source, path).await;
+    if let Err(error) = &restored {
+        target
+            .roll_back()
+            .with_context(|| format!("{error:#}; and the restore has left files in {}", path.display()))?;
+    }
+    restored
+}
+
+async fn fill(source: impl Read, path: &Path) -> anyhow::Result<Restored> {
+    let env: Arc<dyn Env> = Arc::new(System::new());
+    let identity =
+        Identity { format: FORMAT, cluster_id: recovered_cluster_id(&*env), node_id: NodeId(env.random_u64()) };
+    let Backup { head, mut pieces } = Backup::open(source).context("the backup cannot be used")?;
+    let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
+    let engine = DiskEngine::open(Arc::new(OsDisk), &path.join("store"), options)?;
+    let mut machine = StateMachine::open(Arc::new(engine), Keyspace::Values)?;
+    match machine.install(&mut pieces) {
+        Ok(()) => {}
+        Err(state::snapshot::Error::Storage(error)) => return Err(error.into()),
+        Err(error) => return Err(pieces.damaged(&error)).context("the backup cannot be used"),
+    }
+    let position = machine.applied().position.context("the backup is that of a node without data")?;
+    recover::hand_over(&mut machine, member(identity)).map_err(|error| anyhow!(error))?;
+    let totals = machine.applied().totals;
+    let time = TimeFile::new(Arc::new(OsDisk), path.join(TIME));
+    time.create(machine.applied().time_unix_ms, head.unix_offset_ms).context("saving the backup's time")?;
+    let mut log = open_log(&path.join("log"), identity, &env)?;
+    recover::begin_log(&mut log, member(identity), position).await.context("beginning the log")?;
+    log.close().context("closing the log")?;
+    sync_dir(path)?;
+    identity.write(path)?;
+    Ok(Restored { head, totals, identity })
+}

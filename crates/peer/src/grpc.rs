@@ -1,0 +1,59 @@
+//! The real network: gRPC over the node's own listener.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::Context;
+use futures_util::{FutureExt, future::BoxFuture};
+use tokio::{net::TcpListener, sync::watch};
+
+use super::{
+    Inbound, Network, PeerOptions, ServeOptions, Way,
+    client::Channels,
+    names::{Names, SystemLookup},
+    server::serve,
+};
+
+/// The real network.
+pub struct Grpc {
+    serves: bool,
+    names: Names,
+    /// Until it is served.
+    listener: Mutex<Option<TcpListener>>,
+}
+
+impl Grpc {
+    /// Listens there; a single node does not.
+    pub fn new(listener: Option<TcpListener>) -> Self {
+        let (serves, names) = (listener.is_some(), Names::new(SystemLookup));
+        Self { serves, names, listener: Mutex::new(listener) }
+    }
+
+    /// Finds the peers by these names.
+    pub fn with_names(self, names: Names) -> Self {
+        Self { names, ..self }
+    }
+}
+
+impl Network for Grpc {
+    fn serves(&self) -> bool {
+        self.serves
+    }
+
+    fn way(&self, options: PeerOptions) -> Arc<dyn Way> {
+        Arc::new(Channels::new(options, self.names.clone()))
+    }
+
+    fn serve(
+        &self,
+        options: ServeOptions,
+        inbound: Arc<dyn Inbound>,
+        stopping: watch::Receiver<bool>,
+    ) -> BoxFuture<'static, anyhow::Result<()>> {
+        let listener = self.listener.lock().unwrap_or_else(PoisonError::into_inner).take();
+        async move {
+            let listener = listener.context("the peers' listener is served already")?;
+            serve(listener, options, inbound, stopping).await
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,193 @@
+//! Turns the peers' addresses (`host:port`) into socket addresses, so that no connection waits for a name server.
+//!
+//! 1. A name that has resolved once is answered at once, with the addresses found last. Each answer also starts a new lookup
+//!    in the background, so that the next connection follows a node that has moved.
+//! 2. A lookup that fails changes nothing: the last good addresses stay in use for as long as names fail.
+//! 3. Only the first lookup of a name is waited for. If it fails or takes long, the addresses that an earlier process of
+//!    the node has saved are used (`names/saved.rs`).
+
+mod name;
+mod resolver;
+mod saved;
+#[cfg(test)]
+pub(super) mod tests;
+
+use std::{
+    collections::BTreeMap,
+    fmt, io,
+    net::SocketAddr,
+    path::Path,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::timeout,
+};
+
+pub(super) use self::resolver::Resolver;
+use self::{name::Name, saved::Saved};
+
+/// Lookups that may be under way at a time: the operating system blocks a thread for each.
+const LOOKUPS_MAX: usize = 8;
+/// Names that are remembered.
+const NAMES_MAX: usize = 256;
+/// Why a name has no answer that was forgotten while it was looked up.
+const CROWDED: &str = "too many other names are looked up";
+
+/// When lookups are made, and how long one is waited for.
+#[derive(Clone, Copy, Debug)]
+struct Timing {
+    /// The least time between two lookups of the same name.
+    pause: Duration,
+    /// How long the first lookup of a name may take before saved addresses are used in its place.
+    first_wait_max: Duration,
+}
+
+const TIMING: Timing = Timing { pause: Duration::from_millis(500), first_wait_max: Duration::from_secs(2) };
+
+/// Looks names up: the operating system, or what a test or a simulator puts in its place.
+pub trait Lookup: fmt::Debug + Send + Sync + 'static {
+    /// The socket addresses of `address`, which is `host:port`. This may take as long as it likes. Only callers without
+    /// an earlier answer wait for it, and the next lookup of the same name starts after it has ended.
+    fn look_up(&self, address: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
+}
+
+/// Asks the operating system.
+#[derive(Clone, Copy, Debug)]
+pub struct SystemLookup;
+
+impl Lookup for SystemLookup {
+    fn look_up(&self, address: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+        let address = address.to_owned();
+        async move { Ok(tokio::net::lookup_host(address).await?.collect()) }.boxed()
+    }
+}
+
+/// The names that a node has looked up. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Names(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    lookup: Box<dyn Lookup>,
+    timing: Timing,
+    names: Mutex<BTreeMap<String, Name>>,
+    /// Sent to whenever a first answer may be there.
+    news: watch::Sender<()>,
+    slots: Semaphore,
+    saved: Option<Saved>,
+}
+
+impl Names {
+    /// Names that `lookup` looks up.
+    pub fn new(lookup: impl Lookup) -> Self {
+        Self::with(Box::new(lookup), None, TIMING)
+    }
+
+    /// Names that `lookup` looks up, and where an earlier process of the node has found them.
+    pub fn found_before(lookup: impl Lookup, earlier: BTreeMap<String, Vec<SocketAddr>>) -> Self {
+        let names = Self::new(lookup);
+        names.names().extend(earlier.into_iter().map(|(address, saved)| (address, Name::saved(saved))));
+        names
+    }
+
+    /// The names that the operating system looks up. Their addresses are saved in the data directory for the next start.
+    pub fn saved_in(data_dir: &Path) -> Self {
+        Self::with(Box::new(SystemLookup), Some(Saved::new(data_dir)), TIMING)
+    }
+
+    fn with(lookup: Box<dyn Lookup>, saved: Option<Saved>, timing: Timing) -> Self {
+        let earlier = saved.as_ref().map(Saved::load).unwrap_or_default();
+        let names = earlier.into_iter().take(NAMES_MAX).map(|(address, saved)| (address, Name::saved(saved)));
+        let names = Mutex::new(names.collect());
+        let slots = Semaphore::new(LOOKUPS_MAX);
+        Self(Arc::new(Shared { lookup, timing, names, news: watch::Sender::default(), slots, saved }))
+    }
+
+    /// The socket addresses of `address`, which is `host:port`. Waits only if none has ever been found.
+    ///
+    /// # Errors
+    /// When the name does not resolve and never did.
+    pub async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(literal) = address.parse() {
+            return Ok(vec![literal]);
+        }
+        let mut news = self.0.news.subscribe();
+        self.refresh(address);
+        let answer = loop {
+            let answer = self.names().get(address).map_or_else(|| Some(Err(CROWDED.to_owned())), Name::answer);
+            match answer {
+                Some(answer) => break answer,
+                None => news.changed().await.expect("the sender lives as long as the names"),
+            }
+        };
+        answer.map_err(|reason| io::Error::other(format!("the name in {address} does not resolve: {reason}")))
+    }
+
+    /// Looks the name up anew in the background, unless that has just been done.
+    pub fn refresh(&self, address: &str) {
+        if address.parse::<SocketAddr>().is_ok() {
+            return;
+        }
+        let mut names = self.names();
+        if names.len() >= NAMES_MAX && !names.contains_key(address) {
+            forget_oldest(&mut names);
+        }
+        if names.entry(address.to_owned()).or_default().begin_lookup(self.0.timing.pause) {
+            tokio::spawn(self.clone().look_up(address.to_owned()));
+        }
+    }
+
+    /// Whether the name has come to lead somewhere else than to `former`, its earlier addresses.
+    pub(super) fn leads_elsewhere(&self, address: &str, former: &[SocketAddr]) -> bool {
+        let names = self.names();
+        let now = names.get(address).map_or(&[][..], Name::addresses);
+        !now.is_empty() && !now.iter().any(|address| former.contains(address))
+    }
+
+    async fn look_up(self, address: String) {
+        let mut lookup = Box::pin(async {
+            let _slot = self.0.slots.acquire().await;
+            self.0.lookup.look_up(&address).await
+        });
+        let found = match timeout(self.0.timing.first_wait_max, &mut lookup).await {
+            Ok(found) => found,
+            Err(_) => {
+                self.change(&address, |name| name.fall_back(&address));
+                lookup.await
+            }
+        };
+        let has_moved = self.change(&address, |name| name.end_lookup(&address, found)).unwrap_or(false);
+        if let Some(saved) = self.0.saved.as_ref().filter(|_| has_moved) {
+            saved.save(|| self.good_addresses()).await;
+        }
+    }
+
+    /// Changes what is known of a name, and tells those who wait for it.
+    fn change<T>(&self, address: &str, change: impl FnOnce(&mut Name) -> T) -> Option<T> {
+        let changed = self.names().get_mut(address).map(change);
+        self.0.news.send_replace(());
+        changed
+    }
+
+    fn good_addresses(&self) -> saved::Addresses {
+        let names = self.names();
+        let good = names.iter().map(|(address, name)| (address.clone(), name.good_addresses().to_vec()));
+        good.filter(|(_, addresses)| !addresses.is_empty()).collect()
+    }
+
+    fn names(&self) -> MutexGuard<'_, BTreeMap<String, Name>> {
+        self.0.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Makes place for another name.
+fn forget_oldest(names: &mut BTreeMap<String, Name>) {
+    let oldest = names.iter().min_by_key(|(_, name)| name.asked_at()).map(|(address, _)| address.clone());
+    if let Some(oldest) = oldest {
+        names.remove(&oldest);
+    }
+}

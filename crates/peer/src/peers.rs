@@ -1,0 +1,68 @@
+//! The way to the other nodes. Each is reached where its process says that it is.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use consensus::transport::wire::{Frames, Route, Wire, WireError};
+use futures_util::stream::BoxStream;
+use state::ids::NodeId;
+
+use super::{
+    fence::Fence,
+    message::{Ask, Told},
+    network::Way,
+};
+
+/// The way to the other nodes. Clones share its connections.
+#[derive(Clone, Debug)]
+pub struct Peers {
+    way: Arc<dyn Way>,
+    fence: Arc<Fence>,
+}
+
+impl Peers {
+    /// On this way, to the processes that `fence` has accepted.
+    pub fn new(way: Arc<dyn Way>, fence: Arc<Fence>) -> Self {
+        Self { way, fence }
+    }
+
+    /// See [`Way::ask`].
+    pub async fn ask(&self, address: &str, ask: &Ask, wait_max: Duration) -> Result<Told, WireError> {
+        self.way.ask(address, ask, wait_max).await
+    }
+
+    /// Where a member is reached: by its own word, or else where the membership has it.
+    pub fn address_of(&self, node: NodeId, known: &str) -> String {
+        self.fence.address(node).unwrap_or_else(|| known.to_owned())
+    }
+
+    /// The outcome of a message to a member, which may have refused this process.
+    fn heed<T>(&self, route: &Route, outcome: Result<T, WireError>) -> Result<T, WireError> {
+        if let Err(WireError::Refused(reason)) = &outcome {
+            self.fence.note_refusal(route.to.node, reason);
+        }
+        outcome
+    }
+
+    /// See [`Way::doubt`].
+    pub fn doubt(&self, address: &str) {
+        self.way.doubt(address);
+    }
+}
+
+impl Wire for Peers {
+    async fn call(&self, address: &str, route: Route, message: Bytes, wait_max: Duration) -> Result<Bytes, WireError> {
+        let address = &self.address_of(route.to.node, address);
+        self.heed(&route, self.way.call(address, route.clone(), message, wait_max).await)
+    }
+
+    async fn stream(
+        &self,
+        address: &str,
+        route: Route,
+        frames: BoxStream<'static, Bytes>,
+    ) -> Result<Frames, WireError> {
+        let address = &self.address_of(route.to.node, address);
+        self.heed(&route, self.way.stream(address, route.clone(), frames).await)
+    }
+}

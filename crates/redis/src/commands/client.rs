@@ -1,0 +1,102 @@
+//! What a connection says of itself, and which database it uses.
+
+use super::{Args, Call, database, is};
+use crate::{
+    errors::Error,
+    session::{Session, database_number},
+    views::Stop,
+};
+
+/// `PING`
+pub(super) fn ping(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    match args {
+        [_] => call.reply().simple("PONG"),
+        [_, text] => call.reply().bytes(text),
+        _ => return Err(Error::arity("ping").into()),
+    }
+    Ok(())
+}
+
+pub(super) fn echo(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    call.reply().bytes(args[1]);
+    Ok(())
+}
+
+pub(super) fn select(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    let database = database(args[1])?;
+    call.transaction.database = database;
+    call.session.database = database;
+    call.ok()
+}
+
+/// `READONLY` and `READWRITE` change nothing, because every node takes every command.
+pub(super) fn read_mode(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+    call.ok()
+}
+
+/// Commands that do nothing without a subcommand. Their number of arguments is checked before.
+pub(super) fn no_subcommand(_: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+    Err(Error::SYNTAX.into())
+}
+
+pub(super) fn id(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+    let id = call.session.id;
+    call.integer(id)
+}
+
+pub(super) fn get_name(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+    let name = call.session.name.clone();
+    call.bytes_or_null(Some(name.as_bytes()).filter(|name| !name.is_empty()))
+}
+
+pub(super) fn set_name(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    call.session.name = client_name(args[2])?;
+    call.ok()
+}
+
+/// A name that a client gives to its connection.
+pub(crate) fn client_name(name: &[u8]) -> Result<String, Error> {
+    plain_text(name, "Client names")
+}
+
+pub(super) fn set_info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    if is(args[2], "LIB-NAME") {
+        call.session.library.name = plain_text(args[3], "LIB-NAME")?;
+    } else if is(args[2], "LIB-VER") {
+        call.session.library.version = plain_text(args[3], "LIB-VER")?;
+    } else {
+        let option = String::from_utf8_lossy(args[2]);
+        return Err(Error::invalid(format!("Unrecognized option '{option}'")).into());
+    }
+    call.ok()
+}
+
+/// The most bytes of a name.
+const NAME_BYTES_MAX: usize = 1_024;
+
+/// `CLIENT INFO` shows names between spaces.
+fn plain_text(text: &[u8], what: &str) -> Result<String, Error> {
+    if text.len() > NAME_BYTES_MAX || !text.iter().all(u8::is_ascii_graphic) {
+        return Err(Error::invalid(format!("{what} cannot contain spaces, newlines or special characters.")));
+    }
+    Ok(String::from_utf8_lossy(text).into_owned())
+}
+
+pub(super) fn info(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+    let Session { id, peer, began, name, library, database, watched, version, .. } = &*call.session;
+    let age_s = began.elapsed().as_secs();
+    let resp = match version {
+        resp::reply::Version::Resp2 => 2,
+        resp::reply::Version::Resp3 => 3,
+    };
+    let line = format!(
+        "id={id} addr={peer} name={name} age={age_s} idle=0 flags=N db={} sub=0 psub=0 multi=-1 watch={} cmd=client|info \
+         user=default lib-name={} lib-ver={} resp={resp}\n",
+        database_number(*database),
+        watched.len(),
+        library.name,
+        library.version
+    );
+    call.reply().verbatim(&line);
+    Ok(())
+}

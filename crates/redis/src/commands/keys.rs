@@ -1,0 +1,126 @@
+//! Commands on keys, whatever their values are.
+
+use state::{
+    ids::Keyspace,
+    kv::{Key, PageStart},
+};
+
+use super::{Args, Call, database, is};
+use crate::{errors::Error, integer, transaction::Entry, views::Stop};
+
+/// How far `RANDOMKEY` goes into the keys: the way costs as much as reading them.
+const RANDOM_OFFSET_MAX: u64 = 10_000;
+/// The most keys that it reads at a time while it finds only expired ones.
+const RANDOM_PAGE_KEYS_MAX: u32 = 1_024;
+
+/// `TYPE`: there are only strings.
+pub(super) fn kind(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    let exists = call.transaction.get(&call.key(args[1])?)?.is_some();
+    call.reply().simple(if exists { "string" } else { "none" });
+    Ok(())
+}
+
+/// `DBSIZE`
+pub(super) fn count(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+    let count = call.transaction.count()?;
+    call.integer(count)
+}
+
+pub(super) fn rename(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    let (from, to) = (call.key(args[1])?, call.key(args[2])?);
+    let entry = call.transaction.get(&from)?.ok_or(Error::NO_SUCH_KEY)?;
+    if from != to {
+        move_entry(call, &from, to, &entry)?;
+    }
+    call.ok()
+}
+
+pub(super) fn rename_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    let (from, to) = (call.key(args[1])?, call.key(args[2])?);
+    let entry = call.transaction.get(&from)?.ok_or(Error::NO_SUCH_KEY)?;
+    if call.transaction.get(&to)?.is_some() {
+        return call.integer(0);
+    }
+    move_entry(call, &from, to, &entry)?;
+    call.integer(1)
+}
+
+fn move_entry(call: &mut Call<'_>, from: &Key, to: Key, entry: &Entry) -> Result<(), Stop> {
+    let value = call.value(entry.value())?;
+    call.transaction.put(to, value, entry.expires_at_ms)?;
+    call.transaction.delete(from)?;
+    Ok(())
+}
+
+pub(super) fn copy(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    let (from, to) = (call.key(args[1])?, call.key(args[2])?);
+    let home = call.transaction.database;
+    let (target, replaces) = copy_options(&args[3..], home)?;
+    if from == to && target == home {
+        return Err(Error::invalid("source and destination objects are the same".to_owned()).into());
+    }
+    let Some(entry) = call.transaction.get(&from)? else { return call.integer(0) };
+    let value = call.value(entry.value())?;
+    call.transaction.database = target;
+    let is_free = replaces || call.transaction.get(&to)?.is_none();
+    if is_free {
+        call.transaction.put(to, value, entry.expires_at_ms)?;
+    }
+    call.transaction.database = home;
+    call.integer(i64::from(is_free))
+}
+
+/// The database to copy to, and whether to replace what is there.
+fn copy_options(options: Args<'_>, home: Keyspace) -> Result<(Keyspace, bool), Error> {
+    let (mut target, mut replaces) = (home, false);
+    let mut options = options.iter();
+    while let Some(option) = options.next() {
+        if is(option, "REPLACE") {
+            replaces = true;
+        } else if is(option, "DB") {
+            target = database(options.next().ok_or(Error::SYNTAX)?)?;
+        } else {
+            return Err(Error::SYNTAX);
+        }
+    }
+    Ok((target, replaces))
+}
+
+pub(super) fn random(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+    let count = call.transaction.count()?.min(RANDOM_OFFSET_MAX);
+    let offset = call.redis.service.env.random_u64() % count.max(1);
+    let mut key = first_live_key(call, offset)?;
+    if key.is_none() && offset > 0 {
+        key = first_live_key(call, 0)?;
+    }
+    call.bytes_or_null(key.as_deref())
+}
+
+/// The first key that has not expired, after `offset` keys of any kind.
+fn first_live_key(call: &mut Call<'_>, offset: u64) -> Result<Option<Vec<u8>>, Stop> {
+    let (mut start, mut page_keys) = (Some(PageStart::Offset(offset)), 1);
+    while let Some(from) = start {
+        let (keys, last) = call.transaction.keys(b"", from, page_keys)?;
+        if let Some(key) = keys.into_iter().next() {
+            return Ok(Some(key));
+        }
+        (start, page_keys) = (last.map(PageStart::After), RANDOM_PAGE_KEYS_MAX.min(2 * page_keys));
+    }
+    Ok(None)
+}
+
+/// `MEMORY USAGE`: the bytes that count against the quota.
+pub(super) fn memory_usage(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    match &args[3..] {
+        [] => {}
+        [samples, count] if is(samples, "SAMPLES") => {
+            integer::argument(count)?;
+        }
+        _ => return Err(Error::SYNTAX.into()),
+    }
+    let key = call.key(args[2])?;
+    match call.transaction.get(&key)? {
+        Some(entry) => call.integer(key.as_bytes().len() + entry.value().len()),
+        None => call.bytes_or_null(None),
+    }
+}

@@ -1,0 +1,104 @@
+//! Finds the command of a request.
+
+use std::{collections::HashMap, sync::LazyLock};
+
+use super::{Args, Command, Handler, Special, table, transactions};
+use crate::errors::Error;
+
+impl Command {
+    /// The command that a request names.
+    ///
+    /// # Errors
+    /// When there is none, or the number of arguments is wrong.
+    pub(crate) fn find(args: Args<'_>) -> Result<&'static Self, Error> {
+        let unknown = || unknown(args);
+        let mut command = lookup(args[0]).ok_or_else(unknown)?;
+        if let Some(subcommand) = args.get(1)
+            && command.has_subcommands()
+        {
+            let name = [args[0], b"|", subcommand].concat();
+            command = lookup(&name).ok_or_else(|| {
+                let (subcommand, name) = (String::from_utf8_lossy(subcommand), command.name.to_uppercase());
+                Error::invalid(format!("unknown subcommand '{subcommand}'. Try {name} HELP."))
+            })?;
+        }
+        let (count, arity) = (args.len(), usize::from(command.arity.unsigned_abs()));
+        let fits = if command.arity < 0 { count >= arity } else { count == arity };
+        if fits {
+            Ok(command)
+        } else if matches!(command.handler, Handler::Connection(Special::Exec)) {
+            // The client learns that the transaction is over.
+            Err(transactions::wrong_exec())
+        } else {
+            Err(Error::arity(command.name))
+        }
+    }
+
+    /// The command that a script names.
+    ///
+    /// # Errors
+    /// Also when scripts may not use it.
+    pub(crate) fn find_for_script(args: Args<'_>) -> Result<&'static Self, Error> {
+        let refused = |text: &str| Error::invalid(text.to_owned());
+        let name =
+            args.first().ok_or_else(|| refused("Please specify at least one argument for this redis lib call"))?;
+        lookup(name).ok_or_else(|| refused("Unknown Redis command called from script"))?;
+        let is_refused = |command: &Self| command.flags.split(' ').any(|flag| flag == "noscript");
+        let command =
+            Self::find(args).map_err(|_| refused("Wrong number of args calling Redis command from script"))?;
+        if is_refused(command) { Err(refused("This Redis command is not allowed from script")) } else { Ok(command) }
+    }
+
+    fn has_subcommands(&self) -> bool {
+        table::WITH_SUBCOMMANDS.contains(&self.name)
+    }
+}
+
+/// The command or subcommand of this name, in any case.
+pub(super) fn lookup(name: &[u8]) -> Option<&'static Command> {
+    static BY_NAME: LazyLock<HashMap<&[u8], &Command>> =
+        LazyLock::new(|| table::COMMANDS.iter().map(|command| (command.name.as_bytes(), command)).collect());
+    if name.len() > NAME_BYTES_MAX {
+        return None;
+    }
+    let mut lower = [0; NAME_BYTES_MAX];
+    let lower = &mut lower[..name.len()];
+    lower.copy_from_slice(name);
+    lower.make_ascii_lowercase();
+    BY_NAME.get(&*lower).copied()
+}
+
+/// No command's name is longer.
+const NAME_BYTES_MAX: usize = 32;
+
+/// How much of an unknown command is repeated in its error.
+const REPEATED_BYTES_MAX: usize = 128;
+
+/// The words by which clients notice that a command is not offered.
+fn unknown(args: Args<'_>) -> Error {
+    let cut =
+        |bytes: &[u8], bytes_max: usize| String::from_utf8_lossy(&bytes[..bytes.len().min(bytes_max)]).into_owned();
+    let mut repeated = String::new();
+    for arg in &args[1..] {
+        if repeated.len() >= REPEATED_BYTES_MAX {
+            break;
+        }
+        repeated += &format!("'{}' ", cut(arg, REPEATED_BYTES_MAX - repeated.len()));
+    }
+    let name = cut(args[0], REPEATED_BYTES_MAX);
+    Error::invalid(format!("unknown command '{name}', with args beginning with: {repeated}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_is_found_by_its_name() {
+        for command in table::COMMANDS {
+            assert!(command.name.len() <= NAME_BYTES_MAX);
+            assert_eq!(command.name, command.name.to_lowercase());
+            assert_eq!(lookup(command.name.to_uppercase().as_bytes()).map(|found| found.name), Some(command.name));
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! `MULTI` and `EXEC`, and the keys that must not change in between.
+
+use service::admission::in_flight::Reservation;
+use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
+
+use super::{Args, Call, Handler};
+use crate::{
+    errors::Error,
+    session::{Queue, Queued, Session, Size, Watched},
+    views::Stop,
+};
+
+/// Commands other than deletes that may wait for one `EXEC`, and keys that may be watched.
+const QUEUED_MAX: usize = 10_000;
+/// The memory of a queued key beside its name, in bytes, rounded up for a command of its own.
+const QUEUED_KEY_OVERHEAD_BYTES: usize = 128;
+/// Queued deletes up to this size, in bytes, count as part of their connection's own cost.
+const SMALL_DELETES_BYTES: usize = 64 * 1024;
+
+/// What a wrong number of arguments of `EXEC` is answered with.
+pub(super) fn wrong_exec() -> Error {
+    let text = "Transaction discarded because of: wrong number of arguments for 'exec' command";
+    Error::Invalid("EXECABORT", text.into())
+}
+
+pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    if call.session.watched.len() + args.len() > QUEUED_MAX {
+        return Err(Error::invalid(format!("too many keys: a connection watches fewer than {QUEUED_MAX}")).into());
+    }
+    let database = call.transaction.database;
+    let mut watched = Vec::with_capacity(args.len() - 1);
+    for key in &args[1..] {
+        let key = call.key(key)?;
+        let seen = call.transaction.see(&key)?;
+        // A key that is watched already must be as it was at first.
+        if !call.session.watched.iter().any(|before| before.database == database && before.key == key) {
+            watched.push(Watched { database, key, seen });
+        }
+    }
+    call.session.watched.append(&mut watched);
+    call.ok()
+}
+
+/// In a transaction it comes too late, and does nothing.
+pub(super) fn unwatch(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+    call.session.watched.clear();
+    call.ok()
+}
+
+/// Keeps a command for `EXEC`. `reserve` opens the account for the memory of many deletes.
+pub(crate) fn enqueue(
+    queue: &mut Queue,
+    command: &'static super::Command,
+    args: Args<'_>,
+    bytes_max: usize,
+    reserve: impl FnOnce() -> Reservation,
+) -> Result<(), Error> {
+    if command.is_never_queued() {
+        let text = if command.name == "watch" {
+            "WATCH inside MULTI is not allowed"
+        } else {
+            "Command not allowed inside a transaction"
+        };
+        return Err(Error::invalid(text.to_owned()));
+    }
+    let counted = match command.handler {
+        Handler::Delete(_) => count_delete(queue, &args[1..], reserve),
+        _ => count_other(&mut queue.others, args, bytes_max),
+    };
+    counted.inspect_err(|_| queue.is_spoilt = true)?;
+    queue.commands.push(Queued { command, args: args.iter().map(|arg| arg.to_vec()).collect() });
+    Ok(())
+}
+
+fn count_other(size: &mut Size, args: Args<'_>, bytes_max: usize) -> Result<(), Error> {
+    size.count += 1;
+    size.bytes += args.iter().map(|arg| arg.len()).sum::<usize>();
+    if size.count > QUEUED_MAX || size.bytes > bytes_max { Err(Error::TOO_MUCH_AT_ONCE) } else { Ok(()) }
+}
+
+fn count_delete(queue: &mut Queue, keys: Args<'_>, reserve: impl FnOnce() -> Reservation) -> Result<(), Error> {
+    let (size, bytes) = (&mut queue.deletes, keys.iter().map(|key| key.len()).sum::<usize>());
+    size.count += keys.len();
+    size.bytes += bytes;
+    if size.count > DELETE_KEYS_MAX || size.bytes > DELETE_KEY_BYTES_MAX {
+        return Err(Error::TOO_MANY_DELETES);
+    }
+    if size.bytes + size.count * QUEUED_KEY_OVERHEAD_BYTES > SMALL_DELETES_BYTES {
+        queue.reserved.get_or_insert_with(reserve).add(bytes + keys.len() * QUEUED_KEY_OVERHEAD_BYTES)?;
+    }
+    Ok(())
+}
+
+/// Does all commands that have waited, if the watched keys are as they were.
+pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watched]) -> Result<(), Stop> {
+    let home = call.transaction.database;
+    for Watched { database, key, seen } in watched {
+        call.transaction.database = *database;
+        if !call.transaction.is_unchanged(key, *seen)? {
+            call.reply().null_array();
+            return Ok(());
+        }
+    }
+    call.transaction.database = home;
+    let start = call.out.len();
+    call.reply().array(commands.len());
+    for Queued { command, args } in commands {
+        let args: Vec<&[u8]> = args.iter().map(|arg| &arg[..]).collect();
+        run(call, command, &args)?;
+        call.check_reply_bytes(start)?;
+    }
+    Ok(())
+}
+
+/// One of several commands. Its error is its reply, and the others go on.
+fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<(), Stop> {
+    let start = call.out.len();
+    match command.run_with_others(call, args) {
+        Err(Stop::Error(error @ Error::Invalid(..))) => {
+            call.out.truncate(start);
+            error.write(&mut call.reply());
+            Ok(())
+        }
+        done => done,
+    }
+}
+
+/// What `EXEC` has to do, and an end to the transaction.
+pub(crate) fn take(session: &mut Session) -> Result<(Queue, Vec<Watched>), Error> {
+    let queue = session.queue.take().ok_or_else(|| Error::invalid("EXEC without MULTI".to_owned()))?;
+    let watched = std::mem::take(&mut session.watched);
+    if queue.is_spoilt {
+        let text = "Transaction discarded because of previous errors.";
+        return Err(Error::Invalid("EXECABORT", text.into()));
+    }
+    Ok((queue, watched))
+}

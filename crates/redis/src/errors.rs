@@ -1,0 +1,233 @@
+//! Errors in the words by which Redis clients tell them apart.
+//!
+//! Many clients repeat a command by themselves when its error begins with `MASTERDOWN`. So only what was surely not done
+//! is answered with it.
+
+use std::borrow::Cow;
+
+use resp::reply::Writer;
+use state::{kv, outcome::Rejection};
+
+/// Why a command was not carried out.
+#[derive(Debug)]
+pub(super) enum Error {
+    /// The command cannot be done as it was sent: the code and the text.
+    Invalid(&'static str, Cow<'static, str>),
+    /// A script or command was stopped, so that nothing of it, nor of the transaction around it, was done.
+    Stopped(&'static str),
+    /// The client has not authenticated, or its API key is not valid any more.
+    NoAuth,
+    /// The API key is none.
+    WrongPass,
+    /// The scope's rate limit.
+    RateLimited,
+    /// Nothing was done: somebody else changed the same keys again and again.
+    Contended,
+    /// Nothing was done: an earlier command of the pipeline has failed, and the client may send both again.
+    Skipped,
+    /// Nothing was done, for this reason, and `EXEC` has ended the watch. Sent again, the transaction would have no guard.
+    WatchEnded(Box<Self>),
+    /// `DEL` or `FLUSHDB` has failed for this reason, and may have deleted some or all of its keys.
+    DeleteUnfinished(Box<Self>),
+    /// The product's own answer.
+    Service(service::Error),
+}
+
+impl Error {
+    pub(super) const SYNTAX: Self = Self::text("syntax error");
+    pub(super) const NOT_AN_INTEGER: Self = Self::text("value is not an integer or out of range");
+    pub(super) const NOT_A_FLOAT: Self = Self::text("value is not a valid float");
+    pub(super) const OVERFLOW: Self = Self::text("increment or decrement would overflow");
+    pub(super) const NO_SUCH_KEY: Self = Self::text("no such key");
+    pub(super) const REPLY_TOO_LARGE: Self = Self::text("the reply would be over 16 MiB: ask for less at a time");
+    pub(super) const TOO_MUCH_AT_ONCE: Self =
+        Self::text("too many keys or bytes for one command or transaction: send several");
+    pub(super) const TOO_MANY_DELETES: Self = Self::Stopped(
+        "too many keys: a transaction or script deletes at most 100000, with 16 MiB of names; nothing was done. \
+         DEL and FLUSHDB on their own delete more",
+    );
+    pub(super) const TWO_DATABASES: Self =
+        Self::text("a transaction writes to one database, and watches keys of that one only");
+
+    pub(super) const NO_SCRIPT: Self = Self::Invalid("NOSCRIPT", Cow::Borrowed("No matching script. Please use EVAL."));
+    pub(super) const READONLY_SCRIPT: Self = Self::text("Write commands are not allowed from read-only scripts.");
+    pub(super) const NOT_PERMITTED: Self = Self::Invalid(NOPERM.0, Cow::Borrowed(NOPERM.1));
+    pub(super) const SCRIPT_TOO_LONG: Self =
+        Self::Stopped("the script took too long and was stopped; nothing was done");
+    pub(super) const SCRIPT_TOO_LARGE: Self =
+        Self::Stopped("the script took too much memory and was stopped; nothing was done");
+    pub(super) const TRANSACTION_TOO_LARGE: Self =
+        Self::Stopped("too many keys or bytes for one command or transaction: send several");
+    pub(super) const SCRIPT_REPLY_TOO_LARGE: Self =
+        Self::Stopped("the script's reply would be over 16 MiB; nothing was done");
+
+    const fn text(text: &'static str) -> Self {
+        Self::Invalid("ERR", Cow::Borrowed(text))
+    }
+
+    /// `-ERR` with this text.
+    pub(super) fn invalid(text: String) -> Self {
+        Self::Invalid("ERR", text.into())
+    }
+
+    /// The wrong number of arguments, of a command by its full name.
+    pub(super) fn arity(name: &str) -> Self {
+        Self::invalid(format!("wrong number of arguments for '{name}' command"))
+    }
+
+    /// A command that is larger than `bytes_max`.
+    pub(super) fn too_large(bytes_max: usize, value_bytes_max: usize) -> Self {
+        Self::invalid(format!(
+            "the command is over {bytes_max} bytes: a value may have {value_bytes_max} bytes (max_value_size), \
+             and a long list of keys must be split"
+        ))
+    }
+
+    /// A time that is none, of a command by its name.
+    pub(super) fn expire_time(name: &str) -> Self {
+        Self::invalid(format!("invalid expire time in '{name}' command"))
+    }
+
+    /// Whether clients may send the command again with all that followed it, so that the rest of the pipeline must be skipped.
+    pub(super) fn ends_pipeline(&self) -> bool {
+        self.is_outcome_unknown() || self.cause().describe().0 == MASTERDOWN
+    }
+
+    /// Whether the command may have been done.
+    pub(super) fn is_outcome_unknown(&self) -> bool {
+        matches!(self, Self::Service(service::Error::OutcomeUnknown) | Self::DeleteUnfinished(_))
+    }
+
+    /// The error itself, or the one that it wraps.
+    pub(super) fn cause(&self) -> &Self {
+        if let Self::WatchEnded(cause) | Self::DeleteUnfinished(cause) = self { cause } else { self }
+    }
+
+    /// The answer to an `EXEC` that had watched keys. It never invites the client to send the same transaction again.
+    pub(super) fn after_watch(self) -> Self {
+        let invites_retry = self.may_pass()
+            || matches!(
+                self,
+                Self::Skipped
+                    | Self::RateLimited
+                    | Self::Contended
+                    | Self::Service(service::Error::Redirect(_) | service::Error::UpgradeUnfinished(_))
+            );
+        if invites_retry { Self::WatchEnded(Box::new(self)) } else { self }
+    }
+
+    /// Writes the reply.
+    pub(super) fn write(&self, reply: &mut Writer<'_>) {
+        if let Self::Service(service::Error::Internal(reason)) = self.cause() {
+            tracing::error!(reason, "a Redis command failed");
+        }
+        let (code, text) = self.describe();
+        reply.error(code, text);
+    }
+
+    /// The reply's text, as scripts see it.
+    pub(super) fn to_text(&self) -> String {
+        let (code, text) = self.describe();
+        format!("{code} {text}")
+    }
+
+    /// The reply's text without its advice, which does not hold for an error that wraps this one.
+    fn reason(&self) -> String {
+        self.to_text().split(';').next().unwrap_or_default().to_owned()
+    }
+
+    fn describe(&self) -> (&'static str, Cow<'static, str>) {
+        match self {
+            Self::Invalid(code, text) => (code, text.clone()),
+            Self::Stopped(text) => ("ERR", (*text).into()),
+            Self::NoAuth => ("NOAUTH", "Authentication required.".into()),
+            Self::WrongPass => ("WRONGPASS", "invalid username-password pair or user is disabled.".into()),
+            Self::RateLimited => ("ERR", "rate limit exceeded".into()),
+            Self::Contended => ("ERR", "others change the same keys all the time; nothing was done, try again".into()),
+            Self::Skipped => {
+                (MASTERDOWN, "an earlier command of this pipeline failed; nothing was done, try again shortly".into())
+            }
+            Self::WatchEnded(cause) => {
+                let advice = "nothing was done, start again with WATCH";
+                ("EXECABORT", format!("Transaction discarded because of: {}; {advice}", cause.reason()).into())
+            }
+            Self::DeleteUnfinished(cause) => {
+                let reason =
+                    if cause.is_outcome_unknown() { "no answer from the leader".into() } else { cause.reason() };
+                (
+                    "ERR",
+                    format!("outcome unknown: keys may have been deleted ({reason}); send the command again").into(),
+                )
+            }
+            Self::Service(error) => describe_service(error),
+        }
+    }
+}
+
+const MASTERDOWN: &str = "MASTERDOWN";
+const NOPERM: (&str, &str) = ("NOPERM", "the rights of this API key do not cover that key or pattern");
+
+fn describe_service(error: &service::Error) -> (&'static str, Cow<'static, str>) {
+    let (code, text) = match error {
+        service::Error::NoLeader | service::Error::Redirect(_) => {
+            (MASTERDOWN, "no leader is known; nothing was done, try again shortly")
+        }
+        service::Error::NoQuorum => (MASTERDOWN, "the leader cannot reach a majority; nothing was done"),
+        service::Error::OutcomeUnknown => ("ERR", "outcome unknown: the write may have been done"),
+        service::Error::MemoryFull => ("OOM", "the node's cache memory is full; nothing was done"),
+        service::Error::DiskFull => ("MISCONF", "the disk of the node is full; nothing was done, and reads go on"),
+        service::Error::AddressForbidden | service::Error::AddressUnnamed => {
+            ("ERR", "This address may not use this node (see permitted_ips)")
+        }
+        service::Error::RateLimited(_) | service::Error::AddressRateLimited(_) => return Error::RateLimited.describe(),
+        service::Error::Unauthorized | service::Error::ApiKeyGone => ("NOAUTH", "Authentication required."),
+        service::Error::Overloaded | service::Error::Fenced => {
+            ("ERR", "the node has too much in hand; nothing was done, try again shortly")
+        }
+        service::Error::UpgradeUnfinished(laggard) => {
+            return ("ERR", format!("{laggard}; nothing was done, try again when every node runs this release").into());
+        }
+        service::Error::Refused { rejection, .. } => return describe_rejection(rejection),
+        service::Error::NotPermitted => NOPERM,
+        service::Error::KeyNotFound => ("ERR", "no such key"),
+        service::Error::NotAnInteger => ("ERR", "value is not an integer or out of range"),
+        service::Error::ApiKeyNotFound | service::Error::ClusterChangeRefused(_) | service::Error::Internal(_) => {
+            ("ERR", "internal error: the node's log has the reason")
+        }
+    };
+    (code, text.into())
+}
+
+fn describe_rejection(rejection: &Rejection) -> (&'static str, Cow<'static, str>) {
+    match rejection {
+        Rejection::QuotaExceeded { used_bytes, quota_bytes } => {
+            let text = format!("quota exceeded: {used_bytes} of {quota_bytes} bytes are used; nothing was done");
+            ("OOM", text.into())
+        }
+        Rejection::NotAnInteger => ("ERR", "value is not an integer or out of range".into()),
+        Rejection::SumOutOfRange => ("ERR", "increment or decrement would overflow".into()),
+        rejection => ("ERR", format!("{rejection}; nothing was done").into()),
+    }
+}
+
+impl From<service::Error> for Error {
+    fn from(error: service::Error) -> Self {
+        match error {
+            service::Error::Unauthorized => Self::NoAuth,
+            service::Error::RateLimited(_) | service::Error::AddressRateLimited(_) => Self::RateLimited,
+            error => Self::Service(error),
+        }
+    }
+}
+
+impl From<kv::Invalid> for Error {
+    fn from(error: kv::Invalid) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
+
+impl From<state::Fault> for Error {
+    fn from(fault: state::Fault) -> Self {
+        Self::Service(fault.into())
+    }
+}

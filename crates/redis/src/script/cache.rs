@@ -1,0 +1,74 @@
+//! The scripts that a node remembers, so that clients need to send only their hashes.
+
+use std::sync::Arc;
+
+use lua::Digest;
+use quick_cache::{
+    DefaultHashBuilder, OptionsBuilder, Weighter,
+    sync::{Cache, DefaultLifecycle},
+};
+use state::ids::ScopeId;
+
+/// What all remembered scripts may take, in bytes. The ones that nobody used for long are forgotten first.
+const BYTES_MAX: u64 = 32 << 20;
+/// Parts with a lock of their own. Each has room for many scripts of the greatest length.
+const SHARDS: usize = 4;
+/// What a script takes beside its text, in bytes.
+const OVERHEAD_BYTES: usize = 128;
+
+/// Each tenant's scripts. A tenant finds only its own.
+pub(super) struct Scripts(Cache<(ScopeId, Digest), Arc<[u8]>, ByBytes>);
+
+impl Default for Scripts {
+    fn default() -> Self {
+        let options = OptionsBuilder::new()
+            .shards(SHARDS)
+            .weight_capacity(BYTES_MAX)
+            .estimated_items_capacity(8_192)
+            .build()
+            .expect("all that it needs is set");
+        let hashes = DefaultHashBuilder::default();
+        Self(Cache::with_options(options, ByBytes, hashes, DefaultLifecycle::default()))
+    }
+}
+
+impl Scripts {
+    pub(super) fn get(&self, scope: ScopeId, digest: Digest) -> Option<Arc<[u8]>> {
+        self.0.get(&(scope, digest))
+    }
+
+    pub(super) fn remember(&self, scope: ScopeId, digest: Digest, text: &[u8]) {
+        if self.0.get(&(scope, digest)).is_none() {
+            self.0.insert((scope, digest), text.into());
+        }
+    }
+
+    /// Forgets the scripts of one tenant.
+    pub(super) fn forget(&self, scope: ScopeId) {
+        self.0.retain(|(owner, _), _| *owner != scope);
+    }
+}
+
+#[derive(Clone)]
+struct ByBytes;
+
+impl Weighter<(ScopeId, Digest), Arc<[u8]>> for ByBytes {
+    fn weight(&self, _: &(ScopeId, Digest), text: &Arc<[u8]>) -> u64 {
+        (text.len() + OVERHEAD_BYTES) as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_is_bounded_in_bytes() {
+        let (scripts, text) = (Scripts::default(), vec![0; super::super::SCRIPT_BYTES_MAX]);
+        let digests: Vec<_> = (0..400_u32).map(|n| Digest::of(&n.to_le_bytes())).collect();
+        digests.iter().for_each(|digest| scripts.remember(ScopeId::ROOT, *digest, &text));
+        let kept: usize =
+            digests.iter().filter_map(|digest| scripts.get(ScopeId::ROOT, *digest)).map(|text| text.len()).sum();
+        assert!((BYTES_MAX / 2..=BYTES_MAX).contains(&(kept as u64)), "{kept}");
+    }
+}

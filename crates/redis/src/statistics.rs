@@ -1,0 +1,179 @@
+//! The figures that `INFO` reports, for each scope on its own.
+//!
+//! A connection counts in its [`Meter`] without a lock, and adds that to its scope's totals whenever it has sent replies.
+
+use std::{
+    collections::HashMap,
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use service::AnyReader;
+use state::ids::{Keyspace, ScopeId};
+use tokio::{task::block_in_place, time::Instant};
+
+use super::{errors::Error, session::database_number};
+
+/// Above this number of scopes, those without a connection are forgotten.
+const SCOPES_KEPT: usize = 16_384;
+/// A database with at most so many keys has its expiring keys counted at every request.
+const SMALL_KEYS_MAX: u64 = 1_000;
+/// How long one count of expiring keys takes at most.
+const COUNT_TIME_MAX: Duration = Duration::from_millis(250);
+/// A count is reused for so many times its own duration, because `INFO` takes no token of the rate limit.
+const COUNT_REUSE_FACTOR: u32 = 20;
+/// Deadlines that are counted between two looks at the clock.
+const DEADLINES_PER_CHECK: u64 = 1_024;
+
+/// Counters of Redis traffic.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Traffic {
+    pub(super) commands: u64,
+    pub(super) errors: u64,
+    /// Keys that read-only commands have found.
+    pub(super) hits: u64,
+    /// Keys that they have not found.
+    pub(super) misses: u64,
+    pub(super) input_bytes: u64,
+    pub(super) output_bytes: u64,
+}
+
+impl Traffic {
+    fn add(&mut self, other: Self) {
+        let Self { commands, errors, hits, misses, input_bytes, output_bytes } = other;
+        self.commands += commands;
+        self.errors += errors;
+        self.hits += hits;
+        self.misses += misses;
+        self.input_bytes += input_bytes;
+        self.output_bytes += output_bytes;
+    }
+}
+
+/// The keys of a database that have an expiry.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Expiring {
+    pub(super) keys: u64,
+    /// The mean of their deadlines, in milliseconds of the store's time.
+    pub(super) mean_at_ms: u64,
+}
+
+/// What the clients of one scope have done on this node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Totals {
+    pub(super) connected: u64,
+    /// Connections that have authenticated, the closed ones included.
+    pub(super) connections: u64,
+    pub(super) traffic: Traffic,
+    /// By database: the last count, and until when it is reused.
+    expiring: [(Expiring, Option<Instant>); 2],
+}
+
+/// The totals of all scopes.
+#[derive(Default)]
+pub(super) struct Statistics(Mutex<HashMap<ScopeId, Arc<Mutex<Totals>>>>);
+
+impl Statistics {
+    fn of(&self, scope: ScopeId) -> Arc<Mutex<Totals>> {
+        let mut scopes = lock(&self.0);
+        // Only when the map would have to grow, so that the cost is amortized.
+        if scopes.len() >= scopes.capacity().max(SCOPES_KEPT) {
+            scopes.retain(|_, totals| Arc::strong_count(totals) > 1);
+        }
+        scopes.entry(scope).or_default().clone()
+    }
+
+    /// Counts the expiring keys of a database that has `keys` keys. No state holds that number, so this walks the index of
+    /// deadlines.
+    pub(super) fn expiring(
+        &self,
+        reader: &AnyReader,
+        (keyspace, scope): (Keyspace, ScopeId),
+        keys: u64,
+    ) -> Result<Expiring, Error> {
+        if keys <= SMALL_KEYS_MAX {
+            return count_expiring(reader, scope, None);
+        }
+        let (totals, database, began) = (self.of(scope), usize::from(database_number(keyspace)), Instant::now());
+        {
+            let (last, reuse_until) = &mut lock(&totals).expiring[database];
+            if reuse_until.is_some_and(|until| began < until) {
+                return Ok(Expiring { keys: last.keys.min(keys), ..*last });
+            }
+            // Other connections reuse the last count while this one is under way.
+            *reuse_until = Some(began + COUNT_TIME_MAX);
+        }
+        let counted = block_in_place(|| count_expiring(reader, scope, Some(began + COUNT_TIME_MAX)))?;
+        lock(&totals).expiring[database] = (counted, Some(began + began.elapsed() * COUNT_REUSE_FACTOR));
+        Ok(counted)
+    }
+}
+
+fn count_expiring(reader: &AnyReader, scope: ScopeId, until: Option<Instant>) -> Result<Expiring, Error> {
+    let deadlines: Box<dyn Iterator<Item = _>> = match reader {
+        AnyReader::Values(reader) => Box::new(reader.deadlines(scope)?),
+        AnyReader::Cache(reader) => Box::new(reader.deadlines(scope)?),
+    };
+    let (mut keys, mut sum_ms) = (0_u64, 0_u128);
+    for at_ms in deadlines {
+        (keys, sum_ms) = (keys + 1, sum_ms + u128::from(at_ms?));
+        if keys % DEADLINES_PER_CHECK == 0 && until.is_some_and(|until| Instant::now() >= until) {
+            break;
+        }
+    }
+    Ok(Expiring { keys, mean_at_ms: u64::try_from(sum_ms / u128::from(keys.max(1))).unwrap_or(u64::MAX) })
+}
+
+/// Counts the traffic of one connection.
+#[derive(Default)]
+pub(super) struct Meter {
+    /// Traffic that is not in the scope's totals yet.
+    pub(super) pending: Traffic,
+    /// None until the client has authenticated.
+    totals: Option<Arc<Mutex<Totals>>>,
+}
+
+impl Meter {
+    /// Counts the connection for this scope from now on.
+    pub(super) fn attach(&mut self, statistics: &Statistics, scope: ScopeId) {
+        let totals = statistics.of(scope);
+        if self.totals.as_ref().is_some_and(|before| Arc::ptr_eq(before, &totals)) {
+            return;
+        }
+        self.detach();
+        let mut counts = lock(self.totals.insert(totals));
+        counts.connected += 1;
+        counts.connections += 1;
+    }
+
+    fn detach(&mut self) {
+        self.publish();
+        if let Some(totals) = self.totals.take() {
+            lock(&totals).connected -= 1;
+        }
+    }
+
+    /// Adds the pending traffic to the scope's totals.
+    pub(super) fn publish(&mut self) {
+        if let Some(totals) = &self.totals {
+            lock(totals).traffic.add(mem::take(&mut self.pending));
+        }
+    }
+
+    /// The totals of the connection's scope.
+    pub(super) fn totals(&mut self) -> Totals {
+        self.publish();
+        self.totals.as_deref().map_or_else(Totals::default, |totals| *lock(totals))
+    }
+}
+
+impl Drop for Meter {
+    fn drop(&mut self) {
+        self.detach();
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,244 @@
+//! One consistent view of each store, which the commands that follow each other read.
+//!
+//! The two views are taken at different moments, and a later read must not show an older state than an earlier one:
+//!
+//! 1. Only the newer view outlasts a command.
+//! 2. A transaction may read the older view and then the newer one.
+//! 3. A transaction that then returns to the older view runs again on [aligned](Views::align) views, which show one moment.
+
+use service::{AnyReader, Consistency, Service};
+use state::{
+    Fault,
+    ids::{Keyspace, ScopeId, Slot},
+    kv::{Invalid, Key, Page},
+    listing::{Budget, Listed, Listing},
+    query::Stored,
+};
+use tokio::time::Instant;
+
+use super::{errors::Error, store::Seen};
+
+/// A page of keys ends early when it has read this many bytes. A key's expiry is stored with its value, so the value is read too.
+const PAGE_BYTES_MAX: usize = 4 << 20;
+
+/// Why a command's function cannot go on.
+#[derive(Debug)]
+pub(super) enum Stop {
+    /// The command is answered with this.
+    Error(Error),
+    /// It needs a view of this store first.
+    NeedsView(Keyspace),
+    /// It needs both views to show one moment. The next try relies on this store being unchanged for that moment.
+    NeedsAlignment(Keyspace),
+    /// It has come upon a key whose time has passed, and the log does not know yet how late it is.
+    HasExpired(Keyspace, Slot),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Error(error)
+    }
+}
+
+impl From<service::Error> for Stop {
+    fn from(error: service::Error) -> Self {
+        Self::Error(error.into())
+    }
+}
+
+impl From<Fault> for Stop {
+    fn from(fault: Fault) -> Self {
+        Self::Error(fault.into())
+    }
+}
+
+impl From<Invalid> for Stop {
+    fn from(error: Invalid) -> Self {
+        Self::Error(error.into())
+    }
+}
+
+/// A view of one store.
+struct View {
+    reader: AnyReader,
+    /// What time it is for its keys.
+    now_ms: u64,
+}
+
+/// Keys in order, and the one behind which the next page begins, unless this was the last.
+pub(super) type KeyPage = (Vec<Vec<u8>>, Option<Vec<u8>>);
+
+/// At most one view of each store.
+#[derive(Default)]
+pub(super) struct Views {
+    values: Option<View>,
+    cache: Option<View>,
+    /// Which view was taken first, while there are two.
+    older: Option<Keyspace>,
+    /// Of aligned views: the newer view's store, as it was before the older view was taken.
+    witness: Option<AnyReader>,
+}
+
+impl Views {
+    /// Takes a view that holds everything acknowledged before.
+    pub(super) async fn take(&mut self, service: &Service, keyspace: Keyspace, deadline: Instant) -> Result<(), Error> {
+        let reader = service.reader(keyspace, Consistency::Linearizable, deadline).await?;
+        let now_ms = service.now_ms(keyspace)?;
+        self.insert(keyspace, View { reader, now_ms });
+        Ok(())
+    }
+
+    /// Takes a view of the other store between two views of `keyspace`. A key that is the same in those two was also so in
+    /// between, so both stores can be read as of the moment of the middle view.
+    pub(super) async fn align(
+        &mut self,
+        service: &Service,
+        keyspace: Keyspace,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let witness = service.reader(keyspace, Consistency::Linearizable, deadline).await?;
+        self.take(service, other(keyspace), deadline).await?;
+        self.take(service, keyspace, deadline).await?;
+        self.witness = Some(witness);
+        Ok(())
+    }
+
+    /// Whether the views were taken by [`Views::align`].
+    pub(super) fn is_aligned(&self) -> bool {
+        self.witness.is_some()
+    }
+
+    /// Checks that a key, or without one the whole scope, did not change while the views were aligned.
+    pub(super) fn check_alignment(&self, keyspace: Keyspace, scope: ScopeId, key: Option<&Key>) -> Result<(), Stop> {
+        let Some(witness) = self.witness.as_ref().filter(|_| self.older != Some(keyspace)) else { return Ok(()) };
+        let reader = &self.view(keyspace)?.reader;
+        let is_unchanged = match key {
+            Some(key) => Seen::of(witness.get(scope, key)?.as_ref()) == Seen::of(reader.get(scope, key)?.as_ref()),
+            None => witness.usage(scope)? == reader.usage(scope)?,
+        };
+        // The other store may be the quieter one.
+        if is_unchanged { Ok(()) } else { Err(Stop::NeedsAlignment(other(keyspace))) }
+    }
+
+    /// Takes a new view after a key has expired.
+    ///
+    /// The time passes on the leader first. Another leader may be a little behind, and would show the key again. So the
+    /// log learns of the time before anybody is told that the key has expired.
+    pub(super) async fn pass_time(
+        &mut self,
+        service: &Service,
+        (keyspace, scope, slot): (Keyspace, ScopeId, Slot),
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        service.log_time(keyspace, scope, slot, deadline).await?;
+        let reader = service.reader(keyspace, Consistency::Linearizable, deadline).await?;
+        let now_ms = reader.time_ms()?;
+        self.insert(keyspace, View { reader, now_ms });
+        Ok(())
+    }
+
+    /// Forgets the views: what comes next must see more.
+    pub(super) fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// The store whose view was taken first, if there are two views.
+    pub(super) fn older(&self) -> Option<Keyspace> {
+        self.older
+    }
+
+    /// Forgets the older of two views.
+    pub(super) fn keep_newer(&mut self) {
+        if let Some(older) = self.older.take() {
+            *self.of(older) = None;
+            self.witness = None;
+        }
+    }
+
+    fn insert(&mut self, keyspace: Keyspace, view: View) {
+        *self.of(keyspace) = Some(view);
+        self.older = self.of(other(keyspace)).is_some().then_some(other(keyspace));
+        self.witness = None;
+    }
+
+    fn of(&mut self, keyspace: Keyspace) -> &mut Option<View> {
+        match keyspace {
+            Keyspace::Values => &mut self.values,
+            Keyspace::Cache => &mut self.cache,
+        }
+    }
+
+    fn view(&self, keyspace: Keyspace) -> Result<&View, Stop> {
+        let view = match keyspace {
+            Keyspace::Values => &self.values,
+            Keyspace::Cache => &self.cache,
+        };
+        view.as_ref().ok_or(Stop::NeedsView(keyspace))
+    }
+
+    /// What time it is in the store, in milliseconds.
+    pub(super) fn now_ms(&self, keyspace: Keyspace) -> Result<u64, Stop> {
+        Ok(self.view(keyspace)?.now_ms)
+    }
+
+    /// What is at the key, unless its time has passed.
+    pub(super) fn get(&self, keyspace: Keyspace, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Stop> {
+        let View { reader, now_ms } = self.view(keyspace)?;
+        let Some(stored) = reader.get(scope, key)? else { return Ok(None) };
+        match stored.slot() {
+            Some(slot) if stored.has_expired(*now_ms) => {
+                if stored.has_expired(reader.time_ms()?) {
+                    Ok(None)
+                } else {
+                    Err(Stop::HasExpired(keyspace, slot))
+                }
+            }
+            _ => Ok(Some(stored)),
+        }
+    }
+
+    /// How many keys the scope has. Some that have just expired may be among them, as in Redis.
+    pub(super) fn count(&self, keyspace: Keyspace, scope: ScopeId) -> Result<u64, Stop> {
+        Ok(self.view(keyspace)?.reader.usage(scope)?.keys)
+    }
+
+    /// What holds as long as the same keys would be listed.
+    pub(super) fn listing(
+        &self,
+        keyspace: Keyspace,
+        scope: ScopeId,
+        listed: Listed,
+        budget: Budget,
+    ) -> Result<Listing, Stop> {
+        let View { reader, now_ms } = self.view(keyspace)?;
+        Ok(match reader {
+            AnyReader::Values(reader) => reader.listing(scope, listed, *now_ms, budget)?,
+            AnyReader::Cache(reader) => reader.listing(scope, listed, *now_ms, budget)?,
+        })
+    }
+
+    /// The keys of a page that have not expired, and the last one that was looked at if there may be more.
+    pub(super) fn keys(&self, keyspace: Keyspace, scope: ScopeId, page: &Page) -> Result<KeyPage, Stop> {
+        let View { reader, now_ms } = self.view(keyspace)?;
+        let (mut keys, mut count, mut bytes, mut last) = (Vec::new(), 0, 0, None);
+        reader.visit_entries(scope, page, |key, stored| {
+            count += 1;
+            bytes += key.len() + stored.value().len();
+            if count == page.limit() || bytes >= PAGE_BYTES_MAX {
+                last = Some(key.to_vec());
+            }
+            if !stored.has_expired(*now_ms) {
+                keys.push(key.to_vec());
+            }
+            Ok::<_, Error>(last.is_none())
+        })?;
+        Ok((keys, last))
+    }
+}
+
+fn other(keyspace: Keyspace) -> Keyspace {
+    match keyspace {
+        Keyspace::Values => Keyspace::Cache,
+        Keyspace::Cache => Keyspace::Values,
+    }
+}

@@ -1,0 +1,121 @@
+//! The certificates that the settings name. All are read and checked before any is used.
+//!
+//! A certificate that clients or peers would refuse fails `insid check-config`, and never replaces one that is in force. It
+//! does not prevent a start, because the node's other listeners still work. The log then has a warning.
+
+use std::path::PathBuf;
+
+use anyhow::Context;
+use peer::PeerTls;
+
+use crate::config::{Config, ConfigError};
+use host::tls::{
+    acceptor::Acceptor,
+    identity::{Files, Identity, Pems},
+};
+
+/// The listeners, as their settings begin.
+const LISTENERS: [&str; 3] = ["public", "private", "peer"];
+
+/// The certificates of a node. Each is there where it is configured.
+#[derive(Clone, Default)]
+pub(crate) struct Certificates {
+    /// The public listener's.
+    pub(crate) public: Option<Acceptor>,
+    /// The private listener's.
+    pub(crate) private: Option<Acceptor>,
+    /// Those among the nodes.
+    pub(crate) peers: Option<PeerTls>,
+}
+
+impl Certificates {
+    /// Reads the files that the settings name.
+    ///
+    /// # Errors
+    /// The first setting whose files cannot be used, and why.
+    pub(crate) fn read(config: &Config) -> Result<Self, ConfigError> {
+        let [public, private, peers] = identities(config)?.map(|identity| identity.map(Acceptor::new));
+        Ok(Self { public, private, peers: peers.map(PeerTls) })
+    }
+
+    /// Checks the files that the settings name.
+    ///
+    /// # Errors
+    /// As [`Certificates::read`], and for a certificate that clients or peers would refuse.
+    pub(crate) fn check(config: &Config) -> Result<(), ConfigError> {
+        let mut identities = LISTENERS.into_iter().zip(identities(config)?);
+        identities.try_for_each(|(listener, identity)| identity.map_or(Ok(()), |it| accepted(listener, &it)))
+    }
+
+    /// Reads the files again, for the listeners that have TLS. Returns the listeners whose files have changed.
+    ///
+    /// # Errors
+    /// As [`Certificates::read`], and for a new certificate that clients or peers would refuse. Nothing has changed then.
+    pub(crate) fn renew(&self, config: &Config) -> Result<Vec<&'static str>, ConfigError> {
+        let pairs = self.acceptors().zip(identities(config)?);
+        let (changed, unchanged): (Vec<_>, Vec<_>) = pairs
+            .filter_map(|((listener, acceptor), new)| Some((listener, acceptor?, new?)))
+            .partition(|(_, acceptor, new)| acceptor.identity().pems != new.pems);
+        for reason in unchanged.iter().filter_map(|(listener, _, same)| accepted(listener, same).err()) {
+            tracing::warn!(%reason, "a certificate in force is not valid");
+        }
+        changed.iter().try_for_each(|(listener, _, new)| accepted(listener, new))?;
+        let listeners = changed.iter().map(|(listener, ..)| *listener).collect();
+        changed.into_iter().for_each(|(_, acceptor, new)| acceptor.replace(new));
+        Ok(listeners)
+    }
+
+    /// Whether any listener has TLS.
+    pub(crate) fn is_any(&self) -> bool {
+        self.acceptors().any(|(_, acceptor)| acceptor.is_some())
+    }
+
+    /// When each listener's certificate ends, in seconds since the Unix epoch.
+    pub(crate) fn expiries(&self) -> impl Iterator<Item = (&'static str, i64)> {
+        self.acceptors().filter_map(|(listener, acceptor)| Some((listener, acceptor?.identity().expires_unix_s?)))
+    }
+
+    fn acceptors(&self) -> impl Iterator<Item = (&'static str, Option<&Acceptor>)> {
+        LISTENERS.into_iter().zip([self.public.as_ref(), self.private.as_ref(), self.peers.as_ref().map(|tls| &tls.0)])
+    }
+}
+
+/// What the files hold now, to notice a change.
+pub(crate) fn contents(config: &Config) -> [Option<Pems>; 3] {
+    files(config).map(|files| files?.read().ok())
+}
+
+fn identities(config: &Config) -> Result<[Option<Identity>; 3], ConfigError> {
+    let host = peer_host(config);
+    let read = |at: usize| {
+        let identity = files(config)[at].map(|files| Identity::read(files, host.as_deref())).transpose();
+        identity
+            .with_context(|| format!("`{}_tls_certificate`", LISTENERS[at]))
+            .map_err(|error| ConfigError::of_file(&error))
+    };
+    Ok([read(0)?, read(1)?, read(2)?])
+}
+
+fn accepted(listener: &str, identity: &Identity) -> Result<(), ConfigError> {
+    let Some(refusal) = &identity.refusal else { return Ok(()) };
+    Err(ConfigError { place: String::new(), message: format!("`{listener}_tls_certificate`: {refusal}") })
+}
+
+/// The name or IP address by which the other nodes call this one.
+fn peer_host(config: &Config) -> Option<String> {
+    match config.peer_advertise.rsplit_once(':') {
+        Some((host, _port)) => Some(host.trim_matches(['[', ']']).to_owned()),
+        None => config.peer_address.map(|address| address.ip().to_string()),
+    }
+}
+
+fn files<'a>(config: &'a Config) -> [Option<Files<'a>>; 3] {
+    let of = |certificate: &'a Option<PathBuf>, key: &'a Option<PathBuf>, ca| {
+        Some(Files { certificate: certificate.as_deref()?, key: key.as_deref()?, ca })
+    };
+    [
+        of(&config.public_tls_certificate, &config.public_tls_key, None),
+        of(&config.private_tls_certificate, &config.private_tls_key, None),
+        of(&config.peer_tls_certificate, &config.peer_tls_key, config.peer_tls_ca.as_deref()),
+    ]
+}

@@ -1,4 +1,0 @@
-//! Who sends a request: from which address, and with which API key.
-
-pub(crate) mod address;
-pub(crate) mod authentication;

@@ -1,0 +1,170 @@
+//! The product's verbs, and the admission of requests. Both protocols use them, and neither is known here.
+//!
+//! 1. A protocol passes a request through [`admission`]. It then calls a verb with parsed types and a deadline.
+//! 2. A write becomes one [`Command`](state::command::Command), goes to the group of its keyspace, and the
+//!    [`Outcome`](state::outcome::Outcome) becomes the answer.
+//! 3. A read asks the group for a state that holds everything acknowledged before, and reads one view of it.
+//! 4. A failure becomes one [`Error`], which says whether anything can have been done.
+
+use std::{sync::Arc, time::Duration};
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use consensus::{Group, OnFollower, env::Env};
+use node::{Node, cache_group::Cache, peer_service::PeerService};
+use state::{
+    ids::Keyspace,
+    kv::Key,
+    outcome::Done,
+    query::{Reader, Stored},
+};
+use storage::disk::DiskEngine;
+use tokio::time::Instant;
+
+use self::{
+    admission::{addresses::AddressRules, callers::Callers, in_flight::InFlight},
+    metrics::Metrics,
+};
+
+mod admin;
+pub mod admission;
+pub mod backups;
+mod class;
+mod clear;
+mod error;
+pub mod metrics;
+mod read;
+mod reclaim;
+mod sightings;
+mod ttl;
+mod write;
+
+pub use class::Class;
+pub use error::Error;
+pub use read::{AnyReader, BothStores, Consistency};
+pub(crate) use sightings::Sightings;
+pub use ttl::Place;
+pub use write::{Request, Store, Transacted, Written};
+
+/// The way to the leader.
+struct ClusterSide {
+    peer_service: Arc<PeerService>,
+    /// Where clients reach the leader; empty while that is not known.
+    leader_url: Arc<ArcSwap<String>>,
+    on_follower: OnFollower,
+}
+
+/// The bounds of one request.
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    /// The largest key and the largest value, in bytes.
+    pub value_bytes_max: usize,
+    /// How long the store may take for one request.
+    pub request_time_max: Duration,
+}
+
+/// The parts of a [`Service`] that depend on the settings.
+pub struct Options {
+    /// Time and randomness.
+    pub env: Arc<dyn Env>,
+    /// The accepted forms of the root key; at least one.
+    pub root_keys: Vec<String>,
+    /// The rules for clients' addresses.
+    pub addresses: AddressRules,
+    /// The bounds of all requests together.
+    pub in_flight: InFlight,
+    /// The bounds of one request.
+    pub bounds: Bounds,
+    /// The node's metrics.
+    pub metrics: Metrics,
+    /// Whether a follower forwards a tenant's write or redirects the client.
+    pub on_follower: OnFollower,
+}
+
+/// Both Raft groups, the verbs over them, and the state of admission.
+pub struct Service {
+    /// Time and randomness.
+    pub env: Arc<dyn Env>,
+    /// Checks API keys.
+    pub callers: Callers,
+    /// Checks clients' addresses.
+    pub addresses: AddressRules,
+    /// The bounds of all requests together.
+    pub in_flight: InFlight,
+    /// The bounds of one request.
+    pub bounds: Bounds,
+    /// The node's metrics.
+    pub metrics: Metrics,
+    values: Group<DiskEngine>,
+    /// Empty while no generation runs; the node swaps it when a new one begins.
+    cache: Arc<ArcSwapOption<Cache>>,
+    cluster: ClusterSide,
+    sightings: Sightings,
+    reclaimer: reclaim::Reclaimer,
+}
+
+impl Service {
+    /// The service of a running node.
+    pub fn new(node: &Node, options: Options) -> Self {
+        let Options { env, root_keys, addresses, in_flight, bounds, metrics, on_follower } = options;
+        Self {
+            callers: Callers::new(env.clone(), &root_keys, node),
+            env,
+            addresses,
+            in_flight,
+            bounds,
+            metrics,
+            values: node.values().clone(),
+            cache: node.cache(),
+            cluster: ClusterSide { peer_service: node.peer_service(), leader_url: node.leader_url(), on_follower },
+            sightings: Sightings::default(),
+            reclaimer: reclaim::Reclaimer::default(),
+        }
+    }
+
+    /// Lets a readiness probe succeed only when this process votes in the cache group. Until then the end of another
+    /// node may cost the Cache its majority, and restarting the nodes one after another relies on that probe.
+    pub fn check_cache_vote(&self) -> Result<(), Error> {
+        let cache = self.cache().ok_or(Error::NoLeader)?;
+        let votes = cache.group.members().voters.contains(&cache.group.member());
+        if votes { Ok(()) } else { Err(Error::NoLeader) }
+    }
+
+    /// Up to which index of the `values` group's log this node knows of keys and limits. A check of a caller after this
+    /// call sees at least what was in force there.
+    pub fn control_index(&self) -> u64 {
+        self.values.status().applied_index
+    }
+
+    /// What the node asks of the cluster.
+    pub fn peer_service(&self) -> &PeerService {
+        &self.cluster.peer_service
+    }
+
+    /// The group of the durable store, which holds the control plane too.
+    pub fn values(&self) -> &Group<DiskEngine> {
+        &self.values
+    }
+
+    /// The running cache group.
+    pub fn cache(&self) -> Option<Arc<Cache>> {
+        self.cache.load_full()
+    }
+
+    /// Where a tenant's write goes. For the Cache that is the group of one generation, and the write succeeds there or
+    /// nowhere.
+    pub fn store(&self, keyspace: Keyspace) -> Result<Store<'_>, Error> {
+        match keyspace {
+            Keyspace::Values => Ok(Store::Values(self)),
+            Keyspace::Cache => Ok(Store::Cache(self, self.cache().ok_or(Error::NoLeader)?)),
+        }
+    }
+}
+
+/// Refuses what the caller's rights do not allow.
+pub fn permit(is_allowed: bool) -> Result<(), Error> {
+    if is_allowed { Ok(()) } else { Err(Error::NotPermitted) }
+}
+
+fn unexpected(done: &Done) -> Error {
+    Error::Internal(format!("a command was answered with {done:?}"))
+}

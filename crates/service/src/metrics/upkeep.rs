@@ -1,0 +1,112 @@
+//! The metrics that an operator's alerts go by: readiness, disk, certificates, reloads and backups.
+
+use std::path::Path;
+
+use prometheus_client::{
+    metrics::{
+        counter::Counter,
+        family::Family,
+        gauge::{ConstGauge, Gauge},
+    },
+    registry::{Registry, Unit},
+};
+
+type Label = [(&'static str, &'static str); 1];
+
+/// What is counted of backups. Clones count together.
+#[derive(Clone)]
+pub struct BackupMetrics {
+    ended: [Counter; 2],
+    last: Gauge,
+    scheduled_failures: Counter,
+    last_store_failure: Gauge,
+    last_retention_failure: Gauge,
+}
+
+impl BackupMetrics {
+    pub(super) fn register(registry: &mut Registry) -> Self {
+        let (ended, last, failures) = (Family::<Label, Counter>::default(), Gauge::default(), Counter::default());
+        registry.register("backups", "Backups that were taken from this node", ended.clone());
+        registry.register_with_unit(
+            "last_backup_timestamp",
+            "When the last one was whole",
+            Unit::Seconds,
+            last.clone(),
+        );
+        registry.register("scheduled_backup_failures", "Scheduled backups that failed here", failures.clone());
+        let ended = ["whole", "cut off"].map(|outcome| ended.get_or_create(&[("outcome", outcome)]).clone());
+        let failed = Family::<Label, Gauge>::default();
+        registry.register_with_unit(
+            "scheduled_backup_failure_timestamp",
+            "When storing a scheduled backup, or deleting old ones, last failed here",
+            Unit::Seconds,
+            failed.clone(),
+        );
+        let [last_store_failure, last_retention_failure] =
+            ["store", "retention"].map(|step| failed.get_or_create(&[("step", step)]).clone());
+        Self { ended, last, scheduled_failures: failures, last_store_failure, last_retention_failure }
+    }
+
+    /// Counts one that has ended at `unix_ms`.
+    pub fn observe(&self, is_whole: bool, unix_ms: u64) {
+        self.ended[usize::from(!is_whole)].inc();
+        if is_whole {
+            self.last.set((unix_ms / 1_000).cast_signed());
+        }
+    }
+
+    /// Counts a scheduled backup that could not be stored.
+    pub fn observe_scheduled_failure(&self, unix_ms: u64) {
+        self.scheduled_failures.inc();
+        self.last_store_failure.set((unix_ms / 1_000).cast_signed());
+    }
+
+    /// Records that deleting old backups has failed.
+    pub fn observe_retention_failure(&self, unix_ms: u64) {
+        self.last_retention_failure.set((unix_ms / 1_000).cast_signed());
+    }
+}
+
+/// What is read off the node at each scrape.
+pub struct Upkeep<'a> {
+    /// Whether the node serves both stores.
+    pub is_ready: bool,
+    /// The directory whose disk is reported.
+    pub data_dir: &'a Path,
+    /// By listener, in seconds since the Unix epoch.
+    pub certificate_expiries: Vec<(&'static str, i64)>,
+    /// Whether the last reload has failed.
+    pub has_reload_failed: bool,
+    /// The time between scheduled backups.
+    pub backup_every_ms: Option<u64>,
+    /// When the cluster's newest scheduled backup was made.
+    pub last_backup_unix_ms: Option<u64>,
+}
+
+impl Upkeep<'_> {
+    pub(super) fn registry(self) -> Registry {
+        let mut registry = Registry::with_prefix("insidb");
+        let mut gauge = |name, help, value: u64| registry.register(name, help, ConstGauge::new(value));
+        let seconds = |ms: Option<u64>| ms.unwrap_or(0) / 1_000;
+        gauge("ready", "Whether the node serves both stores", self.is_ready.into());
+        gauge(
+            "last_reload_successful",
+            "Whether settings and certificates could be read",
+            (!self.has_reload_failed).into(),
+        );
+        gauge("scheduled_backup_interval_seconds", "Between scheduled backups", seconds(self.backup_every_ms));
+        gauge("scheduled_backup_timestamp_seconds", "Of the cluster's newest one", seconds(self.last_backup_unix_ms));
+        if let Ok(disk) = rustix::fs::statvfs(self.data_dir) {
+            gauge("disk_free_bytes", "Free on the disk of the data directory", disk.f_bavail * disk.f_frsize);
+            gauge("disk_size_bytes", "Size of that disk", disk.f_blocks * disk.f_frsize);
+        }
+        let (build, expiries) = (Family::<Label, Gauge>::default(), Family::<Label, Gauge>::default());
+        build.get_or_create(&[("version", env!("CARGO_PKG_VERSION"))]).set(1);
+        for (listener, unix_s) in self.certificate_expiries {
+            expiries.get_or_create(&[("listener", listener)]).set(unix_s);
+        }
+        registry.register("build_info", "The program", build);
+        registry.register("certificate_expiry_timestamp_seconds", "When the certificate in use ends", expiries);
+        registry
+    }
+}

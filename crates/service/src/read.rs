@@ -1,0 +1,199 @@
+//! Reads: one consistent view of one store, whichever engine holds it.
+
+use std::time::Duration;
+
+use state::{
+    api_keys::Entity,
+    command::KeyRef,
+    ids::{ApiKeyId, ScopeId},
+    kv::Page,
+    query::Usage,
+};
+use storage::View;
+
+use super::{Error, Instant, Key, Keyspace, Reader, Service, Stored};
+use state::Fault;
+
+type DiskView = <storage::disk::DiskEngine as storage::Engine>::View;
+type MemoryView = <storage::memory::MemoryEngine as storage::Engine>::View;
+
+/// Which state a read wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consistency {
+    /// One that holds everything acknowledged before the read began.
+    Linearizable,
+    /// What this node has applied.
+    Stale,
+}
+
+/// A reader of either store.
+pub enum AnyReader {
+    /// Of the Value Store.
+    Values(Reader<DiskView>),
+    /// Of the Cache.
+    Cache(Reader<MemoryView>),
+}
+
+impl AnyReader {
+    /// The value at the key.
+    pub fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Error> {
+        match self {
+            Self::Values(reader) => Ok(reader.get(scope, key)?),
+            Self::Cache(reader) => Ok(reader.get(scope, key)?),
+        }
+    }
+
+    /// What the scope uses.
+    pub fn usage(&self, scope: ScopeId) -> Result<Usage, Error> {
+        match self {
+            Self::Values(reader) => Ok(reader.usage(scope)?),
+            Self::Cache(reader) => Ok(reader.usage(scope)?),
+        }
+    }
+
+    /// The time of the state that it shows, in milliseconds.
+    pub fn time_ms(&self) -> Result<u64, Error> {
+        let applied = match self {
+            Self::Values(reader) => reader.applied()?,
+            Self::Cache(reader) => reader.applied()?,
+        };
+        Ok(applied.time_unix_ms)
+    }
+
+    /// Calls `visit` with each key of the page, in order, until it answers false. Blocks while the disk reads.
+    pub fn visit_keys(&self, scope: ScopeId, page: &Page, visit: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
+        match self {
+            Self::Values(reader) => visit_keys(reader, scope, page, visit),
+            Self::Cache(reader) => visit_keys(reader, scope, page, visit),
+        }
+    }
+}
+
+impl AnyReader {
+    /// As [`Reader::visit_entries`]. Blocks while the disk reads.
+    pub fn visit_entries<E: From<Fault>>(
+        &self,
+        scope: ScopeId,
+        page: &Page,
+        visit: impl FnMut(&[u8], Stored) -> Result<bool, E>,
+    ) -> Result<(), E> {
+        match self {
+            Self::Values(reader) => reader.visit_entries(scope, page, visit),
+            Self::Cache(reader) => reader.visit_entries(scope, page, visit),
+        }
+    }
+}
+
+fn visit_keys<V: View>(
+    reader: &Reader<V>,
+    scope: ScopeId,
+    page: &Page,
+    mut visit: impl FnMut(&[u8]) -> bool,
+) -> Result<(), Error> {
+    for key in reader.keys(scope, page) {
+        if !visit(key?.as_bytes()) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+impl Service {
+    /// A reader of the store.
+    pub async fn reader(
+        &self,
+        keyspace: Keyspace,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<AnyReader, Error> {
+        match (keyspace, consistency) {
+            (Keyspace::Values, Consistency::Linearizable) => Ok(AnyReader::Values(self.values().read(deadline).await?)),
+            (Keyspace::Values, Consistency::Stale) => {
+                self.callers.check_lease()?;
+                Ok(AnyReader::Values(self.values().local()))
+            }
+            (Keyspace::Cache, consistency) => {
+                let cache = self.cache().ok_or(Error::NoLeader)?;
+                let reader = match consistency {
+                    Consistency::Linearizable => cache.group.read(deadline).await?,
+                    Consistency::Stale => {
+                        self.callers.check_lease()?;
+                        cache.group.local()
+                    }
+                };
+                Ok(AnyReader::Cache(reader))
+            }
+        }
+    }
+
+    /// A reader of this node's replica, however old it is; none while no generation of the Cache runs.
+    pub fn local_reader(&self, keyspace: Keyspace) -> Option<AnyReader> {
+        match keyspace {
+            Keyspace::Values => Some(AnyReader::Values(self.values().local())),
+            Keyspace::Cache => self.cache().map(|cache| AnyReader::Cache(cache.group.local())),
+        }
+    }
+
+    /// What the scope uses in this node's replica.
+    pub fn local_usage(&self, keyspace: Keyspace, scope: ScopeId) -> Result<Usage, Error> {
+        self.local_reader(keyspace).map_or(Ok(Usage::default()), |reader| reader.usage(scope))
+    }
+
+    /// How old what this node has of the store may be, for a stale read.
+    pub fn staleness(&self, keyspace: Keyspace) -> Result<Duration, Error> {
+        let staleness = match keyspace {
+            Keyspace::Values => self.values().staleness(),
+            Keyspace::Cache => self.cache().and_then(|cache| cache.group.staleness()),
+        };
+        staleness.ok_or(Error::NoLeader)
+    }
+
+    /// The API key that `which` names.
+    pub async fn entity(&self, which: &KeyRef, deadline: Instant) -> Result<Entity, Error> {
+        self.values().read(deadline).await?.entity(which)?.ok_or(Error::ApiKeyNotFound)
+    }
+
+    /// The ids of the API keys with this name, at most `limit` of them.
+    pub async fn api_keys_named(&self, name: &str, limit: usize, deadline: Instant) -> Result<Vec<ApiKeyId>, Error> {
+        Ok(self.values().read(deadline).await?.entities_named(name, limit)?)
+    }
+
+    /// Linearizable readers of both stores.
+    pub async fn both(&self, deadline: Instant) -> Result<BothStores, Error> {
+        let cache = self.cache().ok_or(Error::NoLeader)?;
+        let values = self.values().read(deadline).await?;
+        let cache = cache.group.read(deadline).await?;
+        Ok(BothStores { values, cache })
+    }
+}
+
+/// Readers of both stores: for what an API key has, and for what it uses.
+pub struct BothStores {
+    values: Reader<DiskView>,
+    cache: Reader<MemoryView>,
+}
+
+impl BothStores {
+    /// Bytes that the scope uses in the Value Store and in the Cache.
+    pub fn usage(&self, scope: ScopeId) -> Result<api::response::Usage, Error> {
+        Ok(api::response::Usage {
+            bytes_on_disk: self.values.usage(scope)?.bytes,
+            bytes_in_memory: self.cache.usage(scope)?.bytes,
+        })
+    }
+
+    /// The API key that `which` names.
+    pub fn entity(&self, which: &KeyRef) -> Result<Entity, Error> {
+        self.values.entity(which)?.ok_or(Error::ApiKeyNotFound)
+    }
+
+    /// The API key whose alias `which` names, if there is one.
+    pub fn entity_by_alias(&self, which: &KeyRef) -> Result<Option<Entity>, Error> {
+        Ok(self.values.entity_by_alias(which)?)
+    }
+
+    /// A page of all API keys.
+    pub fn entities(&self, offset: u64, limit: u32) -> Result<Vec<Entity>, Error> {
+        Ok(self.values.entities(offset, limit)?)
+    }
+}
