@@ -4,8 +4,8 @@ use mlua::{MultiValue, String as Text, Value};
 use resp::REDIS_VERSION;
 
 use super::{
-    Digest, convert,
-    host::{Arguments, Failure, Function, Result, c_string},
+    Digest,
+    host::{Arguments, Failure, Function, Result, c_string, table},
     numbers,
 };
 
@@ -42,7 +42,7 @@ fn sha1hex(args: &Arguments<'_>) -> Result<MultiValue> {
 
 fn status_reply(args: &Arguments<'_>) -> Result<MultiValue> {
     match args.value(1)? {
-        Value::String(text) if args.count == 1 => args.results(convert::table(args.lua, "ok", text)?),
+        Value::String(text) if args.count == 1 => args.results(table(args.lua, "ok", text)?),
         _ => wrong_arguments(args),
     }
 }
@@ -59,11 +59,11 @@ fn error_reply(args: &Arguments<'_>) -> Result<MultiValue> {
     while let [b'\r' | b'\n', rest @ ..] | [rest @ .., b'\r' | b'\n'] = message {
         message = rest;
     }
-    args.results(convert::table(args.lua, "err", Text::wrap([code, b" ", message].concat()))?)
+    args.results(table(args.lua, "err", Text::wrap([code, b" ", message].concat()))?)
 }
 
 fn wrong_arguments(args: &Arguments<'_>) -> Result<MultiValue> {
-    args.results(convert::table(args.lua, "err", "ERR wrong number or type of arguments")?)
+    args.results(table(args.lua, "err", "ERR wrong number or type of arguments")?)
 }
 
 /// Checks the arguments and logs nothing: a tenant's data must not reach the node's log.

@@ -7,7 +7,7 @@ use resp::reply::Version;
 
 use super::{
     CallError, Commands, Error, api, convert,
-    host::{Arguments, Failure, Result},
+    host::{Arguments, Failure, Result, table},
     limits::Limits,
     numbers,
 };
@@ -56,7 +56,7 @@ fn call(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<MultiValue> {
 /// `redis.pcall`, which returns an error instead of raising it.
 fn protected_call(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<MultiValue> {
     match call(calls, args) {
-        Err(Failure::Redis(text)) => args.results(convert::table(args.lua, "err", mlua::String::wrap(text))?),
+        Err(Failure::Redis(text)) => args.results(table(args.lua, "err", mlua::String::wrap(text))?),
         result => result,
     }
 }

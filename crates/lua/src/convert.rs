@@ -1,19 +1,18 @@
 //! Replies as values of Lua, and values of Lua as replies.
 
-use mlua::{Error, IntoLua, Lua, Result, Table, Value};
+use mlua::{Error, Lua, Result, Table, Value};
 use resp::reply::{Version, Writer};
 
-use super::{Digest, host::c_string, limits::Limits, location::SCRIPT_CHUNK, numbers};
+use super::{
+    Digest,
+    host::{c_string, table},
+    limits::Limits,
+    location::SCRIPT_CHUNK,
+    numbers,
+};
 
 /// How deeply a reply may be nested. Clients refuse what is much deeper.
 const DEPTH_MAX: usize = 30;
-
-/// A table with one field.
-pub(super) fn table(lua: &Lua, field: &str, value: impl IntoLua) -> Result<Value> {
-    let table = lua.create_table()?;
-    table.raw_set(field, value)?;
-    Ok(Value::Table(table))
-}
 
 /// Reads a reply that a command has written.
 pub(super) fn to_lua(lua: &Lua, reply: &mut &[u8]) -> Result<Value> {

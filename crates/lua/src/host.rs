@@ -8,9 +8,9 @@
 
 use std::sync::Arc;
 
-use mlua::{IntoLuaMulti, Lua, MultiValue, String as Text, Table, Value};
+use mlua::{IntoLua, IntoLuaMulti, Lua, MultiValue, String as Text, Table, Value};
 
-use super::{convert, limits::Limits, numbers};
+use super::{limits::Limits, numbers};
 
 /// Why a library function failed.
 pub(super) enum Failure {
@@ -128,6 +128,13 @@ pub(super) fn c_string(bytes: &[u8]) -> &[u8] {
     &bytes[..bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len())]
 }
 
+/// A table with one field.
+pub(super) fn table(lua: &Lua, field: &str, value: impl IntoLua) -> mlua::Result<Value> {
+    let table = lua.create_table()?;
+    table.raw_set(field, value)?;
+    Ok(Value::Table(table))
+}
+
 /// A table of functions for `sandbox.lua` to wrap.
 pub(super) fn library(lua: &Lua, limits: &Arc<Limits>, functions: &[(&'static str, Function)]) -> mlua::Result<Table> {
     let library = lua.create_table()?;
@@ -156,7 +163,7 @@ pub(super) fn call(
             return Ok(results);
         }
         Err(Failure::Library(text)) => lua.create_string(text).map(Value::String),
-        Err(Failure::Redis(text)) => convert::table(lua, "err", Text::wrap(text)),
+        Err(Failure::Redis(text)) => table(lua, "err", Text::wrap(text)),
         Err(Failure::Fatal) => return Err(out_of_memory()),
     };
     Ok(MultiValue::from_vec(vec![Value::Boolean(false), error.map_err(|_| out_of_memory())?]))

@@ -13,7 +13,7 @@ use state::ids::{Keyspace, ScopeId};
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::session::database_number;
+use super::database::database_number;
 
 /// The locks that somebody holds or waits for, each under a hash of its key. Keys with the same hash share a lock.
 #[derive(Default)]

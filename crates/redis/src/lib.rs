@@ -22,6 +22,7 @@ use service::Service;
 mod commands;
 mod connection;
 mod cursors;
+mod database;
 mod decimal;
 mod errors;
 mod glob;

@@ -105,11 +105,3 @@ impl Session {
         }
     }
 }
-
-/// The number that clients give to a store.
-pub(super) fn database_number(keyspace: Keyspace) -> u8 {
-    match keyspace {
-        Keyspace::Values => 0,
-        Keyspace::Cache => 1,
-    }
-}

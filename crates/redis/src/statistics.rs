@@ -13,7 +13,7 @@ use service::AnyReader;
 use state::ids::{Keyspace, ScopeId};
 use tokio::{task::block_in_place, time::Instant};
 
-use super::{errors::Error, session::database_number};
+use super::{database::database_number, errors::Error};
 
 /// Above this number of scopes, those without a connection are forgotten.
 const SCOPES_KEPT: usize = 16_384;

@@ -15,6 +15,7 @@ use uuid::Uuid;
 mod check;
 mod environment;
 pub(crate) mod file;
+pub(crate) mod log_filter;
 mod setting;
 
 pub(crate) use environment::{ENVIRONMENT_PREFIX, Environment};

@@ -20,8 +20,8 @@ use tokio::{signal::unix::Signal, time::sleep};
 
 use crate::{
     certificates::{self, Certificates},
-    config::{Config, ConfigError},
-    telemetry::{self, LogFilter},
+    config::{Config, ConfigError, log_filter},
+    telemetry::LogFilter,
 };
 
 /// How often the certificates' files are read. Their times of change say too little where links are swapped.
@@ -102,7 +102,7 @@ impl Reloader {
         let renewed = self.certificates.renew(&next)?;
         self.networks.store(Arc::new(networks(&next)));
         if let Some(log_filter) = &self.log_filter {
-            let filter = telemetry::parse_filter(&next.log_level).expect("the settings were checked");
+            let filter = log_filter::parse(&next.log_level).expect("the settings were checked");
             log_filter.reload(filter).expect("the log lasts as long as the process");
         }
         let applied = names(in_force.differences(&next), renewed.iter().map(|it| format!("{it}_tls_certificate")));

@@ -51,7 +51,7 @@ use self::{
 use crate::{
     backups::Schedule,
     certificates::Certificates,
-    config::Config,
+    config::{self, Config},
     reload::{self, Reloader},
     secret::InstanceSecret,
     telemetry::{self, LogFilter},
@@ -92,7 +92,7 @@ pub(crate) type Announce = Box<dyn FnOnce(&ListenAddresses) -> String>;
 
 /// Runs a server until a signal ends it.
 pub(crate) fn run(start: Start) -> anyhow::Result<()> {
-    let filter = telemetry::parse_filter(&start.config.log_level).map_err(anyhow::Error::msg)?;
+    let filter = config::log_filter::parse(&start.config.log_level).map_err(anyhow::Error::msg)?;
     let env: Arc<dyn Env> = Arc::new(System::new());
     let (log, log_filter) = telemetry::start_logging(filter, start.config.log_format, &*env)?;
     let values = runtime("insid-values", GROUP_THREADS)?;

@@ -13,10 +13,8 @@ use tracing_subscriber::{EnvFilter, Registry, fmt, layer::SubscriberExt, reload,
 use crate::config::LogFormat;
 
 mod log_buffer;
-mod log_filter;
 
 pub(crate) use log_buffer::LogBuffer;
-pub(crate) use log_filter::parse as parse_filter;
 
 /// Changes which events are logged.
 pub(crate) type LogFilter = reload::Handle<EnvFilter, Registry>;

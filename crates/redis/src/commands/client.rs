@@ -1,11 +1,7 @@
 //! What a connection says of itself, and which database it uses.
 
 use super::{Args, Call, database, is};
-use crate::{
-    errors::Error,
-    session::{Session, database_number},
-    views::Stop,
-};
+use crate::{database::database_number, errors::Error, session::Session, views::Stop};
 
 /// `PING`
 pub(super) fn ping(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {

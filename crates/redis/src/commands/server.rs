@@ -12,9 +12,9 @@ use state::{
 
 use super::{Args, Call, is};
 use crate::{
+    database::database_number,
     errors::Error,
     glob,
-    session::database_number,
     statistics::{Expiring, Traffic},
     views::Stop,
 };

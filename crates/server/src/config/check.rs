@@ -7,7 +7,6 @@ use http::request::body::BodyBounds;
 use state::bounds;
 
 use super::{Config, OnFollowerWrite};
-use crate::telemetry;
 
 /// A setting's name, and what is wrong with it.
 pub(crate) type Fault = (&'static str, String);
@@ -32,7 +31,7 @@ impl Config {
                 "it must be 1, or 3 to 125: 0 is success, and 2 a wrong configuration",
             );
         }
-        telemetry::parse_filter(&self.log_level).map(drop).map_err(|error| ("log_level", error))
+        super::log_filter::parse(&self.log_level).map(drop).map_err(|error| ("log_level", error))
     }
 
     fn check_sizes(&self) -> Result<(), Fault> {
