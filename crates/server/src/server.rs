@@ -59,7 +59,7 @@ use crate::{
 
 /// Threads of each group's own runtime. With one thread, a task that is woken up runs on the thread that woke it. Among
 /// several threads each such step may wake up another thread, which costs a busy node a fifth of its writes
-/// (docs/performance.md).
+/// (docs/internals/profiles.md).
 const GROUP_THREADS: usize = 1;
 /// Threads for what the nodes have to do with each other besides.
 const PEER_THREADS: usize = 2;
