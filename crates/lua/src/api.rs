@@ -17,7 +17,7 @@ pub(super) const FUNCTIONS: &[(&str, Function)] = &[
     ("status_reply", status_reply),
     // A script's effects are always replicated, never its code.
     ("replicate_commands", |args| args.results(true)),
-    // There is no debugger. Redis answers the same while its own is off.
+    // There is no Lua debugger. Redis returns the same results while its debugger is off.
     ("breakpoint", |args| args.results(false)),
     ("debug", |args| args.results(())),
 ];
@@ -47,7 +47,7 @@ fn status_reply(args: &Arguments<'_>) -> Result<MultiValue> {
     }
 }
 
-/// The first word of the text is the error code. A text of one word gets the code `ERR`.
+/// `redis.error_reply`. The first word of the text is the error code. A text of one word gets the code `ERR`.
 fn error_reply(args: &Arguments<'_>) -> Result<MultiValue> {
     let (Value::String(text), 1) = (args.value(1)?, args.count) else { return wrong_arguments(args) };
     let text = text.as_bytes();
@@ -66,7 +66,7 @@ fn wrong_arguments(args: &Arguments<'_>) -> Result<MultiValue> {
     args.results(table(args.lua, "err", "ERR wrong number or type of arguments")?)
 }
 
-/// Checks the arguments and logs nothing: a tenant's data must not reach the node's log.
+/// `redis.log`. Checks the arguments but logs nothing, because a tenant's data must not reach the node's log.
 fn log(args: &Arguments<'_>) -> Result<MultiValue> {
     if args.count < 2 {
         return Err(Failure::redis("redis.log() requires two arguments or more."));
@@ -78,10 +78,10 @@ fn log(args: &Arguments<'_>) -> Result<MultiValue> {
     }
 }
 
-/// Checks the flags and ignores them: every write is replicated.
+/// `redis.set_repl`. Checks the flags and ignores them, because every write is replicated.
 fn set_replication(args: &Arguments<'_>) -> Result<MultiValue> {
     if args.count != 1 {
-        // The wrong number is part of Redis's message.
+        // The function takes one argument, but Redis's message says two.
         return Err(Failure::redis("redis.set_repl() requires two arguments."));
     }
     match flag(args)? {

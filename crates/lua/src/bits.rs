@@ -1,4 +1,4 @@
-//! The library `bit`: operations on integers of 32 bits.
+//! The library `bit`: bitwise operations on 32-bit integers.
 
 use mlua::MultiValue;
 
@@ -30,11 +30,12 @@ fn signed(args: &Arguments<'_>, bits: u32) -> Result<MultiValue> {
     args.results(bits.cast_signed())
 }
 
-/// Redis reads the further arguments from the last one backwards, which decides the position in an error.
+/// Combines all arguments with `join`. Like Redis, it reads the first and then the others from last to first. The order
+/// decides which invalid argument an error names.
 fn fold(args: &Arguments<'_>, join: fn(u32, u32) -> u32) -> Result<MultiValue> {
     let mut joined = bits(args, 1)?;
     for position in (2..=args.count).rev() {
-        // To parse a long string as a number takes milliseconds.
+        // Check the time limit for each argument: parsing a long string as a number takes milliseconds.
         args.limits.check()?;
         joined = join(joined, bits(args, position)?);
     }
@@ -45,7 +46,7 @@ fn shift(args: &Arguments<'_>, shift: fn(u32, u32) -> u32) -> Result<MultiValue>
     signed(args, shift(bits(args, 1)?, bits(args, 2)? % u32::BITS))
 }
 
-/// A negative number of digits asks for upper case.
+/// `bit.tohex`. A negative number of digits selects upper case.
 fn to_hex(args: &Arguments<'_>) -> Result<MultiValue> {
     let text = format!("{:08x}", bits(args, 1)?);
     let digits = if args.count < 2 { 8 } else { bits(args, 2)?.cast_signed() };

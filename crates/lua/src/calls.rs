@@ -1,4 +1,4 @@
-//! `redis.call` and its relatives, which go to the caller's [`Commands`].
+//! `redis.call` and the other functions of the `redis` library that depend on the current run and its [`Commands`].
 
 use std::cell::{Cell, RefCell};
 
@@ -12,7 +12,7 @@ use super::{
     numbers,
 };
 
-/// Digits that tell every number apart.
+/// The number of significant digits that distinguishes any two doubles.
 const DIGITS: usize = 17;
 
 type Function = fn(&Calls<'_>, &Arguments<'_>) -> Result<MultiValue>;
@@ -20,10 +20,10 @@ type Function = fn(&Calls<'_>, &Arguments<'_>) -> Result<MultiValue>;
 pub(super) const FUNCTIONS: [(&str, Function); 4] =
     [("acl_check_cmd", check_rights), ("call", call), ("pcall", protected_call), ("setresp", set_version)];
 
-/// The state behind the calls of one script.
+/// The state that the `redis.call` family shares during one run of a script.
 pub(super) struct Calls<'a> {
     commands: RefCell<&'a mut dyn Commands>,
-    /// The version of the protocol whose replies the script wants to see.
+    /// The protocol version in which the script receives replies, as set by `redis.setresp`.
     version: Cell<Version>,
 }
 
@@ -80,8 +80,8 @@ fn set_version(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<MultiValue> {
     args.results(())
 }
 
-/// Copies the arguments out of Lua, as the words of a command. One long string can be passed thousands of times, so the
-/// copy is limited.
+/// Copies the arguments out of Lua and passes them to `work` as a command. The total size is limited, because a script
+/// can pass one long string thousands of times.
 fn with_words<T>(args: &Arguments<'_>, work: impl FnOnce(&[&[u8]]) -> T) -> Result<T> {
     if args.count == 0 {
         return Err(Failure::redis("Please specify at least one argument for this redis lib call"));
@@ -95,7 +95,8 @@ fn with_words<T>(args: &Arguments<'_>, work: impl FnOnce(&[&[u8]]) -> T) -> Resu
                 args.limits.check_buffer(bytes)?;
                 text.to_vec()
             }
-            // Redis 7.0 writes 1e17 with an exponent, which no command takes as an integer. Later versions do not.
+            // Redis 7.0 formats 1e17 with an exponent, which no command accepts as an integer. This follows later
+            // versions, which write all digits.
             Value::Integer(number) => number.to_string().into_bytes(),
             Value::Number(number) => numbers::general(number, DIGITS).into_bytes(),
             _ => return Err(Failure::redis("Lua redis lib command arguments must be strings or integers")),

@@ -1,4 +1,4 @@
-//! Replies as values of Lua, and values of Lua as replies.
+//! Converts Redis replies to Lua values, and Lua values to Redis replies.
 
 use mlua::{Error, Lua, Result, Table, Value};
 use resp::reply::{Version, Writer};
@@ -11,10 +11,10 @@ use super::{
     numbers,
 };
 
-/// How deeply a reply may be nested. Clients refuse what is much deeper.
+/// The maximum nesting depth of a reply. Client libraries reject replies that are nested much deeper.
 const DEPTH_MAX: usize = 30;
 
-/// Reads a reply that a command has written.
+/// Converts a command's encoded reply to a Lua value, and advances `reply` past it.
 pub(super) fn to_lua(lua: &Lua, reply: &mut &[u8]) -> Result<Value> {
     let (&kind, rest) = reply.split_first().ok_or_else(unreadable)?;
     let end = rest.windows(2).position(|end| end == b"\r\n").ok_or_else(unreadable)?;
@@ -61,21 +61,21 @@ pub(super) fn to_lua(lua: &Lua, reply: &mut &[u8]) -> Result<Value> {
     }
 }
 
-/// How a text begins that is for people.
+/// The format prefix of a RESP3 verbatim string that holds plain text.
 const VERBATIM: &[u8] = b"txt:";
 
 fn unreadable() -> Error {
     Error::runtime("a reply that scripts cannot read")
 }
 
-/// Writes what a script returns.
+/// Encodes a script's return value as a Redis reply.
 pub(super) struct Replier<'a> {
     pub(super) reply: Vec<u8>,
     pub(super) bytes_max: usize,
     pub(super) limits: &'a Limits,
     /// The version of the protocol that the client speaks.
     pub(super) version: Version,
-    /// Whether the script uses the types of RESP3.
+    /// Whether the script has selected RESP3 with `redis.setresp`. Lua's booleans then become RESP3 booleans.
     pub(super) has_booleans: bool,
 }
 
@@ -84,7 +84,7 @@ impl Replier<'_> {
         Writer::new(&mut self.reply, self.version)
     }
 
-    /// Stops the script unless the reply may grow by `bytes`.
+    /// Stops the script if `bytes` more would exceed the reply's size limit, or if its time is up.
     fn reserve(&self, bytes: usize) -> Result<()> {
         if self.reply.len() + bytes > self.bytes_max {
             return Err(self.limits.halt(crate::Error::ReplyTooLarge));
@@ -130,7 +130,7 @@ impl Replier<'_> {
         Ok(())
     }
 
-    /// Writes a reply of one line. Unlike [`Writer`], this takes any bytes.
+    /// Writes a one-line reply whose type byte is `kind`. Unlike [`Writer`], this accepts text that is not UTF-8.
     fn line(&mut self, kind: u8, text: &[u8]) -> Result<()> {
         self.reserve(text.len())?;
         self.reply.push(kind);
@@ -138,7 +138,8 @@ impl Replier<'_> {
         Ok(())
     }
 
-    /// A table with a field that names a type is of that type. All others are arrays.
+    /// Writes a table. A field such as `err`, `ok` or `map` selects the type of the reply. Any other table becomes an
+    /// array.
     fn write_table(&mut self, table: &Table, depth: usize) -> Result<()> {
         let field = |name: &str| table.raw_get::<Value>(name);
         if let Value::String(text) = field("err")? {
@@ -179,7 +180,7 @@ impl Replier<'_> {
         Ok(())
     }
 
-    /// The format is cut or padded to three bytes.
+    /// Writes a verbatim string, or a bulk string in RESP2. `format` is truncated or padded to three bytes.
     fn write_verbatim(&mut self, format: &[u8], text: &[u8]) -> Result<()> {
         if self.version == Version::Resp2 {
             return self.bytes(text);
@@ -190,7 +191,7 @@ impl Replier<'_> {
         Ok(())
     }
 
-    /// An array ends where the first value is missing.
+    /// Writes a table as an array, up to its first nil element.
     fn write_array(&mut self, table: &Table, depth: usize) -> Result<()> {
         let length = table.sequence_values::<Value>().count();
         self.writer().array(length);
@@ -198,7 +199,7 @@ impl Replier<'_> {
     }
 }
 
-/// The text with spaces for its line breaks, which would end a reply.
+/// Replaces line breaks with spaces, because a line break would end a one-line reply.
 fn on_one_line(text: &[u8]) -> impl Iterator<Item = u8> {
     text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte })
 }

@@ -1,15 +1,15 @@
-//! The hash that names a script.
+//! The SHA-1 digest that identifies a script.
 
 use std::fmt;
 
 use sha1::{Digest as _, Sha1};
 
-/// A script's SHA-1, by which clients name it.
+/// A script's SHA-1, as clients pass it to `EVALSHA`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Digest([u8; 20]);
 
 impl Digest {
-    /// The hash of a text.
+    /// Computes the SHA-1 of `text`.
     pub fn of(text: &[u8]) -> Self {
         Self(Sha1::digest(text).into())
     }

@@ -43,7 +43,8 @@ pub(super) type Result<T> = std::result::Result<T, Failure>;
 /// A library function.
 pub(super) type Function = fn(&Arguments<'_>) -> Result<MultiValue>;
 
-/// What the wrapper passes: the number of arguments, the arguments, and the state of the library if it has one.
+/// The values that the Lua wrapper passes: the number of arguments, a table of them, and the library's state if it has
+/// one.
 pub(super) type Packed = (usize, Table, Option<Table>);
 
 /// The arguments of one call. Positions begin at 1. Conversions and messages are those of Lua's auxiliary library.
@@ -57,28 +58,28 @@ pub(super) struct Arguments<'a> {
 }
 
 impl Arguments<'_> {
-    /// An argument of any type; nil if it is missing.
+    /// Reads an argument of any type. A missing argument is nil.
     pub(super) fn value(&self, position: usize) -> Result<Value> {
         Ok(self.values.raw_get(position)?)
     }
 
-    /// A string, or a number as a string.
+    /// Reads a string argument. A number is converted to a string.
     pub(super) fn string(&self, position: usize) -> Result<Text> {
         self.lua.coerce_string(self.value(position)?)?.ok_or_else(|| self.wrong_type(position, "string"))
     }
 
-    /// A number, or a string that is one.
+    /// Reads a number argument. A numeric string is converted to a number.
     pub(super) fn number(&self, position: usize) -> Result<f64> {
         self.as_number(position)?.ok_or_else(|| self.wrong_type(position, "number"))
     }
 
-    /// Like [`Self::number`], but another type is no error.
+    /// Like [`Self::number`], but returns `None` instead of an error if the argument is not a number.
     pub(super) fn as_number(&self, position: usize) -> Result<Option<f64>> {
         let value = self.value(position)?;
         Ok(if value.is_string() { self.lua.coerce_number(value)? } else { numbers::of(&value) })
     }
 
-    /// A number as C's `long`.
+    /// Reads a number argument and converts it as C converts to `long`.
     pub(super) fn long(&self, position: usize) -> Result<i64> {
         self.number(position).map(numbers::to_long)
     }
@@ -108,13 +109,13 @@ impl Arguments<'_> {
         self.invalid(position, format!("{expected} expected, got {found}"))
     }
 
-    /// The function's results.
+    /// Converts `values` into the function's Lua return values.
     pub(super) fn results(&self, values: impl IntoLuaMulti) -> Result<MultiValue> {
         Ok(values.into_lua_multi(self.lua)?)
     }
 }
 
-/// The name that Lua's `type` has for a value.
+/// The name of a value's type, as Lua's `type` returns it.
 pub(super) fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Integer(_) => "number",
@@ -123,19 +124,19 @@ pub(super) fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// The bytes before the first zero. Lua and Redis pass some strings to C functions, which see no more than that.
+/// Truncates `bytes` at the first zero byte. Lua and Redis pass some strings to C functions, which stop there.
 pub(super) fn c_string(bytes: &[u8]) -> &[u8] {
     &bytes[..bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len())]
 }
 
-/// A table with one field.
+/// Creates a Lua table with one field.
 pub(super) fn table(lua: &Lua, field: &str, value: impl IntoLua) -> mlua::Result<Value> {
     let table = lua.create_table()?;
     table.raw_set(field, value)?;
     Ok(Value::Table(table))
 }
 
-/// A table of functions for `sandbox.lua` to wrap.
+/// Creates a Lua table of Rust functions, which `sandbox.lua` then wraps.
 pub(super) fn library(lua: &Lua, limits: &Arc<Limits>, functions: &[(&'static str, Function)]) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     for &(name, function) in functions {
@@ -145,7 +146,8 @@ pub(super) fn library(lua: &Lua, limits: &Arc<Limits>, functions: &[(&'static st
     Ok(library)
 }
 
-/// Calls a function for its wrapper. Returns true and the results, or false and the error to raise.
+/// Calls a Rust function on behalf of its Lua wrapper. Returns true and the results, or false and the error for the
+/// wrapper to raise.
 ///
 /// # Errors
 /// When the script was stopped.

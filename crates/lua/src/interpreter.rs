@@ -1,10 +1,10 @@
-//! Runs scripts.
+//! Creates Lua interpreters, caches them per tenant, and runs scripts in them.
 //!
-//! 1. Creating an interpreter takes longer than most scripts run. So it is kept for the tenant's next script.
-//! 2. `sandbox.lua` builds the globals. They are read-only, so a script leaves nothing behind for the next one.
+//! 1. Creating an interpreter takes longer than most scripts run, so it is kept for the tenant's next script.
+//! 2. `sandbox.lua` builds the globals. They are read-only, so no state passes from one script to the next.
 //! 3. The script's commands go through [`Commands`].
-//! 4. Its result or its error becomes the reply. A script that was [stopped](super::limits) has no reply, and its
-//!    interpreter is not used again.
+//! 4. The script's result or error becomes the reply. A script that was [stopped](super::limits) has no reply, and its
+//!    interpreter is discarded.
 
 use std::{
     collections::HashMap,
@@ -34,13 +34,13 @@ static COMPILED_SANDBOX: OnceLock<Vec<u8>> = OnceLock::new();
 
 /// How many idle interpreters a node keeps, for all tenants together.
 const KEPT_MAX: usize = 32;
-/// An interpreter that uses more memory is not kept.
+/// An interpreter that uses more than this many bytes is discarded after its run.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// How many compiled scripts an interpreter keeps.
 const COMPILED_MAX: usize = 32;
 
-/// Lua 5.1 does not collect garbage when an allocation fails. So a collection starts as soon as the heap has grown to this
-/// percentage of its live size, and works so fast that it ends almost at once.
+/// Lua 5.1 does not collect garbage when an allocation fails. So a collection starts as soon as the heap has grown to
+/// this percentage of its live size. `STEP_PERCENT` is so high that the collection finishes almost at once.
 const GARBAGE_PERCENT: i32 = 150;
 const STEP_PERCENT: i32 = 10_000;
 
@@ -59,7 +59,7 @@ impl Interpreters {
         self.with(tenant, bounds, |interpreter| interpreter.compile(digest, code).map(drop))
     }
 
-    /// Runs a script and returns its encoded reply. An error that the script raises is such a reply.
+    /// Runs a script and returns its encoded reply. An error that the script raises is returned as an error reply.
     ///
     /// # Errors
     /// When the script does not compile, or was stopped.
@@ -90,7 +90,7 @@ impl Interpreters {
         result.map_err(refusal)
     }
 
-    /// The tenant's interpreter, if there is one.
+    /// Removes an idle interpreter of this tenant from the cache, if there is one.
     fn take(&self, tenant: u128) -> Option<Interpreter> {
         let mut kept = self.kept();
         let index = kept.iter().rposition(|(owner, _)| *owner == tenant)?;
@@ -115,7 +115,7 @@ impl Interpreters {
     }
 }
 
-/// Apart from syntax errors, mlua fails only when memory runs out.
+/// Translates an error of mlua. Apart from syntax errors, mlua fails only when memory runs out.
 fn refusal(error: Error) -> crate::Error {
     match error {
         Error::SyntaxError { message, .. } => crate::Error::Syntax(message),
@@ -141,7 +141,7 @@ impl Interpreter {
     fn new(limits: Limits) -> Result<Self> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
         let (limits, call_site) = (Arc::new(limits), Arc::new(CallSite::default()));
-        // There is no garbage yet.
+        // Building the sandbox leaves little garbage, so the collector is paused until it is done.
         lua.gc_stop();
         let (compiler, runner) = compiled_sandbox(&lua)?.call(host_table(&lua, &limits, &call_site)?)?;
         lua.gc_restart();
@@ -150,10 +150,10 @@ impl Interpreter {
         Ok(Self { lua, compiler, runner, compiled: HashMap::new(), limits })
     }
 
-    /// Compiles a script, or finds it compiled.
+    /// Compiles a script, or returns it from the interpreter's cache.
     ///
     /// # Errors
-    /// When it has a syntax error, or was stopped.
+    /// If the script has a syntax error, or compiling it exceeds a limit.
     fn compile(&mut self, digest: Digest, code: &[u8]) -> Result<Function> {
         if let Some(compiled) = self.compiled.get(&digest) {
             return Ok(compiled.clone());
@@ -189,7 +189,7 @@ impl Interpreter {
                 functions.raw_set(name, scope.create_function(call)?)?;
             }
             let outcome = self.runner.call((compiled, keys, args, functions));
-            // The heap can be full now, and the rest only reads it.
+            // Lift the memory limit: the heap may be full now, and encoding the reply only reads from it.
             lua.set_memory_limit(0)?;
             outcome
         })?;
@@ -205,12 +205,13 @@ impl Interpreter {
         Ok(replier.reply)
     }
 
-    /// Creates `KEYS` and `ARGV`. The size of a request bounds them, so they do not count against the script's memory.
+    /// Creates `KEYS` and `ARGV`. The request size limit already bounds them, so they do not count against the script's
+    /// memory limit.
     fn keys_and_args(&self, script: &Script<'_>) -> Result<(Table, Table)> {
         self.lua.set_memory_limit(0)?;
         let bytes_before = self.lua.used_memory();
         let tables = (self.sequence(script.keys)?, self.sequence(script.args)?);
-        // Twice their size, because the collector lets garbage grow in proportion to the live heap.
+        // Allow for twice their size, because the collector lets garbage grow in proportion to the live heap.
         let bytes = 2 * self.lua.used_memory().saturating_sub(bytes_before);
         self.limits.limit_heap(&self.lua, bytes)?;
         Ok(tables)
@@ -226,7 +227,7 @@ impl Interpreter {
     }
 }
 
-/// The functions and constants on which `sandbox.lua` builds.
+/// Creates the table `host` of Rust functions and constants, which is the argument of `sandbox.lua`.
 fn host_table(lua: &Lua, limits: &Arc<Limits>, call_site: &Arc<CallSite>) -> Result<Table> {
     let table = lua.create_table()?;
     for (name, functions) in [
@@ -262,7 +263,7 @@ fn set_hook(lua: &Lua, limits: Arc<Limits>, call_site: Arc<CallSite>) -> Result<
         } else if event.current_line().is_some() {
             call_site.record(lua, event);
         } else {
-            // A C function is called, in which no instructions are counted.
+            // A C function is being called. The hook cannot fire inside it, so check the limits before it starts.
             limits.check_in_hook(lua, 0)?;
         }
         Ok(VmState::Continue)

@@ -11,7 +11,7 @@ mod decode;
 mod encode;
 mod tokens;
 
-/// The deepest nesting, whatever the settings say. Each level takes frames of the stack and two of the 8,000 values
+/// The maximum nesting depth, regardless of the settings. Each level uses stack frames, and two of the 8,000 values
 /// that mlua can hold.
 const DEPTH_MAX: usize = 1_000;
 
@@ -27,7 +27,8 @@ pub(super) const FUNCTIONS: &[(&str, Function)] = &[
     ("encode_sparse_array", |args| configure(args, &[SPARSE_CONVERT, SPARSE_RATIO, SPARSE_SAFE])),
 ];
 
-/// A setting of a `cjson` instance. The instance's state has its value at `index`, unless it is the default.
+/// A setting of a `cjson` instance. The instance's state table holds the value at `index`. If that is nil, the default
+/// applies.
 #[derive(Clone, Copy)]
 struct Setting {
     index: u8,
@@ -39,7 +40,7 @@ struct Setting {
 enum Range {
     /// The index of one of these words. False and true stand for the first two.
     Words(&'static [&'static str]),
-    /// The least and the greatest value.
+    /// An integer between these inclusive bounds.
     Integers(i32, i32),
 }
 
@@ -70,7 +71,7 @@ impl Setting {
         Ok(DEPTH_MAX.min(self.get(args)?.unsigned_abs() as usize))
     }
 
-    /// Sets it to an argument, unless that is nil.
+    /// Sets the setting to the argument at `position`, unless that argument is nil.
     fn set(self, args: &Arguments<'_>, position: usize) -> Result<()> {
         let value = match (args.value(position)?, self.range) {
             (Value::Nil, _) => return Ok(()),
@@ -84,7 +85,7 @@ impl Setting {
             }
             (_, Range::Integers(min, max)) => match args.int(position)? {
                 value if (min..=max).contains(&value) => value,
-                // Redis names the first argument, whichever is wrong.
+                // Redis blames the first argument, even if another one is invalid.
                 _ => return Err(args.invalid(1, format!("expected integer between {min} and {max}"))),
             },
         };
@@ -92,7 +93,7 @@ impl Setting {
     }
 }
 
-/// Sets the settings for which there is an argument, and returns all of them.
+/// Updates each of `settings` that has an argument, and returns the current values of all of them.
 fn configure(args: &Arguments<'_>, settings: &[Setting]) -> Result<MultiValue> {
     if args.count > settings.len() {
         return Err(args.invalid(settings.len() + 1, "found too many arguments"));

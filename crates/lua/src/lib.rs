@@ -1,4 +1,4 @@
-//! Runs Lua scripts as Redis 7.0 does, in a sandbox for scripts that nobody trusts.
+//! Runs untrusted Lua scripts in a sandbox, with the semantics of Redis 7.0.
 //!
 //! 1. [`Interpreters`] keeps an interpreter for each tenant. `sandbox.lua` builds its read-only globals.
 //! 2. `limits` bounds a script's instructions, memory and time.
@@ -38,7 +38,8 @@ pub trait Commands {
     /// Whether the caller's rights cover the command. None if there is no such command.
     fn is_permitted(&self, words: &[&[u8]]) -> Option<bool>;
 
-    /// The time beyond its limit that the script has earned with its commands so far.
+    /// The extra running time that the script is granted for the commands that it has called so far, such as bulk
+    /// deletes.
     fn extra_time(&self) -> Duration;
 }
 
@@ -52,7 +53,7 @@ pub enum CallError {
 
 /// A script and its arguments.
 pub struct Script<'a> {
-    /// The hash that names the script.
+    /// The SHA-1 that identifies the script.
     pub digest: Digest,
     /// The source code.
     pub code: &'a [u8],
@@ -68,7 +69,7 @@ pub struct Script<'a> {
     pub reply_bytes_max: usize,
 }
 
-/// The bounds of one execution.
+/// The bounds of one script execution.
 #[derive(Clone, Copy)]
 pub struct Bounds {
     /// The script is stopped at this time at the latest.
@@ -77,14 +78,14 @@ pub struct Bounds {
     pub value_bytes_max: usize,
 }
 
-/// Why a script has no reply.
+/// Why a script produced no reply.
 #[derive(Debug)]
 pub enum Error {
-    /// The code does not compile, with Lua's message.
+    /// The code does not compile. Holds Lua's error message.
     Syntax(String),
-    /// The script has exceeded its time or its instructions.
+    /// The script has exceeded its time limit or its instruction limit.
     TooLong,
-    /// The script has exceeded its memory.
+    /// The script has exceeded its memory limit.
     TooLarge,
     /// The reply would exceed [`Script::reply_bytes_max`].
     ReplyTooLarge,

@@ -1,7 +1,8 @@
 //! The time and memory limits of a script.
 //!
-//! Lua can stop a script only with an error, which the script can catch. So the reason is recorded here, and the hook raises
-//! the error again before every call of a C function. Only C functions catch errors or have effects.
+//! Lua can stop a script only by raising an error, which the script can catch. So the reason for the stop is recorded
+//! here, and the hook raises the error again before every call of a C function. That is enough, because only C
+//! functions can catch errors or have side effects.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -15,20 +16,21 @@ use crate::Error;
 
 /// The time that one run of a script may spend in Lua.
 const TIME_MAX: Duration = Duration::from_millis(250);
-/// The number of Lua instructions in one run.
+/// The maximum number of Lua instructions in one run.
 const INSTRUCTIONS_MAX: u64 = 50_000_000;
 /// The hook reads the clock after this many instructions. The number is small, because one instruction can copy or compare
 /// megabytes.
 pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 32;
-/// A script's memory is `MEMORY_BYTES_MIN` plus `MEMORY_VALUES` values of the largest size.
+/// A script's memory limit is `MEMORY_BYTES_MIN` plus `MEMORY_VALUES` times the maximum value size.
 const MEMORY_BYTES_MIN: usize = 16 << 20;
 const MEMORY_VALUES: usize = 4;
-/// Room for the arguments of a call: see [`Limits::limit_heap`].
+/// Extra memory that the allocator allows for the arguments of a call: see [`Limits::limit_heap`].
 const STACK_RESERVE_BYTES: usize = 1 << 20;
 
 /// The limits of an interpreter's current run.
 pub(super) struct Limits {
-    /// The size of the Lua heap without `KEYS` and `ARGV`, and of each buffer that Rust fills for the script.
+    /// The size limit of the Lua heap, not counting `KEYS` and `ARGV`. It also limits each buffer that Rust fills for
+    /// the script.
     memory_bytes_max: usize,
     budget: Mutex<Budget>,
 }
@@ -37,7 +39,7 @@ struct Budget {
     /// When the script is stopped. Work outside Lua postpones it, up to `deadline`.
     until: Instant,
     deadline: Instant,
-    /// The time beyond `until` that the script has earned by deleting keys.
+    /// The extra time after `until` that the script is granted for deleting keys.
     extra: Duration,
     instructions: u64,
     heap_bytes_max: usize,
@@ -52,7 +54,7 @@ impl Limits {
         Self { memory_bytes_max, budget: Mutex::new(Budget::new(deadline)) }
     }
 
-    /// Begins another run.
+    /// Resets the limits for the interpreter's next run.
     pub(super) fn renew(&self, deadline: Instant) {
         *self.budget() = Budget::new(deadline);
     }
@@ -68,8 +70,8 @@ impl Limits {
 
     /// Limits the Lua heap to the script's memory plus `extra_bytes`.
     ///
-    /// The hook enforces this limit. The allocator refuses only what exceeds twice as much, so a C function can always double
-    /// a stack. If the stack of a coroutine, or mlua's stack of references, failed to grow, Lua would exit the process.
+    /// The hook enforces this limit. The allocator's own limit is twice as high, so that a C function can always double
+    /// a stack. Lua would exit the process if a coroutine's stack, or mlua's stack of references, failed to grow.
     pub(super) fn limit_heap(&self, lua: &Lua, extra_bytes: usize) -> mlua::Result<()> {
         let bytes_max = self.memory_bytes_max + extra_bytes;
         self.budget().heap_bytes_max = bytes_max;
@@ -94,13 +96,13 @@ impl Limits {
         budget.check()
     }
 
-    /// Stops the script unless a buffer outside the Lua heap may grow to `bytes`.
+    /// Stops the script if a buffer of `bytes` bytes outside the Lua heap would exceed its memory limit.
     pub(super) fn check_buffer(&self, bytes: usize) -> mlua::Result<()> {
         if bytes <= self.memory_bytes_max { Ok(()) } else { Err(self.halt(Error::TooLarge)) }
     }
 
-    /// Runs a command or a conversion. Only the command's deadline limits such work, so that a script can handle as many
-    /// keys as a transaction.
+    /// Runs a command or a conversion without charging its time to the script's time limit. Only the deadline applies,
+    /// so that a script can handle as many keys as a transaction.
     pub(super) fn outside_lua<T>(&self, work: impl FnOnce() -> T) -> T {
         let left = {
             let mut budget = self.budget();
@@ -114,7 +116,8 @@ impl Limits {
         result
     }
 
-    /// Stops the script for good. The first reason is kept.
+    /// Stops the script, and returns the error to raise in Lua. If it is stopped more than once, the first reason is
+    /// kept.
     pub(super) fn halt(&self, stop: Error) -> mlua::Error {
         self.budget().halt(stop)
     }

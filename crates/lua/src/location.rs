@@ -1,4 +1,4 @@
-//! The script's line in error messages.
+//! Makes error messages name the right line of the script.
 //!
 //! Many library functions are Lua functions here and C functions in Redis. Their errors would name a line of `sandbox.lua`,
 //! and after a tail call such as `return redis.call(...)` the script's line is not even on the stack. So the hook records the
@@ -14,15 +14,17 @@ pub(super) const SANDBOX_CHUNK: &str = "=[sandbox]";
 
 /// How many stack frames are searched for the function that raised an error.
 const LEVELS_MAX: usize = 16;
-/// How much of a message is searched for a location. `coroutine.wrap` puts others before it.
+/// How many bytes of a message are searched for a location. It may not be at the start, because `coroutine.wrap`
+/// prepends other locations.
 const SEARCHED_BYTES_MAX: usize = 256;
 
-/// The last call of a Lua function.
+/// Tracks the line from which the script last called a Lua function.
 #[derive(Default)]
 pub(super) struct CallSite {
-    /// The last line of the script that made such a call.
+    /// The line of the script that made the latest call.
     line: AtomicUsize,
-    /// Whether a C function such as `pcall` has called into the sandbox since. Errors then have no location, as in Redis.
+    /// Whether a C function such as `pcall` has called into the sandbox since that call. Errors then have no location,
+    /// as in Redis.
     is_in_c: AtomicBool,
 }
 

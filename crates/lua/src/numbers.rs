@@ -1,8 +1,9 @@
-//! Numbers of Lua, and their text as C and so Lua write it.
+//! Converts and formats Lua numbers exactly as C does, and therefore as Redis does.
 
 use mlua::Value;
 
-/// A number, if it is one. What Lua has as a number is given as an integer here if it is whole.
+/// Returns the value as an `f64` if it is a number. Lua 5.1 has only doubles, but mlua presents whole numbers as
+/// integers.
 pub(super) fn of(value: &Value) -> Option<f64> {
     match value {
         Value::Integer(number) => Some(*number as f64),
@@ -11,17 +12,18 @@ pub(super) fn of(value: &Value) -> Option<f64> {
     }
 }
 
-/// Converts a number to `long` as C does on x86-64: the fraction is cut off, and a number out of range becomes the least one.
+/// Converts a number to `long` as C does on x86-64: the fraction is truncated, and a number out of range becomes
+/// `i64::MIN`.
 pub(super) fn to_long(number: f64) -> i64 {
     if number.abs() < -(i64::MIN as f64) { number as i64 } else { i64::MIN }
 }
 
-/// Converts a number to `int` in the same way.
+/// Converts a number to `int` as C does on x86-64. A number out of range becomes `i32::MIN`.
 pub(super) fn to_int(number: f64) -> i32 {
     i32::try_from(to_long(number)).unwrap_or(i32::MIN)
 }
 
-/// A number as `%.17g` writes it, with any count of digits.
+/// Formats a number like C's `%g`, with `digits` significant digits.
 pub(super) fn general(number: f64, digits: usize) -> String {
     if number.is_nan() {
         return if number.is_sign_negative() { "-nan" } else { "nan" }.to_owned();

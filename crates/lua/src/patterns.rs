@@ -1,4 +1,5 @@
-//! Lua's patterns, with a limit on the time. A short pattern can take years to match, and nothing stops Lua's own matcher.
+//! A matcher for Lua patterns that obeys the script's time limit. A short pattern can take years to match, and Lua's
+//! own matcher cannot be interrupted.
 
 use super::{
     host::{Failure, Result, c_string},
@@ -12,14 +13,14 @@ const DEPTH_MAX: usize = 200;
 /// Bytes of the pattern or the text that are examined between two checks of the time limit.
 const STEPS_PER_CHECK: usize = 4_096;
 
-/// A part of the text, by its offsets.
+/// A range of byte offsets in the text.
 #[derive(Clone, Copy)]
 pub(super) struct Span {
     pub(super) start: usize,
     pub(super) end: usize,
 }
 
-/// What a pair of parentheses has matched.
+/// The part of the text that a pair of parentheses in the pattern has captured.
 #[derive(Clone, Copy)]
 pub(super) enum Capture {
     /// The closing parenthesis has not been reached.
@@ -31,7 +32,7 @@ pub(super) enum Capture {
     Position(usize),
 }
 
-/// Looks for a pattern in a text.
+/// Searches a text for a pattern.
 pub(super) struct Matcher<'a> {
     text: &'a [u8],
     pattern: &'a [u8],
@@ -47,7 +48,8 @@ impl<'a> Matcher<'a> {
         Self { text, pattern: c_string(pattern), captures: Vec::new(), depth: 0, steps: 0, limits }
     }
 
-    /// The first match from the offset `from` on. With `anchors`, a pattern that begins with `^` matches at `from` only.
+    /// Finds the first match at or after the offset `from`. If `anchors` is set, a pattern that begins with `^` matches
+    /// only at `from`.
     pub(super) fn find(&mut self, from: usize, anchors: bool) -> Result<Option<Span>> {
         let is_anchored = anchors && self.pattern.first() == Some(&b'^');
         for start in from..=self.text.len() {
@@ -70,13 +72,13 @@ impl<'a> Matcher<'a> {
         self.captures.len()
     }
 
-    /// A capture of the match `found`. If the pattern has none, the whole match counts as the first.
+    /// Returns capture number `index` of the match `found`. If the pattern has no captures, index 0 is the whole match.
     pub(super) fn capture_at(&self, index: usize, found: Span) -> Result<Capture> {
         let capture = self.captures.get(index).copied().or((index == 0).then_some(Capture::Text(found)));
         capture.ok_or_else(|| Failure::library("invalid capture index"))
     }
 
-    /// Counts work, and checks the time limit when enough has been done.
+    /// Counts `steps` of work, and checks the time limit every `STEPS_PER_CHECK` steps.
     pub(super) fn charge(&mut self, steps: usize) -> Result<()> {
         self.steps += steps;
         if self.steps >= STEPS_PER_CHECK {
@@ -86,7 +88,7 @@ impl<'a> Matcher<'a> {
         Ok(())
     }
 
-    /// Where a match of the pattern from `at` on ends that begins at `start`.
+    /// Matches the pattern from its offset `at` against the text from its offset `start`. Returns the end of the match.
     fn matches(&mut self, start: usize, at: usize) -> Result<Option<usize>> {
         if self.depth == DEPTH_MAX {
             return Err(Failure::library("pattern too complex"));
@@ -193,7 +195,7 @@ impl<'a> Matcher<'a> {
         Ok(matched)
     }
 
-    /// `%1`: the text of a capture once more.
+    /// Matches a back-reference such as `%1`.
     fn match_again(&mut self, start: usize, digit: Option<u8>) -> Result<Option<usize>> {
         let index = usize::from(digit.unwrap_or(b'0')).wrapping_sub(usize::from(b'1'));
         let text = match self.captures.get(index) {
@@ -205,7 +207,7 @@ impl<'a> Matcher<'a> {
         Ok(self.text[start..].starts_with(text).then_some(start + text.len()))
     }
 
-    /// `%b()`
+    /// Matches `%b()`: text between a balanced pair of delimiters.
     fn match_balance(&mut self, start: usize, at: usize) -> Result<Option<usize>> {
         let (Some(&open), Some(&close)) = (self.pattern.get(at), self.pattern.get(at + 1)) else {
             return Err(Failure::library("unbalanced pattern"));
@@ -228,7 +230,8 @@ impl<'a> Matcher<'a> {
         Ok(None)
     }
 
-    /// `%f[set]`: where the set begins to hold. Returns where the pattern goes on.
+    /// Matches the frontier `%f[set]`: the previous byte is not in the set, and the current byte is. Returns the offset
+    /// in the pattern after the set.
     fn match_frontier(&mut self, start: usize, at: usize) -> Result<Option<usize>> {
         if self.pattern.get(at) != Some(&b'[') {
             return Err(Failure::library("missing '[' after '%f' in pattern"));
@@ -248,7 +251,7 @@ impl<'a> Matcher<'a> {
             b'%' => Ok(at + 2),
             b'[' => {
                 let mut end = at + 1 + usize::from(self.pattern.get(at + 1) == Some(&b'^'));
-                // A bracket that comes first belongs to the set.
+                // A `]` in the first position is a member of the set, and does not close it.
                 loop {
                     end += match self.pattern.get(end) {
                         None => return Err(Failure::library("malformed pattern (missing ']')")),
@@ -276,7 +279,7 @@ impl<'a> Matcher<'a> {
     }
 }
 
-/// Whether a set has this byte, given what stands between its brackets.
+/// Whether a set contains `byte`. `set` is the text between the brackets.
 fn is_in_set(byte: u8, set: &[u8]) -> bool {
     let (is_negated, mut set) = set.strip_prefix(b"^").map_or((false, set), |set| (true, set));
     loop {
@@ -286,7 +289,8 @@ fn is_in_set(byte: u8, set: &[u8]) -> bool {
                 set = rest;
                 is_in_class(byte, *class)
             }
-            // A range has taken the `%` that escaped this one. Lua then applies it to the closing bracket.
+            // A lone `%` remains if a range consumed the `%` that escaped it. Lua then treats it as escaping the
+            // closing bracket.
             [b'%'] => return (byte == b']') != is_negated,
             [low, b'-', high, rest @ ..] => {
                 set = rest;
@@ -303,7 +307,7 @@ fn is_in_set(byte: u8, set: &[u8]) -> bool {
     }
 }
 
-/// Whether `%class` has this byte. A capital letter means the others.
+/// Whether the class `%class` contains `byte`. An upper-case letter denotes the complement.
 fn is_in_class(byte: u8, class: u8) -> bool {
     let is_found = match class.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),

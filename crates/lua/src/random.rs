@@ -1,4 +1,5 @@
-//! `math.random`. Each run of a script begins with a random seed. After `math.randomseed`, the numbers are those of Redis.
+//! `math.random`. Each run of a script starts with a random seed. After `math.randomseed`, the sequence is the same as
+//! in Redis.
 
 use mlua::{AppDataRefMut, MultiValue};
 
@@ -12,7 +13,7 @@ const SEED_SUFFIX: u64 = 0x330E;
 
 pub(super) const FUNCTIONS: &[(&str, Function)] = &[("random", random), ("randomseed", seed)];
 
-/// The generator of one run. The interpreter stores it as application data of Lua.
+/// The random number generator of one run. The interpreter stores it in mlua's application data.
 pub(super) struct Random(u64);
 
 impl Random {

@@ -181,11 +181,11 @@ end
 
 -- Some code takes quadratic time to compile. The hook can stop the compiler each time it reads this many bytes.
 local PIECE_BYTES = 1024
--- Messages show less of a chunk's name, and the hook reads the name at every call.
+-- The chunk's name is truncated to this length: messages show less of it anyway, and the hook reads it at every call.
 local NAME_BYTES_MAX = 256
 
 local function compile(code, name)
-  -- With a space before it, the code cannot be taken for bytecode, which could corrupt the process.
+  -- The leading space keeps Lua from loading the code as bytecode, which could corrupt the process's memory.
   code = " " .. code
   local position = 0
   local function read()
@@ -405,7 +405,8 @@ setmetatable(globals, {
   end,
 })
 
--- No script can reach the interpreter's own globals. They are removed all the same, so a replacement must use locals only.
+-- No script can reach the interpreter's own globals. They are removed as a precaution, so the functions above must use
+-- only locals.
 local own_globals = _G
 for name in next, own_globals do
   own_globals[name] = nil

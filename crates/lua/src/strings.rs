@@ -8,11 +8,11 @@ use super::{
     patterns::{Capture, Matcher, Span},
 };
 
-/// `string.find` takes a pattern without these characters as plain text.
+/// `string.find` treats a pattern without these characters as plain text.
 const SPECIALS: &[u8] = b"^$*+?.([%-";
-/// Comparisons of plain text between two checks of the time limit.
+/// The number of comparisons in a plain-text search between two checks of the time limit.
 const COMPARISONS_PER_CHECK: usize = 4_096;
-/// This many bytes of plain text cost as much as another comparison.
+/// In a plain-text search, every this many bytes of the pattern count as one more comparison.
 const BYTES_PER_COMPARISON: usize = 256;
 
 pub(super) const FUNCTIONS: &[(&str, Function)] =
@@ -44,8 +44,8 @@ fn find_captures(args: &Arguments<'_>) -> Result<MultiValue> {
     captures(args, &matcher, found, matcher.capture_count().max(1))
 }
 
-/// `search(text, pattern, from, kind)` returns the first and last position of the next match, and its captures. `kind` is
-/// the type of the replacement for `gsub`, and nil for `gmatch`, in whose patterns `^` is no anchor.
+/// `search(text, pattern, from, kind)` returns the first and last position of the next match, and its captures. For
+/// `gsub`, `kind` is the type of the replacement. For `gmatch` it is nil, and `^` is then not an anchor.
 fn search(args: &Arguments<'_>) -> Result<MultiValue> {
     let (text, pattern, kind) = (args.string(1)?, args.string(2)?, args.optional(4, Arguments::string)?);
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
@@ -89,7 +89,7 @@ fn expand(
     let mut template = template.iter().copied();
     while let Some(byte) = template.next() {
         matcher.charge(1)?;
-        // After a `%` at the end, Lua reads the zero that terminates the template.
+        // If the template ends with `%`, Lua reads the C string's terminating zero as the escaped character.
         match (byte == b'%').then(|| template.next().unwrap_or(0)) {
             Some(b'0') => append(limits, result, matcher.text(found))?,
             Some(digit @ b'1'..=b'9') => match matcher.capture_at(usize::from(digit - b'1'), found)? {

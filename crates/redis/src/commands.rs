@@ -1,8 +1,8 @@
-//! The commands: a row for each, with what `COMMAND INFO` tells of it and the function that carries it out.
+//! The Redis commands. The command table has one row per command, with its `COMMAND INFO` metadata and its handler.
 //!
-//! To add a command, write its function in the file of its subject and add its row. A function gets a [`Call`] and the
-//! arguments, the command's name first. It may run several times until its transaction is committed. So it changes nothing
-//! but through the call, and writes its reply after everything that can fail.
+//! To add a command, write its handler in the module for its topic and add a row to the table. A handler receives a
+//! [`Call`] and the arguments, starting with the command's name. It may run several times before its transaction
+//! commits. So it must change state only through the `Call`, and write its reply after everything that can fail.
 
 use resp::reply::Writer;
 use state::{
@@ -36,18 +36,18 @@ pub(super) use self::client::client_name;
 /// A command's arguments, its name first.
 pub(super) type Args<'a> = &'a [&'a [u8]];
 
-/// What a command's function works with.
+/// The context in which a command's handler runs.
 pub(super) struct Call<'a> {
     pub(super) redis: &'a Redis,
     pub(super) session: &'a mut Session,
     pub(super) transaction: Transaction<'a>,
     pub(super) out: &'a mut Vec<u8>,
-    /// When the command must be answered.
+    /// The deadline for the command's reply.
     pub(super) deadline: Instant,
 }
 
 impl Call<'_> {
-    /// Where the reply goes.
+    /// Returns a writer that appends to the connection's reply buffer.
     pub(super) fn reply(&mut self) -> Writer<'_> {
         Writer::new(self.out, self.session.version)
     }
@@ -70,12 +70,12 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Refuses a reply that began at `start` and is too large.
+    /// Fails if the reply that begins at offset `start` of the buffer exceeds the size limit.
     pub(super) fn check_reply_bytes(&self, start: usize) -> Result<(), Error> {
         if self.out.len() - start > self.reply_bytes_max() { Err(Error::REPLY_TOO_LARGE) } else { Ok(()) }
     }
 
-    /// The most bytes of one reply.
+    /// The maximum size of one reply, in bytes.
     pub(super) fn reply_bytes_max(&self) -> usize {
         REPLY_BYTES_MAX.max(2 * self.value_bytes_max())
     }
@@ -93,10 +93,10 @@ impl Call<'_> {
     }
 }
 
-/// The most bytes of one reply, unless values may be larger.
+/// The maximum size of one reply, in bytes. The limit is raised to twice `value_bytes_max` if that is larger.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 
-/// A tenant's key. Over HTTP keys are text, and these are the same keys.
+/// Parses a key. It must be UTF-8, because the HTTP API serves the same keys as text.
 pub(super) fn key(bytes: &[u8], bytes_max: usize) -> Result<Key, Error> {
     if std::str::from_utf8(bytes).is_err() {
         return Err(Error::invalid("Keys are UTF-8 text, and this one is not".to_owned()));
@@ -104,54 +104,55 @@ pub(super) fn key(bytes: &[u8], bytes_max: usize) -> Result<Key, Error> {
     Ok(Key::new(bytes, bytes_max)?)
 }
 
-/// Carries out a command.
+/// A handler that executes a command.
 pub(super) type Run = fn(&mut Call<'_>, Args<'_>) -> Result<(), Stop>;
 
-/// Says which single write a command is, if it is one: see [`Plain`].
+/// Translates a command into a single write, or returns `None` if that is not possible. See [`Plain`].
 pub(super) type AsWrite = fn(Args<'_>, usize) -> Result<Option<Plain>, Error>;
 
-/// A command that is one write of the store, and needs no look at the key before. Such commands of a pipeline go into the log
-/// together.
+/// A command that maps to one write and need not read its key first. Consecutive commands of this kind in a pipeline
+/// are submitted to the log together.
 pub(super) struct Plain {
     pub(super) write: Write,
     pub(super) answer: Answer,
 }
 
-/// What the outcome of a single write is answered with.
+/// How the outcome of a [`Plain`] write becomes a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// `OK`, or null if its condition did not hold.
+    /// `OK`, or null if the write's condition did not hold.
     OkOrNull,
-    /// 1, or 0 if its condition did not hold.
+    /// 1, or 0 if the write's condition did not hold.
     OneOrZero,
-    /// 1 if it changed anything, or else 0.
+    /// 1 if the write changed anything, otherwise 0.
     Changed,
     /// The new value of a counter.
     Sum,
 }
 
-/// How a command is carried out.
+/// How a command is executed.
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
-    /// By a function.
+    /// Runs a handler on a transaction.
     Run(Run),
-    /// By a function; alone it may be a single write.
+    /// Becomes a [`Plain`] write where possible. Otherwise, and inside `EXEC` or a script, runs the handler.
     Write(AsWrite, Run),
-    /// By a function that may look at all keys, which takes long.
+    /// Runs a handler that may scan all keys, and so may be slow.
     Scan(Run),
-    /// By a script, which may take long, and takes turns with others on the same keys.
+    /// Runs or compiles a Lua script. This may be slow, and scripts on the same keys wait for each other.
     Script(Run),
-    /// By a function inside a transaction; alone, by `Pipeline::delete`.
+    /// Runs the handler inside `EXEC` or a script. A standalone command uses `Pipeline::delete`, or a [`Plain`] write
+    /// if it has one key.
     Delete(Run),
-    /// By a function inside a transaction; alone, by `Pipeline::flush`.
+    /// Runs the handler inside `EXEC` or a script. A standalone command uses `Pipeline::flush`.
     Flush(Run),
-    /// By a function that reads this node's replicas. Alone, it gives them a moment to catch up first.
+    /// Runs a handler that reads this node's replicas. A standalone command first waits briefly for them to catch up.
     Local(Run),
-    /// By the connection, since it needs more than a transaction.
+    /// Is executed by the connection itself, because it controls the session instead of running in a transaction.
     Connection(Special),
 }
 
-/// What the connection does by itself.
+/// The commands that the connection executes itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Special {
     Auth,
@@ -163,7 +164,7 @@ pub(super) enum Special {
     Discard,
 }
 
-/// What a command does with keys.
+/// Whether a command reads or writes keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Access {
     Nothing,
@@ -171,44 +172,46 @@ enum Access {
     Writes,
 }
 
-/// One row.
+/// One row of the command table.
 pub(super) struct Command {
-    /// In lower case; a subcommand's with that of its command, as in `client|id`.
+    /// The name in lower case. A subcommand's name includes its parent, as in `client|id`.
     pub(super) name: &'static str,
-    /// How many arguments it takes, its name included; if negative, so many at least.
+    /// The number of arguments, including the command's name. A negative number `-n` means at least `n`.
     arity: i8,
     access: Access,
-    /// What else `COMMAND INFO` tells, with spaces between the flags.
+    /// The flags that `COMMAND INFO` reports besides `readonly` and `write`, separated by spaces.
     flags: &'static str,
-    /// The first and the last argument that is a key, and the step between keys.
+    /// The positions of the first and last key among the arguments, and the step between keys. A last position of -1
+    /// means the final argument.
     keys: (i8, i8, i8),
     pub(super) handler: Handler,
 }
 
 impl Command {
-    /// Whether it needs no API key.
+    /// Whether a client may send this command before it has authenticated.
     pub(super) fn is_open(&self) -> bool {
         use Special::{Auth, Hello, Quit, Reset};
         matches!(self.handler, Handler::Connection(Auth | Hello | Quit | Reset))
     }
 
-    /// Whether it reads or writes keys, and so takes a token of the rate limit.
+    /// Whether the command may read or write keys, and so takes a rate-limit token.
     pub(super) fn is_of_data(&self) -> bool {
         self.access != Access::Nothing || self.keys != table::NONE || matches!(self.handler, Handler::Script(_))
     }
 
-    /// Whether it writes no key.
+    /// Whether the command reads keys and writes none.
     pub(super) fn is_readonly(&self) -> bool {
         self.access == Access::Reads
     }
 
-    /// Whether it writes keys by itself: what a script writes, its commands write.
+    /// Whether the command itself writes keys. This is false for `EVAL`: the commands that a script calls are checked
+    /// one by one.
     pub(super) fn writes(&self) -> bool {
         self.access == Access::Writes
     }
 
-    /// Refuses it, before any of it is done, unless the rights cover the keys that it names. The transaction checks which
-    /// keys are listed or counted.
+    /// Checks, before the command runs, that the caller's rights cover the keys in its arguments. The transaction
+    /// checks the rights for listing and counting keys.
     pub(super) fn check_rights(&self, args: Args<'_>, rights: &Rights) -> Result<(), Error> {
         let is_allowed = match (rights, self.keys) {
             (Rights::All, _) => true,
@@ -223,7 +226,7 @@ impl Command {
         if is_allowed { Ok(()) } else { Err(Error::NOT_PERMITTED) }
     }
 
-    /// Carries it out as one of several commands of a transaction.
+    /// Executes the command as part of a larger transaction: an `EXEC` or a script.
     pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
         call.transaction.check_size(2 * call.reply_bytes_max())?;
         self.check_rights(args, call.transaction.rights())?;
@@ -240,18 +243,18 @@ impl Command {
         }
     }
 
-    /// Whether it may be as large as a list of all keys to delete.
+    /// Whether the command gets the larger request size limit, which fits the keys of a bulk delete.
     pub(super) fn takes_many_keys(&self) -> bool {
         matches!(self.handler, Handler::Delete(_) | Handler::Script(_))
     }
 
-    /// Whether `MULTI` leaves it to the connection.
+    /// Whether the command is executed or rejected at once after `MULTI`, instead of being queued.
     pub(super) fn is_never_queued(&self) -> bool {
         matches!(self.handler, Handler::Connection(_)) || self.name == "watch"
     }
 }
 
-/// The database of this number.
+/// Parses a database number: 0 is the Value Store, and 1 is the Cache.
 fn database(number: &[u8]) -> Result<Keyspace, Error> {
     match super::integer::argument(number)? {
         0 => Ok(Keyspace::Values),
@@ -260,7 +263,7 @@ fn database(number: &[u8]) -> Result<Keyspace, Error> {
     }
 }
 
-/// Whether an option is this one, whatever its case.
+/// Whether the argument `option` equals `name`, ignoring case.
 fn is(option: &[u8], name: &str) -> bool {
     option.eq_ignore_ascii_case(name.as_bytes())
 }

@@ -1,8 +1,9 @@
-//! The cursors of `SCAN`: numbers that lead back into the middle of the keys, on any connection and any node.
+//! `SCAN` cursors, which are valid on any connection and any node.
 //!
-//! A cursor is the hash of the next key. The node that gave it remembers behind which key to go on, so it finds the place
-//! at once. Any other node searches the keys for the one with that hash. A long search takes several calls, each of which
-//! returns the same cursor and no keys. If the key is gone, the scan begins anew: it may return keys twice, but leaves out none.
+//! A cursor is the hash of the next key. The node that issued it caches the key after which the scan resumes, and so
+//! continues at once. Any other node searches for the key with that hash. A long search takes several `SCAN` calls,
+//! each of which returns the same cursor and no keys. If the key has been deleted, the scan restarts: it may return
+//! keys twice, but misses none.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -12,44 +13,44 @@ use std::{
 use state::ids::{Keyspace, ScopeId};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Some clients keep a cursor in a floating-point number.
+/// The width of a cursor. Some clients store cursors in a double, which holds 53 bits exactly.
 const BITS: u32 = 53;
-/// Cursors that the node remembers.
+/// The maximum number of cursors that a node caches.
 const REMEMBERED_MAX: usize = 8_192;
-/// Bytes of a key above which it is not remembered.
+/// A cursor is not cached if its key is longer than this, in bytes.
 const KEY_BYTES_MAX: usize = 1_024;
 
-/// The cursor that leads to this key. It is never 0, which stands for the beginning and the end.
+/// The cursor for a scan that continues at `key`. It is never 0, which marks the start and the end of a scan.
 pub(super) fn leading_to(key: &[u8]) -> u64 {
     (xxh3_64(key) >> (u64::BITS - BITS)).max(1)
 }
 
-/// A cursor is good for the store of the tenant that it was given to. Others may have one of the same number, and must not
-/// learn or disturb how far its scan has come.
+/// The key of the cursor cache: scope, store and cursor. Two tenants may hold the same cursor number, and must not see
+/// or change each other's position.
 pub(super) type Place = (ScopeId, Keyspace, u64);
 
-/// What a cursor continues, and after which key.
+/// The cached position of a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Resume {
-    /// The scan. The key is less than the one that the cursor leads to.
+    /// The scan continues after this key, which precedes the key that the cursor was made from.
     Scan(Vec<u8>),
-    /// The search for the key that the cursor leads to.
+    /// The search for the key with the cursor's hash is unfinished, and continues after this key.
     Search(Vec<u8>),
 }
 
-/// What the node remembers of the latest cursors.
+/// The node's cache of recent cursors.
 #[derive(Default)]
 pub(super) struct Cursors(Mutex<Remembered>);
 
 #[derive(Default)]
 struct Remembered {
     keys: HashMap<Place, Resume>,
-    /// The oldest first.
+    /// The cursors in insertion order. The oldest is evicted first.
     order: VecDeque<Place>,
 }
 
 impl Cursors {
-    /// Remembers where the cursor continues. Returns false if the key is too long for that.
+    /// Caches the position of a cursor. Returns false if the key is too long to be cached.
     pub(super) fn remember(&self, place: Place, resume: Resume) -> bool {
         let (Resume::Scan(key) | Resume::Search(key)) = &resume;
         if key.len() > KEY_BYTES_MAX {
@@ -67,7 +68,7 @@ impl Cursors {
         true
     }
 
-    /// Where the cursor continues.
+    /// Returns the cached position of a cursor.
     pub(super) fn find(&self, place: Place) -> Option<Resume> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).keys.get(&place).cloned()
     }

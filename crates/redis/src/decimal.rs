@@ -1,12 +1,12 @@
-//! Decimal fractions, for `INCRBYFLOAT`: 0.1 and 0.2 are 0.3.
+//! Decimal arithmetic for `INCRBYFLOAT`, so that 0.1 + 0.2 gives 0.3.
 //!
-//! Redis adds with the widest floating-point numbers of its processor, and rounds to 17 digits behind the point. Here
-//! the sum is exact to 17 digits as long as it has no more than 21 before the point. Beyond, it is that of doubles.
+//! Redis adds in `long double` and rounds to 17 decimal places. This module uses fixed-point numbers, which are exact
+//! with up to 21 digits before the point and 17 after it. Other numbers fall back to `f64`.
 
 const FRACTION_DIGITS: i32 = 17;
 const ONE: i128 = 10_i128.pow(FRACTION_DIGITS as u32);
 
-/// A number, or its nearest double where it has too many digits.
+/// A fixed-point number, or the nearest `f64` if the number has too many digits.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Decimal {
     /// In units of 10^-17.
@@ -15,7 +15,7 @@ pub(super) enum Decimal {
 }
 
 impl Decimal {
-    /// The number that `text` is, if it is one. Infinity is.
+    /// Parses a number. Accepts infinity, but not NaN.
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(text).ok()?;
         let double: f64 = text.parse().ok()?;
@@ -25,7 +25,7 @@ impl Decimal {
         Some(exact(text).map_or(Self::Double(double), Self::Exact))
     }
 
-    /// The sum, unless it is infinite.
+    /// Returns the sum, or `None` if it is not finite.
     pub(super) fn plus(self, other: Self) -> Option<Self> {
         if let (Self::Exact(one), Self::Exact(other)) = (self, other)
             && let Some(sum) = one.checked_add(other)
@@ -43,7 +43,7 @@ impl Decimal {
         }
     }
 
-    /// Without an exponent, and without zeros at the end.
+    /// Formats the number without an exponent and without trailing zeros in the fraction.
     pub(super) fn to_text(self) -> String {
         let text = match self {
             Self::Exact(units) => {
@@ -58,7 +58,7 @@ impl Decimal {
     }
 }
 
-/// The number in units of 10^-17; none where it has more digits.
+/// Parses a number into units of 10^-17. Returns `None` if it cannot be represented exactly.
 fn exact(text: &str) -> Option<i128> {
     let (mantissa, exponent) = match text.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),

@@ -1,14 +1,14 @@
-//! Patterns of keys, as `KEYS`, `SCAN` and `CONFIG GET` take them: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a character
-//! that stands for itself. They match bytes. A bracket that is not closed ends with the pattern.
+//! Glob patterns for `KEYS`, `SCAN` and `CONFIG GET`: `*`, `?`, `[a-z]`, `[^a]`, and `\` to escape a character.
+//! Patterns match bytes. An unclosed `[` extends to the end of the pattern.
 
-/// Whether all of `text` matches.
+/// Whether `pattern` matches the whole of `text`.
 pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_while(pattern, text, || true)
 }
 
 /// Like [`matches()`], but calls `may_continue` each time it backtracks, and finds no match once that returns false.
 pub(super) fn matches_while(mut pattern: &[u8], mut text: &[u8], mut may_continue: impl FnMut() -> bool) -> bool {
-    // Where to go on when the rest does not match: behind the last star, one byte further.
+    // The backtracking point. On a mismatch, the last `*` consumes one more byte and matching resumes after it.
     let mut star = None;
     loop {
         if let [b'*', rest @ ..] = pattern {
@@ -31,13 +31,13 @@ pub(super) fn matches_while(mut pattern: &[u8], mut text: &[u8], mut may_continu
     }
 }
 
-/// What all matching texts begin with.
+/// The pattern up to its first special character. Every matching text begins with this prefix.
 pub(super) fn literal_prefix(pattern: &[u8]) -> &[u8] {
     let end = pattern.iter().position(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\'));
     &pattern[..end.unwrap_or(pattern.len())]
 }
 
-/// What follows the pattern's first element, if that matches `byte`.
+/// Matches the pattern's first element against `byte`. Returns the rest of the pattern on success.
 fn match_one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
         [] => None,
@@ -48,7 +48,7 @@ fn match_one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     }
 }
 
-/// Whether a set in brackets has `byte`, and what follows the set.
+/// Returns whether the bracketed set contains `byte`, and the rest of the pattern after the set.
 fn match_set(mut set: &[u8], byte: u8) -> Option<(bool, &[u8])> {
     let mut found = false;
     loop {

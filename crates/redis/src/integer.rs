@@ -1,8 +1,8 @@
-//! Integers as Redis takes them in arguments and values: decimal, without a plus sign, spaces or leading zeros.
+//! Parses integers in arguments and values as Redis does: decimal, without a plus sign, spaces or leading zeros.
 
 use super::errors::Error;
 
-/// The integer that `text` is, if it is one.
+/// Parses a 64-bit integer. Returns `None` unless `text` is in canonical form.
 pub(super) fn parse(text: &[u8]) -> Option<i64> {
     let is_canonical = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
     if !is_canonical {
@@ -11,10 +11,10 @@ pub(super) fn parse(text: &[u8]) -> Option<i64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// The integer that an argument must be.
+/// Parses an argument that must be an integer.
 ///
 /// # Errors
-/// When it is none.
+/// [`Error::NOT_AN_INTEGER`] if [`parse`] rejects it.
 pub(super) fn argument(text: &[u8]) -> Result<i64, Error> {
     parse(text).ok_or(Error::NOT_AN_INTEGER)
 }

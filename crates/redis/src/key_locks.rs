@@ -1,8 +1,8 @@
-//! Scripts on the same keys wait for each other.
+//! Per-key locks that serialize the scripts of one node.
 //!
-//! If many scripts change the same counter at once, all but one of them find it changed and run again. So those of one node
-//! take turns. That is only for speed: what makes a script atomic is that what it has read is unchanged. Plain commands, and
-//! scripts of other nodes, do not wait.
+//! If many scripts update the same counter at once, all but one fail their commit and run again. The locks avoid these
+//! retries. They are only an optimization: a script is atomic because its commit checks that the data it read is
+//! unchanged. Other commands, and scripts on other nodes, do not take these locks.
 
 use std::{
     collections::HashMap,
@@ -15,19 +15,20 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::database::database_number;
 
-/// The locks that somebody holds or waits for, each under a hash of its key. Keys with the same hash share a lock.
+/// The locks that are held or awaited, indexed by a hash of the key. Keys with the same hash share a lock.
 #[derive(Default)]
 pub(super) struct KeyLocks(Mutex<HashMap<u64, Arc<Turn<()>>>>);
 
 impl KeyLocks {
-    /// Waits until no other script holds one of these keys. Without keys, it is for the whole database.
+    /// Locks `keys`, waiting for the scripts that hold any of them. All calls without keys share one lock per scope and
+    /// database.
     pub(super) async fn lock(&self, scope: ScopeId, database: Keyspace, keys: &[&[u8]]) -> Held<'_> {
         let seed = xxh3_64_with_seed(scope.0.as_bytes(), database_number(database).into());
         let mut hashes: Vec<u64> = keys.iter().map(|key| xxh3_64_with_seed(key, seed)).collect();
         if hashes.is_empty() {
             hashes.push(seed);
         }
-        // In the same order everywhere, so that no two scripts wait for each other.
+        // Acquire the locks in sorted order to avoid deadlocks.
         hashes.sort_unstable();
         hashes.dedup();
         let mut held = Held { locks: self, turns: Vec::with_capacity(hashes.len()) };
@@ -43,7 +44,7 @@ impl KeyLocks {
     }
 }
 
-/// Keys that a script holds. Others get them when this is dropped.
+/// The locks that a script holds. Dropping this releases them.
 pub(super) struct Held<'a> {
     locks: &'a KeyLocks,
     turns: Vec<(u64, Option<OwnedMutexGuard<()>>)>,

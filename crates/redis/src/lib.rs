@@ -1,15 +1,15 @@
-//! Redis clients: the keys of both stores, behind the commands of Redis.
+//! The Redis protocol front end: serves the keys of both stores through Redis commands.
 //!
-//! 1. [`connection`] reads the commands that a client has sent together, and sends their replies.
-//! 2. [`pipeline`] carries them out in order. It checks the caller, takes a token of the rate limit, and says how long
-//!    anything may wait.
-//! 3. [`commands`] has a row for each command: its name, its arguments, and the function that carries it out.
-//! 4. Such a function sees one consistent [view](views), and what it writes is gathered in a
-//!    [transaction](transaction). So a command on its own, all commands of an `EXEC` and a script are done alike.
-//! 5. [`store`] commits what was gathered as one batch, under the condition that what was read is still so. If it is
-//!    not, the functions run again on a new view.
+//! 1. [`connection`] reads the commands that a client has pipelined, and sends their replies.
+//! 2. [`pipeline`] executes the commands in order. It checks the caller, takes a rate-limit token, and sets each
+//!    command's deadline.
+//! 3. [`commands`] holds the command table: each command's name, arguments and handler function.
+//! 4. A handler reads one consistent [view](views), and its writes are buffered in a [transaction](transaction). A
+//!    single command, the commands of an `EXEC`, and a script all run this way.
+//! 5. [`store`] commits the buffered writes as one batch, on the condition that the data that was read is unchanged. If
+//!    it has changed, the handlers run again on a new view.
 //!
-//! What lasts as long as the connection is its [`session`]. [`errors`] has the words for what goes wrong.
+//! [`session`] holds the state of one connection. [`errors`] defines the error replies.
 
 use std::sync::{
     Arc,
@@ -40,7 +40,7 @@ mod views;
 /// How many scripts run at once on a node.
 const SCRIPTS_AT_ONCE: usize = 4;
 
-/// What all connections of Redis clients share.
+/// The state that all Redis connections of a node share.
 pub struct Redis {
     service: Arc<Service>,
     cursors: cursors::Cursors,
@@ -50,14 +50,14 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// A listener's protocol over the node's stores.
+    /// Creates the Redis front end for the node's stores.
     pub fn new(service: Arc<Service>) -> Self {
         let scripts = script::Scripts::new(SCRIPTS_AT_ONCE);
         let statistics = statistics::Statistics::default();
         Self { service, cursors: cursors::Cursors::default(), scripts, statistics, connections: AtomicU64::new(0) }
     }
 
-    /// What tells connections apart.
+    /// Allocates the id of a new connection, as `CLIENT ID` reports it.
     fn next_id(&self) -> u64 {
         self.connections.fetch_add(1, Ordering::Relaxed) + 1
     }

@@ -1,10 +1,11 @@
-//! `EVAL` and its relatives: scripts in Lua.
+//! `EVAL`, `EVALSHA` and `SCRIPT`: the commands for Lua scripts.
 //!
-//! 1. The scripts of one node that name the same keys [take turns](super::key_locks).
+//! 1. Scripts on one node that name the same keys [wait for each other](super::key_locks).
 //! 2. The crate [`lua`] runs the script in a sandbox, with limits on its instructions, memory and time.
-//! 3. Its [commands] read and write the transaction of the call, as those of `EXEC` do. So a script is atomic, and
-//!    only what it wrote goes to the other nodes. If what it read has changed by then, it runs again.
-//! 4. If it fails, what it wrote before stays, as in Redis. If it was stopped, nothing was done.
+//! 3. The script's [commands] share one transaction, like those of an `EXEC`. So a script is atomic, and only its
+//!    writes are replicated. If the data that it read has changed by the time of the commit, the script runs again.
+//! 4. If the script raises an error, its earlier writes are committed, as in Redis. If it is stopped at a limit,
+//!    nothing is written.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,19 +28,19 @@ use super::{
 mod cache;
 mod commands;
 
-/// The part of a command's time that is reserved for the commit.
+/// The part of a command's time budget that is reserved for the commit.
 const STORE_TIME_MIN: Duration = Duration::from_millis(150);
-/// The longest script, in bytes.
+/// The maximum length of a script, in bytes.
 const SCRIPT_BYTES_MAX: usize = 256 * 1024;
 
-/// What the scripts of a node share.
+/// The state that all scripts of a node share.
 pub(super) struct Scripts {
     remembered: cache::Scripts,
     interpreters: Interpreters,
     pub(super) key_locks: KeyLocks,
-    /// No tenant has more than one place.
+    /// One lock per tenant, so that a tenant holds at most one permit of `places`.
     turns: KeyLocks,
-    /// A place for each script that runs at once.
+    /// Limits how many scripts run at once on the node.
     places: Semaphore,
 }
 
@@ -54,7 +55,8 @@ impl Scripts {
         }
     }
 
-    /// Waits until a script of this tenant may run. While one waits for the store, the next one runs.
+    /// Waits until a script of this tenant may run. The caller releases the guards before it commits, so that the next
+    /// script runs during the commit.
     pub(super) async fn turn(&self, scope: ScopeId) -> (Held<'_>, SemaphorePermit<'_>) {
         let turn = self.turns.lock(scope, Keyspace::Values, &[]).await;
         (turn, self.places.acquire().await.expect("the semaphore is never closed"))
@@ -115,7 +117,7 @@ pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// The keys that a call names, and the other arguments. `SCRIPT LOAD` has neither.
+/// Splits the arguments of `EVAL` into `KEYS` and `ARGV`. Both are empty for `SCRIPT LOAD`.
 pub(super) fn split<'a>(args: Args<'a>) -> Result<(Args<'a>, Args<'a>), Error> {
     if args[0].eq_ignore_ascii_case(b"script") {
         return Ok((&[], &[]));
@@ -133,7 +135,7 @@ fn run(
     text: &[u8],
     (keys, args): (Args<'_>, Args<'_>),
 ) -> Result<(), Stop> {
-    // Gets the view before the work begins.
+    // Request a view now. Otherwise the script's first command would request one, and the script would have to restart.
     call.transaction.now_ms()?;
     let (code, is_readonly) = first_line(text)?;
     let is_readonly = is_readonly || words[0].to_ascii_lowercase().ends_with(b"_ro");
@@ -163,7 +165,8 @@ fn run(
     Ok(())
 }
 
-/// A first line like `#!lua flags=no-writes` says how to run the script. Returns the code, and whether it may only read.
+/// Parses an optional shebang line such as `#!lua flags=no-writes`. Returns the code, and whether the script is
+/// read-only.
 fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
     if text.len() > SCRIPT_BYTES_MAX {
         return Err(Error::invalid("a script has at most 256 KiB".to_owned()));
@@ -191,7 +194,7 @@ fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
             }
         }
     }
-    // With the line's end, so that errors name the right lines.
+    // Keep the shebang's newline, so that line numbers in error messages stay correct.
     Ok((&text[end..], is_readonly))
 }
 
@@ -199,7 +202,7 @@ fn bounds(call: &Call<'_>) -> Bounds {
     Bounds { deadline: last_moment(call.deadline), value_bytes_max: call.value_bytes_max() }
 }
 
-/// When a script must have ended, so that its command can be answered by `deadline`.
+/// The time by which a script or scan must finish, so that its command can commit and reply by `deadline`.
 pub(super) fn last_moment(deadline: Instant) -> Instant {
     deadline - STORE_TIME_MIN
 }

@@ -1,4 +1,4 @@
-//! What a connection remembers between its commands.
+//! The state that a connection keeps between commands.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -14,56 +14,56 @@ pub(super) struct Session {
     pub(super) id: u64,
     pub(super) peer: SocketAddr,
     pub(super) began: Instant,
-    /// Who has authenticated.
+    /// The authenticated caller. `None` until the client has authenticated.
     pub(super) caller: Option<Arc<KnownCaller>>,
     pub(super) version: Version,
-    /// Database 0 is the Value Store, 1 the Cache.
+    /// The selected database: 0 is the Value Store, and 1 is the Cache.
     pub(super) database: Keyspace,
     pub(super) name: String,
     pub(super) library: Library,
-    /// What `MULTI` has begun.
+    /// The commands queued since `MULTI`. `None` outside a transaction.
     pub(super) queue: Option<Queue>,
     pub(super) watched: Vec<Watched>,
     pub(super) meter: Meter,
 }
 
-/// What the client's library says of itself.
+/// The client library's name and version, from `CLIENT SETINFO`.
 #[derive(Default)]
 pub(super) struct Library {
     pub(super) name: String,
     pub(super) version: String,
 }
 
-/// A key that `EXEC` must find as it was.
+/// A key under `WATCH`. `EXEC` runs only if the key still matches `seen`.
 pub(super) struct Watched {
     pub(super) database: Keyspace,
     pub(super) key: Key,
     pub(super) seen: Seen,
 }
 
-/// Commands that wait for `EXEC`.
+/// The commands queued between `MULTI` and `EXEC`.
 #[derive(Default)]
 pub(super) struct Queue {
     pub(super) commands: Vec<Queued>,
     /// The size of the commands other than `DEL` and `UNLINK`.
     pub(super) others: Size,
-    /// The size of `DEL` and `UNLINK`, which have larger bounds.
+    /// The size of the `DEL` and `UNLINK` commands, which have larger bounds.
     pub(super) deletes: Size,
-    /// The memory of the deletes, counted as request bodies in flight.
+    /// The memory reserved for the queued deletes. It counts as request bodies in flight.
     pub(super) reserved: Option<Reservation>,
-    /// Whether a command could not be queued, so that `EXEC` does none.
+    /// Whether a command failed to queue. `EXEC` then discards the whole transaction.
     pub(super) is_spoilt: bool,
 }
 
 /// The size of queued commands.
 #[derive(Default)]
 pub(super) struct Size {
-    /// Commands; of deletes, their keys.
+    /// The number of commands, or for deletes the number of keys.
     pub(super) count: usize,
     pub(super) bytes: usize,
 }
 
-/// A command that waits for `EXEC`.
+/// A command that is queued for `EXEC`.
 pub(super) struct Queued {
     pub(super) command: &'static Command,
     pub(super) args: Vec<Vec<u8>>,
@@ -86,19 +86,20 @@ impl Session {
         }
     }
 
-    /// As if the client had just connected, but for what its library says of itself.
+    /// Resets the session to that of a new connection, for `RESET`. Keeps the id, the age and the client library's name
+    /// and version.
     pub(super) fn reset(&mut self) {
         let library = std::mem::take(&mut self.library);
         *self = Self { began: self.began, library, ..Self::new(self.id, self.peer) };
     }
 
-    /// Discards the queued commands and ends the watch.
+    /// Discards the queued commands and unwatches all keys.
     pub(super) fn end_transaction(&mut self) {
         self.queue = None;
         self.watched.clear();
     }
 
-    /// A command that could not be queued spoils the transaction.
+    /// Marks the open transaction, if any, as failed, so that `EXEC` discards it.
     pub(super) fn spoil_queue(&mut self) {
         if let Some(queue) = &mut self.queue {
             queue.is_spoilt = true;

@@ -1,6 +1,7 @@
-//! The figures that `INFO` reports, for each scope on its own.
+//! The statistics that `INFO` reports, kept separately for each scope.
 //!
-//! A connection counts in its [`Meter`] without a lock, and adds that to its scope's totals whenever it has sent replies.
+//! Each connection counts in its own [`Meter`] without locking, and adds the counts to its scope's totals whenever it
+//! has sent replies.
 
 use std::{
     collections::HashMap,
@@ -15,15 +16,15 @@ use tokio::{task::block_in_place, time::Instant};
 
 use super::{database::database_number, errors::Error};
 
-/// Above this number of scopes, those without a connection are forgotten.
+/// Above this number of scopes, the totals of scopes without a connection are dropped.
 const SCOPES_KEPT: usize = 16_384;
-/// A database with at most so many keys has its expiring keys counted at every request.
+/// In a database with at most this many keys, every `INFO` counts the expiring keys afresh.
 const SMALL_KEYS_MAX: u64 = 1_000;
-/// How long one count of expiring keys takes at most.
+/// The time limit for counting expiring keys. A count that reaches it is reported incomplete.
 const COUNT_TIME_MAX: Duration = Duration::from_millis(250);
-/// A count is reused for so many times its own duration, because `INFO` takes no token of the rate limit.
+/// A count of expiring keys is cached for this multiple of the time that it took, because `INFO` is not rate-limited.
 const COUNT_REUSE_FACTOR: u32 = 20;
-/// Deadlines that are counted between two looks at the clock.
+/// The number of expiring keys that are counted between two checks of the time limit.
 const DEADLINES_PER_CHECK: u64 = 1_024;
 
 /// Counters of Redis traffic.
@@ -31,9 +32,9 @@ const DEADLINES_PER_CHECK: u64 = 1_024;
 pub(super) struct Traffic {
     pub(super) commands: u64,
     pub(super) errors: u64,
-    /// Keys that read-only commands have found.
+    /// Key lookups by read-only commands that found the key.
     pub(super) hits: u64,
-    /// Keys that they have not found.
+    /// Key lookups by read-only commands that did not find the key.
     pub(super) misses: u64,
     pub(super) input_bytes: u64,
     pub(super) output_bytes: u64,
@@ -51,22 +52,22 @@ impl Traffic {
     }
 }
 
-/// The keys of a database that have an expiry.
+/// Statistics on the keys of a database that have an expiry.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expiring {
     pub(super) keys: u64,
-    /// The mean of their deadlines, in milliseconds of the store's time.
+    /// The mean expiry time of these keys, in milliseconds of the store's time.
     pub(super) mean_at_ms: u64,
 }
 
-/// What the clients of one scope have done on this node.
+/// The connection and traffic totals of one scope on this node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Totals {
     pub(super) connected: u64,
     /// Connections that have authenticated, the closed ones included.
     pub(super) connections: u64,
     pub(super) traffic: Traffic,
-    /// By database: the last count, and until when it is reused.
+    /// For each database: the last count of expiring keys, and until when it is cached.
     expiring: [(Expiring, Option<Instant>); 2],
 }
 
@@ -77,15 +78,15 @@ pub(super) struct Statistics(Mutex<HashMap<ScopeId, Arc<Mutex<Totals>>>>);
 impl Statistics {
     fn of(&self, scope: ScopeId) -> Arc<Mutex<Totals>> {
         let mut scopes = lock(&self.0);
-        // Only when the map would have to grow, so that the cost is amortized.
+        // Prune only when the map would have to grow, so that the cost is amortized.
         if scopes.len() >= scopes.capacity().max(SCOPES_KEPT) {
             scopes.retain(|_, totals| Arc::strong_count(totals) > 1);
         }
         scopes.entry(scope).or_default().clone()
     }
 
-    /// Counts the expiring keys of a database that has `keys` keys. No state holds that number, so this walks the index of
-    /// deadlines.
+    /// Counts the expiring keys of a database that has `keys` keys in total. The state machine does not maintain this
+    /// count, so this scans the expiry index.
     pub(super) fn expiring(
         &self,
         reader: &AnyReader,
@@ -130,12 +131,12 @@ fn count_expiring(reader: &AnyReader, scope: ScopeId, until: Option<Instant>) ->
 pub(super) struct Meter {
     /// Traffic that is not in the scope's totals yet.
     pub(super) pending: Traffic,
-    /// None until the client has authenticated.
+    /// The totals of the connection's scope. `None` until the client has authenticated.
     totals: Option<Arc<Mutex<Totals>>>,
 }
 
 impl Meter {
-    /// Counts the connection for this scope from now on.
+    /// Attributes the connection and its further traffic to `scope`.
     pub(super) fn attach(&mut self, statistics: &Statistics, scope: ScopeId) {
         let totals = statistics.of(scope);
         if self.totals.as_ref().is_some_and(|before| Arc::ptr_eq(before, &totals)) {

@@ -1,15 +1,16 @@
-//! Changes of API keys, aliases and limits. They are acknowledged when they are in force everywhere.
+//! Changes to API keys, aliases and limits. A change is acknowledged only when every node enforces it.
 //!
-//! 1. The `values` group applies the change. From there on the Value Store refuses writes that only the former state
-//!    permits.
-//! 2. The barrier: every node that may serve has applied the change, and admits no request under the former state.
-//! 3. The fence: requests that were admitted before may still be on their way to the Cache, whose state knows no keys.
-//!    Where the change takes something away, the running generation is told to refuse them. This comes after the
-//!    barrier, so that requests admitted later pass. A later generation has no such requests, since each request is
-//!    bound to the generation that its node ran when it admitted it.
+//! 1. Commit: the `values` group applies the change. From then on the Value Store rejects writes that the change
+//!    forbids.
+//! 2. Barrier: wait until every node that may serve requests has applied the change. No node then admits a request
+//!    under the old state.
+//! 3. Fence: requests admitted earlier may still be on their way to the Cache, whose state machine knows no API keys.
+//!    If the change revokes anything, a fence command makes the running cache generation reject those requests. The
+//!    fence follows the barrier, so that requests admitted later pass it. Later generations need no fence, because a
+//!    request is bound to the generation that was running when it was admitted.
 //!
-//! A read checks its caller once more when it has the state that it answers from. So it shows nothing that was written
-//! after the acknowledgement.
+//! A read checks its caller again after it has obtained its view. So a revoked caller never sees data that was written
+//! after the change was acknowledged.
 
 use std::time::Duration;
 
@@ -24,18 +25,18 @@ use tokio::time::Instant;
 
 use super::{Error, Service, unexpected};
 
-/// How long the Cache may take to be told before it is told anew.
+/// The timeout of one attempt to commit a fence in the Cache. The command is then submitted again.
 const FENCE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// What a change takes away from callers of the Cache.
+/// What an admin change may revoke from callers of the Cache. This decides which fence it needs.
 enum Takes {
-    /// Nothing.
+    /// The change revokes nothing, and needs no fence.
     Nothing,
-    /// Room, rights or a secret, from the scope of this key.
+    /// Quota, rights or a secret, in the scope of this API key.
     Part(KeyRef),
-    /// An alias.
+    /// An alias is deleted.
     Alias,
-    /// The scope itself.
+    /// The whole scope is deleted.
     Scope,
 }
 
@@ -49,7 +50,7 @@ impl Takes {
             | Admin::DeleteOperator(_) => Self::Nothing,
             Admin::SetLimits(_, LimitsPatch { bytes_in_memory: None, .. }) => Self::Nothing,
             Admin::SetLimits(key, LimitsPatch { bytes_in_memory: Some(_), .. }) => Self::Part(key.clone()),
-            // What may be evicted now may have to be refused then.
+            // A write that evicts other keys under the old policy may have to be rejected under the new one.
             Admin::SetCachePolicy(key, ..) => Self::Part(key.clone()),
             Admin::SetRights(key, _) | Admin::SetExpiry(key, _) => Self::Part(key.clone()),
             Admin::RotateKey { hash, .. } => Self::Part(KeyRef::Hash(*hash)),
@@ -60,7 +61,7 @@ impl Takes {
 }
 
 impl Service {
-    /// A change of keys, aliases or limits.
+    /// Applies a change to API keys, aliases or limits, and waits until every node enforces it.
     pub async fn administer(&self, admin: Admin, deadline: Instant) -> Result<(), Error> {
         self.await_level(admin.feature_level(), deadline).await?;
         let takes = Takes::of(&admin);
@@ -80,12 +81,13 @@ impl Service {
         let command = Command::AdminOnce(Box::new(AdminOnce { once, seed, admin: change(seed) }));
         let done = self.commit_admin(command, deadline).await?;
         let first = if let Done::Repeated(first) = done { Some(first) } else { None };
-        // The first request may have ended before its change was in force, so a replay takes steps 2 and 3 too.
+        // The first request may have ended before every node enforced its change, so a replay repeats the barrier and
+        // the fence.
         self.enforce(Takes::of(&change(first.unwrap_or(seed))), &done, deadline).await?;
         Ok(first)
     }
 
-    /// Step 1.
+    /// Commits the change in the `values` group (step 1 in the module's documentation).
     async fn commit_admin(&self, command: Command, deadline: Instant) -> Result<Done, Error> {
         match self.values().submit(command, deadline).await? {
             Outcome::Done(done @ (Done::Accepted | Done::KeyDeleted { .. } | Done::Repeated(_))) => Ok(done),
@@ -106,7 +108,7 @@ impl Service {
         }
     }
 
-    /// Steps 2 and 3.
+    /// Waits for the barrier and then fences the Cache (steps 2 and 3 in the module's documentation).
     async fn enforce(&self, takes: Takes, done: &Done, deadline: Instant) -> Result<(), Error> {
         let control_index = self.await_in_force(deadline).await?;
         let scope = match done {
@@ -126,29 +128,30 @@ impl Service {
         }
     }
 
-    /// Returns when the change is in force on every node that may serve, with the index up to which they all have
-    /// applied the log.
+    /// Waits until every node that may serve requests has applied the change. Returns the log index that all of them
+    /// have applied.
     async fn await_in_force(&self, deadline: Instant) -> Result<u64, Error> {
         while Instant::now() < deadline {
             let wait = deadline.saturating_duration_since(Instant::now());
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
             match self.cluster.peer_service.ask_leader(Ask::Barrier { wait_ms }, wait).await {
                 Told::InForce { index } => return Ok(index),
-                // Another leader may know.
+                // The leader did not confirm the barrier. Ask again, since the leader may have changed.
                 _ => self.values().await_news(deadline).await,
             }
         }
         Err(Error::OutcomeUnknown)
     }
 
-    /// The scope of a key; none when it was deleted meanwhile, which closes the scope.
+    /// The scope of an API key. `None` if the key has been deleted since: that deletion closes the scope, so no fence
+    /// is needed.
     async fn scope_of(&self, key: &KeyRef, deadline: Instant) -> Result<Option<ScopeId>, Error> {
         let reader = self.values().read(deadline).await.map_err(|_| Error::OutcomeUnknown)?;
         Ok(reader.entity(key)?.map(|entity| entity.scope))
     }
 
-    /// Has the running generation of the Cache apply a command that may be applied twice. While no generation runs,
-    /// there is nobody to tell. The change has been made by then, and only its acknowledgement waits.
+    /// Commits an idempotent command in the running cache generation, and retries until the deadline. If no generation
+    /// is running, this waits for one. The admin change is already committed: only its acknowledgement is delayed.
     async fn tell_cache(&self, command: &Command, deadline: Instant) -> Result<(), Error> {
         while Instant::now() < deadline {
             let soon = deadline.min(Instant::now() + FENCE_WAIT_MAX);

@@ -1,9 +1,11 @@
-//! One backup as a stream of pieces.
+//! Produces a backup as a stream of byte chunks.
 //!
-//! 1. A thread that yields to all others reads one view, and compresses it. It is never more than a few pieces ahead.
-//! 2. While the view is held, the disk keeps what is replaced meanwhile. So a task ends the backup when it takes too long, or
-//!    when half of the disk's free room is used up. It does so whether or not anybody takes pieces.
-//! 3. The stream then ends with an error, so that nobody takes the part for the whole.
+//! 1. A low-priority thread reads one view of the Value Store and compresses it. It runs at most a few chunks ahead of
+//!    the consumer.
+//! 2. While the view is open, the storage engine cannot free the data that is overwritten. So a supervisor task aborts
+//!    the backup when it takes too long, or when the free disk space has halved. It does so even if the consumer has
+//!    stopped reading.
+//! 3. An aborted stream ends with an error, so that a partial backup is never mistaken for a complete one.
 
 use std::{convert::Infallible, io, path::PathBuf, sync::Arc, time::Duration};
 
@@ -28,36 +30,36 @@ use uuid::Uuid;
 
 use crate::metrics::BackupMetrics;
 
-/// How often time and room are checked.
+/// How often the supervisor checks the elapsed time and the free disk space.
 const WATCH: Duration = Duration::from_millis(50);
 const READER_GONE: &str = "its reader is gone, or took nothing for too long";
-/// The error of a backup that has exceeded its time.
+/// The error message of a backup that has exceeded its time limit.
 pub const TOO_LONG: &str = "it took longer than backup_time_max_ms";
 
-/// A backup's bytes.
+/// The bytes of a backup, as a stream of chunks.
 pub type Pieces = BoxStream<'static, io::Result<Bytes>>;
 
-/// None is the end. A channel that closes without it has lost the rest.
+/// A chunk, or `None` at the end of the backup. If the channel closes before `None`, the backup is incomplete.
 type Piece = io::Result<Option<Bytes>>;
 
 /// Makes this node's backups.
 pub struct Backups {
-    /// Time and threads.
+    /// Provides the clock and the background thread.
     pub env: Arc<dyn Env>,
-    /// There is one at a time.
+    /// Has one permit, so that the node makes one backup at a time.
     pub turn: Arc<Semaphore>,
     /// How long a backup may take.
     pub time_max: Duration,
-    /// Whose disk needs room.
+    /// The data directory. The free space on its disk is monitored during a backup.
     pub data_dir: PathBuf,
-    /// The cluster's id, for the head of each backup.
+    /// The cluster's id, which is written into the header of each backup.
     pub cluster_id: Uuid,
-    /// Counts the backups.
+    /// The metrics of backups.
     pub counted: BackupMetrics,
 }
 
 impl Backups {
-    /// Begins a backup of this view. `unix_offset_ms` converts the store's time to the time of day.
+    /// Starts a backup of `reader`'s view. `unix_offset_ms` converts the store's time to Unix time.
     pub fn begin(
         self: &Arc<Self>,
         turn: OwnedSemaphorePermit,
@@ -77,7 +79,7 @@ impl Backups {
         stream::unfold(pieces, async |mut pieces| Some((next(&mut pieces).await.transpose()?, pieces))).boxed()
     }
 
-    /// Calls `send` with each piece, until it answers false.
+    /// Compresses the view and passes each chunk to `send`. Fails if `send` returns false.
     fn compress(&self, reader: Reader<impl View>, unix_offset_ms: i64, send: impl Fn(Bytes) -> bool) -> io::Result<()> {
         let head = Head {
             created: timestamp(self.env.unix_ms()).to_string(),
@@ -96,7 +98,7 @@ impl Backups {
 
     async fn supervise(self: Arc<Self>, from_thread: mpsc::Receiver<Piece>, to_reader: mpsc::Sender<Piece>) {
         let begun = Instant::now();
-        // The end of the relay closes the thread's channel, and so lets go of the view.
+        // Dropping the relay closes the thread's channel. The thread then exits and releases the view.
         let sent = tokio::select! {
             sent = relay(from_thread, &to_reader) => sent,
             Err(reason) = self.watch(begun) => Err(reason),
@@ -110,7 +112,7 @@ impl Backups {
         drop(to_reader.send(sent.map(|_| None)).await);
     }
 
-    /// Returns when the backup must end, with the reason.
+    /// Returns an error as soon as the backup exceeds its time limit or the free disk space has halved.
     async fn watch(&self, begun: Instant) -> io::Result<Infallible> {
         let free_bytes_min = OsDisk.free_bytes(&self.data_dir)? / 2;
         while begun.elapsed() <= self.time_max {
@@ -123,7 +125,7 @@ impl Backups {
     }
 }
 
-/// Passes all pieces on, and returns how many bytes they were.
+/// Forwards all chunks to the consumer, and returns their total size in bytes.
 async fn relay(mut from_thread: mpsc::Receiver<Piece>, to_reader: &mpsc::Sender<Piece>) -> io::Result<usize> {
     let mut bytes = 0;
     while let Some(piece) = next(&mut from_thread).await? {
@@ -137,7 +139,7 @@ async fn next(pieces: &mut mpsc::Receiver<Piece>) -> Piece {
     pieces.recv().await.unwrap_or_else(|| Err(io::Error::other("the thread that made the backup is gone")))
 }
 
-/// Converts milliseconds since the Unix epoch.
+/// Converts milliseconds since the Unix epoch to a [`Timestamp`].
 pub fn timestamp(unix_ms: u64) -> Timestamp {
     Timestamp::from_millisecond(unix_ms.cast_signed()).unwrap_or_default()
 }

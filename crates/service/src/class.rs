@@ -1,13 +1,13 @@
 //! The classes of requests.
 
-/// The class of a request, for rate limits of addresses and for metrics.
+/// The class of a request. It selects the per-address rate limit and labels the request's metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// The durable store's data.
+    /// A request for data in the Value Store.
     Values,
-    /// The cache's data.
+    /// A request for data in the Cache.
     Cache,
-    /// Everything else.
+    /// Any other request.
     System,
 }
 
@@ -15,7 +15,7 @@ impl Class {
     /// Every class, in the order of [`Class::index`].
     pub const ALL: [Self; 3] = [Self::Values, Self::Cache, Self::System];
 
-    /// The class's index in tables.
+    /// The index of this class in arrays that have one element per class.
     pub const fn index(self) -> usize {
         match self {
             Self::Values => 0,

@@ -1,4 +1,4 @@
-//! clear: what a step of it deletes.
+//! Selects the keys for the `clear` operation, which deletes all keys under a prefix in batches.
 
 use state::{
     command::Write,
@@ -8,26 +8,27 @@ use state::{
 
 use super::{AnyReader, Error};
 
-/// The most keys that a step deletes.
+/// The maximum number of keys in one batch.
 const STEP_KEYS_MAX: usize = 1_000;
-/// Bytes of keys after which a step takes no further one.
+/// A batch is full once its keys total this many bytes.
 const STEP_BYTES_MAX: usize = 1 << 20;
 
-/// What a step deletes.
+/// One batch of keys to delete.
 pub struct Doomed {
-    /// A write for each key, which spares it if it was written meanwhile.
+    /// One conditional delete per key. It leaves the key alone if the key was written after the `clear` began.
     pub writes: Vec<Write>,
-    /// Whether they are all that is left.
+    /// Whether no keys remain to be deleted after this batch.
     pub is_last: bool,
 }
 
 impl AnyReader {
-    /// The scope's counter of writes.
+    /// The scope's revision, which counts its accepted writes.
     pub fn revision(&self, scope: ScopeId) -> Result<u64, Error> {
         Ok(self.usage(scope)?.revision)
     }
 
-    /// The next keys under the prefix that were last written at `revision` or before. Blocks while the disk reads.
+    /// Returns the next batch of keys under `prefix` that were last written at or before `revision`. Blocks on disk
+    /// reads.
     pub fn doomed(&self, scope: ScopeId, prefix: String, revision: u64) -> Result<Doomed, Error> {
         let mut doomed = Doomed { writes: Vec::new(), is_last: true };
         let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! The errors of admission and of the verbs. Each protocol translates them for its clients.
+//! The errors of admission and of the service's operations. Each protocol translates them for its clients.
 
 use node::rate_limit::Limited;
 use state::{
@@ -9,40 +9,40 @@ use state::{
 /// Why a request failed.
 #[derive(Debug)]
 pub enum Error {
-    /// The state machine refused.
+    /// The state machine rejected the command.
     Refused {
-        /// Why.
+        /// The reason for the rejection.
         rejection: Rejection,
-        /// In which store.
+        /// The store that rejected the command.
         keyspace: Keyspace,
-        /// The scope's counter of accepted writes, for a tenant's write.
+        /// The scope's revision (its count of accepted writes), if the command was a tenant's write.
         revision: Option<u64>,
     },
     /// The API key is unknown, deleted or expired.
     Unauthorized,
     /// The client's address is outside `permitted_ips`.
     AddressForbidden,
-    /// `permitted_ips` is set, and a trusted proxy does not name the client's address.
+    /// `permitted_ips` is set, and a trusted proxy did not forward a valid client address.
     AddressUnnamed,
     /// The scope has exceeded its rate limit.
     RateLimited(Limited),
     /// The client's address has exceeded its rate limit.
     AddressRateLimited(Limited),
-    /// get: the key is absent.
+    /// The key that was read does not exist.
     KeyNotFound,
     /// The API key or alias does not exist.
     ApiKeyNotFound,
-    /// The caller's key, or its scope with it, was deleted while the request was on its way.
+    /// The caller's API key, or its whole scope, was deleted while the request was in flight.
     ApiKeyGone,
-    /// Nothing was done: the caller's keys or limits were changed while the request was on its way.
+    /// Nothing was done: the caller's API keys or limits changed while the request was in flight.
     Fenced,
     /// Nothing was done: the caller's rights do not cover a key.
     NotPermitted,
-    /// bump: the increment is not an integer.
+    /// The increment of a bump is not an integer.
     NotAnInteger,
     /// Nothing was done: the node has no lease, or no leader is known.
     NoLeader,
-    /// Nothing was done: the leader takes the write, at this base URL.
+    /// Nothing was done: the client must send the write to the leader, at this base URL.
     Redirect(String),
     /// Nothing was done: the leader cannot reach a majority.
     NoQuorum,
@@ -50,22 +50,22 @@ pub enum Error {
     Overloaded,
     /// Nothing was done: the disk is full.
     DiskFull,
-    /// Nothing was done: the cache holds as much as its leader gives it.
+    /// Nothing was done: the Cache has reached the memory limit of its leader.
     MemoryFull,
-    /// Nothing was done: a change of the cluster's members that cannot be made, with the reason.
+    /// Nothing was done: the membership change is not possible. Holds the reason.
     ClusterChangeRefused(String),
-    /// Nothing was done: a node may not know what the request asks for. Which one, in a sentence.
+    /// Nothing was done: a node may not support the requested feature yet. Holds a sentence that names the node.
     UpgradeUnfinished(String),
-    /// The write may or may not have been done.
+    /// The write may or may not have been applied.
     OutcomeUnknown,
-    /// A bug or a failed disk, for the log.
+    /// A bug or a disk failure. The text is meant for the node's log.
     Internal(String),
 }
 
 impl From<consensus::Error> for Error {
     fn from(error: consensus::Error) -> Self {
         match error {
-            // A stopping node leads nothing any more.
+            // A node that is shutting down no longer leads, so clients are told that there is no leader.
             consensus::Error::NoLeader | consensus::Error::NotLeader(_) | consensus::Error::Stopped => Self::NoLeader,
             consensus::Error::NoQuorum => Self::NoQuorum,
             consensus::Error::Overloaded => Self::Overloaded,

@@ -1,4 +1,4 @@
-//! Metrics for Prometheus. Labels have few values each, and never a tenant's name, so the cost of a scrape does not
+//! Metrics for Prometheus. Each label has few values and never holds a tenant's name, so the cost of a scrape does not
 //! grow with the number of tenants.
 
 use std::{
@@ -37,7 +37,7 @@ use crate::{Class, Service};
 mod process;
 mod upkeep;
 
-/// Operations per second are taken over this long.
+/// The window over which operations per second are averaged.
 const OPS_WINDOW: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -61,7 +61,7 @@ struct ByBucket {
     limit: &'static str,
 }
 
-/// How long the log's syncs take. Clones count together.
+/// A histogram of the Raft log's fsync latency. Clones share the histogram.
 #[derive(Clone, Debug)]
 struct LogLatency(Histogram);
 
@@ -71,12 +71,13 @@ impl Observer for LogLatency {
     }
 }
 
-/// What is counted over the node's life.
+/// The node's metrics since the process started.
 pub struct Metrics {
     env: Arc<dyn Env>,
     registry: Registry,
     started_unix_s: u64,
-    /// By class and place in `statuses`: looked up without a lock, for every request.
+    /// Request counters, indexed by class and by position in `statuses`, so that a request finds its counter without a
+    /// lock.
     requests: [Vec<Counter>; Class::ALL.len()],
     statuses: Vec<u16>,
     durations: [Histogram; Class::ALL.len()],
@@ -92,7 +93,7 @@ pub struct Metrics {
     samples: Mutex<VecDeque<Sample>>,
 }
 
-/// What is read off the node at each scrape.
+/// The metrics that are read from the node's state at each scrape.
 #[derive(Default)]
 struct Gauges {
     in_flight: Gauge,
@@ -115,7 +116,7 @@ struct Sample {
 }
 
 impl Metrics {
-    /// Nothing counted yet but the log events that were dropped, which the log itself counts.
+    /// Registers all metrics. `dropped_log_events` is a counter that the logger maintains itself.
     pub fn new(env: Arc<dyn Env>, dropped_log_events: Counter) -> Self {
         let mut registry = Registry::with_prefix("insidb");
         let requests = Family::<ByStatus, Counter>::default();
@@ -168,7 +169,7 @@ impl Metrics {
         }
     }
 
-    /// Who counts the log's syncs.
+    /// Returns the observer that records the Raft log's fsync latency.
     pub fn log_observer(&self) -> Arc<dyn Observer> {
         Arc::new(self.log_latency.clone())
     }
@@ -194,7 +195,7 @@ impl Metrics {
         self.redis_commands[class.index()].inc();
     }
 
-    /// Counts one error that a Redis client was answered.
+    /// Counts one error reply to a Redis client.
     pub fn observe_redis_error(&self, class: Class, is_rate_limited: bool) {
         self.redis_errors[class.index()].inc();
         if is_rate_limited {
@@ -202,7 +203,7 @@ impl Metrics {
         }
     }
 
-    /// What counts backups.
+    /// Returns a handle to the metrics of backups.
     pub fn backups(&self) -> BackupMetrics {
         self.backups.clone()
     }
@@ -212,7 +213,7 @@ impl Metrics {
         &self.redis_connections
     }
 
-    /// Remembers the counts of now. Called every second.
+    /// Records the current operation counts, from which [`Metrics::ops`] computes rates. Called every second.
     pub fn sample(&self) {
         let sample = self.now();
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
@@ -222,7 +223,7 @@ impl Metrics {
         }
     }
 
-    /// Operations per second over the last seconds.
+    /// Operations per second by class, averaged over about the last ten seconds.
     pub fn ops(&self) -> Ops {
         let now = self.now();
         let start = Sample { at_ns: 0, operations: [0; Class::ALL.len()] };
@@ -237,7 +238,7 @@ impl Metrics {
         Sample { at_ns: boottime_ns(&*self.env), operations }
     }
 
-    /// Everything, as Prometheus reads it.
+    /// Encodes all metrics in the text format that Prometheus scrapes.
     ///
     /// # Errors
     /// When the state cannot be read.
@@ -297,7 +298,7 @@ impl Gauges {
     }
 }
 
-/// A histogram of times: `buckets` of them, from `least_s` seconds on, each twice the one before.
+/// A latency histogram with `buckets` buckets. The first bound is `least_s` seconds, and each further bound doubles.
 fn histogram(least_s: f64, buckets: u16) -> Histogram {
     Histogram::new(exponential_buckets(least_s, 2.0, buckets))
 }

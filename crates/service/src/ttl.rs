@@ -1,4 +1,4 @@
-//! What a reader is told of a key that expires, and what the cluster must know before any key does.
+//! Reads of keys that have a TTL, the stores' clocks, and waiting for a feature level.
 
 use futures_util::future::BoxFuture;
 use node::timing::LOOK;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{AnyReader, Consistency, Error, Service};
 
-/// Where a key was looked for.
+/// Identifies the key that a read looked up.
 pub struct Place<'a> {
     /// The store.
     pub keyspace: Keyspace,
@@ -24,11 +24,15 @@ pub struct Place<'a> {
 }
 
 impl Service {
-    /// What was found under a key that expires in `slot`, with how long it has left in milliseconds, unless its time has
-    /// passed.
+    /// Returns an entry that has an expiry, with its remaining TTL in milliseconds. `found` holds the view that was
+    /// read, the entry, and its expiry slot.
     ///
-    /// The time passes on the leader first. Another leader may be a little behind, and would show the key again. So the log
-    /// learns of the time before anybody is told that the key has expired.
+    /// A key expires first by the current leader's clock. The next leader's clock may be slightly behind, and the key
+    /// would reappear. So the current time is committed to the log before a linearizable read reports the key as
+    /// expired.
+    ///
+    /// # Errors
+    /// [`Error::KeyNotFound`] if the key has expired.
     pub fn unless_expired<'a>(
         &'a self,
         place: Place<'a>,
@@ -65,7 +69,7 @@ impl Service {
         Ok((stored, ttl_ms))
     }
 
-    /// What time it is for a store's group, in milliseconds.
+    /// The current time of the store's Raft group, in milliseconds. Keys expire by this clock.
     pub fn now_ms(&self, keyspace: Keyspace) -> Result<u64, Error> {
         match keyspace {
             Keyspace::Values => Ok(self.values().now_ms()),
@@ -73,7 +77,8 @@ impl Service {
         }
     }
 
-    /// What to add to a store's time to get the time of day on this node, in milliseconds. Valid after a linearizable read.
+    /// The offset that converts the store's time to Unix time by this node's wall clock, in milliseconds. It is valid
+    /// only after a linearizable read.
     pub fn unix_offset_ms(&self, keyspace: Keyspace) -> Result<i64, Error> {
         match keyspace {
             Keyspace::Values => Ok(self.values().unix_offset_ms()),
@@ -81,7 +86,7 @@ impl Service {
         }
     }
 
-    /// Lets the log know how late it is, and removes what has expired in a slot of a scope.
+    /// Commits the current time to the log, and deletes a batch of expired keys in one expiry slot of a scope.
     pub async fn log_time(
         &self,
         keyspace: Keyspace,
@@ -96,20 +101,20 @@ impl Service {
         };
         match done {
             Ok(_) => Ok(()),
-            // It is a read that waits for this: nothing of it was done.
+            // The client's request is a read, so it is safe to retry: do not report an unknown outcome.
             Err(consensus::Error::OutcomeUnknown) => Err(Error::NoQuorum),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Returns when every node knows what came with a feature level.
+    /// Waits until the cluster has reached a feature level.
     ///
     /// # Errors
-    /// [`Error::UpgradeUnfinished`] when one does not.
+    /// [`Error::UpgradeUnfinished`] if a node may not support the level; [`Error::NoLeader`] at the deadline.
     pub async fn await_level(&self, level: u32, deadline: Instant) -> Result<(), Error> {
         let peer_service = self.peer_service();
         while !peer_service.has_level(level) {
-            // Who has just started, or was just upgraded, waits for a moment.
+            // If no node lags, the level is about to rise, as after a start or an upgrade. Wait for that.
             peer_service.find_laggard(level).await.map_err(Error::UpgradeUnfinished)?;
             if Instant::now() >= deadline {
                 return Err(Error::NoLeader);

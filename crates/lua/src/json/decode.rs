@@ -69,7 +69,7 @@ impl Decoder<'_> {
         Ok(value)
     }
 
-    /// Skips the bracket that begins an array or object at this depth, and returns its table.
+    /// Consumes the opening bracket of an array or object, checks the nesting depth, and creates the table.
     fn begin(&mut self, depth: usize) -> Result<Table> {
         if depth > self.depth_max {
             let position = self.tokens.position();
@@ -102,7 +102,7 @@ impl Decoder<'_> {
         Ok(Value::Table(table))
     }
 
-    /// Parses up to the next value of an object and returns its key, or parses the end of the object.
+    /// Parses an object's next key and its colon, and returns the key. Returns `None` at the closing brace.
     fn key(&mut self, is_first: bool) -> Result<Option<Value>> {
         if self.accept(&Token::ObjectEnd)? {
             return Ok(None);
@@ -119,7 +119,7 @@ impl Decoder<'_> {
     }
 }
 
-/// This is apart from the recursion to keep its frames small.
+/// Stores an element in a table. This is a separate function to keep the stack frames of the recursion small.
 fn set(table: &Table, key: impl IntoLua, value: Result<Value>) -> Result<()> {
     Ok(table.raw_set(key, value?)?)
 }

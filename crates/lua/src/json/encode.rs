@@ -112,7 +112,8 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Writes the next key of an object, and returns its value. This is apart from the recursion to keep its frames small.
+    /// Writes the next key of an object, and returns its value. This is a separate function to keep the stack frames of
+    /// the recursion small.
     fn key(&mut self, pairs: &mut dyn Iterator<Item = mlua::Result<(Value, Value)>>) -> Result<Option<Value>> {
         let Some((key, value)) = pairs.next().transpose()? else { return Ok(None) };
         if self.json.last() != Some(&b'{') {
@@ -131,7 +132,8 @@ impl Encoder<'_> {
         Ok(Some(value))
     }
 
-    /// The length of a table at this depth, if it is an array: it is not empty, and all its keys are positive integers.
+    /// Returns the table's length if it is encoded as an array: it is not empty, and all its keys are positive
+    /// integers. Also checks the nesting depth.
     fn array_length(&self, table: &Table, depth: usize) -> Result<Option<i32>> {
         if depth > self.depth_max {
             return Err(Failure::library(format!("Cannot serialise, excessive nesting ({depth})")));
@@ -141,7 +143,8 @@ impl Encoder<'_> {
             let index = numbers::of(&pair?.0).filter(|index| *index >= 1.0 && index.floor() == *index);
             let Some(index) = index else { return Ok(None) };
             if index > f64::from(length) {
-                // As in Redis, an index above 32 bits makes the length negative, and so the table an object.
+                // As in Redis, an index that overflows a 32-bit integer makes the length negative, so the table is
+                // encoded as an object.
                 length = numbers::to_int(index);
             }
             count += 1;

@@ -14,12 +14,12 @@ pub(super) enum Token {
     Comma,
     End,
     Scalar(Value),
-    /// No token, and the reason.
+    /// Invalid input, with the reason for the error message.
     Invalid(&'static str),
 }
 
 impl Token {
-    /// Its name in error messages.
+    /// The token's name in error messages.
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::ObjectBegin => "T_OBJ_BEGIN",
@@ -82,7 +82,8 @@ impl<'a> Tokens<'a> {
         Ok(token)
     }
 
-    /// The copy is no longer than the text, which is in the Lua heap.
+    /// Reads a string token. Its buffer needs no size check, because it is no longer than the input, which is already
+    /// in the Lua heap.
     fn string(&mut self) -> Result<Token> {
         let (mut text, mut rest) = (Vec::new(), &self.rest[1..]);
         let reason = loop {

@@ -1,4 +1,4 @@
-//! What a connection says of itself, and which database it uses.
+//! Commands about the connection: `PING`, `ECHO`, `SELECT`, `CLIENT` and the like.
 
 use super::{Args, Call, database, is};
 use crate::{database::database_number, errors::Error, session::Session, views::Stop};
@@ -25,12 +25,13 @@ pub(super) fn select(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.ok()
 }
 
-/// `READONLY` and `READWRITE` change nothing, because every node takes every command.
+/// `READONLY` and `READWRITE` have no effect, because every node accepts every command.
 pub(super) fn read_mode(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
     call.ok()
 }
 
-/// Commands that do nothing without a subcommand. Their number of arguments is checked before.
+/// The handler of commands that require a subcommand, such as `CLIENT`. It is only a placeholder: the arity check
+/// rejects such a command first.
 pub(super) fn no_subcommand(_: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
     Err(Error::SYNTAX.into())
 }
@@ -50,7 +51,7 @@ pub(super) fn set_name(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> 
     call.ok()
 }
 
-/// A name that a client gives to its connection.
+/// Validates the name that a client gives its connection.
 pub(crate) fn client_name(name: &[u8]) -> Result<String, Error> {
     plain_text(name, "Client names")
 }
@@ -67,10 +68,10 @@ pub(super) fn set_info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> 
     call.ok()
 }
 
-/// The most bytes of a name.
+/// The maximum length of a connection's name and of a library's name or version, in bytes.
 const NAME_BYTES_MAX: usize = 1_024;
 
-/// `CLIENT INFO` shows names between spaces.
+/// Accepts only printable ASCII without spaces, because `CLIENT INFO` separates its fields with spaces.
 fn plain_text(text: &[u8], what: &str) -> Result<String, Error> {
     if text.len() > NAME_BYTES_MAX || !text.iter().all(u8::is_ascii_graphic) {
         return Err(Error::invalid(format!("{what} cannot contain spaces, newlines or special characters.")));

@@ -1,4 +1,4 @@
-//! Numbers that go up and down.
+//! Counter commands: `INCR`, `DECR`, `INCRBY`, `DECRBY` and `INCRBYFLOAT`.
 
 use state::command::Write;
 

@@ -13,7 +13,7 @@ const PAGE_KEYS: u32 = 1_000;
 
 /// `DEL` and `UNLINK`.
 pub(super) fn delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
-    // A command with an invalid key deletes none.
+    // Validate all keys first, so that a command with an invalid key deletes nothing.
     let keys = args[1..].iter().map(|key| call.key(key)).collect::<Result<Vec<_>, _>>()?;
     let mut count = 0;
     for key in &keys {
@@ -22,7 +22,7 @@ pub(super) fn delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.integer(count)
 }
 
-/// `DEL` and `UNLINK` of one key.
+/// Translates a `DEL` or `UNLINK` of exactly one key into a single write.
 pub(crate) fn as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Option<Plain>, Error> {
     let [_, one] = args else { return Ok(None) };
     let write = Write::Delete { key: key(one, value_bytes_max)?, condition: Condition::Always };
@@ -43,7 +43,7 @@ pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.ok()
 }
 
-/// Checks the options of `FLUSHDB`. Both mean the same here.
+/// Validates the option of `FLUSHDB`. `SYNC` and `ASYNC` are accepted and behave the same.
 pub(crate) fn check_flush(args: Args<'_>) -> Result<(), Error> {
     match &args[1..] {
         [] => Ok(()),

@@ -1,11 +1,11 @@
-//! `COMMAND`: what there is, as clients and tools ask for it.
+//! `COMMAND` and its subcommands, which describe the supported commands to clients and tools.
 
 use resp::reply::Writer;
 
 use super::{Access, Args, Call, Command, lookup::lookup, table::COMMANDS};
 use crate::views::Stop;
 
-/// The commands without their subcommands.
+/// The top-level commands, without subcommands.
 fn commands() -> impl Iterator<Item = &'static Command> + Clone {
     COMMANDS.iter().filter(|command| !command.name.contains('|'))
 }
@@ -44,7 +44,7 @@ pub(super) fn info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// `HELP` of a command with subcommands: lists them.
+/// The `HELP` subcommand: lists the subcommands of its parent command.
 pub(super) fn help(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let name = String::from_utf8_lossy(args[0]).to_lowercase();
     let subcommands = COMMANDS.iter().filter_map(|command| command.name.strip_prefix(&name)?.strip_prefix('|'));
@@ -55,7 +55,8 @@ pub(super) fn help(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// The texts that `redis-cli` shows while one types. There are none, so it shows the names alone.
+/// `COMMAND DOCS`, from which `redis-cli` takes its hints. Each command's documentation is empty, so only names are
+/// shown.
 pub(super) fn docs(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let named: Vec<&Command> = match args {
         [_, _] => commands().collect(),
@@ -70,7 +71,7 @@ pub(super) fn docs(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Name, number of arguments, flags, places of keys; then what Redis 7 adds, of which there is nothing to say.
+/// Writes a command's `COMMAND INFO` entry: name, arity, flags and key positions. The four later fields are left empty.
 fn describe(reply: &mut Writer<'_>, command: &Command) {
     let (first, last, step) = command.keys;
     reply.array(10);

@@ -1,12 +1,13 @@
-//! When keys expire.
+//! Commands that set and read a key's expiry: `EXPIRE`, `TTL`, `PERSIST` and their variants.
 
 use super::{Args, Call, is, options::Unit};
 use crate::{errors::Error, views::Stop};
 
 impl Call<'_> {
-    /// The store's time from which a unit counts: now, or the Unix epoch by this node's wall clock.
+    /// The store's time from which an expiry argument counts: now for a relative time, or the Unix epoch (by this
+    /// node's wall clock) for an absolute time.
     pub(super) fn origin_ms(&self, unit: Unit) -> Result<i64, Stop> {
-        // This asks for a view, and the node knows the store's time only once it has one.
+        // Called in both cases because it requests a view. The offset to Unix time is valid only once there is a view.
         let now_ms = self.transaction.now_ms()?;
         if unit.is_absolute {
             Ok(self.redis.service.unix_offset_ms(self.transaction.database)?.saturating_neg())
@@ -16,7 +17,7 @@ impl Call<'_> {
     }
 }
 
-/// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`. A time that has passed deletes the key, and counts as set.
+/// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`. A time in the past deletes the key, and the reply is still 1.
 pub(super) fn expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let only = Only::parse(&args[3..])?;
     let units = [("expire", false, false), ("pexpire", true, false), ("expireat", false, true)];
@@ -33,16 +34,16 @@ pub(super) fn expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.integer(i64::from(is_set))
 }
 
-/// On which former expiry the new one depends.
+/// The options of `EXPIRE` that make it conditional on the key's current expiry.
 #[derive(Clone, Copy, Debug, Default)]
 struct Only {
-    /// `NX`
+    /// `NX`: only if the key has no expiry.
     if_none: bool,
-    /// `XX`
+    /// `XX`: only if the key has an expiry.
     if_any: bool,
-    /// `GT`
+    /// `GT`: only if the new expiry is later.
     if_later: bool,
-    /// `LT`
+    /// `LT`: only if the new expiry is earlier.
     if_earlier: bool,
 }
 
@@ -74,7 +75,8 @@ impl Only {
         Ok(only)
     }
 
-    /// A key without an expiry counts as one that never ends.
+    /// Whether the expiry may change from `before_ms` to `at_ms`. For `GT` and `LT`, no expiry counts as an infinite
+    /// TTL.
     fn allows(self, before_ms: Option<u64>, at_ms: u64) -> bool {
         !(self.if_none && before_ms.is_some()
             || self.if_any && before_ms.is_none()
@@ -83,9 +85,9 @@ impl Only {
     }
 }
 
-/// What `TTL` and its like say of a key that does not exist.
+/// The reply of `TTL` and its variants for a key that does not exist.
 const ABSENT: i64 = -2;
-/// What they say of a key that never expires.
+/// The reply of `TTL` and its variants for a key without an expiry.
 const NEVER: i64 = -1;
 
 /// `TTL` and `PTTL`.
@@ -98,7 +100,7 @@ pub(super) fn expires_at(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop
     tell_time(call, args, Unit { in_ms: is(args[0], "PEXPIRETIME"), is_absolute: true })
 }
 
-/// Seconds are rounded to the nearest one.
+/// Replies with the key's expiry in `unit`. Seconds are rounded to the nearest integer.
 fn tell_time(call: &mut Call<'_>, args: Args<'_>, unit: Unit) -> Result<(), Stop> {
     let Some(entry) = call.transaction.get(&call.key(args[1])?)? else { return call.integer(ABSENT) };
     let Some(at_ms) = entry.expires_at_ms else { return call.integer(NEVER) };

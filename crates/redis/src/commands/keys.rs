@@ -1,4 +1,4 @@
-//! Commands on keys, whatever their values are.
+//! Generic key commands: `TYPE`, `DBSIZE`, `RENAME`, `COPY`, `RANDOMKEY` and `MEMORY USAGE`.
 
 use state::{
     ids::Keyspace,
@@ -8,12 +8,12 @@ use state::{
 use super::{Args, Call, database, is};
 use crate::{errors::Error, integer, transaction::Entry, views::Stop};
 
-/// How far `RANDOMKEY` goes into the keys: the way costs as much as reading them.
+/// `RANDOMKEY` picks among at most this many keys from the start, because skipping a key costs as much as reading it.
 const RANDOM_OFFSET_MAX: u64 = 10_000;
-/// The most keys that it reads at a time while it finds only expired ones.
+/// The largest page that `RANDOMKEY` reads while it skips expired keys.
 const RANDOM_PAGE_KEYS_MAX: u32 = 1_024;
 
-/// `TYPE`: there are only strings.
+/// `TYPE`. Every value is a string.
 pub(super) fn kind(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let exists = call.transaction.get(&call.key(args[1])?)?.is_some();
     call.reply().simple(if exists { "string" } else { "none" });
@@ -70,7 +70,7 @@ pub(super) fn copy(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.integer(i64::from(is_free))
 }
 
-/// The database to copy to, and whether to replace what is there.
+/// Parses the options of `COPY`. Returns the destination database, and whether to overwrite an existing key.
 fn copy_options(options: Args<'_>, home: Keyspace) -> Result<(Keyspace, bool), Error> {
     let (mut target, mut replaces) = (home, false);
     let mut options = options.iter();
@@ -96,7 +96,7 @@ pub(super) fn random(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
     call.bytes_or_null(key.as_deref())
 }
 
-/// The first key that has not expired, after `offset` keys of any kind.
+/// Skips `offset` keys, expired ones included, and returns the next key that has not expired.
 fn first_live_key(call: &mut Call<'_>, offset: u64) -> Result<Option<Vec<u8>>, Stop> {
     let (mut start, mut page_keys) = (Some(PageStart::Offset(offset)), 1);
     while let Some(from) = start {

@@ -1,4 +1,4 @@
-//! Finds the command of a request.
+//! Looks up a request's command in the command table.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -6,10 +6,10 @@ use super::{Args, Command, Handler, Special, table, transactions};
 use crate::errors::Error;
 
 impl Command {
-    /// The command that a request names.
+    /// Looks up the command or subcommand that a request names.
     ///
     /// # Errors
-    /// When there is none, or the number of arguments is wrong.
+    /// If the command is unknown, or the number of arguments is wrong.
     pub(crate) fn find(args: Args<'_>) -> Result<&'static Self, Error> {
         let unknown = || unknown(args);
         let mut command = lookup(args[0]).ok_or_else(unknown)?;
@@ -27,17 +27,17 @@ impl Command {
         if fits {
             Ok(command)
         } else if matches!(command.handler, Handler::Connection(Special::Exec)) {
-            // The client learns that the transaction is over.
+            // A malformed `EXEC` discards the transaction, and its error says so.
             Err(transactions::wrong_exec())
         } else {
             Err(Error::arity(command.name))
         }
     }
 
-    /// The command that a script names.
+    /// Looks up a command that a script calls.
     ///
     /// # Errors
-    /// Also when scripts may not use it.
+    /// As [`Command::find`], and if the command is not allowed in scripts.
     pub(crate) fn find_for_script(args: Args<'_>) -> Result<&'static Self, Error> {
         let refused = |text: &str| Error::invalid(text.to_owned());
         let name =
@@ -54,7 +54,7 @@ impl Command {
     }
 }
 
-/// The command or subcommand of this name, in any case.
+/// Looks up a command or subcommand by name, ignoring case.
 pub(super) fn lookup(name: &[u8]) -> Option<&'static Command> {
     static BY_NAME: LazyLock<HashMap<&[u8], &Command>> =
         LazyLock::new(|| table::COMMANDS.iter().map(|command| (command.name.as_bytes(), command)).collect());
@@ -68,13 +68,13 @@ pub(super) fn lookup(name: &[u8]) -> Option<&'static Command> {
     BY_NAME.get(&*lower).copied()
 }
 
-/// No command's name is longer.
+/// An upper bound on the length of a command's name.
 const NAME_BYTES_MAX: usize = 32;
 
-/// How much of an unknown command is repeated in its error.
+/// How many bytes of an unknown command's name, and of its arguments, the error quotes.
 const REPEATED_BYTES_MAX: usize = 128;
 
-/// The words by which clients notice that a command is not offered.
+/// The error for an unknown command. It uses Redis's wording, by which clients detect unsupported commands.
 fn unknown(args: Args<'_>) -> Error {
     let cut =
         |bytes: &[u8], bytes_max: usize| String::from_utf8_lossy(&bytes[..bytes.len().min(bytes_max)]).into_owned();

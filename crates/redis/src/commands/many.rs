@@ -1,4 +1,4 @@
-//! Commands on several keys.
+//! Commands on several keys: `MGET`, `MSET`, `MSETNX`, `EXISTS` and `TOUCH`.
 
 use super::{Args, Call};
 use crate::{errors::Error, views::Stop};
@@ -21,7 +21,7 @@ pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
 
 fn put_all(call: &mut Call<'_>, args: Args<'_>, name: &str) -> Result<(), Stop> {
     let pairs = pairs(args, name)?.map(|pair| Ok((call.key(pair[0])?, call.value(pair[1])?)));
-    // All of them are looked at before the first is set.
+    // Validate all pairs first, so that a command with an invalid pair sets nothing.
     for (key, value) in pairs.collect::<Result<Vec<_>, Error>>()? {
         call.transaction.put(key, value, None)?;
     }
@@ -42,7 +42,7 @@ fn pairs<'a>(args: Args<'a>, name: &str) -> Result<std::slice::Chunks<'a, &'a [u
     if args.len() % 2 == 1 { Ok(args[1..].chunks(2)) } else { Err(Error::arity(name)) }
 }
 
-/// `EXISTS` and `TOUCH`, which count a key as often as it is given.
+/// `EXISTS` and `TOUCH`. A key that is given several times is counted each time.
 pub(super) fn exist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let mut count = 0;
     for key in &args[1..] {

@@ -1,29 +1,29 @@
-//! Times, and the options that `SET` and `GETEX` share.
+//! Parses expiry times, and the options of `SET` and `GETEX`.
 
 use super::{Args, is};
 use crate::{errors::Error, integer};
 
-/// In what unit a command gives a time, and from when on.
+/// The format of an expiry argument: seconds or milliseconds, relative or absolute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Unit {
     pub(super) in_ms: bool,
-    /// Whether it is a time of day, and no time from now.
+    /// Whether the argument is a Unix time, as opposed to a duration from now.
     pub(super) is_absolute: bool,
 }
 
 impl Unit {
-    /// `EX`, `PX`, `EXAT` and `PXAT`.
+    /// The unit of the option `EX`, `PX`, `EXAT` or `PXAT`.
     fn of_option(option: &[u8]) -> Option<Self> {
         let units = [("EX", false, false), ("PX", true, false), ("EXAT", false, true), ("PXAT", true, true)];
         let found = units.into_iter().find(|(name, ..)| is(option, name));
         found.map(|(_, in_ms, is_absolute)| Self { in_ms, is_absolute })
     }
 
-    /// The moment that `text` says, in milliseconds of the store's time; 0 if it is before that. It may have passed.
-    /// `origin_ms` is the store's time from which the unit counts (`Call::origin_ms`).
+    /// Converts an expiry argument to the store's time, in milliseconds. The result may lie in the past, and is clamped
+    /// at 0. `origin_ms` is the store's time from which the unit counts (`Call::origin_ms`).
     ///
     /// # Errors
-    /// When it is no integer, or too far away for one.
+    /// If `text` is not an integer, or the time overflows.
     pub(super) fn moment(self, text: &[u8], origin_ms: i64, command: &str) -> Result<u64, Error> {
         let time = integer::argument(text)?;
         let time_ms = if self.in_ms { Some(time) } else { time.checked_mul(1_000) };
@@ -34,10 +34,10 @@ impl Unit {
         Ok(at_ms.ok_or_else(|| Error::expire_time(command))?.max(0).cast_unsigned())
     }
 
-    /// As [`Unit::moment`], for commands that take no time before now, or before the beginning of time.
+    /// Like [`Unit::moment`], for commands such as `SET` that require a positive argument.
     ///
     /// # Errors
-    /// Also for a time that is not above 0.
+    /// As [`Unit::moment`], and if the argument is zero or negative.
     pub(super) fn positive(self, text: &[u8], origin_ms: i64, command: &str) -> Result<u64, Error> {
         if integer::argument(text)? <= 0 {
             return Err(Error::expire_time(command));
@@ -46,17 +46,17 @@ impl Unit {
     }
 }
 
-/// What becomes of the key's expiry.
+/// The expiry option of `SET` or `GETEX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expiry<'a> {
-    /// Nothing is said.
+    /// No expiry option was given.
     Unsaid,
     Kept,
     Removed,
     At(Unit, &'a [u8]),
 }
 
-/// What must hold for the key.
+/// The condition of `SET`: none, `NX`, `XX`, `IFEQ` or `IFNE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition<'a> {
     Always,
@@ -67,7 +67,7 @@ pub(super) enum Condition<'a> {
 }
 
 impl Condition<'_> {
-    /// Whether it holds of this value.
+    /// Whether the condition holds for the key's current value, which is `None` if the key does not exist.
     pub(super) fn holds(self, value: Option<&[u8]>) -> bool {
         match self {
             Self::Always => true,
@@ -79,25 +79,25 @@ impl Condition<'_> {
     }
 }
 
-/// The options behind the value of `SET`, or behind the key of `GETEX`.
+/// The options that follow the value of `SET`, or the key of `GETEX`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Options<'a> {
     pub(super) expiry: Expiry<'a>,
     pub(super) condition: Condition<'a>,
-    /// Whether the former value is the reply.
+    /// The option `GET`: reply with the key's previous value.
     pub(super) returns_old: bool,
 }
 
 impl<'a> Options<'a> {
-    /// Those of `SET`.
+    /// Parses the options of `SET`.
     ///
     /// # Errors
-    /// When one is unknown, lacks its value, or excludes another.
+    /// If an option is unknown, lacks its argument, or conflicts with another option.
     pub(super) fn of_set(args: Args<'a>) -> Result<Self, Error> {
         Self::parse(args, true)
     }
 
-    /// Those of `GETEX`, which only changes the expiry.
+    /// Parses the options of `GETEX`, which affect only the expiry.
     ///
     /// # Errors
     /// As [`Options::of_set`].
@@ -133,7 +133,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// The same option may come again, and then its last time counts.
+    /// An expiry option may be repeated, and its last value wins. Two different expiry options are a syntax error.
     fn set_expiry(&mut self, expiry: Expiry<'a>) -> Result<(), Error> {
         let is_same = match (self.expiry, expiry) {
             (Expiry::Unsaid, _) => true,

@@ -1,4 +1,4 @@
-//! Commands that go through the keys.
+//! `KEYS` and `SCAN`.
 
 use crate::{
     cursors::{self, Resume},
@@ -12,13 +12,13 @@ use tokio::time::Instant;
 
 use super::{Args, Call, is};
 
-/// Keys that are looked at in one go.
+/// The maximum number of keys that are read in one page.
 const PAGE_KEYS: u32 = 1_000;
-/// Keys that `SCAN` returns when it is not told how many.
+/// The default `COUNT` of `SCAN`.
 const COUNT_DEFAULT: usize = 10;
-/// Keys that one `SCAN` looks at, however many it is told to.
+/// One `SCAN` call stops after examining about this many keys, whatever its `COUNT`.
 const LOOKS_MAX: usize = 10_000;
-/// Pages that one `SCAN` searches for a cursor of another node.
+/// The number of pages that one `SCAN` call searches for a cursor that this node has not cached.
 const SEARCH_PAGES_MAX: usize = 50;
 
 pub(super) fn keys(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
@@ -52,17 +52,17 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Whether a `SCAN` has to reply with what it has found so far.
+    /// Whether the `SCAN` is out of time, and must reply with the keys that it has found so far.
     fn is_late(&self) -> bool {
         Instant::now() >= last_moment(self.deadline)
     }
 }
 
-/// What `SCAN` is asked for.
+/// The options of `SCAN`.
 struct Scan<'a> {
     pattern: &'a [u8],
     count: usize,
-    /// Whether the type that it asks for is that of some keys.
+    /// False if `TYPE` names a type other than `string`. No key matches then.
     has_type: bool,
 }
 
@@ -86,8 +86,9 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// Returns about as many keys as it is asked for. It looks at more where few match, so that a scan for rare keys takes few
-/// steps. Its work is bounded, also among expired keys, so it may return no keys although more follow.
+/// `SCAN`. Returns about `COUNT` keys. If few keys match, it examines more than `COUNT`, so that a scan for rare keys
+/// needs few calls. The work per call is bounded, and expired keys count towards it. So a reply may be empty although
+/// more keys follow.
 pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let cursor = cursor(args[1])?;
     let Scan { pattern, count, has_type } = Scan::parse(&args[2..])?;
@@ -108,16 +109,17 @@ pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.write_page(next, &found)
 }
 
-/// Like Redis, this takes no text for 0.
+/// Parses a cursor. As in Redis, an empty string means 0.
 fn cursor(text: &[u8]) -> Result<u64, Error> {
     let is_number = text.iter().all(u8::is_ascii_digit);
     let number = if text.is_empty() { Some(0) } else { std::str::from_utf8(text).ok().and_then(|it| it.parse().ok()) };
     number.filter(|_| is_number).ok_or_else(|| Error::invalid("invalid cursor".to_owned()))
 }
 
-/// The cursor that continues after `last`; 0 if nothing follows.
+/// Creates the cursor that continues after the key `last`. Returns 0 if no key follows.
 fn cursor_behind(call: &mut Call<'_>, prefix: &[u8], last: Vec<u8>) -> Result<u64, Stop> {
-    // Another node finds the cursor only by a live key. Where none is near, an expired key has to do.
+    // Prefer a live key, because other nodes search only live keys for the cursor's hash. Fall back to an expired key
+    // if the next page has no live one.
     let (mut keys, mut end) = call.transaction.keys(prefix, PageStart::After(last.clone()), 1)?;
     if keys.is_empty() && end.is_some() {
         (keys, end) = call.transaction.keys(prefix, PageStart::After(last.clone()), PAGE_KEYS)?;
@@ -132,7 +134,8 @@ fn place(call: &Call<'_>, cursor: u64) -> cursors::Place {
     (call.transaction.scope(), call.transaction.database, cursor)
 }
 
-/// Where a scan continues: see [`cursors`]. None if the search for the cursor needs another call.
+/// Finds the position at which a scan continues: see [`cursors`]. Returns `None` if the search for the cursor needs
+/// another `SCAN` call.
 fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<PageStart>, Stop> {
     if cursor == 0 {
         return Ok(Some(PageStart::Offset(0)));
@@ -158,7 +161,7 @@ fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<Pa
             return Ok(None);
         }
     }
-    // The key may come back. Then the next search must not begin after it.
+    // The cursor's key was not found, so the scan restarts. Reset the search too, because the key may be created again.
     cursors.remember(place, Resume::Search(Vec::new()));
     Ok(Some(PageStart::Offset(0)))
 }

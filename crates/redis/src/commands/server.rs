@@ -1,7 +1,7 @@
-//! What clients and tools ask of a server.
+//! Commands about the server: `INFO`, `CONFIG GET` and `TIME`.
 //!
-//! To a tenant, the server consists of its own scope: memory is its share of the Cache, and traffic is that of its own
-//! connections to this node. A field that cannot be told for one scope is left out.
+//! A tenant sees only its own scope. Memory figures refer to its share of the Cache, and traffic figures to its own
+//! connections to this node. Fields that cannot be reported per scope are omitted.
 
 use resp::REDIS_VERSION;
 use service::AnyReader;
@@ -41,7 +41,7 @@ pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop
     Ok(())
 }
 
-/// The caller's quotas, where 0 means none, and what Redis would call its policy for a full Cache.
+/// The caller's quotas (0 means unlimited), and its eviction policy under the name that Redis uses.
 struct Quotas {
     memory_bytes: u64,
     disk_bytes: u64,
@@ -60,7 +60,7 @@ impl Quotas {
     }
 }
 
-/// Seconds and microseconds.
+/// `TIME`: the Unix time as seconds and microseconds.
 pub(super) fn time(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
     let now_ms = call.redis.service.env.unix_ms();
     let mut reply = call.reply();
@@ -84,7 +84,7 @@ const SECTIONS: [(&str, Section); 8] = [
     ("Keyspace", keyspace),
 ];
 
-/// `INFO`. Clients ask for it when they connect, so it reads this node's replicas and needs no leader.
+/// `INFO`. Clients send it when they connect, so it reads this node's replicas and works without a leader.
 pub(super) fn info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let is_wanted = |name: &str| {
         let everything = ["all", "everything", "default"];
@@ -99,12 +99,12 @@ pub(super) fn info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Whether the caller may learn figures about its whole scope. An API key that is limited to prefixes may not.
+/// Whether the caller may see statistics of its whole scope. An API key that is restricted to prefixes may not.
 fn may_count(call: &Call<'_>) -> bool {
     call.transaction.rights().may_read(b"")
 }
 
-/// Lines with figures about the whole scope, if the caller may learn them.
+/// Formats statistics of the whole scope as `INFO` lines. Returns no lines if the caller may not see them.
 fn scope_lines(call: &Call<'_>, figures: &[(&str, u64)]) -> String {
     let figures = if may_count(call) { figures } else { &[] };
     figures.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect()
@@ -124,7 +124,7 @@ fn server(call: &mut Call<'_>) -> Result<String, Error> {
 
 fn clients(call: &mut Call<'_>) -> Result<String, Error> {
     let connected = call.session.meter.totals().connected;
-    // No command blocks.
+    // Blocking commands such as `BLPOP` are not supported, so no client is ever blocked.
     Ok(scope_lines(call, &[("connected_clients", connected), ("blocked_clients", 0)]))
 }
 

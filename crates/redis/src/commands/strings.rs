@@ -1,4 +1,4 @@
-//! Commands on one value.
+//! Commands on the string value of one key: `GET`, `SET`, `APPEND` and the like.
 
 use state::{
     command::{self, Write},
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{errors::Error, integer, store, views::Stop};
 
-/// The largest string that Redis makes with `SETRANGE`, in bytes.
+/// Redis's limit on the string that `SETRANGE` produces, in bytes.
 const STRING_BYTES_MAX: i64 = 512 << 20;
 
 pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
@@ -40,7 +40,8 @@ pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     }
 }
 
-/// `SET` as one write, unless it has to look at the key or at the clock first.
+/// Translates `SET` into a single write. Returns `None` for the options that must read the key or the clock first:
+/// `GET`, `IFNE`, `EXAT` and `PXAT`.
 pub(super) fn set_as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Option<Plain>, Error> {
     let (key, value) = (key(args[1], value_bytes_max)?, Value::new(args[2], value_bytes_max)?);
     let options = Options::of_set(&args[3..])?;
@@ -63,9 +64,10 @@ pub(super) fn set_as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Opt
     Ok(Some(Plain { write, answer: Answer::OkOrNull }))
 }
 
-/// How long a key lives, unless that depends on the clock.
+/// Parses an expiry argument into a TTL in milliseconds. Returns `None` for an absolute time, whose TTL depends on the
+/// clock.
 fn time_to_live_ms(unit: Unit, time: &[u8], command: &str) -> Result<Option<u64>, Error> {
-    /// Later than any clock.
+    /// Later than any real time. It stands in for the current time in the overflow check.
     const LATEST_MS: i64 = 1 << 50;
     let ttl_ms = unit.positive(time, LATEST_MS, command)?;
     Ok((!unit.is_absolute).then(|| ttl_ms - LATEST_MS.cast_unsigned()))
@@ -123,7 +125,7 @@ pub(super) fn get_and_delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), 
     call.bytes_or_null(old.as_ref().map(|old| old.value()))
 }
 
-/// `GETEX`: the value, and another expiry.
+/// `GETEX`: returns the value, and optionally changes the key's expiry.
 pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let key = call.key(args[1])?;
     let options = Options::of_getex(&args[2..])?;
@@ -163,7 +165,7 @@ pub(super) fn get_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop>
     Ok(())
 }
 
-/// Both ends are included, and negative ones count from the end.
+/// The substring for `GETRANGE`. Both offsets are inclusive, and negative offsets count from the end.
 fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
     let length = i64::try_from(value.len()).unwrap_or(i64::MAX);
     if start < 0 && end < 0 && start > end {
@@ -202,7 +204,7 @@ pub(super) fn set_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop>
     call.integer(length)
 }
 
-/// `DELEX`: deletes the key if it has this value, or another one.
+/// `DELEX`: deletes the key, optionally only if its value equals (`IFEQ`) or differs from (`IFNE`) the argument.
 pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     let key = call.key(args[1])?;
     let condition = match args {
@@ -210,7 +212,7 @@ pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop>
         [_, _, name, value] => Some((*name, *value)),
         _ => return Err(Error::arity("delex").into()),
     };
-    // Redis looks at the condition only where there is a value.
+    // Redis validates the condition only if the key exists.
     let Some(entry) = call.transaction.get(&key)? else { return call.integer(0) };
     let holds = match condition {
         None => true,

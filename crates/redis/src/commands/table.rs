@@ -1,4 +1,4 @@
-//! The rows. Flags, numbers of arguments and places of keys are those of Redis.
+//! The command table. Flags, arities and key positions are the same as in Redis.
 
 use super::{
     Access::{self, Nothing, Reads, Writes},

@@ -1,4 +1,4 @@
-//! `MULTI` and `EXEC`, and the keys that must not change in between.
+//! `MULTI`, `EXEC` and `WATCH`.
 
 use service::admission::in_flight::Reservation;
 use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
@@ -10,14 +10,15 @@ use crate::{
     views::Stop,
 };
 
-/// Commands other than deletes that may wait for one `EXEC`, and keys that may be watched.
+/// The maximum number of commands, other than deletes, in one transaction. It also bounds the number of watched keys.
 const QUEUED_MAX: usize = 10_000;
-/// The memory of a queued key beside its name, in bytes, rounded up for a command of its own.
+/// The memory of a queued key besides its name, in bytes. The estimate assumes one command per key.
 const QUEUED_KEY_OVERHEAD_BYTES: usize = 128;
-/// Queued deletes up to this size, in bytes, count as part of their connection's own cost.
+/// Queued deletes up to this size, in bytes, need no reservation. They count as part of the connection's fixed
+/// overhead.
 const SMALL_DELETES_BYTES: usize = 64 * 1024;
 
-/// What a wrong number of arguments of `EXEC` is answered with.
+/// The error for an `EXEC` with the wrong number of arguments.
 pub(super) fn wrong_exec() -> Error {
     let text = "Transaction discarded because of: wrong number of arguments for 'exec' command";
     Error::Invalid("EXECABORT", text.into())
@@ -32,7 +33,7 @@ pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     for key in &args[1..] {
         let key = call.key(key)?;
         let seen = call.transaction.see(&key)?;
-        // A key that is watched already must be as it was at first.
+        // Watching a key again keeps the state that the first `WATCH` saw.
         if !call.session.watched.iter().any(|before| before.database == database && before.key == key) {
             watched.push(Watched { database, key, seen });
         }
@@ -41,13 +42,14 @@ pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.ok()
 }
 
-/// In a transaction it comes too late, and does nothing.
+/// `UNWATCH`. Inside `MULTI` it has no effect, because `EXEC` checks the watched keys before it runs any command.
 pub(super) fn unwatch(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
     call.session.watched.clear();
     call.ok()
 }
 
-/// Keeps a command for `EXEC`. `reserve` opens the account for the memory of many deletes.
+/// Queues a command for `EXEC`. `reserve` creates the memory reservation, and is called once the queued deletes are
+/// large.
 pub(crate) fn enqueue(
     queue: &mut Queue,
     command: &'static super::Command,
@@ -91,7 +93,7 @@ fn count_delete(queue: &mut Queue, keys: Args<'_>, reserve: impl FnOnce() -> Res
     Ok(())
 }
 
-/// Does all commands that have waited, if the watched keys are as they were.
+/// Runs the queued commands for `EXEC`. If a watched key has changed, replies with a null array instead.
 pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watched]) -> Result<(), Stop> {
     let home = call.transaction.database;
     for Watched { database, key, seen } in watched {
@@ -112,7 +114,8 @@ pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watch
     Ok(())
 }
 
-/// One of several commands. Its error is its reply, and the others go on.
+/// Runs one queued command. An [`Error::Invalid`] becomes that command's reply, and the remaining commands still run.
+/// Any other error stops the whole transaction.
 fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<(), Stop> {
     let start = call.out.len();
     match command.run_with_others(call, args) {
@@ -125,7 +128,8 @@ fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<
     }
 }
 
-/// What `EXEC` has to do, and an end to the transaction.
+/// Removes the queued commands and the watched keys from the session, for `EXEC`. Fails without a `MULTI`, or if a
+/// command failed to queue.
 pub(crate) fn take(session: &mut Session) -> Result<(Queue, Vec<Watched>), Error> {
     let queue = session.queue.take().ok_or_else(|| Error::invalid("EXEC without MULTI".to_owned()))?;
     let watched = std::mem::take(&mut session.watched);

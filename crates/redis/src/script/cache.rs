@@ -1,4 +1,4 @@
-//! The scripts that a node remembers, so that clients need to send only their hashes.
+//! The node's script cache, in which `EVALSHA` looks up a script by its SHA-1.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use quick_cache::{
 };
 use state::ids::ScopeId;
 
-/// What all remembered scripts may take, in bytes. The ones that nobody used for long are forgotten first.
+/// The capacity of the cache, in bytes. Scripts that have not been used recently are evicted first.
 const BYTES_MAX: u64 = 32 << 20;
-/// Parts with a lock of their own. Each has room for many scripts of the greatest length.
+/// The number of separately locked shards. It is small, so that each shard holds many scripts of the maximum length.
 const SHARDS: usize = 4;
-/// What a script takes beside its text, in bytes.
+/// The estimated memory of a cache entry besides the script's text, in bytes.
 const OVERHEAD_BYTES: usize = 128;
 
-/// Each tenant's scripts. A tenant finds only its own.
+/// The cached scripts, by scope and SHA-1. A tenant can find only its own scripts.
 pub(super) struct Scripts(Cache<(ScopeId, Digest), Arc<[u8]>, ByBytes>);
 
 impl Default for Scripts {
@@ -43,7 +43,7 @@ impl Scripts {
         }
     }
 
-    /// Forgets the scripts of one tenant.
+    /// Removes all scripts of one tenant.
     pub(super) fn forget(&self, scope: ScopeId) {
         self.0.retain(|(owner, _), _| *owner != scope);
     }

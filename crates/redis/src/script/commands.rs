@@ -11,7 +11,7 @@ use crate::{
     views::Stop,
 };
 
-/// The commands of one script.
+/// Executes the commands that one script calls.
 pub(super) struct Commands<'c, 'a> {
     call: &'c mut Call<'a>,
     is_readonly: bool,
@@ -23,7 +23,7 @@ impl<'c, 'a> Commands<'c, 'a> {
         Self { call, is_readonly, abort_reason: None }
     }
 
-    /// Why a command has aborted the script, if one has.
+    /// The reason why a command aborted the script, if one did.
     pub(super) fn into_abort_reason(self) -> Option<Stop> {
         self.abort_reason
     }

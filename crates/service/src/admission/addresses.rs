@@ -1,4 +1,4 @@
-//! The client's address: which one counts behind proxies, whether it is permitted, and its rate limit.
+//! Finds a client's IP address behind proxies, checks that it is permitted, and applies its rate limit.
 
 use std::{net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -9,30 +9,30 @@ use node::rate_limit;
 
 use crate::{Class, Error};
 
-/// Addresses that one route class remembers between two sweeps. When there are more, all are refused until the next
-/// sweep: the memory of a node under attack is worth more than the requests of its attackers.
+/// The maximum number of addresses that the rate limiter of one class tracks. At this bound, all requests of the class
+/// are refused until a sweep frees entries. This keeps a flood of addresses from exhausting the node's memory.
 const ADDRESSES_MAX: usize = 100_000;
 
 type Limiter = RateLimiter<Client, HashMapStateStore<Client>, QuantaClock>;
 
-/// Where a request comes from.
+/// The origin of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Client {
-    /// From this address.
+    /// The client has this IP address.
     At(IpAddr),
-    /// From behind a trusted proxy that names no address. All such clients count as one.
+    /// A trusted proxy forwarded something that is not an IP address. All such clients share one rate limit.
     Unnamed,
 }
 
-/// The networks that the settings name.
+/// The permitted networks and the trusted proxies, from the settings.
 pub struct Networks {
     /// Clients may connect from these networks. An empty list permits all.
     pub permitted: Vec<IpNet>,
-    /// Proxies in these networks may name the client's address.
+    /// Proxies in these networks are trusted to forward the client's address.
     pub trusted_proxies: Vec<IpNet>,
 }
 
-/// The node's rules for addresses.
+/// The node's rules for client addresses: permitted networks, trusted proxies and rate limits.
 pub struct AddressRules {
     networks: Arc<ArcSwap<Networks>>,
     values: Option<AddressLimit>,
@@ -40,14 +40,14 @@ pub struct AddressRules {
     system: Option<AddressLimit>,
 }
 
-/// Requests per second and address; 0 is no limit.
+/// The rate limit of each class, in requests per second and client address. 0 means unlimited.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AddressRates {
-    /// On the Value Store.
+    /// The limit for requests to the Value Store.
     pub values: u32,
-    /// On the Cache.
+    /// The limit for requests to the Cache.
     pub cache: u32,
-    /// On everything else.
+    /// The limit for all other requests.
     pub system: u32,
 }
 
@@ -58,8 +58,9 @@ struct AddressLimit {
 }
 
 impl Networks {
-    /// Finds the client's address. It is the address of the TCP peer, unless that is a trusted proxy. It is then the last
-    /// address in the proxies' lists that is no trusted proxy. A proxy that sends no list is itself the client.
+    /// Finds the client's address. This is the address of the TCP peer, unless the peer is a trusted proxy. In that
+    /// case it is the last forwarded address that is not itself a trusted proxy. A proxy that forwards no address
+    /// counts as the client.
     ///
     /// `forwarded` returns the comma-separated lists, as in `X-Forwarded-For`. It is called only if proxies are trusted.
     pub fn client<'a, Lists>(&self, peer: IpAddr, forwarded: impl FnOnce() -> Lists) -> Client
@@ -79,10 +80,10 @@ impl Networks {
         Client::At(client)
     }
 
-    /// Lets the client in.
+    /// Checks the client's address against the permitted networks.
     ///
     /// # Errors
-    /// When its address is not permitted, or not known where only some are.
+    /// If the list of permitted networks is not empty, and the address is outside them or unknown.
     pub fn admit(&self, client: Client) -> Result<(), Error> {
         if self.permitted.is_empty() {
             return Ok(());
@@ -96,7 +97,7 @@ impl Networks {
 }
 
 impl AddressRules {
-    /// Rules as the configuration gives them.
+    /// Creates the rules from the configured networks and rate limits.
     pub fn new(networks: Arc<ArcSwap<Networks>>, rates: AddressRates) -> Self {
         Self {
             networks,
@@ -106,12 +107,12 @@ impl AddressRules {
         }
     }
 
-    /// The networks as they were last loaded. Not to be held while waiting.
+    /// The networks from the latest reload of the settings. Do not hold the guard across an `await`.
     pub fn networks(&self) -> Guard<Arc<Networks>> {
         self.networks.load()
     }
 
-    /// Counts a request of the address.
+    /// Takes one token from the client's rate limit for this class.
     ///
     /// # Errors
     /// [`Error::AddressRateLimited`].
@@ -124,7 +125,7 @@ impl AddressRules {
         limit.as_ref().map_or(Ok(()), |limit| limit.take(client))
     }
 
-    /// Forgets the addresses that have their whole burst again. Called every second or so.
+    /// Drops the entries of addresses whose token bucket is full again. Called about once a second.
     pub fn sweep(&self) {
         for limit in [&self.values, &self.cache, &self.system].into_iter().flatten() {
             limit.limiter.retain_recent();
@@ -162,7 +163,8 @@ fn contains(networks: &[IpNet], address: IpAddr) -> bool {
     networks.iter().any(|network| network.contains(&address))
 }
 
-/// What counts as one client: an IPv4 address, or a /64 network, which an IPv6 subscriber is given as a whole.
+/// The key by which a client is rate-limited: its IPv4 address, or its IPv6 /64 network. An IPv6 subscriber usually
+/// controls a whole /64.
 fn subscriber(client: Client) -> Client {
     match client {
         Client::At(IpAddr::V6(address)) => Client::At(IpAddr::V6((address.to_bits() >> 64 << 64).into())),
@@ -170,8 +172,8 @@ fn subscriber(client: Client) -> Client {
     }
 }
 
-/// The address that an element of `X-Forwarded-For` names, if it names one. Some proxies add the client's port, and
-/// then an IPv6 address is in brackets. Some add the zone of a link-local address.
+/// Parses one element of `X-Forwarded-For` as an IP address. Some proxies append the client's port, and then put an
+/// IPv6 address in brackets. Some append the zone of a link-local address.
 fn named(element: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(element).ok()?.trim();
     let host = match (text.strip_prefix('['), text.split_once(':')) {
@@ -197,7 +199,7 @@ mod tests {
         Client::At(address.parse().unwrap())
     }
 
-    /// Whom a request of `peer` with these lines of `X-Forwarded-For` comes from.
+    /// The client of a request from `peer` that has these `X-Forwarded-For` headers.
     fn client<'a>(trusted: &[&str], peer: &str, forwarded: impl IntoIterator<Item = &'a [u8]>) -> Client {
         let lists: Vec<_> = forwarded.into_iter().collect();
         addresses(&[], trusted, AddressRates::default()).networks().client(peer.parse().unwrap(), || lists.into_iter())
@@ -258,10 +260,10 @@ mod tests {
             assert_eq!(client, Client::Unnamed, "{forwarded:?}");
             assert!(matches!(rules.networks().admit(client), Err(Error::AddressUnnamed)));
         }
-        // What the client itself has sent does not hide what the proxy adds.
+        // Garbage that the client put in the header does not hide the address that the proxy appended.
         assert_eq!(client(&["10.0.0.1/32"], "10.0.0.1", [&b"\xff, 1.2.3.4"[..]]), at("1.2.3.4"));
         assert!(addresses(&[], &["10.0.0.0/8"], AddressRates::default()).networks().admit(Client::Unnamed).is_ok());
-        // They share one rate, which is not the proxy's.
+        // Clients without an address share one rate limit, which is separate from the proxy's.
         assert!(rules.take(Client::Unnamed, Class::System).is_ok());
         assert!(rules.take(Client::Unnamed, Class::System).is_err());
         assert!(rules.take(at("10.0.0.1"), Class::System).is_ok());

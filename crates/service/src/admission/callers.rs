@@ -1,15 +1,16 @@
-//! Checks a request's API key, and takes a token from the rate limit of its scope.
+//! Authenticates a request's API key, and takes a token from the rate limit of its scope.
 //!
-//! 1. All of this happens only under the node's lease. Without it, what this node knows of API keys may be out of date.
-//! 2. The key's text is hashed once and then forgotten.
-//! 3. The hash is compared with the root key's in constant time. Then it is looked up in a map of callers seen before.
-//! 4. An entry of the map counts only for the control version at which it was made. A change of keys or limits raises
-//!    that version before it is acknowledged, so the next request reads the state again.
-//! 5. Unknown keys are never remembered, so that trying keys costs no memory.
-//! 6. A body may take long to arrive. After that the caller is checked again: see [`Callers::renew`].
+//! 1. The node must hold its lease. Without the lease, its copy of the API keys may be stale.
+//! 2. The API key is hashed once, and its plain text is not kept.
+//! 3. The hash is compared with the root key's hash in constant time. It is then looked up in a cache of known callers.
+//! 4. A cache entry is valid only for the control version at which it was created. A change to API keys or limits
+//!    raises that version before it is acknowledged, so the next request reads the state again.
+//! 5. Unknown API keys are never cached, so that guessing keys costs the node no memory.
+//! 6. A request body may take long to arrive, so the caller is checked again afterwards: see [`Callers::renew`].
 //!
-//! The rate buckets ([`Buckets`]) are kept beside the map, one per scope. So a key shares its bucket with its aliases,
-//! and keeps it when its limits change. The same holds for what a scope has in flight ([`ScopeInFlight`]).
+//! The token buckets ([`Buckets`]) are kept outside the cache, one per scope. So an API key shares its bucket with its
+//! aliases, and keeps the bucket when its limits change. The same holds for the scope's in-flight usage
+//! ([`ScopeInFlight`]).
 
 use std::{
     collections,
@@ -40,12 +41,12 @@ use tokio::time::sleep;
 
 use crate::{Error, admission::in_flight::ScopeInFlight};
 
-/// No API key is longer than this, in bytes; what is longer is not even hashed.
+/// The maximum length of an API key, in bytes. A longer key is rejected without being hashed.
 pub const KEY_BYTES_MAX: usize = 256;
-/// How often a request that waits for a larger share of its rate limit tries to take a token.
+/// How often a request retries to take a token while it waits for this node to get a larger share of the rate limit.
 const TOKEN_POLL: Duration = Duration::from_millis(5);
 
-/// Whose key it is.
+/// The kind of API key that a caller has presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A tenant's API key or alias.
@@ -57,7 +58,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// As the audit log says it.
+    /// The name of this kind in the audit log.
     pub fn name(self) -> &'static str {
         match self {
             Self::Tenant => "tenant",
@@ -68,18 +69,18 @@ impl Kind {
     }
 }
 
-/// A caller with a valid key.
+/// An authenticated caller.
 #[derive(Debug)]
 pub struct KnownCaller {
-    /// Who it is.
+    /// The caller's identity, rights and limits.
     pub caller: Caller,
-    /// The kind of its API key.
+    /// The kind of the caller's API key.
     pub kind: Kind,
-    /// Of the secret that it presents.
+    /// The hash of the API key that the caller presented.
     pub hash: ApiKeyHash,
-    /// Its scope's tokens; only tenants have a rate limit.
+    /// The token bucket of the caller's scope. Only tenants have a rate limit.
     bucket: Option<Arc<Bucket>>,
-    /// The resources that its scope holds on this node; none for the root key and operators.
+    /// The in-flight usage of the caller's scope on this node. `None` for the root key and for operators.
     scope_in_flight: Option<Arc<ScopeInFlight>>,
     control_version: u64,
 }
@@ -90,12 +91,12 @@ impl KnownCaller {
         self.kind == Kind::Root
     }
 
-    /// Whose data the caller reads and writes.
+    /// The scope whose data the caller reads and writes.
     pub fn scope(&self) -> ScopeId {
         self.caller.entity.scope
     }
 
-    /// What the caller's scope holds of what all share; none for the root key.
+    /// The in-flight usage of the caller's scope on this node. `None` for the root key and for operators.
     pub fn scope_in_flight(&self) -> Option<&Arc<ScopeInFlight>> {
         self.scope_in_flight.as_ref()
     }
@@ -103,13 +104,14 @@ impl KnownCaller {
     /// Takes one token for a data operation.
     ///
     /// # Errors
-    /// [`Error::RateLimited`] when there is none; [`Error::NoLeader`] when the node has no share of the limits.
+    /// [`Error::RateLimited`] if the bucket is empty; [`Error::NoLeader`] if the node has no share of the rate limits.
     pub fn take_token(&self, now_ns: u64) -> Result<(), Error> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
         bucket.take(now_ns, self.caller.entity.limits.rate_per_second_data_limit).map_err(refusal)
     }
 
-    /// Takes a token after [`KnownCaller::take_token`] has failed. Waits for a larger share of the limit where that may help.
+    /// Retries after [`KnownCaller::take_token`] has failed. Waits if this node may soon get a larger share of the
+    /// scope's cluster-wide rate limit.
     ///
     /// # Errors
     /// As [`KnownCaller::take_token`].
@@ -133,23 +135,24 @@ fn refusal(refused: Refused) -> Error {
     }
 }
 
-/// The callers of this node.
+/// Authenticates API keys, and caches the callers that this node has seen.
 pub struct Callers {
     env: Arc<dyn Env>,
     values: Group<DiskEngine>,
     lease: Arc<HeldLease>,
     root_hashes: Vec<ApiKeyHash>,
     root: Arc<KnownCaller>,
-    /// Only valid keys get in, and nobody chooses their hashes, so a quick hasher is safe.
+    /// The cache of callers. Only valid API keys are inserted, and clients cannot choose their hashes, so a fast
+    /// non-cryptographic hasher is safe.
     known: HashMap<ApiKeyHash, Arc<KnownCaller>, FxBuildHasher>,
-    /// Looked into only when an entry of `known` is made.
+    /// The token bucket of each scope. Accessed for a request only when its entry in `known` is created.
     rates: Arc<Buckets>,
-    /// As above.
+    /// The in-flight usage of each scope. Locked for a request only when its entry in `known` is created.
     in_flight: Mutex<collections::HashMap<ScopeId, Arc<ScopeInFlight>>>,
 }
 
 impl Callers {
-    /// No callers yet but the holder of the root key; all of `root_keys` are good.
+    /// Starts with an empty cache. Each of `root_keys` is accepted as the root key, and there must be at least one.
     pub fn new(env: Arc<dyn Env>, root_keys: &[String], node: &Node) -> Self {
         let root_hashes: Vec<_> = root_keys.iter().map(|key| hash_api_key(key)).collect();
         let hash = root_hashes[0];
@@ -207,8 +210,8 @@ impl Callers {
         Ok(known)
     }
 
-    /// Checks the caller again, some time after [`Callers::authenticate`]. It is still valid then, and has its present
-    /// limits. Costs one atomic load if nothing has changed.
+    /// Revalidates a caller some time after [`Callers::authenticate`], and updates it to its current rights and limits.
+    /// Reads no state if the control version is unchanged.
     ///
     /// # Errors
     /// [`Error::Unauthorized`] when the API key is not valid any more; [`Error::NoLeader`] without a lease.
@@ -224,7 +227,7 @@ impl Callers {
     }
 
     fn find(&self, hash: ApiKeyHash) -> Result<Arc<KnownCaller>, Error> {
-        // Read before the state, so that an entry is never taken for newer than it is.
+        // Read the version before the state, so that a cache entry never claims a newer version than its data has.
         let control_version = self.values.control_version();
         let remembered = self.known.pin().get(&hash).filter(|known| known.control_version == control_version).cloned();
         match remembered {
@@ -237,12 +240,12 @@ impl Callers {
         if known.caller.has_expired(|| self.env.unix_ms()) { Err(Error::Unauthorized) } else { Ok(()) }
     }
 
-    /// The root key's holder.
+    /// The caller that represents the root key.
     pub fn root(&self) -> Arc<KnownCaller> {
         self.root.clone()
     }
 
-    /// Whether this is the root key's text.
+    /// Whether `key` is the root key.
     pub fn is_root(&self, key: &str) -> bool {
         self.is_root_hash(&hash_api_key(key))
     }
@@ -269,8 +272,8 @@ impl Callers {
         Ok(known)
     }
 
-    /// Checks that this node has a share of the rate limits. Without one it refuses tenants' data operations, but not
-    /// the root key's.
+    /// Checks that this node holds a valid share of the cluster-wide rate limits. Without one, it refuses tenants' data
+    /// operations. The root key is not affected.
     ///
     /// # Errors
     /// [`Error::NoLeader`] while the node has no share of the limits.
@@ -279,13 +282,14 @@ impl Callers {
         if is_valid { Ok(()) } else { Err(Error::NoLeader) }
     }
 
-    /// Forgets what the next request can find again: entries of an older control version, full buckets that no entry
-    /// holds, and scopes with nothing in flight. Called now and then, so that deleted keys leave nothing behind.
+    /// Drops state that the next request can rebuild: cache entries of an older control version, full token buckets
+    /// that no entry refers to, and unused in-flight counters. Called periodically, so that deleted API keys leak no
+    /// memory.
     pub fn sweep(&self) {
         let control_version = self.values.control_version();
         self.known.pin().retain(|_, known| known.control_version == control_version);
         self.rates.sweep(boottime_ns(&*self.env));
-        // Callers and requests hold their scope's.
+        // Cached callers and running requests each hold a reference to their scope's counters.
         self.in_flight().retain(|_, scope_in_flight| Arc::strong_count(scope_in_flight) > 1);
     }
 
@@ -294,7 +298,8 @@ impl Callers {
     }
 }
 
-/// Compares in constant time, and in two steps: byte by byte it would be a thirtieth of a get.
+/// Compares two hashes in constant time, as two 128-bit words. A bytewise comparison would cost about a thirtieth of a
+/// whole `get` request.
 fn is_equal(one: &ApiKeyHash, other: &ApiKeyHash) -> Choice {
     let halves = |hash: &ApiKeyHash| {
         let (high, low) = hash.0.split_at(16);
@@ -304,7 +309,7 @@ fn is_equal(one: &ApiKeyHash, other: &ApiKeyHash) -> Choice {
     one_high.ct_eq(&other_high) & one_low.ct_eq(&other_low)
 }
 
-/// What the cluster stores of a key.
+/// Hashes an API key with SHA-256. The cluster stores only this hash.
 pub fn hash_api_key(key: &str) -> ApiKeyHash {
     ApiKeyHash(Sha256::digest(key.as_bytes()).into())
 }
@@ -319,7 +324,7 @@ fn root_caller() -> Caller {
             id: ApiKeyId::ROOT,
             scope: ScopeId::ROOT,
             name: "root".to_owned(),
-            limits: Limits::default(), // never looked at: the root key has none
+            limits: Limits::default(), // unused: the root key has no limits
             cache_when_full: WhenFull::default(),
             expires_at_unix_ms: None,
             created_at_unix_ms: 0,
@@ -329,7 +334,7 @@ fn root_caller() -> Caller {
     }
 }
 
-/// An operator has no scope, so its rights cover no key.
+/// Builds the [`Caller`] for an operator. Operators own no data, so its rights cover no key.
 fn operator_caller(operator: Operator) -> Caller {
     let Operator { id, name, expires_at_unix_ms, role: _ } = operator;
     let (root, rights) = (root_caller(), Rights::new(Vec::new(), Vec::new()));

@@ -1,9 +1,10 @@
-//! Bounds what all requests of a node have in flight together: their number, the bytes of bodies, the bytes of answers.
+//! Bounds the requests in flight on a node: their number, the bytes of their bodies, and the bytes of their responses.
 //!
-//! A tenant within its rate may still hold its share for long: it sends a body byte by byte, or does not read an
-//! answer. So no scope may hold more of a [`Pool`] than it leaves free. A single scope gets half, two get a third each,
-//! and there is always room for the next one. This is the dynamic threshold of Choudhury and Hahne (1998), made for the
-//! buffers of a switch. The root key, and callers that are not known yet, are held to the pool alone.
+//! A tenant that stays within its rate limit can still hold resources for a long time, by sending a body byte by byte
+//! or by not reading a response. So a scope may not hold more of a [`Pool`] than remains free. One busy scope gets half
+//! of the pool, two converge on a third each, and some capacity remains for the next scope. This is the dynamic
+//! threshold that Choudhury and Hahne (1998) designed for switch buffers. The root key and callers that are not yet
+//! authenticated are limited only by the size of the pool.
 
 use std::sync::{
     Arc,
@@ -15,7 +16,7 @@ use tokio::sync::Semaphore;
 
 use crate::Error;
 
-/// An answer below this size, in bytes, counts as part of its connection's own cost.
+/// Responses up to this size, in bytes, need no reservation. They count as part of the connection's fixed overhead.
 const SMALL_ANSWER_BYTES: usize = 4 * 1024;
 
 /// The pools that all requests of a node share.
@@ -28,7 +29,7 @@ pub struct InFlight {
     pub body_bytes: Arc<Pool>,
     /// The bytes of all responses that their clients have not read yet.
     pub answer_bytes: Arc<Pool>,
-    /// A permit for each scan of keys that may occupy a thread.
+    /// Limits how many key scans run at once, because each scan may occupy a thread.
     pub scans: Arc<Semaphore>,
 }
 
@@ -46,7 +47,7 @@ pub enum Resource {
     Slots,
     /// Bytes of request bodies.
     BodyBytes,
-    /// Bytes of answers that their clients have not taken.
+    /// Bytes of responses that their clients have not read yet.
     AnswerBytes,
 }
 
@@ -62,28 +63,30 @@ impl Resource {
     }
 }
 
-/// A bounded amount of something.
+/// A fixed amount of one [`Resource`], from which requests reserve.
 #[derive(Debug)]
 pub struct Pool {
     resource: Resource,
     total: usize,
     left: AtomicUsize,
-    /// What one scope may hold in any case, as long as the pool has it: the most that one request needs.
+    /// The amount that a scope may hold regardless of the fairness threshold, if the pool has it free. It is the most
+    /// that one request needs.
     least: usize,
 }
 
 impl Pool {
-    /// A pool of `total`, of which one request needs `least` at most.
+    /// Creates a pool of size `total`. `least` is the most that one request needs, which a scope may hold even if that
+    /// exceeds its fair share.
     pub fn new(resource: Resource, total: usize, least: usize) -> Arc<Self> {
         Arc::new(Self { resource, total, left: AtomicUsize::new(total), least })
     }
 
-    /// The most that one scope can hold.
+    /// The largest amount that one scope can hold.
     pub fn share_max(&self) -> usize {
         (self.total / 2).max(self.least)
     }
 
-    /// How much is taken.
+    /// The amount that is currently reserved.
     pub fn taken(&self) -> usize {
         self.total - self.left.load(Ordering::Relaxed).min(self.total)
     }
@@ -99,12 +102,13 @@ impl Pool {
     }
 }
 
-/// What one scope holds of every pool.
+/// The amount of each [`Resource`] that one scope has reserved.
 #[derive(Debug, Default)]
 pub struct ScopeInFlight([AtomicUsize; Resource::COUNT]);
 
 impl ScopeInFlight {
-    /// Counts `amount` more of what the scope holds of `pool`, which has given it already.
+    /// Charges the scope for `amount`, which was already taken from `pool`. Fails if the scope would exceed its fair
+    /// share.
     fn add(&self, pool: &Pool, amount: usize) -> Result<(), Error> {
         let held = self.0[pool.resource.index()].fetch_add(amount, Ordering::AcqRel) + amount;
         if held <= pool.left.load(Ordering::Acquire).max(pool.least) {
@@ -119,7 +123,7 @@ impl ScopeInFlight {
     }
 }
 
-/// What one request has of a pool, until it is dropped.
+/// The amount that one request has reserved from a pool. Dropping the reservation releases it.
 #[derive(Debug)]
 pub struct Reservation {
     pool: Arc<Pool>,
@@ -128,15 +132,15 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Nothing yet, on the account of a scope, if there is one.
+    /// Creates an empty reservation. Later additions are charged to `scope_in_flight`, if given.
     pub fn new(pool: &Arc<Pool>, scope_in_flight: Option<Arc<ScopeInFlight>>) -> Self {
         Self { pool: pool.clone(), scope_in_flight, amount: 0 }
     }
 
-    /// Takes `amount` more.
+    /// Reserves `amount` more.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] when the pool has too little left, or the scope would hold more than it leaves.
+    /// [`Error::Overloaded`] if the pool has too little free, or the scope would hold more than remains free.
     pub fn add(&mut self, amount: usize) -> Result<(), Error> {
         self.pool.take(amount)?;
         if let Some(scope_in_flight) = &self.scope_in_flight
@@ -149,10 +153,10 @@ impl Reservation {
         Ok(())
     }
 
-    /// Charges what was taken before the caller was known to its scope.
+    /// Charges a scope for the amount that was reserved before the caller was authenticated.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] when the scope would hold more than it leaves.
+    /// [`Error::Overloaded`] if the scope would hold more than remains free in the pool.
     pub fn charge_to(&mut self, scope_in_flight: Arc<ScopeInFlight>) -> Result<(), Error> {
         debug_assert!(self.scope_in_flight.is_none(), "it is on one account at most");
         scope_in_flight.add(&self.pool, self.amount)?;
@@ -170,8 +174,8 @@ impl Drop for Reservation {
     }
 }
 
-/// A piece of an answer. It counts as in flight until its last byte was handed to the operating system, or its
-/// connection is gone.
+/// A chunk of a response, with its reservation. The reservation is released when the last byte has been passed to the
+/// operating system, or when the connection closes.
 struct Counted {
     bytes: Vec<u8>,
     _reservation: Reservation,
@@ -183,10 +187,10 @@ impl AsRef<[u8]> for Counted {
     }
 }
 
-/// Counts an answer, or a piece of one, as in flight.
+/// Counts a response, or a chunk of one, as in flight until the returned bytes are dropped.
 ///
 /// # Errors
-/// [`Error::Overloaded`] when too much is.
+/// [`Error::Overloaded`] if too many response bytes are in flight.
 pub fn count_answer(
     pool: &Arc<Pool>,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
@@ -198,13 +202,13 @@ pub fn count_answer(
     reserve_answer(pool, scope_in_flight, bytes.capacity()).map(|reservation| reservation.hold(bytes))
 }
 
-/// Room for an answer that is written later, or not at all.
+/// Memory reserved for a response that has not been built yet. Dropping the reservation releases it.
 pub struct AnswerReservation(Reservation);
 
-/// Takes room for an answer of so many bytes.
+/// Reserves memory for a response of `bytes` bytes.
 ///
 /// # Errors
-/// [`Error::Overloaded`] when too much is in flight.
+/// [`Error::Overloaded`] if too many response bytes are in flight.
 pub fn reserve_answer(
     pool: &Arc<Pool>,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
@@ -216,15 +220,15 @@ pub fn reserve_answer(
 }
 
 impl AnswerReservation {
-    /// Takes more, up to `bytes` in all.
+    /// Grows the reservation to `bytes` in total. It never shrinks.
     ///
     /// # Errors
-    /// As [`reserve_answer`]. What it has already, it keeps until it is dropped.
+    /// As [`reserve_answer`]. After an error the reservation keeps its previous size.
     pub fn grow_to(&mut self, bytes: usize) -> Result<(), Error> {
         self.0.add(bytes.saturating_sub(self.0.amount))
     }
 
-    /// The answer, for which this is the reservation.
+    /// Attaches the reservation to the finished response. It is released when the returned bytes are dropped.
     pub fn hold(self, bytes: Vec<u8>) -> Bytes {
         debug_assert!(bytes.capacity() <= self.0.amount, "it takes more than there is room for");
         Bytes::from_owner(Counted { bytes, _reservation: self.0 })
@@ -254,7 +258,7 @@ mod tests {
         assert_eq!((first.len(), pool.taken()), (6, 6));
         let second = fill(&scopes[1]);
         assert_eq!((second.len(), pool.taken()), (3, 9));
-        // The first is above its share now, and gets no more before it gives some back.
+        // The first scope now exceeds its fair share, and gets nothing more until it releases some slots.
         assert!(Reservation::new(&pool, Some(scopes[0].clone())).add(1).is_err());
         assert_eq!(fill(&scopes[2]).len(), 1);
         drop((first, second));

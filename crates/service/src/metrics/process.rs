@@ -1,4 +1,5 @@
-//! The `process_*` metrics that Prometheus's own libraries have. What the system does not tell is left out.
+//! The standard `process_*` metrics of Prometheus's client libraries. A metric that the operating system does not
+//! report is omitted.
 
 use std::fs;
 
@@ -14,7 +15,7 @@ use rustix::{
 pub(super) fn registry(started_unix_s: u64) -> Registry {
     let mut registry = Registry::with_prefix("process");
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // Numbered as in proc_pid_stat(5). The second one is the program's name, which may hold blanks.
+    // Fields are numbered as in proc_pid_stat(5). Field 2 is the program's name, which may contain spaces.
     let field = |number: usize| stat.rsplit_once(')')?.1.split_whitespace().nth(number - 3)?.parse::<u64>().ok();
     if let Some((user, system)) = field(14).zip(field(15)) {
         let seconds = (user + system) as f64 / clock_ticks_per_second() as f64;

@@ -1,4 +1,4 @@
-//! The metrics that an operator's alerts go by: readiness, disk, certificates, reloads and backups.
+//! The metrics on which operators alert: readiness, disk space, certificates, reloads and backups.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use prometheus_client::{
 
 type Label = [(&'static str, &'static str); 1];
 
-/// What is counted of backups. Clones count together.
+/// The metrics of backups. Clones share the same counters.
 #[derive(Clone)]
 pub struct BackupMetrics {
     ended: [Counter; 2],
@@ -47,7 +47,7 @@ impl BackupMetrics {
         Self { ended, last, scheduled_failures: failures, last_store_failure, last_retention_failure }
     }
 
-    /// Counts one that has ended at `unix_ms`.
+    /// Counts a backup that ended at `unix_ms`, either complete (`is_whole`) or aborted.
     pub fn observe(&self, is_whole: bool, unix_ms: u64) {
         self.ended[usize::from(!is_whole)].inc();
         if is_whole {
@@ -67,15 +67,15 @@ impl BackupMetrics {
     }
 }
 
-/// What is read off the node at each scrape.
+/// The node's operational state, which is sampled at each scrape.
 pub struct Upkeep<'a> {
     /// Whether the node serves both stores.
     pub is_ready: bool,
     /// The directory whose disk is reported.
     pub data_dir: &'a Path,
-    /// By listener, in seconds since the Unix epoch.
+    /// When each listener's TLS certificate expires, in seconds since the Unix epoch.
     pub certificate_expiries: Vec<(&'static str, i64)>,
-    /// Whether the last reload has failed.
+    /// Whether the last reload of settings and certificates failed.
     pub has_reload_failed: bool,
     /// The time between scheduled backups.
     pub backup_every_ms: Option<u64>,
