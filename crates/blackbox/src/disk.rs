@@ -1,4 +1,4 @@
-//! A small file system in memory for one node's data, which can be filled.
+//! A small tmpfs for one node's data directory, which a test can fill to simulate a full disk.
 
 use std::{
     fs::File,
@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 
-/// Room for the log, its tail, and the store, with some to spare.
+/// The size of the tmpfs: enough for the log, its preallocated tail and the store, with a margin.
 const BYTES: &str = "96m";
 const BALLAST: &str = "ballast";
 
@@ -17,7 +17,7 @@ const BALLAST: &str = "ballast";
 pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Mounts it, or says why that cannot be.
+    /// Mounts the tmpfs at `at`.
     pub(crate) fn mount(at: &Path) -> anyhow::Result<Self> {
         std::fs::create_dir_all(at).with_context(|| format!("cannot make {}", at.display()))?;
         let options = format!("size={BYTES}");
@@ -31,7 +31,7 @@ impl SmallDisk {
         Ok(Self(at.to_owned()))
     }
 
-    /// Takes all that is free.
+    /// Fills all free space with a ballast file.
     pub(crate) fn fill(&self) -> anyhow::Result<()> {
         let mut file = File::create(self.0.join(BALLAST)).context("cannot fill the disk")?;
         for size in [64 * 1024, 1] {
@@ -47,7 +47,7 @@ impl SmallDisk {
         Ok(())
     }
 
-    /// Gives it back.
+    /// Deletes the ballast file.
     pub(crate) fn free(&self) -> anyhow::Result<()> {
         std::fs::remove_file(self.0.join(BALLAST)).context("cannot free the disk")
     }

@@ -1,7 +1,7 @@
-//! A network of namespaces: one for each node, and a hub with a bridge between all of them, where the clients live.
+//! A test network made of Linux network namespaces: one per node, and a hub that bridges them and hosts the clients.
 //!
-//! What one node sends to another is swallowed by a route of the sender's, so that a cut has a direction; clients reach all
-//! nodes all the time. A thread enters the hub by itself, so that the program need not be started again inside of it.
+//! A partition is a blackhole route in the sender's namespace, so it can be one-way. Clients can always reach all
+//! nodes. A thread enters the hub with `setns`, so the program need not be restarted inside the namespace.
 
 use std::{
     fs::File,
@@ -17,7 +17,7 @@ use anyhow::{Context as _, ensure};
 pub(crate) struct Network {
     hub: String,
     nodes: usize,
-    /// Which ways are cut.
+    /// The links that are currently cut, as (sender, receiver).
     cuts: Vec<(usize, usize)>,
 }
 
@@ -30,7 +30,7 @@ fn ip(arguments: &[&str]) -> anyhow::Result<()> {
 }
 
 impl Network {
-    /// Makes the namespaces, or says why that cannot be.
+    /// Creates the namespaces and the bridge.
     pub(crate) fn make(nodes: usize) -> anyhow::Result<Self> {
         let network = Self { hub: format!("insidb-bb-{}", std::process::id()), nodes, cuts: Vec::new() };
         network.build()?;
@@ -56,7 +56,7 @@ impl Network {
         Ok(())
     }
 
-    /// The namespace of a node, as `ip netns exec` takes it.
+    /// The name of a node's namespace, for `ip netns exec`.
     pub(crate) fn namespace(&self, number: usize) -> String {
         format!("{}-{number}", self.hub)
     }
@@ -66,13 +66,13 @@ impl Network {
         IpAddr::from([10, 77, 0, u8::try_from(number + 1).unwrap_or(u8::MAX)])
     }
 
-    /// A door to the hub.
+    /// Opens a handle through which threads can enter the hub's namespace.
     pub(crate) fn door(&self) -> anyhow::Result<Door> {
         let path = format!("/run/netns/{}", self.hub);
         File::open(&path).map(Door).with_context(|| format!("cannot open {path}"))
     }
 
-    /// Swallows what `from` sends to `to`.
+    /// Drops all packets that node `from` sends to node `to`.
     pub(crate) fn cut(&mut self, from: usize, to: usize) -> anyhow::Result<()> {
         if !self.cuts.contains(&(from, to)) {
             self.route("add", from, to)?;
@@ -81,7 +81,7 @@ impl Network {
         Ok(())
     }
 
-    /// Mends all cuts.
+    /// Restores all links that were cut.
     pub(crate) fn mend(&mut self) -> anyhow::Result<()> {
         for (from, to) in std::mem::take(&mut self.cuts) {
             self.route("del", from, to)?;
@@ -103,7 +103,7 @@ impl Drop for Network {
     }
 }
 
-/// Leads the calling thread into the hub.
+/// A handle to the hub's namespace. `enter` moves the calling thread into it.
 pub(crate) struct Door(File);
 
 impl Door {
@@ -113,7 +113,7 @@ impl Door {
         Ok(move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network))?)
     }
 
-    /// There are no namespaces, and so no door.
+    /// Always fails, because network namespaces exist only on Linux.
     #[cfg(not(target_os = "linux"))]
     pub(crate) fn enter(&self) -> io::Result<()> {
         drop(self.0.as_fd());

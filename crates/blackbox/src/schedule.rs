@@ -1,4 +1,4 @@
-//! Which faults are made, in which order: drawn from the seed alone.
+//! The schedule of faults to inject. It depends only on the seed and the enabled kinds of fault.
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
@@ -10,26 +10,26 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
-    /// Processes end as by a power cut: one, two at a time, all.
+    /// One, two or all processes are killed without warning.
     Kill,
-    /// Processes stop and go on.
+    /// Processes are suspended and later resumed.
     Pause,
-    /// Messages between nodes are swallowed, one way or both.
+    /// Packets between nodes are dropped, in one direction or both.
     Partition,
     /// One node's disk is full.
     DiskFull,
     /// Wall clocks jump.
     Clock,
-    /// Nodes are stopped in order and started again.
+    /// Nodes are shut down gracefully and restarted.
     Restart,
-    /// The leadership is handed over.
+    /// Leadership is transferred to another node.
     Transfer,
     /// A node comes back with an empty disk.
     Wipe,
 }
 
 impl FaultKind {
-    /// All of them.
+    /// All kinds of fault.
     pub const ALL: [Self; 8] = [
         Self::Kill,
         Self::Pause,
@@ -49,14 +49,14 @@ impl fmt::Display for FaultKind {
     }
 }
 
-/// Which node. Who that is shows when the fault is made.
+/// Selects the node that a fault hits. The role is resolved to a node when the fault is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It leads the group of the Value Store.
+    /// The leader of the Value Store's group.
     Leader,
-    /// It leads the group of the Cache.
+    /// The leader of the Cache's group.
     CacheLeader,
-    /// It leads neither, or at least not the Value Store.
+    /// A node that does not lead the Value Store, and if possible not the Cache either.
     Follower,
 }
 
@@ -66,31 +66,31 @@ const ROLES: [Role; 3] = [Role::Leader, Role::CacheLeader, Role::Follower];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     KillOne(Role),
-    /// This one and another.
+    /// Kills this node and one other.
     KillTwo(Role),
     KillAll,
     PauseOne(Role),
-    /// This one and another.
+    /// Pauses this node and one other.
     PauseTwo(Role),
     PauseAll,
-    /// Nothing passes between this one and the others.
+    /// Cuts all links between this node and the others, in both directions.
     Isolate(Role),
-    /// The others do not hear it.
+    /// Drops the packets that this node sends to the others.
     Mute(Role),
-    /// It does not hear the others.
+    /// Drops the packets that the others send to this node.
     Deafen(Role),
-    /// Nothing passes between this one and one of the others.
+    /// Cuts the link between this node and one other, in both directions.
     CutLink(Role),
-    /// Nothing passes between any two.
+    /// Cuts all links between nodes.
     Split,
     FillDisk,
-    /// A node's clock jumps by so many seconds.
+    /// Shifts this node's wall clock by this many seconds.
     MoveClock(Role, i64),
-    /// All clocks jump by so many seconds.
+    /// Shifts the wall clocks of all nodes by this many seconds.
     MoveClocks(i64),
     RestartOne(Role),
     RestartAllInTurn,
-    /// So many times.
+    /// Transfers leadership this many times.
     Transfer(u64),
     Wipe(Role),
 }
@@ -110,17 +110,17 @@ impl Action {
     }
 }
 
-/// One fault, the calm before it, and how long it lasts.
+/// One fault, with the fault-free period before it (`calm`) and its duration (`hold`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
     pub(crate) calm: Duration,
     pub(crate) action: Action,
-    /// Another fault in the midst of it.
+    /// A second fault, injected while the first one lasts.
     pub(crate) also: Option<Action>,
     pub(crate) hold: Duration,
 }
 
-/// Steps without an end: at first every kind once, then any.
+/// An endless sequence of steps: first each enabled kind of fault once, then random kinds.
 pub(crate) struct Schedule {
     random: Random,
     kinds: Vec<FaultKind>,
@@ -128,7 +128,7 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// None without any kind.
+    /// Returns `None` if `kinds` is empty.
     pub(crate) fn new(seed: u64, kinds: &BTreeSet<FaultKind>) -> Option<Self> {
         let mut random = Random::new(seed).fork("schedule");
         let kinds: Vec<FaultKind> = kinds.iter().copied().collect();
@@ -146,16 +146,17 @@ impl Schedule {
         let action = self.action(kind);
         let also = (!is_first && self.random.below(3) == 0).then(|| self.also()).flatten();
         let calm = Duration::from_millis(200 + self.random.below(1_800));
-        // Shorter than an election, longer than one, longer than a lease, longer than the Cache waits before it is given up.
+        // The durations range from shorter than an election to longer than an election, a lease, and the Cache's reset
+        // timeout.
         let mut hold = *self.random.pick(&[300, 1_000, 2_000, 4_000, 7_000]) + self.random.below(500);
         if kind == FaultKind::DiskFull {
-            // The log goes on for a while in what it has made ready.
+            // Hold a full disk longer, because the log keeps writing into its preallocated space for a while.
             hold += 2_000;
         }
         Step { calm, action, also, hold: Duration::from_millis(hold) }
     }
 
-    /// A fault that can be made in the midst of any other.
+    /// Picks a fault that can be combined with any other. Returns `None` if its kind is not enabled.
     fn also(&mut self) -> Option<Action> {
         let role = *self.random.pick(&ROLES);
         let action = match self.random.below(4) {

@@ -1,18 +1,19 @@
-//! The way of a command into the log.
+//! The path of a command into the Raft log.
 //!
-//! 1. `submit` finds out who leads. On the leader it refuses what can be refused before anything is proposed: a
-//!    condition that does not hold, a full disk (`disk_space.rs`), a full memory (`memory_limit`).
-//! 2. The command waits in one of the member's `queues`, if there is room for it (`queue_limit`).
-//! 3. On the leader, the `batcher` makes one entry of the commands that wait. Elsewhere, `forward` takes them to the
-//!    leader as one message. In both cases scopes take turns by bytes (`fair_queue`).
-//! 4. While the engine's memory is full of what no checkpoint has written, `backpressure` makes the next entry wait.
+//! 1. `submit` finds the leader. On the leader it rejects, before proposing anything, commands that are known to fail:
+//!    a condition that does not hold, a full disk (`disk_space.rs`), or full memory (`memory_limit`).
+//! 2. The command waits in one of the member's `queues`, unless that would exceed the `queue_limit`.
+//! 3. On the leader, the `batcher` combines the waiting commands into one log entry. On a follower, `forward` sends
+//!    them to the leader in one message. In both cases `fair_queue` shares the bytes fairly among scopes.
+//! 4. If the storage engine holds too much data that no checkpoint has written yet, `backpressure` delays the next
+//!    entry.
 //! 5. The entry is replicated, committed and applied (`apply.rs`). Then each caller gets the outcome of its own
 //!    command.
-//! 6. Where it is proved that nothing was appended since the leader has changed, the command comes back to `submit`,
-//!    which looks for the new leader.
+//! 6. If the leader has changed and the command was certainly not appended, it returns to `submit`, which finds the new
+//!    leader.
 //!
-//! Commands are batched because an entry costs a sync of the disk, however many commands it has. They wait only while
-//! earlier entries are in flight, so an idle group answers at once.
+//! Commands are batched because each entry costs one fsync, however many commands it holds. Commands wait only while
+//! earlier entries are in flight, so an idle group adds no delay.
 
 pub(crate) mod backpressure;
 mod batcher;

@@ -1,19 +1,21 @@
-//! The judge of what clients of InsiDB were answered. No InsiDB code is in here, no clock and no thread: the black box, the
-//! simulator and the tests of the server all ask the same judge.
+//! A linearizability checker for the histories that clients of InsiDB record. It uses no InsiDB code, no clock and no
+//! threads. The black-box tests, the simulator and the server's tests all use it.
 //!
-//! 1. Whoever drives clients notes every [`Operation`]: store, key, [`Request`], when it was called, and its [`Outcome`]:
-//!    an [`Answer`], nothing known, or surely not done. [`Operation::write_line`] writes it as a line of JSON.
-//! 2. [`History::push`] collects them, or [`History::read`] reads the lines again.
-//! 3. [`History::check`] takes the history apart, one register for each key, and for each generation of the Cache
-//!    (`history.rs`), and looks for an order of each register's operations that explains all answers (`search.rs`).
-//! 4. The first [`Fault`] names the key and an excerpt: the operations around the first answer that nothing explains.
+//! 1. The test driver records every [`Operation`]: its store, key, [`Request`], call time and [`Outcome`]. The outcome
+//!    is an [`Answer`], unknown, or certainly not applied. [`Operation::write_line`] writes an operation as a line of
+//!    JSON.
+//! 2. [`History::push`] collects operations, or [`History::read`] reads them back from such lines.
+//! 3. [`History::check`] splits the history into one register per key and per generation of the Cache (`history.rs`).
+//!    For each register it searches for an order of the operations that explains all answers (`search.rs`).
+//! 4. The first [`Fault`] names the key, and lists the operations around the first answer that no order explains.
 //!
 //! Linearizability is local (Herlihy and Wing, "Linearizability: a correctness condition for concurrent objects", 1990,
-//! theorem 1): a history is linearizable when that of each key is.
+//! theorem 1): a history is linearizable if the history of each key is.
 //!
-//! It decides thousands of operations on one key, hundreds of them unknown, in a second or a few. What makes it slow, up to
-//! [`Finding::Undecided`], is unknown additions of many different amounts, since sums do not tell which of them were done: let
-//! clients add few different amounts, and write values that lie further apart than all additions together.
+//! The checker handles thousands of operations on one key, hundreds of them with unknown outcome, within a few seconds.
+//! Unknown additions of many different amounts slow it down, and can end in [`Finding::Undecided`], because a sum does
+//! not reveal which additions were applied. So clients should add only a few distinct amounts, and write values that
+//! differ by more than the total of all additions.
 //!
 //! ```
 //! use insidb_oracle::{Answer, History, Operation, Outcome, Request, Store};

@@ -136,7 +136,7 @@ impl Service {
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
             match self.cluster.peer_service.ask_leader(Ask::Barrier { wait_ms }, wait).await {
                 Told::InForce { index } => return Ok(index),
-                // The leader did not confirm the barrier. Ask again, since the leader may have changed.
+                // Another leader may know.
                 _ => self.values().await_news(deadline).await,
             }
         }

@@ -1,9 +1,9 @@
-//! The operating system's randomness, taken from the seed while a simulation runs.
+//! Replaces the operating system's randomness with seeded randomness while a simulation runs.
 //!
-//! The standard library's hash maps, tokio's choice among ready branches and openraft's election time-outs take their
-//! randomness from the C library's `getrandom`. This program brings its own, which the linker takes instead: the
-//! simulator's, while one runs; the kernel's, else. Only one simulation runs in a process at a time ([`Simulated`]), on
-//! threads of its own that take turns, so that the numbers come in the same order each time.
+//! The standard library's hash maps, tokio's choice among ready branches, and openraft's election timeouts all draw on
+//! the C library's `getrandom`. This module defines its own `getrandom`, which the linker prefers. It returns seeded
+//! numbers during a simulation, and the kernel's otherwise. A process runs one simulation at a time ([`Simulated`]),
+//! and the simulation's threads run one at a time, so the numbers are drawn in the same order in every run.
 
 use std::{
     io::Read,
@@ -19,14 +19,14 @@ fn random() -> MutexGuard<'static, Option<Random>> {
     RANDOM.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// For as long as it lives, all randomness of the process comes from its seed.
+/// While this guard exists, all randomness in the process comes from the simulation's seed.
 pub(crate) struct Simulated(#[expect(dead_code, reason = "held")] MutexGuard<'static, ()>);
 
 impl Simulated {
-    /// Waits until no other simulation runs.
+    /// Waits until no other simulation is running, and then installs `of_run` as the source of randomness.
     pub(crate) fn begin(of_run: Random) -> Self {
         let turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-        // Named, so that the linker keeps it.
+        // Refer to the function, so that the linker does not discard it.
         std::hint::black_box(getrandom as *const () as usize);
         *random() = Some(of_run);
         Self(turn)
@@ -39,14 +39,14 @@ impl Drop for Simulated {
     }
 }
 
-/// The C library's function of this name.
+/// Overrides the C library's `getrandom`.
 #[allow(unsafe_code, reason = "the C library's interface")]
 #[unsafe(no_mangle)]
 extern "C" fn getrandom(buffer: *mut u8, length: usize, _flags: u32) -> isize {
     if buffer.is_null() || length == 0 {
         return 0;
     }
-    // SAFETY: the caller promises `length` bytes at `buffer`, as to the C library.
+    // SAFETY: the contract of `getrandom` requires that `buffer` points to `length` writable bytes.
     let bytes = unsafe { std::slice::from_raw_parts_mut(buffer, length) };
     match random().as_mut() {
         Some(random) => {

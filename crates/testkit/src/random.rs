@@ -1,17 +1,18 @@
 //! Pseudo-random numbers (splitmix64).
 
-/// A generator: the same seed gives the same numbers on every machine. A clone continues with the same numbers.
+/// A deterministic generator: the same seed gives the same numbers on every machine. A clone repeats the sequence of
+/// its original.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// From a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// A generator for one purpose. Numbers drawn for another purpose do not change what it draws.
+    /// Derives an independent generator for one purpose, so that draws for other purposes do not change its sequence.
     #[must_use]
     pub fn fork(&self, purpose: &str) -> Self {
         let mixed = purpose.bytes().fold(self.0 ^ 0xA076_1D64_78BD_642F, |mixed, byte| {
@@ -31,22 +32,22 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// A number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 
-    /// A number from `low` to `high`, both included.
+    /// A number from `low` to `high`, inclusive.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low + 1)
     }
 
-    /// True `per_mille` times in a thousand.
+    /// Returns true with a probability of `per_mille` in 1,000.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1_000) < per_mille
     }
 
-    /// One of these, of which there must be at least one.
+    /// Picks a random element of `from`, which must not be empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         let at = usize::try_from(self.below(from.len() as u64)).expect("it is below a length");
         &from[at]
@@ -57,7 +58,7 @@ impl Random {
 mod tests {
     use super::Random;
 
-    /// Recorded seeds of the simulator mean these numbers.
+    /// The simulator's recorded seeds depend on this exact sequence.
     #[test]
     fn a_seed_keeps_its_numbers() {
         let mut random = Random::new(1);

@@ -1,10 +1,10 @@
-//! Lets the commands of all scopes into the log in turns.
+//! Schedules the commands of all scopes fairly into the log.
 //!
-//! In the order of arrival, whoever sends the most bytes would rule the queue: after fifty values of a mebibyte each, a
-//! small write of another tenant would wait for seconds. So each scope has a queue of its own, and the queues take
-//! turns by bytes (deficit round robin: Shreedhar and Varghese, 1995). At its turn a scope gets [`QUANTUM_BYTES`] of
-//! credit, and sends the commands that it has credit for. Within a scope the order of arrival stays. Commands that
-//! belong to no scope, an operator's changes and the groups' own, share one more queue.
+//! With a single FIFO queue, the tenant that sends the most bytes would dominate: behind fifty values of 1 MiB each,
+//! another tenant's small write would wait for seconds. So each scope has its own queue, and the queues are served by
+//! deficit round robin (Shreedhar and Varghese, 1995). In each round a scope gets [`QUANTUM_BYTES`] of credit, and
+//! sends the commands that its credit covers. Commands of one scope keep their order. Commands without a scope, such as
+//! admin changes and internal commands, share one more queue.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -16,15 +16,15 @@ use tokio::sync::mpsc;
 
 use super::pending_command::PendingCommand;
 
-/// What a scope may send at its turn, in bytes: some dozens of small writes.
+/// The credit that a scope gets per round, in bytes. It covers a few dozen small writes.
 const QUANTUM_BYTES: usize = 16 * 1024;
-/// Commands that may stand in the scopes' queues. As many more may wait to be sorted into them, in the order of
+/// The maximum number of commands in all per-scope queues together. Further commands wait in the channel, in order of
 /// arrival.
 const SORTED_COMMANDS_MAX: usize = 16_384;
 
-/// Empty queues whose memory the next ones get: a tenant that writes has a new queue for each entry.
+/// How many empty queues are kept for reuse. Without them, an active tenant would allocate a new queue for each entry.
 const SPARE_QUEUES_MAX: usize = 16;
-/// Commands for which such a queue may have memory.
+/// An empty queue is kept for reuse only if its capacity is at most this many commands.
 const SPARE_COMMANDS_MAX: usize = 128;
 
 /// One scope's commands.
@@ -39,9 +39,9 @@ pub(crate) struct FairQueue {
     scopes: HashMap<Option<ScopeId>, ScopeQueue>,
     /// The scopes whose queues are not empty, in the order of their turns.
     round: VecDeque<Option<ScopeId>>,
-    /// How many commands stand in the scopes' queues.
+    /// The number of commands in all per-scope queues.
     sorted: usize,
-    /// Empty.
+    /// Empty queues, kept to reuse their allocations.
     spare: Vec<VecDeque<PendingCommand>>,
 }
 
@@ -50,7 +50,7 @@ impl FairQueue {
         Self { arriving, scopes: HashMap::new(), round: VecDeque::new(), sorted: 0, spare: Vec::new() }
     }
 
-    /// Returns true when a command waits, and false when none does and nobody can queue one any more.
+    /// Waits for a command. Returns false if none is queued and all senders have been dropped.
     pub(crate) async fn wait(&mut self) -> bool {
         if self.sorted == 0 {
             match self.arriving.recv().await {
@@ -61,8 +61,8 @@ impl FairQueue {
         true
     }
 
-    /// The commands that go together next, of all that wait now: as many commands and bytes as one entry may have, and
-    /// at least one command when one waits.
+    /// Takes the next batch from the waiting commands, up to the command and byte limits of one entry. If any command
+    /// is waiting, the batch holds at least one.
     pub(crate) fn take(&mut self) -> Vec<PendingCommand> {
         while self.sorted < SORTED_COMMANDS_MAX
             && let Ok(pending) = self.arriving.try_recv()
@@ -93,8 +93,8 @@ impl FairQueue {
         self.sorted += 1;
     }
 
-    /// Passes the turn on until a scope has credit for its first command, and returns how large that command is. None
-    /// when all queues are empty.
+    /// Advances the round robin until a scope has enough credit for its first command, and returns that command's size
+    /// in bytes. Returns `None` if all queues are empty.
     fn turn(&mut self) -> Option<usize> {
         loop {
             let queue = self.scopes.get_mut(self.round.front()?)?;
@@ -114,7 +114,7 @@ impl FairQueue {
         let pending = queue.commands.pop_front()?;
         queue.credit_bytes = queue.credit_bytes.saturating_sub(pending.bytes);
         if queue.commands.is_empty() {
-            // A scope that has nothing to send saves no credit up.
+            // A scope whose queue is empty loses its remaining credit.
             let commands = self.scopes.remove(&scope).map(|queue| queue.commands);
             let small = commands.filter(|commands| commands.capacity() <= SPARE_COMMANDS_MAX);
             self.spare.extend(small.filter(|_| self.spare.len() < SPARE_QUEUES_MAX));
@@ -154,7 +154,7 @@ mod tests {
         (queue, FairQueue::new(arriving))
     }
 
-    /// Whose commands go next, and how large they are.
+    /// The scope and size of each command in the next batch.
     fn take(fair: &mut FairQueue) -> Vec<(u128, usize)> {
         let scope = |pending: &PendingCommand| pending.command.scope().unwrap().0.as_u128();
         fair.take().iter().map(|pending| (scope(pending), pending.bytes)).collect()
@@ -198,7 +198,7 @@ mod tests {
             let order: Vec<usize> = entry.iter().filter(|(of, _)| *of == scope).map(|(_, bytes)| bytes / 10).collect();
             assert_eq!(order, [1, 2, 3]);
         }
-        // Of two that both have enough for many entries, each gets half.
+        // Two scopes that both have a long backlog each get half of the bytes.
         let many = |scope: u128, bytes: usize, count: usize| (0..count).map(move |_| pending(scope, bytes));
         let (_queue, mut fair) = queue_of(many(1, 8_000, 1_000).chain(many(2, 4_000, 2_000)));
         let mut bytes = [0, 0];

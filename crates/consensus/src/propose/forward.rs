@@ -1,13 +1,13 @@
-//! Takes a follower's commands to the leader.
+//! Forwards a follower's commands to the leader.
 //!
-//! 1. Commands that wait go together as one message, with the same bounds and the same turns of scopes as an entry
-//!    (`fair_queue.rs`). Several messages are under way at a time, and nothing waits for a timer. Large commands travel
-//!    apart from small ones: a message is answered when everything in it is done, so the small ones would wait for the
-//!    large.
-//! 2. Each command carries how long its caller still waits. The leader queues and answers each on its own.
-//! 3. Once this member knows another leader, it no longer waits for the answer of the old one.
-//! 4. A message that could not be sent, and a leader that says that it does not lead, prove that nothing was appended:
-//!    the command goes back to be tried again. Any other silence leaves the outcome unknown.
+//! 1. Waiting commands are sent together in one message, with the same size limits and fair scheduling as a log entry
+//!    (`fair_queue.rs`). Several messages may be in flight, and no timer delays them. Large and small commands travel
+//!    separately: a message is answered only when all its commands are done, so large ones would delay small ones.
+//! 2. Each command carries its remaining timeout. The leader queues each command separately, and returns a result for
+//!    each.
+//! 3. Shortly after this member learns of a new leader, it stops waiting for the old leader's response.
+//! 4. If the message could not be sent, or the receiver replies that it is not the leader, nothing was appended, and
+//!    the command is handed back for a retry. If the response is missing for any other reason, the outcome is unknown.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -37,23 +37,23 @@ use crate::{
     types::{MemberId, Peer, TypeConfig},
 };
 
-/// The metrics that change with the leader and the members alone, not with each entry.
+/// The Raft metrics that change only with leadership or membership, and not with each entry.
 type Metrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
-/// Messages of small commands that may be under way.
+/// The maximum number of messages with small commands in flight.
 const SMALL_IN_FLIGHT_MAX: usize = 16;
-/// Messages of large commands that may be under way.
+/// The maximum number of messages with large commands in flight.
 const LARGE_IN_FLIGHT_MAX: usize = 8;
-/// Commands that may wait to be sent.
+/// The capacity of each forwarding queue, in commands.
 const QUEUED_COMMANDS_MAX: usize = 16_384;
-/// How long the leader's answer may travel, beside the time that the commands have.
+/// The time allowed for the leader's response to travel back, in addition to the commands' own timeout.
 const WAY_BACK: Duration = Duration::from_millis(200);
 
 /// Sends commands to the leader, whichever member that is.
 pub(crate) struct Forwarder {
     peers: PeerClient,
     metrics: Metrics,
-    /// The queues to the leader that was last known.
+    /// The queues for the most recently known leader.
     current: Mutex<Option<LeaderQueues>>,
 }
 
@@ -69,7 +69,8 @@ impl Forwarder {
         Self { peers, metrics, current: Mutex::new(None) }
     }
 
-    /// The queue to this leader for commands of this size. Its task ends when nobody holds the queue any more.
+    /// Returns the queue to `leader` for commands of this size. The queue's task ends when all its senders have been
+    /// dropped.
     pub(crate) fn queue(&self, leader: MemberId, peer: &Peer, size: CommandSize) -> CommandQueue {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let known = current.take().filter(|queues| queues.leader == leader && queues.peer == *peer);
@@ -107,7 +108,7 @@ struct Sender {
 }
 
 impl Sender {
-    /// Runs until the queue is empty and nobody holds it any more.
+    /// Sends batches until the queue is empty and all its senders have been dropped.
     async fn run(self, mut queue: FairQueue, in_flight_max: usize) {
         let in_flight = Arc::new(Semaphore::new(in_flight_max));
         while queue.wait().await {
@@ -127,7 +128,7 @@ impl Sender {
         let mut forwarded = Forwarded { wait_ms: Vec::new(), commands: Vec::new() };
         let mut answers = Vec::with_capacity(together.len());
         for PendingCommand { command, deadline, answer, .. } in together {
-            // A caller that gave up was told that the outcome is unknown. Not proposing the command is one of the two.
+            // A caller that gave up was told that the outcome is unknown, so its command may be dropped.
             if !answer.is_closed() {
                 let wait = deadline.saturating_duration_since(now);
                 wait_max = wait_max.max(wait);
@@ -141,12 +142,12 @@ impl Sender {
         }
         let results = self.ask(forwarded, wait_max + WAY_BACK).await;
         for (answer, result) in answers.into_iter().zip(results) {
-            // A receiver that is gone gave up waiting.
+            // Sending fails only if the caller has stopped waiting.
             drop(answer.send(result));
         }
     }
 
-    /// Returns one result for each command.
+    /// Sends the commands to the leader, and returns one result for each.
     async fn ask(&mut self, forwarded: Forwarded, wait_max: Duration) -> Vec<CommandResult> {
         let expected = forwarded.commands.len();
         let unknown = || std::iter::repeat_with(|| Err(Error::OutcomeUnknown.into())).take(expected).collect();
@@ -169,8 +170,8 @@ impl Sender {
     }
 }
 
-/// Returns some time after this member has learned of another leader than `leader`: an answer on its way has arrived by
-/// then.
+/// Returns `WAY_BACK` after this member learns that another member has replaced `leader`. The delay lets a response
+/// that is already in transit arrive.
 async fn deposed(metrics: &mut Metrics, leader: MemberId) {
     loop {
         let current = metrics.borrow_watched().current_leader;
@@ -178,13 +179,14 @@ async fn deposed(metrics: &mut Metrics, leader: MemberId) {
             return tokio::time::sleep(WAY_BACK).await;
         }
         if metrics.changed().await.is_err() {
-            // The group has stopped; the answer may still come.
+            // The group has stopped, but the leader's response may still arrive.
             return std::future::pending().await;
         }
     }
 }
 
-/// What the leader's own error means on this member. Where there was no leader, another may be found.
+/// Translates an error from the leader for the local caller. If the receiver was not a running leader, the command is
+/// handed back for a retry.
 fn failed(error: Error, command: Command) -> Failed {
     match error {
         Error::NoLeader | Error::NotLeader(_) | Error::Stopped => {

@@ -1,8 +1,8 @@
-//! How much a group's state may hold in memory.
+//! Limits the bytes that a group's state may hold in memory.
 //!
-//! The leader checks the limit before it proposes, and nobody checks it when an entry is applied: every replica must do
-//! the same with an entry, and one that has less memory than the others would not. The leader also knows what no state
-//! shows: all writes of the group that are on their way.
+//! The leader checks the limit before it proposes a command. The limit is not checked when an entry is applied, because
+//! applying must be deterministic and replicas may have different limits. Also, only the leader knows all writes of the
+//! group that are in flight.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ use crate::{Error, Group};
 /// The length of the longest counter, `i64::MIN`.
 const COUNTER_BYTES_MAX: u64 = 20;
 
-/// The memory that a command needs, by one member's state and limit.
+/// The memory that a command needs, estimated from one member's state and limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemoryNeed {
@@ -45,12 +45,12 @@ impl<E: Engine> Group<E> {
     }
 }
 
-/// The limit on a group's state, and the bytes that are on their way into it.
+/// The memory limit of a group's state, and the bytes reserved for writes in flight.
 #[derive(Debug)]
 pub(crate) struct MemoryLimit {
-    /// The most bytes of keys and values.
+    /// The limit on the total size of keys and values, in bytes.
     bytes_max: u64,
-    /// Upper bound of what the writes on their way will add, in bytes.
+    /// An upper bound on the bytes that the writes in flight will add.
     reserved_bytes: AtomicU64,
 }
 
@@ -59,11 +59,11 @@ impl MemoryLimit {
         Self { bytes_max, reserved_bytes: AtomicU64::new(0) }
     }
 
-    /// Reserves the command's bytes until the returned value is dropped, which is when the command has its outcome.
+    /// Reserves memory for a command. The caller drops the reservation when the command has its outcome.
     ///
-    /// The rule is simple and errs on the safe side: the bytes that the state holds must fit together with all that is
-    /// on its way, counted as if each write were of a new key. Only past that limit are the present sizes of this
-    /// command's keys looked up. So a write that does not grow its keys is always accepted, and so is a delete.
+    /// The check is conservative: the stored bytes plus all writes in flight must fit, with each write counted as a new
+    /// key. Only if that check fails are the current sizes of this command's keys looked up. So deletes, and writes
+    /// that do not grow their keys, are always accepted.
     ///
     /// # Errors
     /// [`Error::MemoryFull`]; [`Error::Stopped`] when the state cannot be read.
@@ -132,13 +132,14 @@ fn growth_bytes<V: View>(command: &Command, state: &Reader<V>) -> Result<u64, Fa
     Ok(u64::saturating_sub(after, before))
 }
 
-/// The length of a counter after an addition. Concurrent additions that together gain a digit are not noticed.
+/// The length of a counter's text after adding `delta`. This misses an extra digit that only concurrent additions
+/// together produce.
 fn sum_bytes(stored: Option<&Stored>, delta: i64) -> u64 {
     let value = stored.and_then(|stored| str::from_utf8(stored.value()).ok()?.parse::<i64>().ok());
     value.unwrap_or(0).saturating_add(delta).to_string().len() as u64
 }
 
-/// Bytes that a command on its way may add.
+/// The bytes reserved for a command in flight. Dropping this releases them.
 pub(crate) struct Reservation<'a> {
     limit: &'a MemoryLimit,
     bytes: u64,

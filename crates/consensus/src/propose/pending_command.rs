@@ -1,4 +1,4 @@
-//! A command on its way into the log, and what its caller is told.
+//! A command that is waiting to enter the log, and the result that its caller receives.
 
 use state::{command::Command, outcome::Outcome};
 use tokio::{
@@ -8,28 +8,29 @@ use tokio::{
 
 use crate::Error;
 
-/// From this size on a command is large, in bytes.
+/// Commands of at least this many bytes count as large.
 const LARGE_BYTES: usize = 64 * 1024;
 
 /// A command that waits to be proposed here, or to be forwarded to the leader.
 pub(crate) struct PendingCommand {
     pub(crate) command: Command,
     pub(crate) bytes: usize,
-    /// Until when its caller waits.
+    /// The time at which the caller stops waiting for the result.
     pub(crate) deadline: Instant,
     pub(crate) answer: oneshot::Sender<CommandResult>,
 }
 
-/// Where commands wait until somebody takes them.
+/// The sending end of a queue of commands. The batcher or a forwarding task drains the queue.
 pub(crate) type CommandQueue = mpsc::Sender<PendingCommand>;
 
-/// What a caller is told of its command.
+/// The result that a command's caller receives.
 pub(crate) type CommandResult = Result<Outcome, Failed>;
 
 /// Why a command has no outcome.
 pub(crate) struct Failed {
     pub(crate) error: Error,
-    /// The command itself, where it certainly was not appended for want of a leader: it may be tried again.
+    /// The command, handed back if it was certainly not appended because no leader accepted it. It is then safe to
+    /// retry.
     pub(crate) command: Option<Box<Command>>,
 }
 
@@ -39,7 +40,7 @@ impl From<Error> for Failed {
     }
 }
 
-/// Large commands are forwarded apart from small ones, and count against their scope while they wait.
+/// Large commands are forwarded separately from small ones, and count against their scope's share of the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandSize {
     Small,
@@ -47,7 +48,7 @@ pub(crate) enum CommandSize {
 }
 
 impl CommandSize {
-    /// The size of a command of so many bytes.
+    /// Classifies a command by its size in bytes.
     pub(crate) fn of(bytes: usize) -> Self {
         if bytes < LARGE_BYTES { Self::Small } else { Self::Large }
     }

@@ -1,4 +1,4 @@
-//! The queues in which this member's commands wait: one for its own batcher, and those to another leader.
+//! The queues in which this member's commands wait: one for the local batcher, and those for forwarding to the leader.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,19 +25,19 @@ use crate::{
     types::{MemberId, Peer, TypeConfig},
 };
 
-/// Entries that may be proposed and not yet applied.
+/// The maximum number of entries that have been proposed but not yet applied.
 const ENTRIES_IN_FLIGHT_MAX: usize = 3;
-/// Commands that may wait to be proposed.
+/// The capacity of the local batcher's queue, in commands.
 const QUEUED_COMMANDS_MAX: usize = 16_384;
 
-/// All queues of one member, with the limit on what waits in them.
+/// All command queues of one member, with the limit on their total bytes.
 pub(crate) struct ProposalQueues {
     /// The queue of this member's own batcher.
     local: CommandQueue,
-    /// The queues to another leader.
+    /// The queues that forward commands when another member is the leader.
     forwarder: Forwarder,
     limit: QueueLimit,
-    /// The batcher takes a permit for each entry, and returns it when the entry is answered.
+    /// Limits the entries in flight. The batcher holds one permit per entry until the entry's result is known.
     in_flight: Arc<Semaphore>,
 }
 
@@ -57,10 +57,10 @@ impl ProposalQueues {
         Self { local, forwarder, limit: QueueLimit::default(), in_flight }
     }
 
-    /// Waits until everything that this member has proposed is answered.
+    /// Waits, for at most `wait_max`, until every entry that this member has proposed has a result.
     pub(crate) async fn drain(&self, wait_max: Duration) {
         let all = u32::try_from(ENTRIES_IN_FLIGHT_MAX).expect("they are few");
-        // Past that time, whoever still waits is told that the outcome is unknown.
+        // After the timeout, callers that are still waiting are told that the outcome is unknown.
         drop(timeout(wait_max, self.in_flight.acquire_many(all)).await);
     }
 
@@ -69,7 +69,7 @@ impl ProposalQueues {
         &self.local
     }
 
-    /// The queue to another leader, for this command.
+    /// The queue that forwards this command to `leader`. It depends on the command's size.
     pub(crate) fn to_leader(&self, leader: MemberId, peer: &Peer, command: &Command) -> CommandQueue {
         self.forwarder.queue(leader, peer, CommandSize::of(command.weight_bytes()))
     }

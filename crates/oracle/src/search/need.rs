@@ -1,38 +1,38 @@
-//! Which values and which operations without an outcome can still make a difference at a place of the search.
+//! Prunes the search by finding the values and the unknown-outcome operations that can still affect an answer.
 //!
-//! A value that no answer mentions which is still to be explained, and from which additions lead to no value that one
-//! mentions, can only be overwritten, deleted, or make a condition fail: which one it is makes no difference any more. So all
-//! of them are one, and so are the unknown writes of such values. Without that, the search would tell places apart by what was
-//! done in a past that nobody can ask about.
+//! A value is irrelevant if no remaining answer mentions it, and additions cannot turn it into a value that one
+//! mentions. It can only be overwritten, be deleted, or make a condition fail. So the search treats all irrelevant
+//! values as equal, and likewise all unknown writes of such values. Otherwise it would distinguish states that no
+//! remaining answer can tell apart.
 
 use std::collections::BTreeMap;
 
 use super::{Answered, Call};
 use crate::register::{Answer, Content, Request};
 
-/// How many mentioned values are looked at one by one.
+/// How many mentioned values `last_of` examines individually before it falls back to a coarser bound.
 const NEAR_MAX: usize = 32;
 
-/// Where, in the order of their calls, the last answered operation stands that may ask for something; one more than its
-/// index, and 0 where there is none.
+/// The position, counted from 1 in call order, of the last answered operation that may depend on something. 0 means
+/// that there is none.
 type Last = usize;
 
-/// When each value is mentioned last.
+/// For each value, the last answered operation that mentions it.
 #[derive(Debug)]
 pub(super) struct Needs {
     mentioned: BTreeMap<i64, Last>,
-    /// The last mention of this value or a higher one.
+    /// For each value, the last mention of that value or a higher one.
     from_here_on: BTreeMap<i64, Last>,
-    /// When a condition failed last since a key held this value.
+    /// For each value, the last operation whose condition expected this value and failed, or may have failed.
     refuted: BTreeMap<i64, Last>,
-    /// The same, since it was absent.
+    /// The last operation whose condition expected an absent key and failed.
     refuted_absence: Last,
-    /// The most that all additions together add, and take away.
+    /// The sum of all positive additions, and the sum of all negative additions.
     reach: (i64, i64),
 }
 
 impl Needs {
-    /// `answered` is in the order of the calls.
+    /// `answered` must be sorted by call time.
     pub(super) fn new(answered: &[Answered], unanswered: &[Call]) -> Self {
         let mut reach = (0_i64, 0_i64);
         for request in answered.iter().map(|it| it.request).chain(unanswered.iter().map(|it| it.request)) {
@@ -57,12 +57,12 @@ impl Needs {
                     }
                 }
                 (Request::SetNx(_), Answer::Met(false)) => needs.refuted_absence = last,
-                // An expiry is a condition that may have failed.
+                // An expiry acts as a conditional delete, and its condition may have failed.
                 (Request::Expire(value), _) => {
                     needs.mention(Some(value), last);
                     needs.refuted.insert(value, last);
                 }
-                // What is cut off at 0 may have been anything before.
+                // A sum is clamped at 0, so it may not reveal the previous value.
                 (Request::Bump(by), Answer::Sum(sum)) if sum == 0 || by < 0 => {
                     needs.mention(Some(0), last);
                     needs.mention(Some(sum.saturating_sub(by)), last);
@@ -72,7 +72,8 @@ impl Needs {
             }
         }
         needs.look_from_above();
-        // A swap without an outcome asks for its old value as long as anybody asks for its new one.
+        // A compare-and-swap with unknown outcome keeps its old value relevant for as long as its new value is
+        // relevant.
         loop {
             let mut is_settled = true;
             for call in unanswered {
@@ -105,11 +106,12 @@ impl Needs {
         }
     }
 
-    /// When an answer last asks for this value, or for one that additions may make of it. Never too early.
+    /// The last operation that depends on `value`, or on a value that additions can make of it. The result is
+    /// conservative: it may be too late, but never too early.
     pub(super) fn last_of(&self, value: i64) -> Last {
         let (up, down) = self.reach;
         if down < 0 {
-            // Sums may be cut off at 0 and grow again: anything may come of anything.
+            // With negative additions, a sum may be clamped at 0 and grow again, so any value can lead to any other.
             return self.from_here_on.values().next().copied().unwrap_or(0);
         }
         let near: Vec<Last> =
@@ -120,7 +122,7 @@ impl Needs {
         self.from_here_on.range(value..).next().map_or(0, |(_, last)| *last)
     }
 
-    /// When a condition failed last that asked for this.
+    /// The last operation whose condition expected `content` and failed.
     pub(super) fn last_refuted(&self, content: Content) -> Last {
         match content {
             Some(value) => self.refuted.get(&value).copied().unwrap_or(0),
@@ -128,7 +130,7 @@ impl Needs {
         }
     }
 
-    /// When any condition failed last.
+    /// The last operation whose condition failed, whatever it expected.
     pub(super) fn last_refuted_at_all(&self) -> Last {
         self.refuted.values().copied().max().unwrap_or(0).max(self.refuted_absence)
     }

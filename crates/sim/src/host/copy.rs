@@ -1,4 +1,4 @@
-//! A copy of a machine's data directory, on a machine of its own.
+//! Clones a simulated machine's data directory onto a new machine.
 
 use std::fs;
 
@@ -8,8 +8,8 @@ use super::Host;
 use crate::network::Place;
 
 impl Host {
-    /// A machine at `place` with a copy of this one's directory, as a snapshot of its disk has it at one moment: all that was
-    /// synced, and some of the rest, by the seed.
+    /// Creates a machine at `place` from a crash-consistent snapshot of this machine's disk. The copy has all synced
+    /// data, and the seed `torn` decides which unsynced data it has.
     pub(crate) fn copied_to(&self, place: Place, torn: u64) -> Self {
         let mut copy = Self::new(place, &self.home, self.random.fork(&format!("copy {place}")), self.drift_ppm);
         (copy.node, copy.disk) = (self.node, self.disk.copy_torn(torn));

@@ -1,13 +1,13 @@
-//! Delays of single kinds of messages. Random delays and cuts almost never produce these orders.
+//! Delays specific kinds of messages, to produce orderings that random delays and partitions almost never hit.
 
 use insidb_oracle::Store;
 
 use super::{Net, Parcel, Place};
 
-/// The requests for votes that transfers of leadership have caused, while they are delayed.
+/// Holds back the vote requests that leadership transfers cause.
 #[derive(Default)]
 pub(super) struct DelayedVotes {
-    /// The store whose group is affected; none while no vote is delayed.
+    /// The store whose group is affected. `None` if vote requests are not being delayed.
     store: Option<Store>,
     held: Vec<(Place, Place, Parcel)>,
 }
@@ -24,12 +24,12 @@ impl DelayedVotes {
 }
 
 impl Net {
-    /// Delays the requests for votes of all transfers in this store's group.
+    /// Starts delaying the vote requests of all leadership transfers in this store's group.
     pub(crate) fn delay_transfer_votes(&self, store: Store) {
         self.state().delayed_votes.store = Some(store);
     }
 
-    /// Sends the delayed requests for votes, and returns their number.
+    /// Stops the delay, sends the vote requests that were held back, and returns their number.
     pub(crate) fn release_transfer_votes(&self) -> usize {
         let mut state = self.state();
         let DelayedVotes { held, .. } = std::mem::take(&mut state.delayed_votes);
@@ -40,7 +40,7 @@ impl Net {
         count
     }
 
-    /// Delivers the answers to streams that a cut has held so far. The link stays cut for everything else.
+    /// Delivers the stream responses that a cut link has held back so far. The link stays cut for all other messages.
     pub(crate) fn release_acks(&self, from: Place, to: Place) {
         let mut state = self.state();
         let held = &mut state.links.entry((from, to)).or_default().held;

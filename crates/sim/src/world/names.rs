@@ -1,5 +1,5 @@
-//! A time without names: none resolves, or each takes seconds to, and a node dies meanwhile. The others need no name server to
-//! go on.
+//! Simulates a DNS outage: names fail to resolve or resolve slowly, and one node crashes meanwhile. The remaining nodes
+//! must carry on without DNS.
 
 use server::embed::Embedded;
 
@@ -9,12 +9,13 @@ use crate::{
     network::NameService,
 };
 
-/// How long the nodes that are left may take to elect a leader.
+/// The time within which the remaining nodes must elect a leader.
 const ELECTION_MS: u64 = 3_000;
 
 impl World {
-    /// Whether every node is in the leader's term. A node that stayed while a majority moved accepts them only after 15 s. If
-    /// another node died before that, no majority would be left, with or without names.
+    /// Whether every node is in the leader's term, which must hold before the outage begins. If a majority of the nodes
+    /// has moved, a node that stayed accepts them only after 15 s. A crash before then would leave no majority, even
+    /// with working DNS.
     pub(super) fn all_follow(&self) -> bool {
         let term = |place: usize| self.hosts[place].look(Embedded::group_states).map(|(values, _)| values.term);
         self.leader().is_some_and(|leader| (0..self.hosts.len()).all(|place| term(place) == term(leader)))
@@ -31,7 +32,8 @@ impl World {
         self.names_judged_ns = Some(self.now_ns + ELECTION_MS * MS_NS);
     }
 
-    /// By then the nodes that are left have a leader.
+    /// Once `ELECTION_MS` has passed, checks that the remaining nodes have a leader if they are a majority, and ends
+    /// the outage.
     pub(super) fn mind_names(&mut self) -> Result<(), Violation> {
         if self.names_judged_ns.is_some_and(|at| at <= self.now_ns) {
             let is_majority_up = 2 * self.hosts.iter().filter(|host| host.is_up()).count() > self.hosts.len();
