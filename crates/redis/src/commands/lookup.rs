@@ -12,7 +12,8 @@ impl Command {
     /// If the command is unknown, or the number of arguments is wrong.
     pub(crate) fn find(args: Args<'_>) -> Result<&'static Self, Error> {
         let unknown = || unknown(args);
-        let mut command = lookup(args[0]).ok_or_else(unknown)?;
+        // The table names a subcommand `client|id`, but a client cannot call it by that name.
+        let mut command = lookup(args[0]).filter(|_| !args[0].contains(&b'|')).ok_or_else(unknown)?;
         if let Some(subcommand) = args.get(1)
             && command.has_subcommands()
         {
