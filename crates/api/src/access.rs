@@ -75,6 +75,20 @@ macro_rules! request {
 }
 
 request! {
+    /// Creates an alias with the given [`Rights`].
+    GrantAlias {
+        /// A name that no other alias of the API key has, of 1 to 64 bytes. Needs feature level 6.
+        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+        name: Option<String>,
+        /// Prefixes of the keys that it may read.
+        #[serde(default)]
+        read: Vec<String>,
+        /// Prefixes of the keys that it may read and write.
+        #[serde(default)]
+        write: Vec<String>,
+    }
+}
+request! {
     /// Changes an API key's rights.
     SetRights {
         /// The key's text.
@@ -148,15 +162,28 @@ answer! {
         alias_uuid: String,
     }
 }
-answer! {
-    /// The rights that an alias was given.
-    AliasRights {
-        /// Its public id.
-        alias_uuid: String,
-        /// What it may do, as far as its API key may.
-        rights: Rights,
+
+/// An alias with its name and the rights that it was given.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AliasRights {
+    /// Its public id.
+    pub alias_uuid: String,
+    /// Its name, if it was given one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// What it may do, as far as its API key may.
+    pub rights: Rights,
+}
+
+impl AliasRights {
+    /// An alias without a name.
+    #[must_use]
+    pub fn new(alias_uuid: String, rights: Rights) -> Self {
+        Self { alias_uuid, name: None, rights }
     }
 }
+
 answer! {
     /// What an API key and its aliases may do.
     KeyRights {

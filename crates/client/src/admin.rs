@@ -1,4 +1,4 @@
-//! What operators do, on the private listener, with the root key or an operator's.
+//! The administration API. It needs the private listener, and the root key or an operator's key.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::call::{Call, Effect, Listener};
 use crate::client::Client;
 use crate::error::Error;
 
-/// The operators' routes.
+/// The administration API: API keys, limits, operators, backups and cluster membership.
 #[derive(Clone)]
 pub struct Admin {
     client: Client,
@@ -22,7 +22,7 @@ pub struct Admin {
 pub enum ApiKey {
     /// By its public id, or by its name where no other key has it.
     Uuid(String),
-    /// By its text, which is secret.
+    /// By its secret.
     Text(String),
 }
 
@@ -72,7 +72,7 @@ impl Admin {
         self.client.read_json(&Call::new(Listener::Private, Effect::Read, Method::GET, path::CLUSTER_STATUS)).await
     }
 
-    /// Has the node that answers read its settings and certificates again.
+    /// Reloads the settings and certificates of the node that answers.
     ///
     /// # Errors
     /// `invalid_parameter` with the reason when a file is wrong, and then nothing has changed; see [`Error`].
@@ -99,7 +99,7 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::CLUSTER_ADD).json(&body)).await.map(drop)
     }
 
-    /// Removes a node for good, alive or not.
+    /// Removes a node permanently. The node need not be running.
     ///
     /// # Errors
     /// `cluster_change_refused`; see [`Error`].
@@ -108,7 +108,7 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::CLUSTER_REMOVE).json(&body)).await.map(drop)
     }
 
-    /// Hands the leadership of the Value Store's group to a node, or to the voter that has come furthest.
+    /// Hands the leadership of the Value Store's group to a node, or to the most up-to-date voter.
     ///
     /// # Errors
     /// `cluster_change_refused`; see [`Error`].
@@ -117,10 +117,10 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::CLUSTER_TRANSFER).json(&body)).await.map(drop)
     }
 
-    /// Makes an API key with a scope of its own and the default limits. Its text is answered this once.
+    /// Creates an API key with its own data and the default limits. The returned secret cannot be read again later.
     ///
     /// # Errors
-    /// `invalid_parameter` when `expires_at` is no RFC 3339 time; see [`Error`].
+    /// `invalid_parameter` when `expires_at` is not an RFC 3339 time; see [`Error`].
     pub async fn create_key(
         &self,
         name: impl Into<String>,
@@ -130,7 +130,7 @@ impl Admin {
         self.client.issue(call(Effect::Write, path::ADMIN_CREATE).json(&body), self.idempotency_key.clone()).await
     }
 
-    /// Deletes an API key, its aliases and its data. It is dead on every node when this returns.
+    /// Deletes an API key, its aliases and its data. Every node refuses the key once this returns.
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
@@ -138,7 +138,7 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::ADMIN_DELETE).json(&key.which())).await.map(drop)
     }
 
-    /// Gives an API key a new secret, which is answered this once. The present one stays valid for `grace`. Data, limits
+    /// Gives an API key a new secret, and returns it. The old secret stays valid for `grace`. Data, limits
     /// and rights stay, and so do the aliases unless `delete_aliases` is set.
     ///
     /// # Errors
@@ -168,7 +168,7 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::ADMIN_EXPIRY).json(&body)).await.map(drop)
     }
 
-    /// Says which keys an API key may read and write. Its aliases may do no more.
+    /// Sets which keys an API key may read and write. The restriction applies to its aliases too.
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
@@ -187,10 +187,10 @@ impl Admin {
         self.client.read_json(&call(Effect::Read, path::ADMIN_RIGHTS_GET).json(&key.which())).await
     }
 
-    /// Makes an operator's key, whose text is answered this once. Needs the root key.
+    /// Creates an operator. The returned secret cannot be read again later. Needs the root key.
     ///
     /// # Errors
-    /// `invalid_parameter` when the name is taken, or `expires_at` is no RFC 3339 time in the future; see [`Error`].
+    /// `invalid_parameter` when the name is taken, or `expires_at` is not an RFC 3339 time in the future; see [`Error`].
     pub async fn create_operator(
         &self,
         name: impl Into<String>,
@@ -202,7 +202,7 @@ impl Admin {
         self.client.issue(call(Effect::Write, path::OPERATORS_CREATE).json(&body), self.idempotency_key.clone()).await
     }
 
-    /// Ends an operator's key. Needs the root key.
+    /// Deletes an operator. Needs the root key.
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
@@ -221,7 +221,7 @@ impl Admin {
         Ok(self.client.read_json::<access::Operators>(&call).await?.operators)
     }
 
-    /// Changes an API key's limits; what `limits` leaves out stays.
+    /// Changes an API key's limits; those that `limits` omits are kept.
     ///
     /// # Errors
     /// `invalid_parameter` for a negative limit, `api_key_not_found`; see [`Error`].
@@ -231,7 +231,7 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await.map(drop)
     }
 
-    /// Says what becomes of an API key's writes to the Cache when its `bytes_in_memory` is used up.
+    /// Sets whether the Cache evicts keys or refuses writes when an API key reaches its `bytes_in_memory`.
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
@@ -242,7 +242,7 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await.map(drop)
     }
 
-    /// As [`Admin::limits`], with what came after the first release.
+    /// As [`Admin::limits`], and includes the Cache's eviction policy.
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
@@ -258,7 +258,7 @@ impl Admin {
         self.client.read_json(&call(Effect::Read, path::ADMIN_LIMITS_GET).json(&key.which())).await
     }
 
-    /// One API key, whole.
+    /// Returns an API key's name, ids, aliases, expiry, usage and limits.
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
@@ -267,7 +267,7 @@ impl Admin {
         Ok(self.client.read_json::<response::OneEntity>(&call).await?.entity)
     }
 
-    /// The API key behind an alias, named by its text or its public id.
+    /// Returns the API key that owns an alias, given the alias's secret or public id.
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
@@ -331,7 +331,7 @@ impl Admin {
     }
 }
 
-/// Every route here but one takes its question in a body, which reads do by POST too.
+/// A POST to the private listener. Most reads there use POST too, because they take a body.
 fn call(effect: Effect, route: &str) -> Call {
     Call::new(Listener::Private, effect, Method::POST, route)
 }

@@ -1,10 +1,10 @@
-//! What a served request answers, beside its payload.
+//! The result of a successful call.
 
 use std::time::Duration;
 
 use reqwest::header::HeaderMap;
 
-/// A payload and what the answer's headers say about it.
+/// The result of a call, with the metadata from the response headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer<T> {
     /// The payload.
@@ -15,12 +15,12 @@ pub struct Answer<T> {
     /// On every answer of the cache: revisions compare only within one generation, and a new one means that the
     /// cache was lost and starts empty.
     pub cache_generation: Option<u64>,
-    /// On a stale read: the age of the node's last word from the leader.
+    /// On a stale read: the time since the node last heard from the leader.
     pub staleness: Option<Duration>,
 }
 
 impl<T> Answer<T> {
-    /// Reads the headers. One that is no number counts as absent: it informs, and nothing is decided by it.
+    /// Reads the headers. A malformed one counts as absent, because they are only informational.
     pub(crate) fn new(value: T, headers: &HeaderMap) -> Self {
         Self {
             value,

@@ -1,12 +1,12 @@
-//! A backup on its way from a node.
+//! A backup that is streamed from a node.
 
 use bytes::Bytes;
 
 use crate::error::Error;
 use crate::transport::Transport;
 
-/// The whole Value Store as of one moment, compressed, a piece at a time. It is whole when [`Backup::piece`] has returned
-/// `None`: a node that gives it up cuts the connection.
+/// The whole Value Store as of one moment, compressed, a piece at a time. It is complete when [`Backup::piece`] has returned
+/// `None`: a node that aborts a backup closes the connection.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Backup {

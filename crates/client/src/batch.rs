@@ -5,12 +5,13 @@ use api::write::{self, BatchWrite, Op};
 use crate::options::{Value, WriteOptions, whole_ms};
 use std::time::Duration;
 
-/// Writes to one store, of which either all are done or none, in order.
+/// Writes to one store that are applied atomically and in order.
 ///
 /// ```
 /// use insidb_client::{Batch, WriteOptions};
+/// // A bump stops at 0, so the shelf must still have the count that was read.
 /// let move_one = Batch::new()
-///     .bump("stock/shelf", -1, WriteOptions::new())
+///     .bump("stock/shelf", -1, WriteOptions::new().if_value("5"))
 ///     .bump("stock/cart", 1, WriteOptions::new())
 ///     .check("order/17", WriteOptions::new().if_revision(3));
 /// ```
@@ -19,26 +20,26 @@ pub struct Batch {
     writes: Vec<BatchWrite>,
 }
 
-/// What came of one write of a batch.
+/// The result of one write of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outcome {
-    /// The store's counter of accepted writes after it; none for a check.
+    /// The store's revision after the write; `None` for a check.
     pub revision: Option<u64>,
-    /// bump: the sum.
+    /// The sum, if the write is a bump.
     pub sum: Option<i64>,
 }
 
-/// A batch of which nothing was done, since a condition does not hold.
+/// A batch that was not applied, because a condition does not hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unmet {
-    /// Which write has the condition, from 0.
+    /// The index of the write whose condition failed, from 0.
     pub write: usize,
 }
 
 impl Batch {
-    /// No writes yet.
+    /// An empty batch.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -60,13 +61,13 @@ impl Batch {
         self.with(write, options)
     }
 
-    /// Removes a key. That it is absent is no refusal.
+    /// Deletes a key. A missing key is not an error.
     #[must_use]
     pub fn delete(self, key: &str, options: WriteOptions) -> Self {
         self.with(named(Op::Delete, key), options)
     }
 
-    /// Adds to an integer of the Value Store.
+    /// Adds to an integer of the Value Store. A sum below 0 is stored as 0.
     #[must_use]
     pub fn bump(self, key: &str, delta: i64, options: WriteOptions) -> Self {
         let mut write = named(Op::Bump, key);
@@ -74,7 +75,7 @@ impl Batch {
         self.with(write, options)
     }
 
-    /// Gives a key, which must exist, another time to live; `None`: for ever.
+    /// Sets the time to live of a key, which must exist. `None` removes the expiry.
     #[must_use]
     pub fn touch(self, key: &str, ttl: Option<Duration>, options: WriteOptions) -> Self {
         let mut write = named(Op::Touch, key);
@@ -83,13 +84,13 @@ impl Batch {
         self.write(write)
     }
 
-    /// Holds the condition of `options`, and changes nothing.
+    /// Requires the condition of `options` to hold for `key`, without changing the key.
     #[must_use]
     pub fn check(self, key: &str, options: WriteOptions) -> Self {
         self.with(named(Op::Check, key), options)
     }
 
-    /// A write as the HTTP API has it.
+    /// Adds a write in the form of the HTTP API.
     #[must_use]
     pub fn write(mut self, write: BatchWrite) -> Self {
         self.writes.push(write);
@@ -114,7 +115,7 @@ impl FromIterator<BatchWrite> for Batch {
     }
 }
 
-/// A write that says no more than what it does to which key.
+/// A write with only its operation and key set.
 pub(crate) fn named(op: Op, key: &str) -> BatchWrite {
     let mut write = BatchWrite::default();
     write.op = Some(op);

@@ -14,7 +14,7 @@ use crate::retry::{Policy, RateLimitWait};
 use crate::tls;
 use crate::transport::{Nodes, TellIgnored, Transport};
 
-/// What a client is made of. Only the URL has no default that does anything.
+/// The settings of a [`Client`]. Most programs set only [`Builder::url`] and [`Builder::key`].
 #[derive(Clone)]
 pub struct Builder {
     urls: Vec<String>,
@@ -51,12 +51,11 @@ impl Default for Builder {
 }
 
 impl Builder {
-    /// Adds a node's public listener. With several, the one that answered last is asked first, or the one that it named
-    /// as the leader, and the next one when it cannot be reached or knows no leader.
+    /// Adds a node's public listener. With several, the client prefers the node that answered last, and moves to the next
+    /// when a node is unreachable or has no leader.
     ///
-    /// A node may send a write on (307) to a leader that is not among these: it is followed there, and the API key goes
-    /// along, since the nodes know the cluster better than a list does. It never goes from https to http. So name only
-    /// nodes that you trust with the key, and use https where others could answer in their place.
+    /// A node may redirect a write (307) to a leader that is not in this list. The client follows with the API key, but
+    /// never from https to http. So list only nodes that you trust with the key, and use https on an untrusted network.
     #[must_use]
     pub fn url(mut self, url: impl Into<String>) -> Self {
         self.urls.push(url.into());
@@ -98,31 +97,30 @@ impl Builder {
         self
     }
 
-    /// The longest that one try may take, its answer's body included. Default: 15 s, longer than a server takes to
-    /// answer that an outcome is unknown.
+    /// The timeout of one try, including the response body. Default: 15 s, which is longer than a node's own timeout.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// The longest that a connection may take to come about. Default: 3 s.
+    /// The timeout for establishing a connection. Default: 3 s.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// The most tries of one call, the first included: at least 1, and every node gets one in any case. Where nodes cannot
-    /// be reached or know no leader, the most rounds of all nodes: between two of them the client pauses, so that 4 last
-    /// longer than an election. Default: 4.
+    /// The maximum number of tries of one call, including the first. Every node is tried at least once. While nodes are
+    /// unreachable or have no leader, this counts rounds over all nodes, with a pause after each. Default: 4, which
+    /// outlasts an election.
     #[must_use]
     pub fn tries_max(mut self, tries_max: u32) -> Self {
         self.policy.tries_max = tries_max;
         self
     }
 
-    /// The longest pause between two tries; when the server asks for a longer one, its error is handed out at once.
+    /// The longest pause between two tries; if the node asks for a longer one, the call returns its error at once.
     /// Default: 5 s.
     #[must_use]
     pub fn retry_wait_max(mut self, wait_max: Duration) -> Self {
@@ -130,16 +128,15 @@ impl Builder {
         self
     }
 
-    /// Has a call that a rate limit refuses wait as long as the server asks, and try again, until it has waited `total_max`
-    /// in all. `tell` is called before each wait. Without this such a refusal is handed out at once, and so is that of a
-    /// limit of 0.
+    /// Makes a call that exceeds a rate limit wait for the node's `Retry-After` and try again, for up to `total_max` in
+    /// total. `tell` is called before each wait. By default, and for a rate limit of 0, the call fails at once.
     #[must_use]
     pub fn wait_for_rate_limit(mut self, total_max: Duration, tell: impl Fn(Duration) + Send + Sync + 'static) -> Self {
         self.rate_limit_wait = Some(RateLimitWait { total_max, tell: Arc::new(tell) });
         self
     }
 
-    /// Is told the names of fields that a node did not know and has ignored, as an older one may do.
+    /// Calls `tell` with the names of the request fields that a node has ignored, as one of an earlier release may do.
     #[must_use]
     pub fn tell_ignored_fields(mut self, tell: impl Fn(&str) + Send + Sync + 'static) -> Self {
         self.tell_ignored = Some(Arc::new(tell));
@@ -153,7 +150,7 @@ impl Builder {
         self
     }
 
-    /// The client. Nothing is sent yet.
+    /// Builds the client. It does not connect yet.
     ///
     /// # Errors
     /// When a URL, the key or the certificate cannot be used.
@@ -207,16 +204,18 @@ fn parse_urls(texts: &[String]) -> Result<Vec<Url>, ConfigError> {
     texts
         .iter()
         .map(|text| {
-            let url = Url::parse(text.trim())
-                .map_err(|_| ConfigError::Url("it is not one; http://127.0.0.1:8080 would be"))?;
+            let url =
+                Url::parse(text.trim()).map_err(|_| ConfigError::Url("it must have the form http://HOST:PORT"))?;
             if !matches!(url.scheme(), "http" | "https") {
-                return Err(ConfigError::Url("it begins with neither http:// nor https://"));
+                return Err(ConfigError::Url("it must begin with http:// or https://"));
             }
             if !url.username().is_empty() || url.password().is_some() {
-                return Err(ConfigError::Url("it holds a user name or password; the API key is set apart from it"));
+                return Err(ConfigError::Url(
+                    "it must not contain a user name or password; give the API key separately",
+                ));
             }
             if url.query().is_some() || url.fragment().is_some() {
-                return Err(ConfigError::Url("it holds a query or a fragment"));
+                return Err(ConfigError::Url("it must not contain a query or a fragment"));
             }
             Ok(url)
         })

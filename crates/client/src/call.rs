@@ -15,7 +15,7 @@ pub(crate) enum Listener {
     Private,
 }
 
-/// What a request does, and so what its loss means.
+/// Whether a request reads or writes, which decides what a lost answer means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Read,
@@ -34,11 +34,11 @@ pub(crate) struct Call {
     pub(crate) query: Vec<(&'static str, String)>,
     /// A JSON body.
     pub(crate) body: Option<Bytes>,
-    /// Whether a refusal is itself the answer that is looked for, so that nothing is tried twice.
+    /// Whether the call is tried only once, because a refusal is a valid result.
     pub(crate) is_probe: bool,
     /// Whether a probe goes on to the next node when one cannot be reached.
     pub(crate) skips_unreachable: bool,
-    /// The name of a write that is carried out once however often it is sent.
+    /// The idempotency key of a write.
     pub(crate) once: Option<String>,
 }
 
@@ -70,7 +70,7 @@ impl Call {
         Self { skips_unreachable: true, ..self.probe() }
     }
 
-    /// The same write under a name, so that it can be sent again.
+    /// The same write with an idempotency key, so that it can be retried.
     pub(crate) fn once(mut self, name: String) -> Self {
         self.once = Some(name);
         self

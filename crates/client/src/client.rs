@@ -1,4 +1,4 @@
-//! The client, and what any key may ask about itself.
+//! The client, and the calls about the caller's own API key.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Starts setting a client up.
+    /// Returns a builder with the default settings.
     #[must_use]
     pub fn builder() -> Builder {
         Builder::default()
@@ -44,13 +44,13 @@ impl Client {
         Store::new(self.clone())
     }
 
-    /// What operators do. Needs the root key or an operator's, and the URL of a private listener.
+    /// The administration API. Needs the root key or an operator's key, and the URL of a private listener.
     #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
     }
 
-    /// Who the caller is, and who answers.
+    /// Checks the connection, and returns the API key's name, the node and its leader.
     ///
     /// # Errors
     /// See [`Error`].
@@ -66,7 +66,7 @@ impl Client {
         self.read_json(&Call::new(Listener::Public, Effect::Read, Method::GET, path::LIMITS)).await
     }
 
-    /// The caller's usage and limits, with what came after the first release.
+    /// As [`Client::limits`], and includes the Cache's eviction policy.
     ///
     /// # Errors
     /// See [`Error`].
@@ -74,7 +74,8 @@ impl Client {
         self.read_json(&Call::new(Listener::Public, Effect::Read, Method::GET, path::LIMITS)).await
     }
 
-    /// Makes an alias: a key of its own with the caller's scope, limits and rate. Its text is answered this once.
+    /// Creates an alias: another API key with the caller's data, quotas and rate limit. Returns its secret, which cannot be
+    /// read again later.
     ///
     /// # Errors
     /// `too_many_aliases` past 16, `alias_cannot_create` for an alias; see [`Error`].
@@ -83,7 +84,7 @@ impl Client {
         Ok(self.issue::<response::Alias>(call, None).await?.alias)
     }
 
-    /// Makes an alias that may do only what `rights` allow.
+    /// Creates an alias that is restricted to `rights`.
     ///
     /// # Errors
     /// As [`Client::create_alias`].
@@ -91,7 +92,24 @@ impl Client {
         self.issue(Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_GRANT).json(rights), None).await
     }
 
-    /// What the caller and its aliases may do.
+    /// As [`Client::grant_alias`], and gives the alias a name. [`Client::rights`] lists the names, and
+    /// [`Client::delete_alias`] accepts one. Pass [`access::Rights::all`] for an alias without restrictions.
+    ///
+    /// # Errors
+    /// As [`Client::create_alias`]. `invalid_parameter` if the name is invalid, or another alias of the caller has it. A
+    /// refusal with status 503 while a node of the cluster runs a release without names for aliases.
+    pub async fn grant_named_alias(
+        &self,
+        name: impl Into<String>,
+        rights: &access::Rights,
+    ) -> Result<access::GrantedAlias, Error> {
+        self.require_level(ALIAS_NAMES_LEVEL).await?;
+        let mut body = access::GrantAlias::default();
+        (body.name, body.read, body.write) = (Some(name.into()), rights.read.clone(), rights.write.clone());
+        self.issue(Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_GRANT).json(&body), None).await
+    }
+
+    /// Returns the caller's rights, and the id, name and rights of each of its aliases.
     ///
     /// # Errors
     /// See [`Error`].
@@ -99,10 +117,10 @@ impl Client {
         self.read_json(&Call::new(Listener::Public, Effect::Read, Method::GET, path::RIGHTS)).await
     }
 
-    /// Ends an alias, named by its text or its public id.
+    /// Deletes an alias, given its secret, its public id or its name.
     ///
     /// # Errors
-    /// `api_key_not_found` when there is none, `forbidden` when it is another's; see [`Error`].
+    /// `api_key_not_found` if there is no such alias, `forbidden` if it belongs to another API key; see [`Error`].
     pub async fn delete_alias(&self, alias: impl Into<String>) -> Result<(), Error> {
         let call = Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_DELETE);
         self.send(&call.json(&request::Alias { alias: alias.into() })).await.map(drop)
@@ -125,8 +143,8 @@ impl Client {
         self.transport.send(call, &mut HeaderMap::new()).await
     }
 
-    /// Sends a tenant's write, under a name of its own where the cluster remembers it. With `is_new` it says what a cluster of an
-    /// earlier release would ignore, and is refused there.
+    /// Sends a tenant's write, with a new idempotency key if the cluster supports them. `is_new` means that the write has
+    /// fields that an earlier release would ignore, so it is not sent to such a cluster.
     pub(crate) async fn write(&self, call: Call, is_new: bool) -> Result<Success, Error> {
         self.write_noting(call, is_new, &mut HeaderMap::new()).await
     }
@@ -145,21 +163,25 @@ impl Client {
         self.transport.send(&call, refusal).await
     }
 
-    /// A name that no other request has.
+    /// A unique text, for an idempotency key or a lock's token.
     pub(crate) fn new_name(&self) -> String {
         self.transport.once.name()
     }
 
-    /// Refuses to go on with a cluster of an earlier release, which would ignore what it does not know.
+    /// Fails on a cluster of an earlier release, which would ignore the fields that it does not know.
     pub(crate) async fn require_features(&self) -> Result<(), Error> {
+        self.require_level(account::FEATURES_LEVEL).await
+    }
+
+    async fn require_level(&self, level: u32) -> Result<(), Error> {
         let once = &self.transport.once;
-        let mut has_features = self.has_features().await;
-        if !has_features && !once.is_level_known() {
+        let mut has_level = self.has_level(level).await;
+        if !has_level && !once.is_level_known() {
             // No node has answered. Ask with the usual retries, so that a failure names its real cause.
             let ping = self.read_json::<account::Ping>(&ping_call()).await?;
-            has_features = once.has_level(account::FEATURES_LEVEL, async { Some(ping) }).await;
+            has_level = once.has_level(level, async { Some(ping) }).await;
         }
-        if has_features { Ok(()) } else { Err(earlier_release()) }
+        if has_level { Ok(()) } else { Err(earlier_release()) }
     }
 
     /// Sends a request that issues a secret. It is repeated after a lost answer only if the cluster is known to honour its
@@ -179,7 +201,7 @@ impl Client {
 
     async fn has_level(&self, level: u32) -> bool {
         let ask = async {
-            // Once: a write must not wait long for that.
+            // No retries: the write that asks must not be delayed.
             self.read_json::<account::Ping>(&ping_call().probe_any()).await.ok()
         };
         self.transport.once.has_level(level, ask).await
@@ -205,13 +227,15 @@ fn ping_call() -> Call {
 
 /// The feature level from which requests that issue a secret honour `Idempotency-Key`.
 const ISSUES_ONCE_LEVEL: u32 = 6;
+/// The feature level from which an alias can have a name.
+const ALIAS_NAMES_LEVEL: u32 = 6;
 
-/// What a cluster of an earlier release would say, if it knew what it is asked.
+/// The refusal of a call that the cluster's feature level does not support. It is made here, and nothing is sent.
 fn earlier_release() -> Error {
     Error::Refused(Box::new(Refusal {
         status: 503,
         code: None,
-        detail: "the cluster runs an earlier release, or is being upgraded, and does not know this; nothing was done"
+        detail: "the cluster runs an earlier release, or is being upgraded, and lacks this feature; nothing was done"
             .to_owned(),
         retry_after: None,
         usage: None,
@@ -221,7 +245,7 @@ fn earlier_release() -> Error {
     }))
 }
 
-/// A success whose body is not of the contract. For a write that means that nobody knows what was done.
+/// The error for a success whose body cannot be parsed. The outcome of such a write is unknown.
 pub(crate) fn unreadable(effect: Effect, success: Success) -> Error {
     let Success { node, status, .. } = success;
     let reason = "but its body is not InsiDB's";

@@ -10,9 +10,9 @@ use crate::store::{Keyspace, Store};
 /// The most keys that one page may hold, by the contract.
 const PAGE_KEYS_MAX: u64 = 1000;
 
-/// Walks through keys in byte order. Each page starts behind the last key of the one before, so that the cost of a
-/// page does not grow with depth, and a set that changes is walked without missing a key that stays. One page is one
-/// consistent view; two pages are two.
+/// Walks through keys in byte order. Each page starts after the last key of the previous page, so late pages cost
+/// no more than early ones. A key that exists during the whole walk is never missed. Each page is a consistent snapshot,
+/// but the whole walk is not.
 pub struct Cursor<S> {
     store: Store<S>,
     prefix: Option<String>,
@@ -34,22 +34,22 @@ impl<S: Keyspace> Cursor<S> {
         }
     }
 
-    /// Starts behind `key`.
+    /// Starts after `key`.
     #[must_use]
     pub fn after(mut self, key: impl Into<String>) -> Self {
         self.after = Some(key.into());
         self
     }
 
-    /// How many keys to ask for at once: 1..=1000, 1000 by default. Fewer when keys are long, since a page is held in
-    /// memory whole.
+    /// How many keys to ask for at once: 1..=1000, 1000 by default. Use fewer for long keys, because a whole page
+    /// is held in memory.
     #[must_use]
     pub fn page_keys(mut self, keys: u64) -> Self {
         self.page_keys = keys.clamp(1, PAGE_KEYS_MAX);
         self
     }
 
-    /// The next key; `None` behind the last one. After an error the same call goes on where it stood.
+    /// The next key; `None` after the last one. After an error, call it again to continue at the same key.
     ///
     /// # Errors
     /// See [`Error`].
@@ -60,7 +60,7 @@ impl<S: Keyspace> Cursor<S> {
         Ok(self.page.pop_front())
     }
 
-    /// The keys that [`Self::next`] still holds, or else the next page; empty behind the last one.
+    /// The keys that [`Self::next`] still holds, or else the next page; empty after the last one.
     ///
     /// # Errors
     /// See [`Error`].

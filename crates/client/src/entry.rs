@@ -1,11 +1,11 @@
-//! Keys with what they hold.
+//! Keys with their values.
 
 use std::time::Duration;
 
 use api::many;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
-/// A key with what it holds.
+/// A key with its value, revision and time to live.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Entry {
@@ -15,7 +15,7 @@ pub struct Entry {
     pub value: Vec<u8>,
     /// The revision at which it was last written.
     pub revision: u64,
-    /// How long it has left; `None`: it never expires.
+    /// The remaining time to live; `None` if the key does not expire.
     pub ttl: Option<Duration>,
 }
 
@@ -26,7 +26,7 @@ impl Entry {
         std::str::from_utf8(&self.value).ok()
     }
 
-    /// None when the answer is none of InsiDB's.
+    /// `None` if the entry is malformed.
     pub(crate) fn read(entry: many::Entry) -> Option<Self> {
         let many::Entry { key, value, value_base64, revision, ttl_ms, .. } = entry;
         let value = match (value, value_base64) {

@@ -1,4 +1,4 @@
-//! What can go wrong, told apart by what its reader does next.
+//! The errors of the SDK. Each variant says whether the request may have had an effect.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use api::code::Code;
 
 use crate::refusal::{RateLimit, Refusal};
 
-/// Why a call did not do what it was asked to. No message holds an API key, a stored key or a value.
+/// Why a call failed. No message holds an API key, a stored key or a value.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The client is not set up for this call; nothing was sent.
@@ -15,33 +15,33 @@ pub enum Error {
     /// A node answered, and refused. Nothing was done.
     #[error("{0}")]
     Refused(Box<Refusal>),
-    /// No connection came about with any node that was tried: nothing was sent, so nothing was done.
+    /// The client could not connect to any node. Nothing was sent.
     #[error("cannot reach {node}: {reason}")]
     Unreachable {
         /// The node that was tried last.
         node: String,
-        /// What the operating system or the TLS library says.
+        /// The error of the operating system or the TLS library.
         reason: String,
     },
-    /// A read was sent, and no whole answer came back. It may be sent again.
+    /// A read was sent, but no complete answer arrived. It is safe to retry.
     #[error("no answer from {node}: {reason}")]
     Interrupted {
         /// The node that was asked.
         node: String,
-        /// What broke.
+        /// The cause.
         reason: String,
     },
-    /// A write was sent, and nothing tells whether it was done. Read the key before deciding what to do.
+    /// A write was sent, and may or may not have been applied. Read the key before deciding what to do.
     #[error("the outcome is unknown: {node}: {reason}")]
     OutcomeUnknown {
         /// The node that was asked.
         node: String,
-        /// What broke, or what the node says.
+        /// The cause, or the node's message.
         reason: String,
         /// The node's answer, when there was one.
         refusal: Option<Box<Refusal>>,
     },
-    /// The answer to a read, or to a write that was not accepted, is none that InsiDB gives: is the URL right?
+    /// The response does not come from InsiDB, which usually means a wrong URL. No write was applied.
     #[error("{node} answered {status}, {reason}")]
     UnexpectedAnswer {
         /// The node that was asked.
@@ -56,19 +56,19 @@ pub enum Error {
 /// A setting that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// A call of the public listener, and no URL of one.
-    #[error("no URL is set: give that of a node's public listener")]
+    /// The call needs [`Builder::url`](crate::Builder::url), which is not set.
+    #[error("no URL is set for a node's public listener")]
     NoUrl,
-    /// A call of the private listener, and no URL of one.
-    #[error("no admin URL is set: give that of a node's private listener")]
+    /// The call needs [`Builder::admin_url`](crate::Builder::admin_url), which is not set.
+    #[error("no admin URL is set for a node's private listener")]
     NoAdminUrl,
-    /// Not a URL, not http or https, or with a user name, password, query or fragment.
+    /// A URL is malformed, is not http or https, or has a user name, password, query or fragment.
     #[error("a URL is refused: {0}")]
     Url(&'static str),
-    /// The API key holds what no header can.
-    #[error("the API key holds characters that no key has")]
+    /// The API key has characters that an HTTP header cannot carry.
+    #[error("the API key contains invalid characters")]
     Key,
-    /// The CA certificate cannot be read, or there is none in it.
+    /// The PEM text is malformed, or contains no certificate.
     #[error("the CA certificate is refused: {0}")]
     CaCertificate(String),
     /// The TLS library or the HTTP client does not start.
@@ -77,7 +77,7 @@ pub enum ConfigError {
 }
 
 impl Error {
-    /// The server's code, when a server of this version or an earlier one refused.
+    /// The error code of the node's refusal. `None` without a refusal, or if [`Code`] does not have the code.
     #[must_use]
     pub fn code(&self) -> Option<Code> {
         self.refusal().and_then(|refusal| refusal.code)

@@ -1,15 +1,18 @@
-//! The Rust SDK of InsiDB: one typed method per operation, for both stores, the caller's own key, and operators.
+//! The Rust SDK of InsiDB.
 //!
-//! What flows through here:
-//! 1. A method of [`Store`], [`Client`] or [`Admin`] names a route and says whether it reads or writes (`call`).
-//! 2. `transport` tries it on a node, and says what is known when no answer comes: nothing was done, or nobody knows.
-//! 3. `refusal` turns an answer that is no success into an [`Error`], by the server's code.
-//! 4. `retry` decides, by the error alone, whether another try is safe, and when; the next node is asked.
-//! 5. The method takes the body apart and hands it out in an [`Answer`], with revision and cache generation.
+//! Build a [`Client`] with [`Client::builder`]. [`Client::values`] and [`Client::cache`] return the two stores, and
+//! [`Client::admin`] the administration API.
 //!
-//! A cluster of this release remembers requests, and carries a write out once however often it comes. An older one does not.
-//! There a write is sent again only when its answer, or the lack of a connection, proves that nothing was done. What may
-//! have been done is [`Error::OutcomeUnknown`], never a failure.
+//! A call takes these steps:
+//! 1. A method of [`Store`], [`Client`] or [`Admin`] builds the request, and marks it as a read or a write (`call`).
+//! 2. `transport` sends it to a node. If no answer arrives, it determines whether the request can have reached the node.
+//! 3. `refusal` turns an error response into an [`Error`].
+//! 4. `retry` decides whether to try again and how long to wait. The next try goes to the next node.
+//! 5. The method parses the body and returns it in an [`Answer`], with the revision and the Cache's generation.
+//!
+//! A retry never applies a write twice. Each write to a store carries an idempotency key, so the cluster recognizes a
+//! repeat. If the cluster is too old for that, the write is retried only when it certainly was not applied. A write that
+//! may have been applied ends with [`Error::OutcomeUnknown`].
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), insidb_client::Error> {

@@ -10,27 +10,27 @@ use crate::error::Error;
 use crate::options::WriteOptions;
 use crate::store::{Store, Values};
 
-/// How often a lock is renewed while it lasts.
+/// The number of renewals within one time to live.
 const RENEWALS: u32 = 3;
-/// The longest pause between two looks at a lock that somebody else holds.
-const LOOK_MAX: Duration = Duration::from_millis(500);
+/// The longest pause between two tries to take a lock that another client holds.
+const POLL_PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// A lock that is held. It renews itself until it is released or dropped. Dropped, it ends when its time to live is over.
+/// A lock that is held. It renews itself until it is released or dropped. A dropped lock expires after its time to live.
 ///
-/// No lock can promise that its holder still holds it when its work reaches another system. So let writes that must not come too
-/// late have a condition of their own, such as the revision of this lock's key.
+/// A holder can lose the lock unnoticed, for example while its process is paused. To be safe from that, give each write under
+/// the lock a condition of its own, such as the revision of the lock's key.
 #[derive(Debug)]
 pub struct Lock {
     store: Store<Values>,
     key: String,
     token: String,
-    /// Until when nobody else can have it.
+    /// The earliest time at which the key can expire.
     until: watch::Receiver<Instant>,
     renewing: AbortHandle,
 }
 
 impl Store<Values> {
-    /// Takes the lock `key` if nobody holds it. `ttl` is how long it outlives a holder that has died.
+    /// Takes the lock `key` if nobody holds it. If the holder dies, the lock expires after `ttl`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -39,7 +39,7 @@ impl Store<Values> {
         let begun = Instant::now();
         let taken = match self.setnx_with(key, token.as_str(), WriteOptions::new().ttl(ttl)).await {
             Ok(answer) => answer.value,
-            // The token is nobody else's, so that the key tells what was done.
+            // The token is unique, so the key's value shows whether the write was applied.
             Err(Error::OutcomeUnknown { .. }) => self.get(key).await?.value.as_deref() == Some(&token),
             Err(error) => return Err(error),
         };
@@ -67,7 +67,7 @@ impl Store<Values> {
                 return Ok(None);
             }
             sleep(pause.min(left)).await;
-            pause = (pause * 2).min(LOOK_MAX);
+            pause = (pause * 2).min(POLL_PAUSE_MAX);
         }
     }
 }
@@ -79,7 +79,7 @@ impl Lock {
         Instant::now() < *self.until.borrow()
     }
 
-    /// Returns when somebody else may hold it.
+    /// Waits until the lock is lost, or may have expired.
     pub async fn lost(&self) {
         let mut until = self.until.clone();
         loop {
@@ -97,7 +97,7 @@ impl Lock {
         }
     }
 
-    /// Lets others have it. Answers whether it was held until now.
+    /// Releases the lock. Returns `false` if it was already lost.
     ///
     /// # Errors
     /// See [`Error`]. The lock then ends with its time to live.
@@ -130,7 +130,7 @@ async fn renew(store: Store<Values>, key: String, token: String, ttl: Duration, 
                 until.send_replace(begun);
                 return;
             }
-            // Until its time is over there may be an answer.
+            // Keep trying until the lock may have expired.
             Err(_) if Instant::now() < *until.borrow() => pause = ttl / (8 * RENEWALS),
             Err(_) => return,
         }

@@ -1,7 +1,7 @@
-//! Names for writes, so that they can be sent again.
+//! Idempotency keys, which make it safe to send a write again.
 //!
-//! A cluster that remembers requests carries out a write once, however often it comes under the same name. An older one would
-//! not look at the name. So the cluster is asked first what it can do; what it has learned it does not forget.
+//! An old release ignores the key, so the client first asks for the cluster's feature level. A level never falls, so the
+//! answer is cached.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,22 +11,22 @@ use api::account;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// How long a cluster that cannot do something is not asked again.
+/// How long to wait before asking again a cluster whose feature level was too low.
 const ASK_AGAIN: Duration = Duration::from_secs(30);
 
-/// What the cluster can do, and the names that this client gives.
+/// The cluster's feature level, and the generator of this client's idempotency keys.
 pub(crate) struct Once {
     /// The feature level that the cluster was found to have; 0 as long as nobody asked.
     level: AtomicU64,
     asked: Mutex<Option<Instant>>,
-    /// What all names of this client begin with.
+    /// The random prefix of all idempotency keys of this client.
     prefix: [u64; 2],
     count: AtomicU64,
 }
 
 impl Default for Once {
     fn default() -> Self {
-        // A hasher's seed is the randomness that std has.
+        // A hasher's seed is the only source of randomness in std.
         let random = || RandomState::new().hash_one(0_u8);
         Self {
             level: AtomicU64::default(),
@@ -60,7 +60,7 @@ impl Once {
         self.level.load(Ordering::Relaxed) > 0
     }
 
-    /// A name that no other request has.
+    /// A new, unique idempotency key.
     pub(crate) fn name(&self) -> String {
         let [high, low] = self.prefix;
         format!("{high:016x}{low:016x}-{:x}", self.count.fetch_add(1, Ordering::Relaxed))

@@ -1,11 +1,11 @@
-//! What may be said with a write.
+//! Values, and the options of a write.
 
 use std::time::Duration;
 
 use api::write::BatchWrite;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
-/// What a key holds: text, or any other bytes.
+/// A value: text, or any bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Value {
@@ -49,7 +49,7 @@ impl Value {
     }
 }
 
-/// When a key expires that is written, and what must hold for the write.
+/// The expiry and the condition of a write.
 ///
 /// ```
 /// use insidb_client::WriteOptions;
@@ -64,20 +64,20 @@ pub struct WriteOptions {
 }
 
 impl WriteOptions {
-    /// None: the key never expires, and the write is done whatever it holds.
+    /// No options: the write is unconditional, and the key does not expire.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The key expires so long after the write: between 1 ms and ten years. With bump it counts only when the key is new.
+    /// Sets the time to live: 1 ms to ten years. A bump applies it only if it creates the key.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
         self
     }
 
-    /// The key keeps the expiry that it has.
+    /// Keeps the key's current expiry.
     #[must_use]
     pub fn keep_ttl(mut self) -> Self {
         self.keep_ttl = true;
@@ -109,7 +109,7 @@ impl WriteOptions {
     }
 }
 
-/// Never less than was asked for.
+/// Rounds up, so that a key never expires early.
 pub(crate) fn whole_ms(time: Duration) -> u64 {
     u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

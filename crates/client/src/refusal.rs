@@ -1,4 +1,4 @@
-//! Answers that are no success, and what they prove.
+//! Error responses, and whether they prove that a write was not applied.
 //!
 //! 1. The body is problem JSON, since every request asks for it; an older server or a proxy sends something else.
 //! 2. The headers add what a caller needs to wait or to shrink: `Retry-After`, usage, quota, rate.
@@ -20,7 +20,7 @@ use crate::error::Error;
 /// The most that is kept of an answer's text, in bytes: it is a sentence, and what is longer is not InsiDB's.
 const DETAIL_BYTES_MAX: usize = 512;
 
-/// What an older node says in plain text to a connection that it has no place for. It reads no request from it.
+/// The plain-text answer of an older node that has too many connections. It reads no request from it.
 const TOO_MANY_CONNECTIONS: &str = "The node has too many connections; try again shortly";
 
 /// A node's refusal.
@@ -40,7 +40,7 @@ pub struct Refusal {
     pub rate_limit: Option<RateLimit>,
     /// The request's id, to be found in the server's log.
     pub request_id: Option<String>,
-    /// Revision and cache generation as they stand.
+    /// The revision and the Cache's generation at the time of the refusal.
     pub standing: Answer<()>,
 }
 
@@ -58,7 +58,7 @@ pub struct Usage {
 pub struct RateLimit {
     /// Requests per second.
     pub per_second: u64,
-    /// Requests at once.
+    /// The largest burst of requests.
     pub burst: u64,
 }
 
@@ -91,7 +91,7 @@ struct Problem {
 }
 
 impl Refusal {
-    /// Reads an answer that is no success.
+    /// Parses an error response.
     pub(crate) fn read(status: u16, headers: &HeaderMap, body: &[u8]) -> Self {
         let problem = serde_json::from_slice::<Problem>(body).ok();
         let (code, detail) = match problem {
@@ -134,7 +134,7 @@ impl Refusal {
     }
 }
 
-/// Whether a node does not do it as long as the cluster is being upgraded. [`Code`] has no name for that.
+/// Whether the code is `upgrade_unfinished`, which [`Code`] does not have.
 fn is_upgrade(body: &[u8]) -> bool {
     serde_json::from_slice::<Problem>(body).is_ok_and(|problem| problem.code == Reason::UpgradeUnfinished.as_str())
 }

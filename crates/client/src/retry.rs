@@ -23,8 +23,8 @@ pub(crate) struct Policy {
 impl Policy {
     /// How long to pause after try number `tried` (from 1) failed with `error`; `None` to give up.
     ///
-    /// What is one node's trouble alone is taken to the next node without a pause until each has been tried once: that is
-    /// a round, and there are `tries_max` of them. All else pauses after every try, and ends after `tries_max` tries or
+    /// After a failure that concerns only one node, the next node is tried without a pause. Trying each node once is
+    /// a round, and there are `tries_max` rounds. Any other failure pauses after every try, and ends after `tries_max` tries or
     /// one for each node. A rate limit and a body that was sent too slowly are the caller's to mend: safe to retry, but
     /// not retried here.
     pub(crate) fn pause(&self, tried: u32, nodes: usize, error: &Error) -> Option<Duration> {
@@ -60,7 +60,7 @@ impl RateLimitWait {
     /// take too long.
     pub(crate) fn pause(&self, waited: Duration, error: &Error) -> Option<Duration> {
         let refusal = error.refusal().filter(|refusal| refusal.status == 429)?;
-        // Whole seconds, of which there is one at least.
+        // `Retry-After` counts whole seconds. Wait at least one.
         let pause = refusal.retry_after?.max(Duration::from_secs(1));
         if refusal.rate_limit.is_some_and(RateLimit::refuses_all) || waited.saturating_add(pause) > self.total_max {
             return None;
@@ -85,7 +85,7 @@ fn is_one_nodes_trouble(error: &Error) -> bool {
 
 /// A random time between half of `pause` and the whole, so that clients that failed together do not return together.
 fn jitter(pause: Duration) -> Duration {
-    // A hasher's seed is the randomness that std has.
+    // A hasher's seed is the only source of randomness in std.
     let sample = RandomState::new().hash_one(0_u8) >> 32;
     pause.mul_f64(0.5 + sample as f64 / f64::from(u32::MAX) / 2.0)
 }
@@ -125,7 +125,7 @@ mod tests {
             assert!(pause >= Duration::from_millis(longest_ms / 2), "{tried}: {pause:?}");
         }
         assert_eq!(POLICY.pause(20, 5, &unreachable()), None);
-        // What may take its full time to fail is not tried so often.
+        // A failure that may take the whole timeout gets fewer tries.
         assert_eq!(POLICY.pause(5, 5, &interrupted()), None);
     }
 

@@ -22,7 +22,7 @@ mod sealed {
 pub trait Keyspace: sealed::Sealed + Send + Sync + 'static {
     /// The store's path below the API's base.
     const PATH: &str;
-    /// What [`path::ITERATE_ALL`] stands behind.
+    /// The path that precedes [`path::ITERATE_ALL`].
     const ALL_KEYS_PATH: &str;
 }
 
@@ -45,8 +45,8 @@ impl Keyspace for Cache {
     const ALL_KEYS_PATH: &str = path::CACHE;
 }
 
-/// One store of the caller's scope. Its `Debug` shows nothing of the client. Keys and values are text of any length up to the server's bound (1 MiB by
-/// default); a key is never empty.
+/// The caller's data in one store. Keys are non-empty text, and values are any bytes. Both may be as large as the node's
+/// `max_value_size`, 1 MiB by default.
 pub struct Store<S> {
     client: Client,
     stale: bool,
@@ -70,15 +70,15 @@ impl<S: Keyspace> Store<S> {
         Self { client, stale: false, store: PhantomData }
     }
 
-    /// The same store, with reads that a node answers at once from what it has: [`Answer::staleness`] says how old
-    /// that may be. Without it every read is linearizable.
+    /// Makes reads use the node's own copy, without asking the leader. [`Answer::staleness`] says how old the copy
+    /// may be. Without it every read is linearizable.
     #[must_use]
     pub fn stale(mut self) -> Self {
         self.stale = true;
         self
     }
 
-    /// The value of `key`; `None` when there is none.
+    /// Returns the value of `key`; `None` if the key is missing. Use [`Store::get_bytes`] for a value that is not text.
     ///
     /// # Errors
     /// See [`Error`].
@@ -101,7 +101,7 @@ impl<S: Keyspace> Store<S> {
         self.write(Method::POST, "", &request::Set { key: key.to_owned(), value: value.to_owned() }).await
     }
 
-    /// Creates `key` if it is absent. Answers whether it was: `false` means that it exists and was left alone.
+    /// Creates `key` if it is absent. Returns `false` and changes nothing if it exists.
     ///
     /// # Errors
     /// See [`Error`].
@@ -110,8 +110,8 @@ impl<S: Keyspace> Store<S> {
         self.write_if(path::SETNX, &body, Code::KeyExists).await
     }
 
-    /// Replaces the value of `key` if it is `old`. Answers whether it was: `false` means that it differs or that the
-    /// key is absent, and that nothing changed.
+    /// Replaces the value of `key` if it is `old`. Returns `false` and changes nothing if the value differs or the
+    /// key is missing.
     ///
     /// # Errors
     /// See [`Error`].
@@ -121,7 +121,7 @@ impl<S: Keyspace> Store<S> {
         self.write_if(path::CAS, &body, Code::ValueDiffers).await
     }
 
-    /// Removes `key`. That it was absent is no error.
+    /// Deletes `key`. A missing key is not an error.
     ///
     /// # Errors
     /// See [`Error`].
@@ -129,8 +129,7 @@ impl<S: Keyspace> Store<S> {
         self.write(Method::DELETE, "", &request::KeyOnly { key: key.to_owned() }).await
     }
 
-    /// One page of keys, in byte order: what `page` leaves out has the server's defaults (100 keys from the first). Without
-    /// a prefix it is a page of all the caller's keys.
+    /// Returns one page of keys in byte order, by default the first 100. Without a prefix it lists all the caller's keys.
     ///
     /// # Errors
     /// `invalid_parameter` for a limit outside 1..=1000; see [`Error`].
@@ -197,7 +196,7 @@ impl<S: Keyspace> Store<S> {
 }
 
 impl Store<Values> {
-    /// Adds `delta` to the integer at `key`, where absent counts as 0, and answers the sum. A sum below 0 is stored
+    /// Adds `delta` to the integer at `key`, where absent counts as 0, and returns the sum. A sum below 0 is stored
     /// as 0.
     ///
     /// # Errors
@@ -223,7 +222,7 @@ enum Keys {
     Object { data: Vec<String> },
 }
 
-/// Turns the one refusal that is an answer of the operation into `negative`.
+/// Turns a refusal with this code into the result `negative`.
 fn expecting<T>(code: Code, negative: T, answer: Result<Answer<T>, Error>) -> Result<Answer<T>, Error> {
     match answer {
         Err(Error::Refused(refusal)) if refusal.code == Some(code) => Ok(refusal.standing.map(|()| negative)),

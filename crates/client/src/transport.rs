@@ -38,7 +38,7 @@ impl Nodes {
     }
 }
 
-/// What sends.
+/// The HTTP client, the nodes and the retry policy.
 pub(crate) struct Transport {
     pub(crate) http: reqwest::Client,
     pub(crate) public: Nodes,
@@ -50,7 +50,7 @@ pub(crate) struct Transport {
     pub(crate) tell_ignored: Option<TellIgnored>,
 }
 
-/// Is told the names of fields that a node has ignored.
+/// Is called with the names of fields that a node has ignored.
 pub(crate) type TellIgnored = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// A success, read whole.
@@ -65,8 +65,8 @@ pub(crate) struct Success {
 impl Transport {
     /// Sends `call` until it is answered, refused for good, or out of tries. Keeps the headers of the last refusal.
     ///
-    /// A write with a name is sent again also when nobody knows what became of it. If it is refused then, the first one may still
-    /// be on its way: its outcome stays unknown.
+    /// A write with an idempotency key is retried even if its outcome is unknown. If the retry is refused, the first try may
+    /// still be applied, so the outcome stays unknown.
     pub(crate) async fn send(&self, call: &Call, refusal: &mut HeaderMap) -> Result<Success, Error> {
         let nodes = match call.listener {
             Listener::Public if self.public.urls.is_empty() => return Err(ConfigError::NoUrl.into()),
@@ -129,7 +129,7 @@ impl Transport {
         }
     }
 
-    /// One try, following a node's word on who leads; `url` is then where it ended. The key goes along, also to a node
+    /// One try, following redirects to the leader; `url` is then where it ended. The key goes along, also to a node
     /// that was not configured, but never from https to http.
     async fn follow(&self, call: &Call, url: &mut Url, refusal: &mut HeaderMap) -> Result<Success, Error> {
         for _ in 0..=REDIRECTS_MAX {
@@ -147,7 +147,7 @@ impl Transport {
         Err(unexpected(url, 307, "one redirect too many: its nodes do not agree on the leader"))
     }
 
-    /// One try of a read whose answer is as long as it likes, at one node. The time for a whole answer does not count here.
+    /// Starts a read with a streamed answer, at the first node that is reachable. The usual timeout does not apply.
     pub(crate) async fn open(&self, call: &Call, nodes: &Nodes) -> Result<reqwest::Response, Error> {
         let mut unreachable = None;
         for url in nodes.urls.iter().map(|base| call.url(base)) {
@@ -156,7 +156,9 @@ impl Transport {
                 Ok(response) if response.status().is_success() => return Ok(response),
                 Ok(response) => {
                     let refused = self.read(call.effect, &url, response, &mut HeaderMap::new()).await;
-                    return Err(refused.err().unwrap_or_else(|| unexpected(&url, 200, "an answer that is none")));
+                    return Err(refused
+                        .err()
+                        .unwrap_or_else(|| unexpected(&url, 200, "but not with the expected body")));
                 }
                 Err(error @ Error::Unreachable { .. }) => unreachable = Some(error),
                 Err(error) => return Err(error),
@@ -165,7 +167,7 @@ impl Transport {
         Err(unreachable.unwrap_or_else(|| ConfigError::NoAdminUrl.into()))
     }
 
-    /// The rest of such an answer did not come.
+    /// The error for a streamed answer that was cut off.
     pub(crate) fn broken_off(url: &Url, error: &reqwest::Error) -> Error {
         broken(Effect::Read, url, error)
     }

@@ -1,5 +1,5 @@
-//! Writes with options, bytes, and many keys at once. The cluster must be of this release: an older one would ignore what it does
-//! not know.
+//! Writes with options, bytes, and many keys at once. These calls first check the cluster's feature level, because an
+//! old release would ignore the fields that it does not know.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::options::{Value, WriteOptions, whole_ms};
 use crate::store::{Keyspace, Store, Values};
 
 impl<S: Keyspace> Store<S> {
-    /// Creates or replaces `key`. Answers whether the condition of `options` held: `false` means that nothing changed.
+    /// Creates or replaces `key`. Returns `false` and changes nothing if the condition of `options` does not hold.
     ///
     /// # Errors
     /// See [`Error`].
@@ -66,7 +66,8 @@ impl<S: Keyspace> Store<S> {
         self.write_with(path::CAS, write, options).await
     }
 
-    /// Removes `key`. Answers whether the condition of `options` held; without one, that the key was absent is no refusal.
+    /// Deletes `key`. Returns `false` if the condition of `options` does not hold. Without a condition it returns `true`,
+    /// even if the key was missing.
     ///
     /// # Errors
     /// See [`Error`].
@@ -78,8 +79,8 @@ impl<S: Keyspace> Store<S> {
         held(self.client().write(call, true).await.map(|success| Answer::new(true, &success.headers)))
     }
 
-    /// Gives `key` another time to live; `None`: for ever. Its value and revision stay. Answers whether the key exists and the
-    /// condition of `options` held.
+    /// Sets the time to live of `key`, and keeps its value and revision. `None` removes the expiry. Returns `false` if the
+    /// key is missing, or the condition of `options` does not hold.
     ///
     /// # Errors
     /// See [`Error`].
@@ -90,7 +91,7 @@ impl<S: Keyspace> Store<S> {
         self.write_with(path::TOUCH, write, None).await
     }
 
-    /// The value of `key` as it is, text or not.
+    /// Returns the value of `key` as bytes; `None` if the key is missing.
     ///
     /// # Errors
     /// See [`Error`].
@@ -99,7 +100,7 @@ impl<S: Keyspace> Store<S> {
         Ok(answer.map(|entry| entry.map(|entry| entry.value)))
     }
 
-    /// What `key` holds, with how long it has left.
+    /// Returns the value, revision and remaining time to live of `key`; `None` if the key is missing.
     ///
     /// # Errors
     /// See [`Error`].
@@ -108,7 +109,7 @@ impl<S: Keyspace> Store<S> {
         Ok(answer.map(|mut entries| entries.pop().flatten()))
     }
 
-    /// What up to 1,000 keys hold, all as of one moment; `None` for a key that does not exist.
+    /// Reads up to 1,000 keys from one consistent snapshot; `None` for a key that does not exist.
     ///
     /// # Errors
     /// `answer_too_large` over 16 MiB; see [`Error`].
@@ -129,7 +130,7 @@ impl<S: Keyspace> Store<S> {
         Ok(answer.map(|_| entries))
     }
 
-    /// A page of a prefix, with what the keys hold, and the key after which there are more.
+    /// Returns one page of entries, and the `after` of the next page if there is one.
     ///
     /// # Errors
     /// As [`Store::iterate`].
@@ -146,7 +147,7 @@ impl<S: Keyspace> Store<S> {
         Ok(answer.map(|page| (entries, page.next)))
     }
 
-    /// Does all writes or none. [`Unmet`] says whose condition does not hold.
+    /// Applies all writes or none. [`Unmet`] names the write whose condition does not hold.
     ///
     /// # Errors
     /// See [`Error`]. If one write is at fault, the refusal's text names it, counting from 1.
@@ -176,7 +177,7 @@ impl<S: Keyspace> Store<S> {
         Ok(Answer::new(Ok(written.results.into_iter().map(outcome).collect()), &success.headers))
     }
 
-    /// Deletes all keys that begin with `prefix`, except those that are written meanwhile. Answers how many there were.
+    /// Deletes all keys that begin with `prefix`, except those that are written meanwhile. Returns how many were deleted.
     ///
     /// # Errors
     /// `invalid_parameter` for an empty prefix; see [`Error`]. What was deleted until then stays deleted.
@@ -204,7 +205,7 @@ impl<S: Keyspace> Store<S> {
         if let Some(options) = options.into() {
             options.fill(&mut write);
         }
-        // The route says what is done.
+        // The route names the operation.
         write.op = None;
         let call = self.call(Effect::Write, Method::POST, route).json(&write);
         held(self.client().write(call, true).await.map(|success| Answer::new(true, &success.headers)))
@@ -249,7 +250,7 @@ impl Store<Values> {
     }
 }
 
-/// That a condition does not hold, or that the key is absent, is an answer.
+/// Turns a failed condition or a missing key into `false`.
 fn held(answer: Result<Answer<bool>, Error>) -> Result<Answer<bool>, Error> {
     match answer {
         Err(Error::Refused(refusal)) if matches!(refusal.status, 404 | 409) => Ok(refusal.standing.map(|()| false)),

@@ -9,10 +9,10 @@ use std::{
 /// The longest file that is read, in bytes.
 pub const BYTES_MAX: u64 = 16 << 20;
 
-/// What some editors put before the text.
+/// The byte-order mark, which some editors put before the text.
 pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// Why a file gives no text. Reads after the file's name and a colon.
+/// Why a file cannot be read as text. The message is worded to follow the file's name and a colon.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -57,7 +57,7 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
-/// Takes a text file's content, without its byte-order mark.
+/// Decodes a text file's content, without its byte-order mark.
 ///
 /// # Errors
 /// When it is not text in UTF-8 or UTF-16.

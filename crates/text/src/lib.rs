@@ -1,4 +1,4 @@
-//! Text as people save and type it, for `insid` and `insic` alike.
+//! Parsing of text files, sizes and durations, shared by `insid` and `insic`.
 
 pub mod duration;
 pub mod file;

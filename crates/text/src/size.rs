@@ -1,6 +1,6 @@
 //! Byte counts as people type them.
 
-/// What [`parse`] takes, for messages: reads after "must be".
+/// Describes the input of [`parse`], for error messages. It is worded to follow "must be".
 pub const EXPECTED: &str = "a whole number of bytes, as in 1048576, 10MB or 1GiB";
 
 /// Reads `1048576`, `10MB` or `1GiB`: a whole number, and a unit in any letter case, perhaps after a blank. `MB` are
