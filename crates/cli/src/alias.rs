@@ -1,7 +1,7 @@
 //! `insic alias`: further API keys for the scope of the one in use.
 
 use clap::Subcommand;
-use insidb_client::response;
+use insidb_client::{access::Rights, response};
 
 use crate::failure::{Exit, Failure};
 use crate::rights::{self, Restriction};
@@ -9,20 +9,25 @@ use crate::session::Session;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Make an alias, and print it this once
-    Create(Restriction),
+    /// Create an alias, and print its secret once. Without options it has all rights
+    Create {
+        /// A name that no other alias of this API key has, such as `worker`
+        name: Option<String>,
+        #[command(flatten)]
+        restriction: Restriction,
+    },
 
-    /// Delete an alias; it ends at once
+    /// Delete an alias. It stops working at once
     Delete {
-        /// The alias's id, or the alias itself; `-` reads it from standard input
-        #[arg(value_name = "ID|ALIAS")]
+        /// The alias's id, name or secret; `-` reads it from standard input
+        #[arg(value_name = "ID|NAME|ALIAS")]
         alias: String,
     },
 
-    /// List the ids of all aliases, one a line
+    /// List the ids of all aliases, one per line. A terminal also shows their names
     List,
 
-    /// Show what the API key in use and its aliases may do
+    /// Show the rights of the API key in use, and the id, name and rights of each alias
     Rights,
 }
 
@@ -31,10 +36,13 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let Session { stdin, out, .. } = session;
     match command {
         Command::Rights => rights::print(&client.rights().await?, out)?,
-        Command::Create(restriction) => {
-            let alias = match restriction.rights(out)? {
-                Some(rights) => client.grant_alias(&rights).await?.alias,
-                None => client.create_alias().await?,
+        Command::Create { name, restriction } => {
+            let alias = match (name, restriction.rights(out)?) {
+                (Some(name), rights) => {
+                    client.grant_named_alias(name, &rights.unwrap_or_else(Rights::all)).await?.alias
+                }
+                (None, Some(rights)) => client.grant_alias(&rights).await?.alias,
+                (None, None) => client.create_alias().await?,
             };
             if out.json {
                 out.json(&response::Alias { alias })?;
@@ -52,7 +60,12 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             if out.json {
                 out.json(&response::Aliases { aliases })?;
             } else {
-                aliases.iter().try_for_each(|alias| out.line(alias))?;
+                // Scripts get only the ids. A node of an earlier release has no names, and may lack the route.
+                let details = if out.is_terminal { client.rights().await.ok() } else { None };
+                for id in aliases {
+                    let alias = details.iter().flat_map(|key| &key.aliases).find(|alias| alias.alias_uuid == id);
+                    out.line(&alias.map_or(id, rights::label))?;
+                }
             }
         }
     }

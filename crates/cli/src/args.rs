@@ -1,25 +1,27 @@
-//! What may be typed. Each command group keeps its own part beside its code.
+//! The command line. Each command group defines its own arguments beside its code.
 
 use std::path::PathBuf;
 
-use clap::{Args as ClapArgs, Parser, Subcommand};
+use clap::{Args as ClapArgs, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::failure::Failure;
-use crate::{alias, backup, bench, cluster, completions, keys, limits, lock, login, operators, ping, store};
+use crate::{
+    alias, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators, output, ping, store,
+};
 
 const NOTES: &str = "\
-A key, value or name may begin with a dash. One that reads as an option goes behind `--`: insic set -- k --json
+Put `--` before a key, value or name that begins with a dash: insic set -- k --json
 
-A command that a rate limit refuses waits as long as the service asks, 30 s at most.
+A command that exceeds a rate limit waits and tries again, for up to 30 s.
 
 Exit codes:
-  0  done
-  1  the expected negative: no such key, or a condition that does not hold
-  2  wrong usage or settings
+  0  success
+  1  no such key, a condition does not hold, or you did not confirm
+  2  invalid arguments or settings
   3  refused: API key, permission, quota or rate limit
-  4  no answer, or the outcome is unknown";
+  4  the service is unavailable, or the outcome of a write is unknown";
 
-/// The command line of InsiDB, the replicated key-value service.
+/// The command-line client of InsiDB. Data commands use the durable Value Store, or the Cache after `cache`
 #[derive(Parser)]
 #[command(name = "insic", version, after_help = NOTES, disable_help_subcommand = true)]
 pub(crate) struct Args {
@@ -30,25 +32,34 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Takes the command line apart. Help, version and, for people, mistakes end the program here.
+    /// Parses the command line, and warns of data that looks like an option. `--help`, `--version` and the errors that
+    /// clap prints itself end the program here.
     pub(crate) fn take() -> Result<Self, Failure> {
-        let error = match Self::try_parse() {
-            Ok(args) => return Ok(args),
-            Err(error) if !error.use_stderr() => error.exit(),
-            Err(error) => error,
-        };
-        let secrets: Vec<String> = words().map(argument).filter(|word| is_secret(word)).collect();
-        if secrets.is_empty() && !asks_for_json() {
-            error.exit();
+        let root = Self::command();
+        let matches = root.clone().try_get_matches().map_err(|error| explain(&root, &error))?;
+        let args = Self::from_arg_matches(&matches).map_err(|error| explain(&root, &error))?;
+        for warning in mistakes::warnings(&root, &matches, &words().collect::<Vec<_>>()) {
+            output::say_notice(&warning, args.global.json);
         }
-        // A key in the wrong place would be quoted.
-        let text = secrets.iter().fold(error.to_string(), |text, secret| text.replace(secret, "…"));
-        let message = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
-        Err(Failure::usage(message, "try `insic --help`"))
+        Ok(args)
     }
 }
 
-/// Whether a command line that cannot be taken apart asks for JSON.
+/// Turns clap's error into a failure, if it needs a hint, JSON, or an API key hidden. Otherwise clap prints it and exits.
+fn explain(root: &clap::Command, error: &clap::Error) -> Failure {
+    let hint = mistakes::hint(root, error);
+    let secrets: Vec<String> = words().map(argument).filter(|word| is_secret(word)).collect();
+    if !error.use_stderr() || (hint.is_none() && secrets.is_empty() && !asks_for_json()) {
+        error.exit();
+    }
+    // clap quotes the word that it refuses, which may be an API key.
+    let text = secrets.iter().fold(error.to_string(), |text, secret| text.replace(secret, "…"));
+    let paragraph: Vec<_> = text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
+    let hint = hint.unwrap_or_else(|| "try `insic --help`".to_owned());
+    Failure::usage(paragraph.join(" ").trim_start_matches("error: "), hint)
+}
+
+/// Whether the command line has `--json`. This works even if it cannot be parsed.
 pub(crate) fn asks_for_json() -> bool {
     words().any(|word| word == "--json")
 }
@@ -57,7 +68,7 @@ fn words() -> impl Iterator<Item = String> {
     std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned())
 }
 
-/// A word, or what stands behind the `=` of `--option=argument`.
+/// A word, or the text after the `=` of `--option=argument`.
 fn argument(word: String) -> String {
     match word.split_once('=') {
         Some((option, argument)) if option.starts_with("--") => argument.to_owned(),
@@ -74,26 +85,24 @@ pub(crate) fn is_secret(word: &str) -> bool {
 #[derive(ClapArgs)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// The URL of a node's public listener; several, given again or separated by commas, are tried in turn
-    /// [env: INSIDB_URL]
+    /// A node's public listener. Separate several with commas [env: INSIDB_URL]
     #[arg(long, global = true, value_name = "URL", value_delimiter = ',')]
     pub(crate) url: Vec<String>,
 
-    /// The URL of a node's private listener, for operators' commands; several as with --url
-    /// [env: INSIDB_ADMIN_URL]
+    /// A node's private listener, for administration. Separate several with commas [env: INSIDB_ADMIN_URL]
     #[arg(long, global = true, value_name = "URL", value_delimiter = ',')]
     pub(crate) admin_url: Vec<String>,
 
-    /// The API key; `-` reads it from standard input, unseen by other users [env: INSIDB_API_KEY]
-    // Its own id: many a command has an argument `key`.
+    /// The API key; `-` reads it from standard input, which hides it from `ps` [env: INSIDB_API_KEY]
+    // The field is not called `key`, because many commands have an argument with that id.
     #[arg(long = "key", global = true, value_name = "KEY")]
     pub(crate) api_key: Option<String>,
 
-    /// Trust the certificates in this PEM file, and no others
+    /// Trust only the CA certificates in this PEM file
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
 
-    /// The profile to use; what it holds wins over the environment
+    /// Use this profile of `insic login`. It overrides the environment
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) profile: Option<String>,
 
@@ -107,46 +116,83 @@ pub(crate) enum Command {
     #[command(flatten)]
     Values(store::ValueCommand),
 
-    /// Use the in-memory cache
+    /// Run a data command on the in-memory Cache
     #[command(subcommand)]
     Cache(store::Command),
 
-    /// Manage API keys
+    /// Manage API keys; needs the root key or an operator's key, and --admin-url
     #[command(subcommand)]
     Keys(keys::Command),
 
-    /// Show and set usage limits
+    /// Show usage, and set quotas and rate limits
     #[command(subcommand)]
     Limits(limits::Command),
 
-    /// Manage the aliases of the API key in use
+    /// Manage aliases: additional API keys for the same data
     #[command(subcommand)]
     Alias(alias::Command),
 
-    /// Look at the cluster's nodes, and change them; needs an operator's key and --admin-url
+    /// Show, add and remove nodes; needs the root key or an operator's key, and --admin-url
     #[command(subcommand)]
     Cluster(cluster::Command),
 
     Backup(backup::Command),
 
-    /// Manage the keys of those who run the cluster
+    /// Manage operators: named keys for administering the cluster; needs --admin-url
     #[command(subcommand)]
     Operators(operators::Command),
 
-    /// Have one node, the first at --admin-url that answers, read its settings and certificates again
+    /// Reload the settings and certificates of one node: the first in --admin-url that answers
     Reload,
 
-    /// Run a command while holding a lock, which no other client of the cluster holds meanwhile
+    /// Run a command while holding a cluster-wide lock
+    ///
+    /// The lock is renewed while the command runs, and released when it ends. If the lock is lost, the command gets
+    /// SIGTERM, and SIGKILL 5 s later.
+    ///
+    /// The exit code is the command's own, 1 if the lock was not free in time, or 4 if the lock was lost.
     Lock(lock::Command),
 
-    /// Check that the service answers, and show who is asking
+    /// Check the connection and the API key
     Ping(ping::Command),
 
     Bench(Box<bench::Command>),
 
-    /// Save a URL and an API key as a profile
+    /// Save the URLs and the API key as a profile, for later commands
     Login(login::Command),
 
     /// Print a shell's completion script
     Completions(completions::Command),
+}
+
+/// One of a node's two HTTP listeners.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listener {
+    /// The one at `--url`.
+    Public,
+    /// The one at `--admin-url`.
+    Private,
+}
+
+impl Command {
+    /// The listener that the command calls, so that a hint can name the right option.
+    pub(crate) fn listener(&self) -> Listener {
+        match self {
+            Self::Values(_)
+            | Self::Cache(_)
+            | Self::Limits(limits::Command::Show { key: None })
+            | Self::Alias(_)
+            | Self::Lock(_)
+            | Self::Ping(_)
+            | Self::Bench(_)
+            | Self::Login(_)
+            | Self::Completions(_) => Listener::Public,
+            Self::Keys(_)
+            | Self::Limits(_)
+            | Self::Cluster(_)
+            | Self::Backup(_)
+            | Self::Operators(_)
+            | Self::Reload => Listener::Private,
+        }
+    }
 }

@@ -17,10 +17,10 @@ use crate::records::Record;
 use crate::session::Session;
 
 const ABOUT: &str = "\
-Save the whole Value Store in a file: keys and values, API keys, limits and aliases, as of one moment
+Save a consistent snapshot of the Value Store in a file: keys, values, API keys, limits and aliases
 
-Any node makes it while it serves. Needs an admin's key and --admin-url. `insid restore` makes the first node of a new
-cluster from the file. The Cache is not in it.";
+Needs the root key or an admin's key, and --admin-url. The node keeps serving meanwhile. The Cache is not included.
+`insid restore` creates the first node of a new cluster from the file.";
 
 #[derive(Args)]
 #[command(about = "Save the whole Value Store in a file", long_about = ABOUT)]
@@ -33,16 +33,18 @@ pub(crate) struct Command {
     #[arg(required = true)]
     file: Option<PathBuf>,
 
-    /// Read an existing backup to its end instead, and say what is in it
+    /// Verify an existing backup and describe its contents
     #[arg(long)]
     check: bool,
 }
 
 #[derive(Subcommand)]
 enum Part {
-    /// Print one API key's data out of a backup, each key as a line of JSON that `insic import` takes
+    /// Print one API key's data from a backup, as JSON lines for `insic import`
+    ///
+    /// Select the API key with --key: its name, its UUID, or `root`. No node is contacted.
     Extract {
-        /// The backup; `-` reads standard input. Whose data it is, --key says: the API key's name or public id, or `root`
+        /// The backup; `-` reads standard input
         file: PathBuf,
     },
 }
@@ -51,7 +53,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     if let Some(Part::Extract { file }) = command.part {
         // The option for the API key in use, which nothing else needs here.
         let whose = session.settings.key_option().ok_or_else(|| {
-            Failure::usage("whose data? --key is missing", "name the API key: insic backup extract FILE --key shop")
+            Failure::usage("--key is missing", "name the API key: insic backup extract FILE --key shop")
         })?;
         return extract(&file, &whose, session);
     }
@@ -62,7 +64,10 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
 async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
     let is_piped = path == Path::new("-");
     if is_piped && stdout().is_terminal() {
-        return Err(Failure::usage("a backup is no text for a terminal", "name a file, or pipe it into a program"));
+        return Err(Failure::usage(
+            "a backup is binary data, and is not written to a terminal",
+            "name a file, or pipe it into a program",
+        ));
     }
     if !is_piped && path.exists() {
         return Err(Failure::usage(
@@ -76,7 +81,10 @@ async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
         return Ok(Exit::Done);
     }
     let cannot_write = |error: io::Error| {
-        Failure::usage(format!("cannot write {}: {error}", path.display()), "is there room, and may you write there?")
+        Failure::usage(
+            format!("cannot write {}: {error}", path.display()),
+            "check the free disk space and the permissions",
+        )
     };
     // It has its name once it is whole.
     let partial = partial(path);

@@ -5,30 +5,37 @@ use std::time::Duration;
 use clap::Subcommand;
 use indicatif::HumanBytes;
 use insidb_client::operating::ClusterStatus;
-use insidb_client::response::{Cluster, ClusterMember, Role};
+use insidb_client::response::{Cluster, ClusterMember, ClusterNode, Role};
 use text::duration;
 
+use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::session::Session;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Show every node: role, term, how far it has come, when it was last heard
-    Status,
-    /// Take a node into the cluster that runs and listens for its peers at this address
+    /// Show each node's role, term, log position and last contact
+    Status {
+        /// Exit with code 1 if the Value Store or the Cache lacks a majority of its voters
+        #[arg(long)]
+        check: bool,
+    },
+    /// Add a running node to the cluster
     Add {
-        /// The node's peer address, as host:port
+        /// The node's peer address, as HOST:PORT
         address: String,
     },
-    /// Remove a node for good, also one that is gone
+    /// Remove a node permanently. The node need not be running
     Remove {
-        /// The node's id, or its beginning
+        /// The node's id, or a unique prefix of it. On a terminal, a prefix must be confirmed
         node: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
-    /// Hand the leadership over
+    /// Transfer the leadership to another node
     Transfer {
-        /// The node that shall lead, or the beginning of its id; without it, whichever has come furthest
+        /// The new leader's id, or a unique prefix of it [default: the most up-to-date voter]
         node: Option<String>,
     },
 }
@@ -37,19 +44,35 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let admin = session.settings.client(&mut session.stdin)?.admin();
     let out = &mut session.out;
     match command {
-        Command::Status => print(&admin.cluster_status().await?, out)?,
+        Command::Status { check } => {
+            let status = admin.cluster_status().await?;
+            print(&status, out)?;
+            let outages = outages(&status.cluster);
+            outages.iter().try_for_each(|outage| out.remark(outage))?;
+            if check && !outages.is_empty() {
+                return Ok(Exit::Negative);
+            }
+        }
         Command::Add { address } => {
             admin.add_node(address).await?;
             out.ok()?;
         }
-        Command::Remove { node } => {
-            let node = whole(&admin.cluster().await?, &node)?;
+        Command::Remove { node: prefix, confirmation } => {
+            let cluster = admin.cluster().await?;
+            let ClusterNode { node, address, .. } = find(&cluster, &prefix)?;
+            // A prefix may match a node that the user did not mean. A whole id cannot.
+            if *node != prefix && !confirmation.ask(&format!("Remove node {node} at {address} permanently?"), out)? {
+                return Ok(Exit::Negative);
+            }
             admin.remove_node(node).await?;
-            out.ok()?;
+            if out.json {
+                out.json(&serde_json::json!({ "status": "ok", "node": node, "address": address }))?;
+            }
+            out.remark(&format!("removed node {node} at {address}"))?;
         }
         Command::Transfer { node } => {
             let node = match node {
-                Some(node) => Some(whole(&admin.cluster().await?, &node)?),
+                Some(prefix) => Some(find(&admin.cluster().await?, &prefix)?.node.clone()),
                 None => None,
             };
             admin.transfer_leadership(node).await?;
@@ -59,16 +82,15 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     Ok(Exit::Done)
 }
 
-/// The one node whose id begins so.
-fn whole(cluster: &Cluster, beginning: &str) -> Result<String, Failure> {
-    let mut found = cluster.nodes.iter().filter(|node| node.node.starts_with(beginning));
-    match (found.next(), found.next()) {
-        (Some(node), None) => Ok(node.node.clone()),
-        (None, _) => Err(Failure::usage("no node of the cluster has this id", "`insic cluster status` lists them")),
-        (Some(_), Some(_)) => {
-            Err(Failure::usage("several nodes' ids begin so", "give more of it: `insic cluster status` lists them"))
-        }
-    }
+/// The only node whose id begins with `prefix`.
+fn find<'a>(cluster: &'a Cluster, prefix: &str) -> Result<&'a ClusterNode, Failure> {
+    let mut found = cluster.nodes.iter().filter(|node| node.node.starts_with(prefix));
+    let message = match (found.next(), found.next()) {
+        (Some(node), None) => return Ok(node),
+        (None, _) => "no node of the cluster has this id",
+        (Some(_), Some(_)) => "the ids of several nodes begin with this prefix",
+    };
+    Err(Failure::usage(message, "`insic cluster status` lists the ids"))
 }
 
 fn print(status: &ClusterStatus, out: &mut Output) -> std::io::Result<()> {
@@ -92,15 +114,20 @@ fn print(status: &ClusterStatus, out: &mut Output) -> std::io::Result<()> {
         let version = node.version.as_deref().unwrap_or("unknown");
         out.remark(&format!("node {} still runs the old program, version {version}", node.node))?;
     }
+    Ok(())
+}
+
+/// One message for each group that lacks a majority.
+fn outages(cluster: &Cluster) -> Vec<String> {
     let caches = cluster.nodes.iter().filter_map(|node| Some((node.cache.as_ref()?, node.reachable)));
     let groups = [
         lacks_majority("values", cluster.nodes.iter().map(|node| (&node.values, node.reachable))),
         lacks_majority("cache", caches),
     ];
-    groups.into_iter().flatten().try_for_each(|remark| out.remark(&remark))
+    groups.into_iter().flatten().collect()
 }
 
-/// Nothing, where the cluster has never had a schedule.
+/// `None` if the cluster has never had a backup schedule.
 fn last_backup(status: &ClusterStatus) -> Option<String> {
     let Some(last) = &status.last_backup else {
         return status.backup_every_ms.map(|_| "last backup: none yet".to_owned());
@@ -109,7 +136,7 @@ fn last_backup(status: &ClusterStatus) -> Option<String> {
     Some(format!("last backup: {age} ago, {}, by node {}", HumanBytes(last.bytes), last.node))
 }
 
-/// What to say of a group too few of whose voters answer: whoever led it may still call itself so.
+/// A message if too few of a group's voters answer. The roles do not show this: a cut-off leader still reports as leader.
 fn lacks_majority<'a>(group: &str, members: impl Iterator<Item = (&'a ClusterMember, bool)>) -> Option<String> {
     let (mut voters, mut reachable) = (0, 0);
     for (member, is_reachable) in members {

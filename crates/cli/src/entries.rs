@@ -1,4 +1,4 @@
-//! Keys with what they hold: mget, `ls --long`, and `get --out`.
+//! Commands that read entries: mget, `ls --long`, and `get --out`.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::output::Output;
 
 #[derive(Args)]
 pub(crate) struct Many {
-    /// The keys; behind `--` if one reads as an option
+    /// The keys. Put options before them
     #[arg(required = true, allow_hyphen_values = true)]
     keys: Vec<String>,
 }
@@ -53,7 +53,7 @@ pub(crate) async fn print_many<S: Keyspace>(many: Many, store: &Store<S>, out: &
         match entry.as_ref().map(|entry| (entry, entry.text())) {
             Some((_, Some(text))) => out.fields([key, text])?,
             Some((entry, None)) => {
-                out.fields([key, &format!("({} bytes that are no text)", entry.value.len())])?;
+                out.fields([key, &format!("({} bytes of binary data)", entry.value.len())])?;
             }
             None => out.remark(&format!("no such key: {key}"))?,
         }

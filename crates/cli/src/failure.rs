@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use insidb_client::{Code, ConfigError, Error, RateLimit};
 use serde::Serialize;
 
+use crate::args::Listener;
 use crate::{escape, output};
 
 /// The exit codes, which scripts rely on.
@@ -14,7 +15,7 @@ use crate::{escape, output};
 pub(crate) enum Exit {
     /// Done.
     Done = 0,
-    /// The expected negative: absent, or a condition that does not hold.
+    /// The key is absent, a condition does not hold, or the user did not confirm.
     Negative = 1,
     /// Wrong usage or settings.
     Usage = 2,
@@ -42,7 +43,7 @@ pub(crate) enum Failure {
     /// A benchmark in which nothing was served.
     #[error("{message}")]
     Unserved { message: String, hint: Option<String>, exit: Exit },
-    /// Standard output takes no more.
+    /// Writing to standard output failed.
     #[error("cannot write to standard output: {0}")]
     Output(#[from] io::Error),
 }
@@ -80,13 +81,13 @@ impl Failure {
     }
 
     /// Prints the failure to standard error, and says how to exit.
-    pub(crate) fn report(&self, json: bool) -> Exit {
-        // A reader that has seen enough, as `head` has, is no failure.
+    pub(crate) fn report(&self, json: bool, listener: Listener) -> Exit {
+        // A closed pipe is not a failure: `head` closes it when it has read enough.
         if matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe) {
             return Exit::Done;
         }
         let exit = self.exit();
-        let hint = self.hint();
+        let hint = self.hint(listener);
         let text = if json {
             let error = self.client_error();
             let body = ReportBody {
@@ -99,7 +100,7 @@ impl Failure {
             };
             escape::json(&Report { error: body }).expect("a plain struct")
         } else {
-            // A node's words, and names from the command line, may hold anything.
+            // A node's message and the command line may contain control characters.
             let error = format!("error: {self}");
             let error = escape::controls(&error, &[]);
             match hint {
@@ -143,7 +144,7 @@ impl Failure {
         }
     }
 
-    fn hint(&self) -> Option<String> {
+    fn hint(&self, listener: Listener) -> Option<String> {
         let hint = match self {
             Self::Usage { hint, .. } => return Some(hint.clone()),
             Self::Unserved { hint, .. } => return hint.clone(),
@@ -152,11 +153,16 @@ impl Failure {
             Self::Client(Error::Refused(_)) if self.is_shut_out() => {
                 "the key's rate limit is 0: an operator raises it with `insic limits set --rate-per-second N UUID`"
             }
+            Self::Client(Error::Refused(refusal))
+                if refusal.code == Some(Code::RouteNotFound) && listener == Listener::Private =>
+            {
+                "--admin-url or INSIDB_ADMIN_URL must name a node's private listener, without a path"
+            }
             Self::Client(Error::Refused(refusal)) => {
                 return refusal.code.and_then(|code| code_hint(code, self.wait_seconds().unwrap_or(1)));
             }
             Self::Client(Error::Unreachable { reason, .. }) if reason.contains("certificate") => {
-                "does the URL name the node as its certificate does? --ca FILE trusts a private authority"
+                "the URL's host must match the node's certificate. For a private CA, pass --ca FILE"
             }
             Self::Client(Error::Unreachable { reason, .. }) if reason.contains("InvalidContentType") => {
                 "does the node speak HTTPS? Try the URL with http://"
@@ -169,12 +175,18 @@ impl Failure {
             Self::Client(Error::Unreachable { reason, .. }) if reason.contains("too many connections") => {
                 "nothing was done; try again shortly"
             }
-            Self::Client(Error::Unreachable { .. }) => "is a node running there? Check --url, or INSIDB_URL",
+            Self::Client(Error::Unreachable { .. }) => match listener {
+                Listener::Public => "is a node running there? Check --url, or INSIDB_URL",
+                Listener::Private => "is a node running there? Check --admin-url, or INSIDB_ADMIN_URL",
+            },
             Self::Client(Error::Interrupted { .. }) => "nothing was changed; try again",
             Self::Client(Error::OutcomeUnknown { .. }) => {
-                "the write may or may not have been done: look before you repeat it"
+                "the write may or may not have been done: check before you repeat it"
             }
-            Self::Client(Error::UnexpectedAnswer { .. }) => "is the URL that of an InsiDB node?",
+            Self::Client(Error::UnexpectedAnswer { .. }) => match listener {
+                Listener::Public => "is this an InsiDB node? Check --url, or INSIDB_URL",
+                Listener::Private => "is this an InsiDB node? Check --admin-url, or INSIDB_ADMIN_URL",
+            },
         };
         Some(hint.to_owned())
     }
@@ -244,7 +256,7 @@ fn config_hint(error: &ConfigError) -> &'static str {
         ConfigError::Url(_) => "check --url, --admin-url, INSIDB_URL, INSIDB_ADMIN_URL, or run `insic login` again",
         ConfigError::Key => "check --key, INSIDB_API_KEY, or run `insic login` again",
         ConfigError::CaCertificate(_) => "--ca takes a file of PEM certificates",
-        ConfigError::Start(_) => "does this machine have CA certificates? --ca FILE names some",
+        ConfigError::Start(_) => "install the system's CA certificates, or pass --ca FILE",
     }
 }
 
@@ -252,7 +264,7 @@ fn config_hint(error: &ConfigError) -> &'static str {
 pub(crate) fn code_hint(code: Code, wait_seconds: u64) -> Option<String> {
     let hint = match code {
         Code::Unauthorized => {
-            "check --key, INSIDB_API_KEY, or run `insic login` again; `keys`, and `limits` for a key, need the root key"
+            "check --key, INSIDB_API_KEY, or run `insic login` again; administration needs the root key or an operator's key"
         }
         Code::AddressForbidden => "this machine's address is not among the node's permitted_ips",
         Code::DiskQuotaExceeded | Code::MemoryQuotaExceeded => {
@@ -263,19 +275,17 @@ pub(crate) fn code_hint(code: Code, wait_seconds: u64) -> Option<String> {
             "names and UUIDs are in `insic keys list`, `insic alias list` and `insic operators list`"
         }
         Code::AliasCannotCreate => "use the key that this alias belongs to",
-        Code::RouteNotFound | Code::MethodNotAllowed => {
-            "is this the right listener? Commands on keys need --admin-url, all others --url"
-        }
+        Code::RouteNotFound => "--url or INSIDB_URL must name a node's public listener, without a path",
         Code::RateLimited | Code::AddressRateLimited => return Some(format!("try again in {wait_seconds} s")),
         Code::NoLeader | Code::LeaderElsewhere | Code::NoQuorum | Code::Overloaded => {
             return Some(format!("nothing was done; try again in {wait_seconds} s"));
         }
-        Code::DiskFull | Code::MemoryFull => "nothing was done; the service's operator has to make room",
+        Code::DiskFull | Code::MemoryFull => "nothing was done; an operator must free disk space or memory on the node",
         Code::HeadTimeout | Code::BodyTimeout => "nothing was done: the connection is slow, try again",
         Code::KeyTooLarge | Code::ValueTooLarge => {
             "nothing was done; `max_value_size` in the node's configuration bounds keys and values"
         }
-        Code::Internal => "the server's log says more",
+        Code::Internal => "see the node's log for the cause",
         Code::MalformedBody
         | Code::MalformedRequest
         | Code::InvalidParameter
@@ -286,6 +296,7 @@ pub(crate) fn code_hint(code: Code, wait_seconds: u64) -> Option<String> {
         | Code::KeyNotFound
         | Code::KeyExists
         | Code::ValueDiffers
+        | Code::MethodNotAllowed
         | Code::UrlTooLong
         | Code::EncodedBody
         | Code::HeadersTooLarge

@@ -2,6 +2,8 @@
 
 use std::io::{self, Read};
 
+use insidb_client::Value;
+
 use crate::failure::Failure;
 
 /// Standard input, which gives one argument at most.
@@ -11,34 +13,36 @@ pub(crate) struct Stdin {
 }
 
 impl Stdin {
-    /// A value: byte for byte, a newline at its end included.
-    pub(crate) fn value(&mut self, argument: String) -> Result<String, Failure> {
+    /// A value. Standard input may give any bytes, and a newline at its end is part of the value.
+    pub(crate) fn value(&mut self, argument: String) -> Result<Value, Failure> {
         if argument != "-" {
-            return Ok(argument);
+            return Ok(Value::Text(argument));
         }
-        String::from_utf8(self.read()?)
-            .map_err(|_| Failure::usage("what standard input gives is no UTF-8 text", "encode it, as base64 does"))
+        Ok(String::from_utf8(self.read()?).map_or_else(|error| Value::Bytes(error.into_bytes()), Value::Text))
     }
 
     /// A text file, as any editor or shell saves it.
     pub(crate) fn text(&mut self) -> Result<String, Failure> {
         text::file::decode(&self.read()?)
-            .map_err(|error| Failure::usage(format!("standard input gives no text: {error}"), "pipe in a text"))
+            .map_err(|error| Failure::usage(format!("standard input is not text: {error}"), "convert it to UTF-8"))
     }
 
-    /// An API key or alias, as any editor or shell saves it: white space around it is none of it.
+    /// An API key or alias, as any editor or shell saves it: white space around it is removed.
     pub(crate) fn secret(&mut self, argument: String) -> Result<String, Failure> {
         let text = if argument == "-" { decode(&self.read()?)? } else { argument };
         let secret = text.trim();
         if secret.is_empty() {
-            return Err(Failure::usage("an API key is given, but empty", "put it into --key, or pipe it to `--key -`"));
+            return Err(Failure::usage(
+                "an API key, alias or name is empty",
+                "check the argument, or what is piped to `-`",
+            ));
         }
         Ok(secret.to_owned())
     }
 
     fn read(&mut self) -> Result<Vec<u8>, Failure> {
         if std::mem::replace(&mut self.is_taken, true) {
-            return Err(Failure::usage("two arguments are `-`", "standard input gives one: write the other out"));
+            return Err(Failure::usage("two arguments are `-`", "only one argument can come from standard input"));
         }
         let mut bytes = Vec::new();
         io::stdin().lock().read_to_end(&mut bytes).map_err(|error| {
@@ -49,6 +53,7 @@ impl Stdin {
 }
 
 fn decode(bytes: &[u8]) -> Result<String, Failure> {
-    text::file::decode(bytes)
-        .map_err(|error| Failure::usage(format!("standard input gives no API key: {error}"), "pipe in the key alone"))
+    text::file::decode(bytes).map_err(|error| {
+        Failure::usage(format!("cannot read an API key from standard input: {error}"), "pipe in only the key")
+    })
 }

@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use indicatif::HumanBytes;
 use insidb_client::{Admin, ApiKey, Client, access, response};
 use text::duration;
+use tokio::time::timeout;
 
 use crate::args::is_secret;
+use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
 use crate::output::Output;
@@ -14,14 +17,17 @@ use crate::rights::{self, Restriction};
 use crate::session::Session;
 use crate::size;
 
+/// How long `keys delete` waits for a key's details if it needs them only for its report.
+const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(5);
+
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Make an API key with a data scope of its own, and print it this once
+    /// Create an API key for a new tenant, and print its secret once
     Create {
         /// Its name; names need not be unique
         #[arg(allow_hyphen_values = true)]
         name: String,
-        /// When it stops being valid, as RFC 3339: 2030-12-31T00:00:00Z
+        /// When the key expires, in RFC 3339, such as 2030-12-31T00:00:00Z
         #[arg(long, value_name = "TIME")]
         expires_at: Option<String>,
         #[command(flatten)]
@@ -29,38 +35,43 @@ pub(crate) enum Command {
     },
 
     /// Delete an API key, its aliases and all its data
-    Delete(Which),
+    Delete {
+        #[command(flatten)]
+        which: Which,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 
-    /// Give an API key a new secret, and print it this once; its data stays
+    /// Replace an API key's secret, and print the new one once. Its data is kept
     Rotate {
         #[command(flatten)]
         which: Which,
-        /// How long the present secret goes on working; 0s ends it at once
+        /// How long the old secret keeps working; 0s revokes it at once
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::parse)]
         grace: Duration,
-        /// Delete its aliases too: whoever had a leaked key may have made some
+        /// Also delete its aliases. Use this after a leak, because the secret could create aliases
         #[arg(long)]
         delete_aliases: bool,
         #[command(flatten)]
         once: Once,
     },
 
-    /// Change when an API key expires; an expired key works again, with its data
+    /// Change when an API key expires. An expired key keeps its data, and can be renewed
     Expiry {
         #[command(flatten)]
         which: Which,
-        /// The new expiry, as RFC 3339: 2030-12-31T00:00:00Z; or `never`
+        /// The new expiry in RFC 3339, such as 2030-12-31T00:00:00Z, or `never`
         #[arg(value_name = "TIME|never")]
         expires_at: String,
     },
 
-    /// Show what an API key and its aliases may do; with options, replace the key's rights
+    /// Show the rights of an API key and its aliases. With options, replace the key's rights
     Rights {
         #[command(flatten)]
         which: Which,
         #[command(flatten)]
         restriction: Restriction,
-        /// It may read and write all keys again
+        /// Allow reading and writing all keys
         #[arg(long, conflicts_with_all = ["read_only", "read", "write"])]
         all: bool,
     },
@@ -75,7 +86,7 @@ pub(crate) enum Command {
 /// Makes a command that prints a new secret safe to repeat.
 #[derive(Args)]
 pub(crate) struct Once {
-    /// A random text, such as a UUID. Repeated with the same text within ten minutes, the command prints the same secret
+    /// A random text, such as a UUID. A repeat with the same text within ten minutes prints the same secret
     #[arg(long, value_name = "TEXT", value_parser = idempotency_key)]
     idempotency_key: Option<String>,
 }
@@ -97,17 +108,17 @@ fn idempotency_key(text: &str) -> Result<String, &'static str> {
 /// Names an API key.
 #[derive(Args)]
 pub(crate) struct Which {
-    /// The API key's UUID, its name if no other has it, or the key itself; `-` reads it from standard input
+    /// The API key's UUID, unique name or secret; `-` reads it from standard input
     #[arg(value_name = "UUID|NAME|KEY", allow_hyphen_values = true)]
     key: String,
 }
 
 #[derive(Args)]
 pub(crate) struct Show {
-    /// The API key's UUID, its name if no other has it, or the key itself; `-` reads it from standard input
+    /// The API key's UUID, unique name or secret; `-` reads it from standard input
     #[arg(value_name = "UUID|NAME|KEY", allow_hyphen_values = true, required_unless_present = "alias")]
     key: Option<String>,
-    /// An alias of the key, or the alias's id
+    /// Find the API key by the id or secret of one of its aliases
     #[arg(long, conflicts_with = "key")]
     alias: Option<String>,
 }
@@ -128,12 +139,18 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let Session { stdin, out, .. } = session;
     match command {
         Command::Create { name, expires_at, once } => {
+            let has_expired = expires_at.as_deref().is_some_and(is_past);
             let created = once.apply(client.admin()).create_key(name, expires_at).await?;
             print_created(&created, out)?;
+            if has_expired {
+                out.notice(&format!(
+                    "warning: --expires-at is in the past, so the key does not work. Change that with `insic keys expiry {} TIME`",
+                    created.key_uuid
+                ))?;
+            }
         }
-        Command::Delete(which) => {
-            client.admin().delete_key(which.resolve(stdin)?).await?;
-            out.ok()?;
+        Command::Delete { which, confirmation } => {
+            return delete(&client.admin(), which.resolve(stdin)?, &confirmation, out).await;
         }
         Command::Rotate { which, grace, delete_aliases, once } => {
             let admin = once.apply(client.admin());
@@ -162,6 +179,40 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         }
     }
     Ok(Exit::Done)
+}
+
+/// Whether an RFC 3339 time has passed, by this machine's clock. The node validates the text.
+fn is_past(time: &str) -> bool {
+    time.parse::<jiff::Timestamp>().is_ok_and(|time| time <= jiff::Timestamp::now())
+}
+
+async fn delete(admin: &Admin, key: ApiKey, confirmation: &Confirmation, out: &mut Output) -> Result<Exit, Failure> {
+    let entity = if confirmation.is_needed() {
+        Some(admin.entity(key.clone()).await?)
+    } else {
+        // The lookup needs the Cache too. A leaked key must be deleted even while the Cache is unavailable.
+        timeout(LOOKUP_WAIT_MAX, admin.entity(key.clone())).await.ok().and_then(Result::ok)
+    };
+    let what = entity.as_ref().map_or_else(|| "the API key with its aliases and data".to_owned(), describe);
+    if !confirmation.ask(&format!("Delete {what}?"), out)? {
+        return Ok(Exit::Negative);
+    }
+    // By its UUID, because the name may have passed to another key while the user was reading.
+    admin.delete_key(entity.as_ref().map_or(key, |entity| ApiKey::Uuid(entity.key_uuid.clone()))).await?;
+    match entity {
+        Some(entity) if out.json => out.json(&serde_json::json!({ "status": "ok", "deleted": entity }))?,
+        Some(_) | None => out.ok()?,
+    }
+    out.remark(&format!("deleted {what}"))?;
+    Ok(Exit::Done)
+}
+
+/// Everything that is deleted with an API key.
+fn describe(entity: &response::Entity) -> String {
+    let response::Entity { key_name, key_uuid, aliases, usage, .. } = entity;
+    let aliases = if aliases.len() == 1 { "1 alias".to_owned() } else { format!("{} aliases", aliases.len()) };
+    let (disk, memory) = (HumanBytes(usage.usage.bytes_on_disk), HumanBytes(usage.usage.bytes_in_memory));
+    format!("API key `{key_name}` ({key_uuid}) with {aliases}, {disk} in the Value Store and {memory} in the Cache")
 }
 
 async fn all(client: &Client) -> Result<Vec<response::Entity>, Failure> {

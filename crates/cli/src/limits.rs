@@ -12,14 +12,14 @@ use crate::size;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Show usage and limits: those of the API key in use, or as root those of another
+    /// Show the usage and limits of an API key
     Show {
-        /// The other API key's UUID, its name if no other has it, or the key itself; `-` reads it from standard input
+        /// Another API key; needs the root key or an operator's key, and --admin-url [default: the key in use]
         #[arg(value_name = "UUID|NAME|KEY", allow_hyphen_values = true)]
         key: Option<String>,
     },
 
-    /// Set limits of an API key; those that are not given stay
+    /// Change some limits of an API key; needs the root key or an admin's key, and --admin-url
     Set {
         #[command(flatten)]
         which: Which,
@@ -40,16 +40,16 @@ pub(crate) struct Limits {
     /// Data operations per second; 0 refuses all
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     rate_per_second: Option<i64>,
-    /// What becomes of writes to the Cache when its quota is used up
+    /// What to do when a write would exceed the quota in the Cache
     #[arg(long, value_name = "POLICY")]
     cache_when_full: Option<WhenFull>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum WhenFull {
-    /// They are refused
+    /// Refuse the write
     Refuse,
-    /// Other keys go, those first that nobody has read for long
+    /// Evict keys that have not been used recently
     Evict,
 }
 

@@ -15,21 +15,20 @@ use crate::session::Session;
 
 /// How long a command may take to end after it was asked to, when the lock is lost.
 const END_WAIT_MAX: Duration = Duration::from_secs(5);
-/// What waits without an end.
+/// The default of `--wait`.
 const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
 
-/// The lock is renewed while the command runs. When it is lost, the command is ended: first by SIGTERM, 5 s later by SIGKILL.
 #[derive(Args)]
 pub(crate) struct Command {
     /// The lock's name: a key of the Value Store
     name: String,
-    /// How long the lock outlives a client that has died
+    /// How long the lock stays taken if this process dies
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = duration::parse)]
     ttl: Duration,
-    /// How long to wait for the lock, as 0s or 5m; without it, for as long as it takes
+    /// How long to wait for the lock, such as 0s or 5m [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     wait: Option<Duration>,
-    /// The command and its arguments, behind `--`
+    /// The command and its arguments, after `--`
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
@@ -37,7 +36,7 @@ pub(crate) struct Command {
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
     let Command { name, ttl, wait, command } = command;
     if ttl < Duration::from_secs(1) {
-        return Err(Failure::usage("a lock lives for 1 s at least", "raise --ttl"));
+        return Err(Failure::usage("a lock's time to live must be at least 1 s", "raise --ttl"));
     }
     let values = session.settings.client(&mut session.stdin)?.values();
     let mut taken = values.lock(&name, ttl).await?;
@@ -56,7 +55,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         Ok(child) => hold(&lock, child).await,
         Err(failure) => Err(failure),
     };
-    // Where it cannot be released, it ends with its time.
+    // If the release fails, the lock expires after its time to live.
     let released = lock.release().await;
     match ended? {
         Some(status) => {
@@ -65,7 +64,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         }
         None => Err(Failure::Unserved {
             message: "the lock was lost, and the command was ended".to_owned(),
-            hint: Some("the service did not answer for longer than --ttl: see `insic ping`".to_owned()),
+            hint: Some("its key was changed, or the service did not answer for longer than --ttl".to_owned()),
             exit: Exit::Unknown,
         }),
     }
@@ -77,7 +76,7 @@ async fn hold(lock: &Lock, mut child: Child) -> Result<Option<ExitStatus>, Failu
     loop {
         tokio::select! {
             status = child.wait() => return Ok(Some(status?)),
-            // The terminal tells the command by itself.
+            // The terminal sends SIGINT to the command too.
             _ = interrupt.recv() => {}
             _ = terminate.recv() => end(&child),
             () = lock.lost() => {
@@ -100,7 +99,7 @@ fn end(child: &Child) {
     }
 }
 
-/// As shells have it.
+/// The exit code as a shell reports it: 128 plus the signal's number for a killed process.
 fn exit_code(status: ExitStatus) -> i32 {
     use std::os::unix::process::ExitStatusExt;
     status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(1)

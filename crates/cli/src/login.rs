@@ -16,7 +16,7 @@ use crate::settings;
 
 #[derive(Args)]
 pub(crate) struct Command {
-    /// Save without trying whether the service takes the key
+    /// Save without checking the URL and the key
     #[arg(long)]
     no_check: bool,
 }

@@ -1,6 +1,6 @@
 //! `insic`, the command line of InsiDB.
 //!
-//! 1. `args` parses; a mistake ends here with exit 2.
+//! 1. `args` parses the command line. A mistake ends the program with exit code 2 and a hint from `mistakes`.
 //! 2. `settings` finds URL and key: flags, then the environment, then the profile that `insic login` saved.
 //! 3. One file per command group calls the SDK, and prints through `output`: for people, or as JSON. `bench` alone opens
 //!    connections of its own.
@@ -12,6 +12,7 @@ mod backup;
 mod bench;
 mod cluster;
 mod completions;
+mod confirm;
 mod entries;
 mod escape;
 mod failure;
@@ -20,6 +21,7 @@ mod keys;
 mod limits;
 mod lock;
 mod login;
+mod mistakes;
 mod operators;
 mod output;
 mod ping;
@@ -40,10 +42,10 @@ use std::process::ExitCode;
 async fn main() -> ExitCode {
     let exit = match args::Args::take() {
         Ok(args) => {
-            let json = args.global.json;
-            session::run(args).await.unwrap_or_else(|failure| failure.report(json))
+            let (json, listener) = (args.global.json, args.command.listener());
+            session::run(args).await.unwrap_or_else(|failure| failure.report(json, listener))
         }
-        Err(failure) => failure.report(args::asks_for_json()),
+        Err(failure) => failure.report(args::asks_for_json(), args::Listener::Public),
     };
     exit.into()
 }

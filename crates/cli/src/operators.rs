@@ -9,14 +9,14 @@ use crate::session::Session;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Make an operator's key, and print it this once; needs the root key
+    /// Create an operator, and print its key once; needs the root key
     Create {
         /// The name that the audit log shows
         name: String,
-        /// What the operator may do
+        /// The operator's role
         #[arg(long, ignore_case = true)]
         role: Role,
-        /// When the key stops being valid, as RFC 3339: 2030-12-31T00:00:00Z
+        /// When the key expires, in RFC 3339, such as 2030-12-31T00:00:00Z
         #[arg(long, value_name = "TIME")]
         expires_at: Option<String>,
         #[command(flatten)]
@@ -35,9 +35,9 @@ pub(crate) enum Command {
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum Role {
-    /// Looks at the cluster, its API keys and their usage
+    /// May view the cluster, its API keys and their usage
     Observer,
-    /// Changes them too, and takes backups
+    /// May also change them, and take backups
     Admin,
 }
 

@@ -17,7 +17,7 @@ pub(crate) struct Output<W: Write = Stdout> {
     stdout: BufWriter<W>,
     /// Whether JSON was asked for.
     pub(crate) json: bool,
-    is_terminal: bool,
+    pub(crate) is_terminal: bool,
 }
 
 impl Output {
@@ -49,7 +49,7 @@ impl<W: Write> Output<W> {
         self.stdout.write_all(bytes)
     }
 
-    /// The word that something without an answer of its own was done: JSON has to say something, people know.
+    /// Reports a success that has no result: `{"status":"ok"}` with `--json`, and nothing otherwise.
     pub(crate) fn ok(&mut self) -> io::Result<()> {
         if self.json { self.json(&serde_json::json!({ "status": "ok" })) } else { Ok(()) }
     }
@@ -86,7 +86,7 @@ impl<W: Write> Output<W> {
         writeln!(self.stdout, "{}", table.trim_fmt())
     }
 
-    /// A remark for people, below what is printed so far: on standard error, and not beside JSON.
+    /// Prints a remark on standard error, after the output so far. `--json` suppresses it.
     pub(crate) fn remark(&mut self, text: &str) -> io::Result<()> {
         if !self.json {
             self.flush()?;
@@ -95,19 +95,19 @@ impl<W: Write> Output<W> {
         Ok(())
     }
 
-    /// What programs must not miss either: on standard error, and beside JSON as JSON.
+    /// Like [`Output::remark`], but also printed with `--json`, as a JSON object.
     pub(crate) fn notice(&mut self, text: &str) -> io::Result<()> {
         self.flush()?;
         say_notice(text, self.json);
         Ok(())
     }
 
-    /// A remark that only makes sense to somebody who reads along.
+    /// A remark that is printed only if standard output is a terminal.
     pub(crate) fn terminal_remark(&mut self, text: &str) -> io::Result<()> {
         if self.is_terminal { self.remark(text) } else { Ok(()) }
     }
 
-    /// Hands everything over. What is left unflushed when the program ends is lost without a word.
+    /// Flushes standard output. Output that is still buffered when the program exits is lost.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         self.stdout.flush()
     }
@@ -119,7 +119,7 @@ struct Notice<'a> {
     notice: &'a str,
 }
 
-/// Says what neither people nor programs must miss, beside JSON as JSON.
+/// Prints a notice on standard error: as text, or with `--json` as a JSON object.
 pub(crate) fn say_notice(text: &str, json: bool) {
     if json {
         say(&escape::json(&Notice { notice: text }).expect("a plain struct"));

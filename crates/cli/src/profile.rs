@@ -51,7 +51,7 @@ impl Profiles {
             Err(text::file::Error::Read(error)) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(Failure::usage(
                 format!("cannot use the profiles: {}: {error}", path.display()),
-                "mend the file, or remove it and run `insic login` again",
+                "correct the file, or remove it and run `insic login` again",
             )),
         }
     }
@@ -117,7 +117,7 @@ fn path() -> Option<PathBuf> {
 fn malformed(path: &Path, text: &str, error: &toml::de::Error) -> Failure {
     let line = 1 + error.span().map_or(0, |span| text[..span.start].matches('\n').count());
     Failure::usage(
-        format!("{} is no file of profiles: see line {line}", path.display()),
-        "mend it, or remove it and run `insic login` again",
+        format!("{} is not a valid file of profiles: see line {line}", path.display()),
+        "correct it, or remove it and run `insic login` again",
     )
 }

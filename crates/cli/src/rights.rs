@@ -3,20 +3,20 @@
 use std::io;
 
 use clap::{Args, builder::NonEmptyStringValueParser};
-use insidb_client::access::{KeyRights, Rights};
+use insidb_client::access::{AliasRights, KeyRights, Rights};
 
 use crate::output::Output;
 
 /// The options that restrict a key. An empty prefix would cover all keys, and is mostly a variable that was not set.
 #[derive(Args)]
 pub(crate) struct Restriction {
-    /// It may read all keys, and write none but those of --write
+    /// Allow reading all keys, and writing only those of --write
     #[arg(long, conflicts_with = "read")]
     read_only: bool,
-    /// It may read the keys with this prefix; give it again for more
+    /// Allow reading keys with this prefix; can be repeated
     #[arg(long, value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
     read: Vec<String>,
-    /// It may read and write the keys with this prefix; give it again for more
+    /// Allow reading and writing keys with this prefix; can be repeated
     #[arg(long, value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
     write: Vec<String>,
 }
@@ -25,7 +25,7 @@ impl Restriction {
     /// None when no option was given.
     pub(crate) fn rights(self, out: &mut Output) -> io::Result<Option<Rights>> {
         for prefix in self.read.iter().chain(&self.write).filter(|prefix| prefix.ends_with('*')) {
-            out.notice(&format!("`{prefix}` is a prefix and no pattern: its `*` stands for itself"))?;
+            out.notice(&format!("`{prefix}` is a prefix, not a pattern: its `*` matches only `*`"))?;
         }
         let mut rights = if self.read_only { Rights::read_only() } else { Rights::default() };
         rights.read.extend(self.read);
@@ -40,8 +40,13 @@ pub(crate) fn print(key: &KeyRights, out: &mut Output) -> io::Result<()> {
     }
     let row = |who: &str, rights: &Rights| [who.to_owned(), show(&rights.read), show(&rights.write)];
     let mut rows = vec![row("the key itself", &key.rights)];
-    rows.extend(key.aliases.iter().map(|alias| row(&alias.alias_uuid, &alias.rights)));
+    rows.extend(key.aliases.iter().map(|alias| row(&label(alias), &alias.rights)));
     out.table(["WHO", "READ", "READ AND WRITE"], rows)
+}
+
+/// An alias's id, followed by its name if it has one.
+pub(crate) fn label(alias: &AliasRights) -> String {
+    alias.name.as_ref().map_or_else(|| alias.alias_uuid.clone(), |name| format!("{}  {name}", alias.alias_uuid))
 }
 
 fn show(prefixes: &[String]) -> String {

@@ -1,4 +1,4 @@
-//! One run: what the command groups share.
+//! The state that all command groups share, and the dispatch to them.
 
 use crate::args::{Args, Command};
 use crate::failure::{Exit, Failure};
@@ -17,9 +17,10 @@ pub(crate) struct Session {
 /// Runs the command.
 pub(crate) async fn run(args: Args) -> Result<Exit, Failure> {
     let out = Output::new(args.global.json);
-    let mut session = Session { settings: Settings::new(args.global), stdin: Stdin::default(), out };
+    let settings = Settings::new(args.global, args.command.listener());
+    let mut session = Session { settings, stdin: Stdin::default(), out };
     let ended = dispatch(args.command, &mut session).await;
-    // In any case, so that what is printed stands before the failure that is told next.
+    // Flush after a failure too, so that the output precedes the error message.
     let flushed = session.out.flush();
     let exit = ended?;
     flushed?;

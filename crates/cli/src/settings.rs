@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use insidb_client::{Builder, Client, ConfigError};
 
-use crate::args::Global;
+use crate::args::{Global, Listener};
 use crate::failure::Failure;
 use crate::input::Stdin;
 use crate::output;
 use crate::profile::{Profile, Profiles};
 
-/// How long a command waits for a rate limit in all. Scripts count on the exit code of one that does not let them in.
+/// The longest total wait for a rate limit. After it the command fails, so that a script gets its exit code.
 const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The profile that is used when none is named.
@@ -26,10 +26,11 @@ pub(crate) struct Settings {
     environment: Profile,
     profile: Option<String>,
     json: bool,
+    listener: Listener,
 }
 
 impl Settings {
-    pub(crate) fn new(global: Global) -> Self {
+    pub(crate) fn new(global: Global, listener: Listener) -> Self {
         Self {
             flags: Profile { url: global.url, admin_url: global.admin_url, key: global.api_key, ca: global.ca },
             environment: Profile {
@@ -40,6 +41,7 @@ impl Settings {
             },
             profile: global.profile,
             json: global.json,
+            listener,
         }
     }
 
@@ -48,12 +50,12 @@ impl Settings {
         self.profile.as_deref().unwrap_or(DEFAULT_PROFILE)
     }
 
-    /// What `--key` says.
+    /// The value of `--key`.
     pub(crate) fn key_option(&self) -> Option<String> {
         self.flags.key.clone()
     }
 
-    /// What was given for this run alone.
+    /// The settings from the flags and the environment, without any profile.
     pub(crate) fn given(&self) -> Profile {
         self.flags.clone().or(self.environment.clone())
     }
@@ -62,13 +64,16 @@ impl Settings {
     pub(crate) fn client(&self, stdin: &mut Stdin) -> Result<Client, Failure> {
         let mut settings = self.in_use()?;
         if settings.url.is_empty() && settings.admin_url.is_empty() {
-            return Err(ConfigError::NoUrl.into());
+            return Err(match self.listener {
+                Listener::Public => ConfigError::NoUrl.into(),
+                Listener::Private => ConfigError::NoAdminUrl.into(),
+            });
         }
         let key = stdin.secret(key_of(&mut settings)?)?;
         Ok(builder(&settings, self.json)?.key(key).build()?)
     }
 
-    /// All layers as one.
+    /// The settings of all layers, merged.
     pub(crate) fn in_use(&self) -> Result<Profile, Failure> {
         let mut profiles = Profiles::load()?;
         let flags = self.flags.clone();
@@ -123,7 +128,7 @@ pub(crate) fn read_ca(path: &Path) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// A variable that is set to nothing counts as unset, as shells make it easy to do the one for the other.
+/// An empty variable counts as unset, because shell scripts often clear a variable that way.
 fn environment(name: &str) -> Option<String> {
     #[expect(clippy::disallowed_methods, reason = "the one place where insic takes settings from its environment")]
     let variable = std::env::var(name);

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
-use insidb_client::{Answer, Keyspace, Store, WriteOptions};
+use insidb_client::{Answer, Entry, Error, Keyspace, Store, Value, WriteOptions};
 use serde::Serialize;
 use text::duration;
 
@@ -13,34 +14,34 @@ use crate::output::Output;
 use crate::session::Session;
 use crate::{entries, transfer, writes};
 
-/// What both stores do.
+/// The commands that both stores have.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Print the value of a key
     Get {
-        /// The key; behind `--` if it reads as an option
+        /// The key
         #[arg(allow_hyphen_values = true)]
         key: String,
-        /// Take what the node has at once, even if it is behind the leader by up to its lease of three seconds
+        /// Read the node's own copy without asking the leader. It may be up to three seconds old
         #[arg(long)]
         stale: bool,
-        /// Write the value into this file, whatever bytes it has
+        /// Write the value to this file
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
 
-    /// Print the values of several keys, all as of one moment
+    /// Print the values of several keys from one consistent snapshot
     Mget(entries::Many),
 
     /// Set a key to a value
     Set {
-        /// The key; behind `--` if it reads as an option
+        /// The key
         #[arg(allow_hyphen_values = true)]
         key: String,
-        /// The value; `-` reads it from standard input, byte for byte
+        /// The value; `-` reads any bytes from standard input, including a final newline
         #[arg(allow_hyphen_values = true, required_unless_present = "file", conflicts_with = "file")]
         value: Option<String>,
-        /// Take the value from this file, whatever bytes it has
+        /// Read the value from this file
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
         #[command(flatten)]
@@ -49,12 +50,12 @@ pub(crate) enum Command {
         condition: writes::Condition,
     },
 
-    /// Give a key another time to live
+    /// Change a key's time to live
     Touch {
-        /// The key; behind `--` if it reads as an option
+        /// The key
         #[arg(allow_hyphen_values = true)]
         key: String,
-        /// How long it lives from now on, as 90s, 30m or 1h30m; `never`: for ever
+        /// The new time to live, such as 90s or 1h30m; `never` removes the expiry
         ttl: writes::Ttl,
         #[command(flatten)]
         condition: writes::Condition,
@@ -62,55 +63,55 @@ pub(crate) enum Command {
 
     /// Set a key to a value if the key does not exist
     Setnx {
-        /// The key; behind `--` if it reads as an option
+        /// The key
         #[arg(allow_hyphen_values = true)]
         key: String,
-        /// The value; `-` reads it from standard input, byte for byte
+        /// The value; `-` reads any bytes from standard input, including a final newline
         #[arg(allow_hyphen_values = true)]
         value: String,
-        /// How long the key lives, as 90s, 30m or 1h30m
+        /// The time to live, such as 90s or 1h30m [default: no expiry]
         #[arg(long, value_name = "TIME", value_parser = duration::parse)]
         ttl: Option<Duration>,
     },
 
-    /// Set a key to a new value if it has the old one
+    /// Compare and swap: set a key only if it has the expected value
     Cas {
-        /// The key; behind `--` if it reads as an option
+        /// The key
         #[arg(allow_hyphen_values = true)]
         key: String,
-        /// The value that it must have; `-` reads it from standard input
+        /// The expected value; `-` reads it from standard input
         #[arg(allow_hyphen_values = true)]
         old: String,
-        /// The value that it shall have; `-` reads it from standard input
+        /// The new value; `-` reads it from standard input
         #[arg(allow_hyphen_values = true)]
         new: String,
     },
 
     /// Delete a key, if it exists
     Delete {
-        /// The key; behind `--` if it reads as an option
+        /// The key
         #[arg(allow_hyphen_values = true)]
         key: String,
         #[command(flatten)]
         condition: writes::Condition,
     },
 
-    /// Do several writes, all or none
+    /// Apply several writes atomically
     Batch(writes::Batch),
 
-    /// Delete all keys that begin with a text
+    /// Delete all keys that begin with a prefix
     Clear(writes::Clear),
 
-    /// List keys in byte order, one a line
+    /// List keys in byte order, one per line
     Ls(List),
 
-    /// Print all keys with what they hold, each as a line of JSON
+    /// Print keys, values and expiries as JSON lines
     Export(transfer::Export),
 
     Import(transfer::Import),
 }
 
-/// What the durable store does.
+/// The commands of the Value Store.
 #[derive(Subcommand)]
 pub(crate) enum ValueCommand {
     #[command(flatten)]
@@ -120,33 +121,36 @@ pub(crate) enum ValueCommand {
     ///
     /// A key that does not exist counts as 0, and a sum below 0 is stored as 0.
     Bump {
-        /// The key; behind `--` if it reads as an option
+        /// The key
         #[arg(allow_hyphen_values = true)]
         key: String,
-        /// What to add
+        /// The amount to add; it may be negative
         #[arg(allow_negative_numbers = true, default_value_t = 1)]
         delta: i64,
+        /// The time to live of a new key, such as 90s or 1h30m. An existing key keeps its expiry
+        #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+        ttl: Option<Duration>,
     },
 }
 
-/// How many keys are listed when nobody says.
+/// The default of `--limit`.
 const KEYS_LISTED: u64 = 100;
 
 #[derive(Args)]
 pub(crate) struct List {
-    /// What the keys begin with, behind `--` if it reads as an option; without it, all keys are listed
+    /// List only keys that begin with this text. It is not a pattern: `*` matches itself
     #[arg(default_value = "", hide_default_value = true, allow_hyphen_values = true)]
     prefix: String,
-    /// The most keys to list [default: 100]
+    /// The maximum number of keys [default: 100]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Start behind this key
+    /// Start after this key
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     after: Option<String>,
-    /// List as many as there are
+    /// List all keys, without a limit
     #[arg(long, conflicts_with = "limit")]
     all: bool,
-    /// Show sizes, revisions, and the time that is left too
+    /// Also show each key's size, revision and remaining time to live
     #[arg(long)]
     long: bool,
 }
@@ -191,13 +195,16 @@ pub(crate) async fn run_values(command: ValueCommand, session: &mut Session) -> 
     let values = session.settings.client(&mut session.stdin)?.values();
     match command {
         ValueCommand::Common(command) => run(command, &values, session).await,
-        ValueCommand::Bump { key, delta } => {
-            let answer = values.bump(&key, delta).await?;
+        ValueCommand::Bump { key, delta, ttl } => {
+            let answer = match ttl {
+                Some(_) => values.bump_with(&key, delta, writes::expiring(ttl)).await?,
+                None => values.bump(&key, delta).await?.map(Some),
+            };
+            let answer = answer.map(|sum| sum.map(|sum| sum.to_string()));
             if session.out.json {
-                let answer = answer.map(|sum| Data { data: Some(sum.to_string()) });
-                session.out.json(&Report::from(answer))?;
-            } else {
-                session.out.line(&answer.value.to_string())?;
+                session.out.json(&Report::from(answer.map(|data| Data { data })))?;
+            } else if let Some(sum) = &answer.value {
+                session.out.line(sum)?;
             }
             Ok(Exit::Done)
         }
@@ -209,6 +216,7 @@ pub(crate) async fn run_cache(command: Command, session: &mut Session) -> Result
     run(command, &cache, session).await
 }
 
+/// A write of text without options uses the SDK's plain method, which every release of the server supports.
 async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Session) -> Result<Exit, Failure> {
     let Session { stdin, out, .. } = session;
     match command {
@@ -216,38 +224,40 @@ async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Sess
             let store = if stale { store.clone().stale() } else { store.clone() };
             match file {
                 Some(file) => entries::save(&store, &key, &file, out).await,
-                None => print_value(store.get(&key).await?, out),
+                None => print_value(&store, &key, out).await,
             }
         }
         Command::Mget(many) => entries::print_many(many, store, out).await,
         Command::Set { key, value, file, expiry, condition } => {
             let options = condition.options(expiry.options());
-            let answer = match (value, file) {
-                (None, Some(file)) => store.set_with(&key, writes::read(&file)?, options).await?,
-                (value, _) if options == WriteOptions::new() => {
-                    store.set(&key, &stdin.value(value.unwrap_or_default())?).await?.map(|()| true)
-                }
-                (value, _) => store.set_with(&key, stdin.value(value.unwrap_or_default())?, options).await?,
+            let value = match file {
+                Some(file) => writes::read(&file)?.into(),
+                None => stdin.value(value.expect("required without --file"))?,
             };
-            print_done(answer, "the key is not what the condition asks for; nothing was changed", out)
+            let answer = match value {
+                Value::Text(text) if options == WriteOptions::new() => store.set(&key, &text).await?.map(|()| true),
+                value => store.set_with(&key, value, options).await?,
+            };
+            print_done(answer, "the condition does not hold; nothing was changed", out)
         }
         Command::Touch { key, ttl, condition } => {
             let answer = store.touch(&key, ttl.0, condition.options(WriteOptions::new())).await?;
-            print_done(answer, "there is no such key, or it is not what the condition asks for", out)
+            print_done(answer, "there is no such key, or the condition does not hold", out)
         }
         Command::Batch(batch) => writes::run_batch(batch, store, stdin, out).await,
         Command::Clear(clear) => writes::run_clear(clear, store, out).await,
         Command::Setnx { key, value, ttl } => {
-            let value = stdin.value(value)?;
-            let answer = match ttl {
-                Some(ttl) => store.setnx_with(&key, value, WriteOptions::new().ttl(ttl)).await?,
-                None => store.setnx(&key, &value).await?,
+            let answer = match (stdin.value(value)?, ttl) {
+                (Value::Text(text), None) => store.setnx(&key, &text).await?,
+                (value, ttl) => store.setnx_with(&key, value, writes::expiring(ttl)).await?,
             };
             print_done(answer, "the key exists; nothing was changed", out)
         }
         Command::Cas { key, old, new } => {
-            let (old, new) = (stdin.value(old)?, stdin.value(new)?);
-            let answer = store.cas(&key, &old, &new).await?;
+            let answer = match (stdin.value(old)?, stdin.value(new)?) {
+                (Value::Text(old), Value::Text(new)) => store.cas(&key, &old, &new).await?,
+                (old, new) => store.cas_with(&key, old, new, WriteOptions::new()).await?,
+            };
             print_done(answer, "the key has another value, or none; nothing was changed", out)
         }
         Command::Delete { key, condition } => {
@@ -255,7 +265,7 @@ async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Sess
                 options if options == WriteOptions::new() => store.delete(&key).await?.map(|()| true),
                 options => store.delete_with(&key, options).await?,
             };
-            print_done(answer, "the key is not what the condition asks for; nothing was changed", out)
+            print_done(answer, "the condition does not hold; nothing was changed", out)
         }
         Command::Ls(list) if list.long => {
             let List { prefix, limit, after, all, .. } = list;
@@ -268,7 +278,18 @@ async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Sess
     }
 }
 
-fn print_value(answer: Answer<Option<String>>, out: &mut Output) -> Result<Exit, Failure> {
+async fn print_value<S: Keyspace>(store: &Store<S>, key: &str, out: &mut Output) -> Result<Exit, Failure> {
+    let answer = match store.get(key).await {
+        // The node's `not_text`, which `Code` does not have.
+        Err(Error::Refused(refusal)) if refusal.status == 400 && refusal.code.is_none() => {
+            return print_bytes(store.entry(key).await?, out);
+        }
+        answer => answer?,
+    };
+    print_text(answer, out)
+}
+
+fn print_text(answer: Answer<Option<String>>, out: &mut Output) -> Result<Exit, Failure> {
     let exit = if answer.value.is_some() { Exit::Done } else { Exit::Negative };
     if out.json {
         out.json(&Report::from(answer.map(|data| Data { data })))?;
@@ -281,6 +302,21 @@ fn print_value(answer: Answer<Option<String>>, out: &mut Output) -> Result<Exit,
     Ok(exit)
 }
 
+/// Prints a value that is not UTF-8 text.
+fn print_bytes(answer: Answer<Option<Entry>>, out: &mut Output) -> Result<Exit, Failure> {
+    let Some(entry) = &answer.value else { return print_text(answer.map(|_| None), out) };
+    if out.json {
+        let data = serde_json::json!({ "data_base64": STANDARD.encode(&entry.value) });
+        out.json(&Report { revision: Some(entry.revision), ..Report::from(answer.map(|_| data)) })?;
+    } else if out.is_terminal {
+        let message = format!("the value is {} bytes of binary data", entry.value.len());
+        return Err(Failure::usage(message, "save it with --out FILE, or pipe it into a program"));
+    } else {
+        out.bytes(&entry.value)?;
+    }
+    Ok(Exit::Done)
+}
+
 pub(crate) fn print_done(answer: Answer<bool>, otherwise: &str, out: &mut Output) -> Result<Exit, Failure> {
     let exit = if answer.value { Exit::Done } else { Exit::Negative };
     if out.json {
@@ -291,8 +327,8 @@ pub(crate) fn print_done(answer: Answer<bool>, otherwise: &str, out: &mut Output
     Ok(exit)
 }
 
-/// Prints page by page, so that memory holds one page however many there are. Each is handed over before the next is asked
-/// for, which may take a while.
+/// Prints page by page, so that memory holds one page however many there are. Each page is flushed before the next is
+/// requested, which may take a while.
 async fn print_keys<S: Keyspace>(list: List, store: &Store<S>, out: &mut Output) -> Result<Exit, Failure> {
     let keys_max = if list.all { u64::MAX } else { list.limit.unwrap_or(KEYS_LISTED) };
     let mut cursor = store.keys(&list.prefix).page_keys(keys_max);
@@ -321,7 +357,7 @@ async fn print_keys<S: Keyspace>(list: List, store: &Store<S>, out: &mut Output)
     }
     if printed == keys_max {
         let remark = "there may be more: --after the last key, or --all";
-        // Whoever asked for so many knows it, and others must not take these for all.
+        // A script that gave no --limit must learn that the list is incomplete.
         if list.limit.is_some() { out.terminal_remark(remark)? } else { out.notice(remark)? }
     }
     Ok(Exit::Done)

@@ -16,7 +16,7 @@ use crate::records::{Numbered, Record, Records, unix_ms};
 
 #[derive(Args)]
 pub(crate) struct Export {
-    /// What the keys begin with; without it, all
+    /// Export only keys that begin with this text
     #[arg(default_value = "", hide_default_value = true, allow_hyphen_values = true)]
     prefix: String,
 }
@@ -24,7 +24,7 @@ pub(crate) struct Export {
 /// How many entries are asked for at once.
 const PAGE_ENTRIES: u64 = 1_000;
 
-/// Prints each key as a line of JSON. A page is one moment; two pages are two.
+/// Prints each key as a line of JSON. Each page is a consistent snapshot, but the whole export is not.
 pub(crate) async fn export<S: Keyspace>(export: Export, store: &Store<S>, out: &mut Output) -> Result<Exit, Failure> {
     let mut after = None;
     loop {
@@ -50,28 +50,28 @@ pub(crate) async fn export<S: Keyspace>(export: Export, store: &Store<S>, out: &
 }
 
 const IMPORT: &str = "\
-Set all keys that a file holds
+Import keys from a file of JSON lines or CSV
 
-The file has a JSON object on each line, as `insic export` writes them, or it is a table, as a spreadsheet saves it as CSV:
-its header names the columns `key` and `value`, and optionally `value_base64`, `ttl_ms` or `expires_at_ms`. Keys that exist
-are replaced; others stay. Columns and lines that are skipped are reported on standard error.";
+JSON lines have the form that `insic export` prints. A CSV file needs a header with the columns `key` and `value`, and
+may have `value_base64`, `ttl_ms` or `expires_at_ms`. Existing keys are overwritten, and keys that the file lacks are
+kept. Skipped columns and lines are reported on standard error.";
 
 #[derive(Args)]
-#[command(about = "Set all keys that a file holds", long_about = IMPORT)]
+#[command(about = "Import keys from a file of JSON lines or CSV", long_about = IMPORT)]
 pub(crate) struct Import {
     /// The file; `-` reads standard input
     #[arg(value_name = "FILE")]
     file: String,
 }
 
-/// What is sent at once: so many keys, or so many bytes.
+/// A batch is sent when it reaches either bound.
 const BATCH_KEYS: usize = 500;
 const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Default, Serialize)]
 struct Imported {
     keys: u64,
-    /// Whose time was over.
+    /// Keys that were skipped because they had expired.
     expired: u64,
     /// Keys whose expiry was moved to the longest time to live that HTTP takes. Redis clients can set a longer one.
     #[serde(skip)]
@@ -118,7 +118,7 @@ pub(crate) async fn import<S: Keyspace>(import: Import, store: &Store<S>, out: &
     Ok(Exit::Done)
 }
 
-/// Sets the keys, all at once. If they are refused, one after another, so that the line is known which is.
+/// Sets the keys in one batch. If the batch is refused, sets them one by one to find the line at fault.
 async fn set_all<S: Keyspace>(records: &[Numbered], store: &Store<S>, imported: &mut Imported) -> Result<(), Failure> {
     let mut batch = Batch::new();
     let mut count = 0;
@@ -131,7 +131,10 @@ async fn set_all<S: Keyspace>(records: &[Numbered], store: &Store<S>, imported: 
             }
             Ok(None) => imported.expired += 1,
             Err(wrong) => {
-                return Err(so_far(Failure::usage(format!("line {line}: {wrong}"), "mend the line"), imported));
+                return Err(so_far(
+                    Failure::usage(format!("line {line}: {wrong}"), "correct the line, and run the import again"),
+                    imported,
+                ));
             }
         }
     }
@@ -157,14 +160,14 @@ async fn set_all<S: Keyspace>(records: &[Numbered], store: &Store<S>, imported: 
     Ok(())
 }
 
-/// What to set; none when its time is over.
+/// The value and options of a record; `None` if it has expired.
 fn prepare(record: &Record) -> Result<Option<(Value, WriteOptions)>, String> {
     let value = record.value()?;
     let Some(ttl) = record.ttl() else { return Ok(None) };
     Ok(Some((value, ttl.map_or_else(WriteOptions::new, |ttl| WriteOptions::new().ttl(ttl.min(TTL_MAX))))))
 }
 
-/// Says how far the import has come. To run it again does no harm.
+/// Adds the number of keys that were imported to a failure's message.
 fn so_far(failure: Failure, imported: &Imported) -> Failure {
     let message = format!("{failure}; {} keys were imported before", imported.keys);
     match failure {

@@ -1,6 +1,5 @@
-//! What may be said with a write, batches, and clear.
+//! The options of writes, `insic batch` and `insic clear`.
 
-use std::io::{BufRead, IsTerminal};
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
@@ -12,6 +11,7 @@ use serde::Serialize;
 use serde_path_to_error::Segment;
 use text::duration;
 
+use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
 use crate::output::Output;
@@ -20,25 +20,26 @@ use crate::store::Report;
 /// When a written key expires.
 #[derive(Args)]
 pub(crate) struct Expiry {
-    /// How long the key lives, as 90s, 30m or 1h30m; without it, for ever
+    /// The time to live, such as 90s or 1h30m [default: no expiry]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     ttl: Option<Duration>,
-    /// Leave the key the time that it has
+    /// Keep the key's current expiry
     #[arg(long, conflicts_with = "ttl")]
     keep_ttl: bool,
 }
 
 impl Expiry {
     pub(crate) fn options(&self) -> WriteOptions {
-        match (self.ttl, self.keep_ttl) {
-            (Some(ttl), _) => WriteOptions::new().ttl(ttl),
-            (None, true) => WriteOptions::new().keep_ttl(),
-            (None, false) => WriteOptions::new(),
-        }
+        if self.keep_ttl { WriteOptions::new().keep_ttl() } else { expiring(self.ttl) }
     }
 }
 
-/// What must hold for a write.
+/// The options of a write whose only option is `--ttl`.
+pub(crate) fn expiring(ttl: Option<Duration>) -> WriteOptions {
+    ttl.map_or_else(WriteOptions::new, |ttl| WriteOptions::new().ttl(ttl))
+}
+
+/// The condition of a write.
 #[derive(Args)]
 pub(crate) struct Condition {
     /// Only if the key was last written at this revision; 0: only if it does not exist
@@ -59,7 +60,7 @@ impl Condition {
     }
 }
 
-/// A time to live, or `never` an end.
+/// A time to live; `None` for `never`.
 #[derive(Clone, Copy)]
 pub(crate) struct Ttl(pub(crate) Option<Duration>);
 
@@ -71,7 +72,7 @@ impl FromStr for Ttl {
     }
 }
 
-/// A file as it is.
+/// Reads the bytes of `--file`.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, Failure> {
     std::fs::read(file)
         .map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display()), "check --file"))
@@ -79,7 +80,7 @@ pub(crate) fn read(file: &Path) -> Result<Vec<u8>, Failure> {
 
 #[derive(Args)]
 pub(crate) struct Batch {
-    /// The file with the writes as JSON, in a list or one a line: {"op":"set","key":"a","value":"1"}; `-` reads standard input
+    /// A JSON array of writes, or one per line, such as {"op":"set","key":"a","value":"1"}; `-` reads standard input
     #[arg(value_name = "FILE")]
     file: String,
 }
@@ -134,7 +135,8 @@ fn parse(text: &str) -> Result<Vec<BatchWrite>, Failure> {
     let json = || serde_json::Deserializer::from_str(text);
     // This pass only finds the form: a `Value` keeps the last of two fields with the same name.
     let documents = json().into_iter().collect::<Result<Vec<serde_json::Value>, _>>();
-    let documents = documents.map_err(|error| Failure::usage(format!("the writes are no JSON: {error}"), hint))?;
+    let documents =
+        documents.map_err(|error| Failure::usage(format!("the writes are not valid JSON: {error}"), hint))?;
     let writes: Vec<Object<BatchWrite>> = match &documents[..] {
         [list] if list.is_array() => serde_path_to_error::deserialize(&mut json()).map_err(located)?,
         [body] if body.get("writes").is_some() => {
@@ -152,12 +154,11 @@ fn parse(text: &str) -> Result<Vec<BatchWrite>, Failure> {
 
 #[derive(Args)]
 pub(crate) struct Clear {
-    /// What the keys begin with
+    /// The prefix; it must not be empty
     #[arg(allow_hyphen_values = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prefix: String,
-    /// Do not ask first
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Serialize)]
@@ -166,14 +167,8 @@ struct Cleared {
 }
 
 pub(crate) async fn run_clear<S: Keyspace>(clear: Clear, store: &Store<S>, out: &mut Output) -> Result<Exit, Failure> {
-    if !clear.yes && std::io::stdin().is_terminal() {
-        out.remark(&format!("Delete all keys that begin with {}? Type yes:", clear.prefix))?;
-        let mut answer = String::new();
-        std::io::stdin().lock().read_line(&mut answer)?;
-        if answer.trim() != "yes" {
-            out.remark("nothing was deleted")?;
-            return Ok(Exit::Negative);
-        }
+    if !clear.confirmation.ask(&format!("Delete all keys that begin with `{}`?", clear.prefix), out)? {
+        return Ok(Exit::Negative);
     }
     let deleted = store.clear(&clear.prefix).await?;
     if out.json {
@@ -198,7 +193,7 @@ mod tests {
         assert_eq!(parse(&format!("{{\"writes\":[{write}]}}")).unwrap(), one);
         assert_eq!(parse(&format!("{write}\r\n{write}\r\n")).unwrap(), [&one[..], &one].concat());
         let refused = |text: &str| parse(text).unwrap_err().to_string();
-        assert!(refused("[").contains("no JSON"));
+        assert!(refused("[").contains("not valid JSON"));
         assert!(refused(&format!("[{write},{{\"op\":\"set\",\"ttl\":5}}]")).contains("write 2: unknown field `ttl`"));
     }
 

@@ -1,4 +1,4 @@
-//! What may be typed behind `insic bench`.
+//! The options of `insic bench`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,17 +15,17 @@ use crate::failure::Failure;
 use crate::size;
 
 const ABOUT: &str = "\
-Load the service with requests, and show how fast it answers
+Measure the service's throughput and latency
 
 It writes into the data of the API key in use: keys `bench/` and 14 digits (for bump, `bench:` and 14 digits), 20 bytes
-each. They stay there. The rate limit of the key applies; root has none.
+each. They are not deleted afterwards. The rate limit of the key applies; root has none.
 
 Without --rate it is a closed loop: each connection sends its next request when an answer has come. With --rate it is an
 open loop: each request is due at its time, and its latency counts from then, also when it had to wait for those before.
-Only that shows what users would see of a service that stalls.
+Only an open loop shows the latency that users see when the service stalls.
 
-Refusals (429, 503) and other failures are counted by their codes, and are in no latency. An absent key, and a condition
-that does not hold, are answers like any other. Ctrl-C ends the run and shows what was found so far.";
+Refusals (429, 503) and other failures are counted by code, and excluded from the latencies. A missing key or a failed
+condition counts as an answer. Ctrl-C ends the run and shows the results so far.";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -40,40 +40,40 @@ Examples:
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Consistency {
-    /// By what every acknowledged write before has left
+    /// Reads see every acknowledged write
     Linearizable,
-    /// At once by what the node has, even if it is behind the leader
+    /// Reads use the node's own copy, which may lag behind the leader
     Stale,
 }
 
 #[derive(Args)]
-#[command(about = "Load the service with requests, and show how fast it answers", long_about = ABOUT, after_long_help = EXAMPLES)]
+#[command(about = "Measure the service's throughput and latency", long_about = ABOUT, after_long_help = EXAMPLES)]
 pub(crate) struct Command {
-    /// The store to ask
+    /// The store
     #[arg(long, value_enum, default_value_t = Store::Values)]
     pub(super) store: Store,
 
-    /// What to speak with the nodes
+    /// The protocol
     #[arg(long, value_enum, default_value_t = Protocol::Http)]
     pub(super) protocol: Protocol,
 
-    /// --protocol redis: where the nodes take Redis clients [default: port 6380 of each URL's host]
+    /// The nodes' Redis listeners, for --protocol redis [default: port 6380 of each URL's host]
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(super) resp: Vec<String>,
 
-    /// What to ask: get, set, setnx, cas, delete, bump, iterate; several with weights, as get:80,set:20 [default: get]
+    /// The operation: get, set, setnx, cas, delete, bump or iterate; or a mix, such as get:80,set:20 [default: get]
     #[arg(long, value_name = "OP[:WEIGHT]", value_delimiter = ',', value_parser = workload::parse_share)]
     pub(super) op: Vec<Share>,
 
-    /// Ask so many per cent gets, and sets for the rest
+    /// The percentage of gets; the other requests are sets
     #[arg(long, value_name = "PERCENT", conflicts_with = "op", value_parser = clap::value_parser!(u32).range(0..=100))]
     pub(super) reads: Option<u32>,
 
-    /// How many different keys to use, in the data of each API key
+    /// The number of distinct keys per API key
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=KEYS_MAX))]
     pub(super) keys: u64,
 
-    /// How long each value is, in bytes, or as 10KiB
+    /// The size of each value, such as 100 or 10KiB
     #[arg(long, value_name = "BYTES", default_value = "100", value_parser = value_size)]
     pub(super) value_size: usize,
 
@@ -85,15 +85,15 @@ pub(crate) struct Command {
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(super) connections: u32,
 
-    /// Requests under way on one connection (HTTP/1.1 pipelining)
+    /// Requests in flight on each connection (HTTP/1.1 pipelining)
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_024))]
     pub(super) pipeline: u32,
 
-    /// Threads that make the load; the server may need the processors more
+    /// Threads that generate the load. They compete with a node on the same machine
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub(super) threads: u32,
 
-    /// An open loop: so many requests a second in total, each due at its time
+    /// Send this many requests per second in total, on a fixed schedule (open loop)
     #[arg(long, value_name = "PER_SECOND", value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub(super) rate: Option<u64>,
 
@@ -101,7 +101,7 @@ pub(crate) struct Command {
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "requests")]
     pub(super) duration: Option<Duration>,
 
-    /// Measure so many requests instead
+    /// Measure this many requests, in place of --duration
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000_000_000))]
     pub(super) requests: Option<u64>,
 
@@ -109,39 +109,39 @@ pub(crate) struct Command {
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = duration)]
     pub(super) warmup: Duration,
 
-    /// Set all keys first; get, cas and iterate do so by themselves
+    /// Set all keys before measuring. This is the default for get, cas and iterate
     #[arg(long)]
     pub(super) fill: bool,
 
-    /// Set no keys first, and take those that are there
+    /// Do not set the keys before measuring
     #[arg(long, conflicts_with = "fill")]
     pub(super) no_fill: bool,
 
-    /// What the random choices of operations and keys begin with; the same seed makes the same choices
+    /// The seed for the random choice of operations and keys
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(super) seed: u64,
 
-    /// How gets and iterates are answered
+    /// The consistency of get and iterate
     #[arg(long, value_enum, default_value_t = Consistency::Linearizable)]
     pub(super) consistency: Consistency,
 
-    /// iterate: the most keys of one page
+    /// The page size of iterate
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     pub(super) limit: u64,
 
-    /// iterate: how many keys to pass over before a page
+    /// The number of keys that iterate skips
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(super) offset: u64,
 
-    /// Spread the requests over the API keys in this file, one a line, in place of --key
+    /// Spread the requests over the API keys in this file, one per line, in place of --key
     #[arg(long, value_name = "FILE")]
     pub(super) api_keys_file: Option<PathBuf>,
 
-    /// Show latencies for each second, too
+    /// Also show the latencies of each second
     #[arg(long)]
     pub(super) series: bool,
 
-    /// Write the percentile distribution of all latencies to this file, in milliseconds, as HdrHistogram's plotter takes it
+    /// Write the latency percentiles to this file, in milliseconds, in HdrHistogram's format
     #[arg(long, value_name = "FILE")]
     pub(super) hdr: Option<PathBuf>,
 }

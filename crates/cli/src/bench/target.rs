@@ -32,9 +32,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Protocol {
-    /// The product's own interface
+    /// InsiDB's HTTP API
     Http,
-    /// The one that Redis clients use
+    /// The Redis protocol (RESP)
     Redis,
 }
 
@@ -62,7 +62,7 @@ impl Target {
     /// # Errors
     /// When the URL or the certificates cannot be used, or the name is unknown.
     pub(crate) async fn find(url: &str, ca_pem: Option<&[u8]>) -> Result<Self, Failure> {
-        let refused = || Failure::from(ConfigError::Url("it is not one; http://127.0.0.1:8080 would be"));
+        let refused = || Failure::from(ConfigError::Url("it must have the form http://HOST:PORT"));
         let url = Url::parse(url.trim()).map_err(|_| refused())?;
         let (host, port) = url.host().zip(url.port_or_known_default()).ok_or_else(refused)?;
         let node = url.origin().ascii_serialization();
@@ -87,7 +87,7 @@ impl Target {
     /// # Errors
     /// Like [`Self::find`].
     pub(crate) async fn find_redis(url: &str, address: Option<&str>, ca_pem: Option<&[u8]>) -> Result<Self, Failure> {
-        let refused = || ConfigError::Url("it is not one; http://127.0.0.1:8080 would be");
+        let refused = || ConfigError::Url("it must have the form http://HOST:PORT");
         let mut place = Url::parse(url.trim()).map_err(|_| refused())?;
         let mut port = REDIS_PORT;
         if let Some(address) = address {

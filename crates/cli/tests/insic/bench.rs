@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::binary::{Insic, Run};
+use crate::binary::{Finished, Insic};
 use crate::keeper::{Fault, Keeper};
 use crate::scripted::Reply;
 use crate::scripted_tls;
@@ -17,7 +17,7 @@ pub(crate) fn insic(keeper: &Keeper) -> Insic {
 }
 
 /// Runs `insic --json bench` with these arguments.
-pub(crate) fn bench(keeper: &Keeper, arguments: &str) -> (Run, Value) {
+pub(crate) fn bench(keeper: &Keeper, arguments: &str) -> (Finished, Value) {
     let words: Vec<_> = ["--json", "bench"].into_iter().chain(arguments.split_whitespace()).collect();
     let run = insic(keeper).run(&words);
     let report = serde_json::from_str(&run.stdout).unwrap_or_else(|_| panic!("{run:?}"));

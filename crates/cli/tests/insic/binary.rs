@@ -14,9 +14,9 @@ pub(crate) struct Insic {
     environment: Vec<(&'static str, String)>,
 }
 
-/// What a run left.
+/// The exit code and the output of a finished process.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct Finished {
     pub(crate) exit: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
@@ -43,22 +43,31 @@ impl Insic {
 
     /// The program, ready to be started.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_insic"));
+        self.program(env!("CARGO_BIN_EXE_insic"), arguments)
+    }
+
+    fn program(&self, program: &str, arguments: &[&str]) -> Command {
+        let mut command = Command::new(program);
         command.env_clear().env("XDG_CONFIG_HOME", self.home.path()).envs(self.environment.iter().cloned());
         command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
-    pub(crate) fn run(&self, arguments: &[&str]) -> Run {
-        Run::of(self.command(arguments).output().unwrap())
+    pub(crate) fn run(&self, arguments: &[&str]) -> Finished {
+        Finished::of(self.command(arguments).output().unwrap())
     }
 
     /// Runs with `input` piped in.
-    pub(crate) fn pipe(&self, input: &[u8], arguments: &[&str]) -> Run {
-        let mut child = self.command(arguments).stdin(Stdio::piped()).spawn().unwrap();
-        // A program that does not read may have ended already.
-        let _ = child.stdin.take().unwrap().write_all(input);
-        Run::of(child.wait_with_output().unwrap())
+    pub(crate) fn pipe(&self, input: &[u8], arguments: &[&str]) -> Finished {
+        Finished::with_input(self.command(arguments), input)
+    }
+
+    /// Runs a command line on a pseudo-terminal from util-linux's `script`, and types `typed`. Everything that the terminal
+    /// shows is returned as standard output.
+    pub(crate) fn on_terminal(&self, typed: &str, line: &str) -> Finished {
+        let mut script = self.program("script", &["-qec", &format!("\"$INSIC\" {line}"), "/dev/null"]);
+        script.env("INSIC", env!("CARGO_BIN_EXE_insic"));
+        Finished::with_input(script, typed.as_bytes())
     }
 
     pub(crate) fn profiles(&self) -> PathBuf {
@@ -66,7 +75,14 @@ impl Insic {
     }
 }
 
-impl Run {
+impl Finished {
+    fn with_input(mut command: Command, input: &[u8]) -> Self {
+        let mut child = command.stdin(Stdio::piped()).spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        // A program that does not read may have ended already.
+        let _ = child.stdin.take().unwrap().write_all(input);
+        Self::of(child.wait_with_output().unwrap())
+    }
+
     fn of(output: std::process::Output) -> Self {
         Self {
             exit: output.status.code().unwrap(),

@@ -5,9 +5,12 @@
 mod bench;
 mod bench_failures;
 mod binary;
+mod cluster;
 mod failures;
 mod keeper;
+mod mistakes;
 mod operators;
+mod reference;
 mod settings;
 mod stores;
 mod writes;

@@ -27,21 +27,67 @@ fn keys_are_made_and_shown_once() {
 }
 
 #[test]
-fn a_key_is_named_by_uuid_name_or_text() {
-    let gone = Reply::json(200, r#"{"success":"true"}"#);
-    let server = Server::start([vec![gone; 4], vec![Reply::problem(404, "api_key_not_found")]].concat());
-    let insic = Insic::of(&server);
-    insic.run(&["keys", "delete", UUID]).is(0, "");
-    insic.run(&["--json", "keys", "delete", "insi_text"]).is(0, "{\"status\":\"ok\"}\n");
-    insic.pipe(b"insi_piped\n", &["keys", "delete", "-"]).is(0, "");
-    insic.run(&["keys", "delete", "a shop"]).is(0, "");
-    insic.run(&["keys", "delete", UUID]).is(1, "").says("detail of api_key_not_found");
-    let bodies: Vec<_> = server.requests().into_iter().map(|request| request.body).collect();
+fn a_key_that_is_created_expired_gets_a_warning() {
+    let created = format!(r#"{{"key_name":"n","key":"insi_new","key_uuid":"{UUID}"}}"#);
+    for (time, warns) in
+        [("2020-01-01T00:00:00+01:00", true), ("2999-01-01T00:00:00Z", false), ("9999-12-31T23:59:59Z", false)]
+    {
+        let server = Server::start([Reply::json(200, &created)]);
+        let run = Insic::of(&server).run(&["keys", "create", "n", "--expires-at", time]);
+        assert_eq!((run.exit, run.stderr.contains(&format!("`insic keys expiry {UUID} TIME`"))), (0, warns), "{time}");
+    }
+}
+
+/// The replies to `keys delete`: to the lookup, and to the deletion.
+fn deletion() -> [Reply; 2] {
+    let found = format!(r#"{{"entity":{}}}"#, entity("a shop", LIMITS));
+    [Reply::json(200, &found), Reply::json(200, r#"{"success":"true"}"#)]
+}
+
+#[test]
+fn a_key_is_deleted_by_uuid_name_or_secret() {
     let by_uuid = format!(r#"{{"key_uuid":"{UUID}"}}"#);
-    assert_eq!(
-        bodies,
-        [&by_uuid, r#"{"key":"insi_text"}"#, r#"{"key":"insi_piped"}"#, r#"{"key_uuid":"a shop"}"#, &by_uuid]
-    );
+    for (argument, lookup) in [
+        (UUID, by_uuid.as_str()),
+        ("insi_text", r#"{"key":"insi_text"}"#),
+        ("-", r#"{"key":"insi_piped"}"#),
+        ("a shop", r#"{"key_uuid":"a shop"}"#),
+    ] {
+        let server = Server::start(deletion());
+        Insic::of(&server).pipe(b"insi_piped\n", &["keys", "delete", argument]).is(0, "").says(&format!(
+            "deleted API key `a shop` ({UUID}) with 2 aliases, 1.00 KiB in the Value Store and 7 B in the Cache\n"
+        ));
+        let bodies: Vec<_> = server.requests().into_iter().map(|request| request.body).collect();
+        assert_eq!(bodies, [lookup, &by_uuid]);
+    }
+    let server = Server::start(deletion().into_iter().chain(vec![Reply::problem(404, "api_key_not_found"); 2]));
+    let printed = Insic::of(&server).run(&["--json", "keys", "delete", UUID]).stdout;
+    let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
+    assert!(printed["status"] == "ok" && printed["deleted"]["key_name"] == "a shop", "{printed}");
+    Insic::of(&server).run(&["keys", "delete", UUID]).is(1, "").says("detail of api_key_not_found");
+}
+
+#[test]
+fn a_script_deletes_a_key_even_if_the_lookup_fails() {
+    let [_, deleted] = deletion();
+    let server = Server::start([Reply::problem(500, "internal"), deleted]);
+    Insic::of(&server).run(&["keys", "delete", "shop"]).is(0, "").says("deleted the API key");
+    assert_eq!(server.requests()[1].body, r#"{"key_uuid":"shop"}"#);
+}
+
+#[test]
+fn deleting_a_key_is_confirmed_on_a_terminal() {
+    for (line, typed, asks, deletes) in [
+        ("keys delete shop", "yes\n", true, true),
+        ("keys delete shop", "\n", true, false),
+        ("keys delete shop --yes", "", false, true),
+        ("keys delete -y shop", "", false, true),
+    ] {
+        let server = Server::start(deletion());
+        let run = Insic::of(&server).on_terminal(typed, line);
+        assert_eq!(run.stdout.contains("Delete API key `a shop`"), asks, "{line}: {run:?}");
+        assert_eq!((run.exit, server.requests().len()), if deletes { (0, 2) } else { (1, 1) }, "{line}: {run:?}");
+    }
 }
 
 #[test]
@@ -153,6 +199,28 @@ fn aliases() {
     insic.run(&["alias", "delete", "a1"]).is(0, "");
     insic.run(&["alias", "create"]).is(3, "").says("insic alias delete");
     assert_eq!(server.requests()[3].body, r#"{"alias":"a1"}"#);
+}
+
+#[test]
+fn an_alias_is_given_a_name() {
+    let granted = Reply::json(200, r#"{"alias":"insi_a","alias_uuid":"a1"}"#);
+    let all = r#"{"read":[],"write":[""]}"#;
+    let aliases =
+        format!(r#"[{{"alias_uuid":"a1","name":"worker","rights":{all}}},{{"alias_uuid":"a2","rights":{all}}}]"#);
+    let rights = Reply::json(200, &format!(r#"{{"rights":{all},"aliases":{aliases}}}"#));
+    let ids = Reply::json(200, r#"{"aliases":["a1","a2"]}"#);
+    let server = Server::of_this_release([granted.clone(), granted, ids, rights.clone(), rights]);
+    let insic = Insic::of(&server);
+    insic.run(&["alias", "create", "worker"]).is(0, "insi_a\n");
+    insic.run(&["alias", "create", "reader", "--read", "config/"]).is(0, "insi_a\n");
+    assert_eq!(server.requests()[0].body, r#"{"name":"worker","read":[],"write":[""]}"#);
+    assert_eq!(server.requests()[1].body, r#"{"name":"reader","read":["config/"],"write":[]}"#);
+    insic.on_terminal("", "alias list").is(0, "a1  worker\r\na2\r\n");
+    assert!(insic.run(&["alias", "rights"]).stdout.contains("\na1  worker  "));
+
+    let earlier = Server::start([]);
+    Insic::of(&earlier).run(&["alias", "create", "worker"]).is(4, "").says("earlier release");
+    assert!(earlier.requests().is_empty());
 }
 
 #[test]

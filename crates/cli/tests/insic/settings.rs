@@ -96,7 +96,7 @@ fn a_profile_that_is_not_there_or_not_legible() {
 
     fs::write(insic.profiles(), "[default]\nkey = insi_secret\n").unwrap();
     let run = insic.run(&["ping"]);
-    run.is(2, "").says("is no file of profiles: see line 2").says("insic login");
+    run.is(2, "").says("is not a valid file of profiles: see line 2").says("insic login");
     assert!(!run.stderr.contains("insi_secret"));
 
     fs::write(insic.profiles(), b"[default]\nkey = \"\xe9\"\n").unwrap();
@@ -104,7 +104,7 @@ fn a_profile_that_is_not_there_or_not_legible() {
 
     // The mistake begins with its line.
     fs::write(insic.profiles(), "[default]\nsecret = 1\n").unwrap();
-    insic.run(&["ping"]).is(2, "").says("is no file of profiles: see line 2");
+    insic.run(&["ping"]).is(2, "").says("is not a valid file of profiles: see line 2");
 }
 
 /// A text in UTF-8, in UTF-8 with a byte-order mark, and in UTF-16.

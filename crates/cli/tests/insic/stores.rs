@@ -114,7 +114,6 @@ fn a_dash_reads_the_value_byte_for_byte() {
     assert_eq!(server.requests()[0].body, r#"{"key":"k","value":"hé\u0000\n"}"#);
     assert_eq!(server.requests()[1].body, r#"{"key":"k","old_value":"old","new_value":"new"}"#);
 
-    insic.pipe(b"\xff", &["set", "k", "-"]).is(2, "").says("no UTF-8");
     insic.pipe(b"x", &["cas", "k", "-", "-"]).is(2, "").says("two arguments are `-`");
     insic.pipe(b"x", &["--key", "-", "set", "k", "-"]).is(2, "").says("two arguments are `-`");
     assert_eq!(server.requests().len(), 2);

@@ -23,7 +23,7 @@ fn options_become_fields() {
     insic.run(&["setnx", "k", "v", "--ttl", "500ms"]).is(0, "");
     insic.run(&["touch", "k", "never"]).is(0, "");
     insic.run(&["cache", "touch", "k", "90s", "--if-value", "-mine"]).is(0, "");
-    insic.run(&["delete", "k", "--if-value", "mine"]).is(1, "").says("not what the condition asks for");
+    insic.run(&["delete", "k", "--if-value", "mine"]).is(1, "").says("the condition does not hold");
     assert_eq!(
         bodies(&server),
         [
@@ -38,6 +38,51 @@ fn options_become_fields() {
     insic.run(&["set", "k", "v", "--ttl", "30"]).is(2, "").says("30m");
     insic.run(&["set", "k", "v", "--ttl", "1m", "--keep-ttl"]).is(2, "");
     insic.run(&["set", "k"]).is(2, "").says("VALUE");
+}
+
+#[test]
+fn bump_takes_a_time_to_live() {
+    let server = Server::of_this_release([Reply::json(200, r#"{"data":"3"}"#), Reply::problem(400, "not_an_integer")]);
+    let insic = Insic::of(&server);
+    insic.run(&["bump", "k", "-2", "--ttl", "1m"]).is(0, "3\n");
+    assert_eq!(bodies(&server), [r#"POST /db/api/v1/vs/bump {"key":"k","value":"-2","ttl_ms":60000}"#]);
+    insic.run(&["bump", "k", "--ttl", "1m"]).is(1, "").says("not_an_integer");
+    insic.run(&["bump", "k", "--ttl", "60"]).is(2, "").says("90s");
+}
+
+#[test]
+fn standard_input_gives_any_bytes() {
+    let server = Server::of_this_release([ok(), ok(), ok()]);
+    for command in [&["set", "k", "-"][..], &["cache", "setnx", "k", "-"], &["cas", "k", "old", "-"]] {
+        Insic::of(&server).pipe(b"\xff\0\n", command).is(0, "");
+    }
+    assert_eq!(
+        bodies(&server),
+        [
+            r#"POST /db/api/v1/vs {"key":"k","value_base64":"/wAK"}"#,
+            r#"POST /db/api/v1/cache/setnx {"key":"k","value_base64":"/wAK"}"#,
+            r#"POST /db/api/v1/vs/cas {"key":"k","old_value":"old","new_value_base64":"/wAK"}"#,
+        ]
+    );
+}
+
+#[test]
+fn get_writes_binary_data_anywhere_but_to_a_terminal() {
+    let found = Reply::json(200, r#"{"entries":[{"key":"k","value_base64":"/wAK","revision":3}]}"#);
+    let server = Server::of_this_release([Reply::problem(400, "not_text"), found].into_iter().cycle().take(6));
+    let insic = Insic::of(&server);
+    assert_eq!(insic.command(&["get", "k"]).output().unwrap().stdout, b"\xff\0\n");
+    insic.run(&["--json", "get", "k"]).is(0, "{\"data_base64\":\"/wAK\",\"revision\":3}\n");
+    let shown = insic.on_terminal("", "get k");
+    assert!(shown.exit == 2 && shown.stdout.contains("--out FILE"), "{shown:?}");
+}
+
+#[test]
+fn clear_asks_on_a_terminal_also_with_json() {
+    let server = Server::of_this_release([]);
+    let shown = Insic::of(&server).on_terminal("\n", "--json clear old/");
+    assert!(shown.exit == 1 && shown.stdout.contains("Delete all keys that begin with `old/`?"), "{shown:?}");
+    assert!(server.requests().is_empty());
 }
 
 /// An older cluster would ignore the time, and keep the key for ever.
@@ -84,7 +129,7 @@ fn a_batch_comes_from_a_file_however_it_was_saved() {
     assert_eq!(bodies(&server), [expected.clone(), expected.clone(), expected]);
     insic.pipe(lines.as_bytes(), &["batch", "-"]).is(1, "").says("write 2");
     insic.pipe(b"{\"op\":\"set\",\"ttl\":5}", &["batch", "-"]).is(2, "").says("write 1: unknown field `ttl`");
-    insic.pipe(b"key,value", &["batch", "-"]).is(2, "").says("no JSON");
+    insic.pipe(b"key,value", &["batch", "-"]).is(2, "").says("not valid JSON");
 }
 
 #[test]
