@@ -12,6 +12,7 @@ mod dev_cluster;
 mod harness;
 mod lifecycle;
 mod mock_bucket;
+mod recipes;
 mod reload;
 mod restore;
 mod schedule;
