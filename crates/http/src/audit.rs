@@ -64,7 +64,9 @@ impl Audit {
             KeyRef::Hash(hash) => Some(state.caller(hash).ok()??.id.to_string()),
         };
         (self.subject, self.change) = match admin {
-            Admin::CreateKey { id, name, .. } => (Some(id.to_string()), Some(format!("name: {name:?}"))),
+            Admin::CreateKey { id, name, .. } | Admin::GrantNamedAlias { id, name, .. } => {
+                (Some(id.to_string()), Some(format!("name: {name:?}")))
+            }
             Admin::DeleteKey(key) | Admin::DeleteAlias { alias: key, .. } => (id_of(key), None),
             Admin::SetLimits(key, patch) => (id_of(key), Some(format!("{patch:?}"))),
             Admin::SetCachePolicy(key, patch, when_full) => (id_of(key), Some(format!("{patch:?}, {when_full:?}"))),

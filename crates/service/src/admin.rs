@@ -45,6 +45,7 @@ impl Takes {
             Admin::CreateKey { .. }
             | Admin::CreateAlias { .. }
             | Admin::GrantAlias { .. }
+            | Admin::GrantNamedAlias { .. }
             | Admin::CreateOperator(..)
             | Admin::DeleteOperator(_) => Self::Nothing,
             Admin::SetLimits(_, LimitsPatch { bytes_in_memory: None, .. }) => Self::Nothing,

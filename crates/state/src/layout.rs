@@ -29,6 +29,7 @@
 //! | `17` | | [`LastBackup`](crate::command::LastBackup) |
 //! | `1c` | scope, or nothing for all scopes together | [`EvictedKeys`] |
 //! | `20` | period (8 bytes, big-endian), request's id (16 bytes) | [`AdminRecord`] |
+//! | `21` | alias's id | [`AliasName`], if it has one |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The value
 //! of a record is a version byte, then postcard. The value of a client's value is described at [`encode_value`].
@@ -70,6 +71,7 @@ const TAG_OPERATOR: u8 = 0x16;
 const TAG_LAST_BACKUP: u8 = 0x17;
 const TAG_EVICTED: u8 = 0x1c;
 const TAG_ADMIN_RECORD: u8 = 0x20;
+const TAG_ALIAS_NAME: u8 = 0x21;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -130,6 +132,21 @@ pub(crate) fn entity_key(id: ApiKeyId) -> IdKey {
 /// The key of an alias.
 pub(crate) fn alias_key(id: ApiKeyId) -> IdKey {
     id_key(TAG_ALIAS, id.0.as_bytes())
+}
+
+/// The key of an [`AliasName`].
+pub(crate) fn alias_name_key(id: ApiKeyId) -> IdKey {
+    id_key(TAG_ALIAS_NAME, id.0.as_bytes())
+}
+
+/// The one of `aliases` that has this name.
+pub(crate) fn alias_named(read: &impl Read, aliases: &[ApiKeyId], name: &str) -> Result<Option<ApiKeyId>, Fault> {
+    for id in aliases {
+        if load::<AliasName>(read, &alias_name_key(*id))?.is_some_and(|found| found.0 == name) {
+            return Ok(Some(*id));
+        }
+    }
+    Ok(None)
 }
 
 /// The key of a scope's deletion.

@@ -1,20 +1,21 @@
 //! What a caller can see and change of its own API key: usage, limits and aliases.
 
 use api::{
-    access::GrantedAlias,
+    access::{self, GrantAlias, GrantedAlias},
     account::{Limits, MaxLimits, Ping},
     request, response,
 };
 use axum::response::Response;
 use state::{
     applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
-    command::Admin,
+    command::{Admin, KeyRef},
     outcome::Rejection,
     rights::Rights,
 };
 
 use super::{
     api_keys::{Subject, id_or_hash, max_limits, subject_of},
+    operators::check_name,
     rights,
     secrets::{Issued, issue},
 };
@@ -46,18 +47,29 @@ pub(crate) fn ping(call: &KnownCall<'_>) -> Result<Response, Error> {
 
 /// `/alias/set`.
 pub(crate) async fn alias_create(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let issued = make_alias(&mut call, Rights::All).await?;
+    let issued = make_alias(&mut call, Rights::All, None).await?;
     Ok(issued.respond(&response::Alias { alias: issued.secret.clone() }))
 }
 
 /// `POST /alias/grant`. It has a route of its own, because an earlier release would ignore rights in the body of the other.
 pub(crate) async fn alias_grant(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let rights = rights::parse(call.call.json().await?)?;
-    let issued = make_alias(&mut call, rights).await?;
+    let GrantAlias { name, read, write, .. } = call.call.json().await?;
+    let mut rights = access::Rights::default();
+    (rights.read, rights.write) = (read, write);
+    name.as_deref().map_or(Ok(()), check_alias_name)?;
+    let issued = make_alias(&mut call, rights::parse(rights)?, name).await?;
     Ok(issued.respond(&GrantedAlias::new(issued.secret.clone(), issued.id.to_string())))
 }
 
-async fn make_alias(call: &mut KnownCall<'_>, rights: Rights) -> Result<Issued, Error> {
+/// `/alias/delete` takes a name, an id or a secret, so a name must look like neither of the others.
+fn check_alias_name(name: &str) -> Result<(), Error> {
+    if let KeyRef::Id(_) = id_or_hash(name) {
+        return Err(Error::invalid("Field `name` must not be a UUID"));
+    }
+    check_name(name)
+}
+
+async fn make_alias(call: &mut KnownCall<'_>, rights: Rights, name: Option<String>) -> Result<Issued, Error> {
     if call.known.is_root() {
         return Err(Error::Forbidden("Cannot set alias for root key"));
     }
@@ -67,14 +79,17 @@ async fn make_alias(call: &mut KnownCall<'_>, rights: Rights) -> Result<Issued, 
     permit_aliases(call)?;
     let is_plain = rights == Rights::All && !call.call.app.service.peer_service().has_level(FEATURE_LEVEL_ACCESS);
     let (owner, asked_by) = (call.known.caller.entity.id, call.known.hash);
-    let change = |&Issued { id, hash, .. }: &Issued| {
-        if is_plain {
-            Admin::CreateAlias { owner, id, hash }
-        } else {
-            Admin::GrantAlias { asked_by, id, hash, rights: rights.clone() }
-        }
+    let change = |&Issued { id, hash, .. }: &Issued| match name.clone() {
+        Some(name) => Admin::GrantNamedAlias { asked_by, id, hash, rights: rights.clone(), name },
+        None if is_plain => Admin::CreateAlias { owner, id, hash },
+        None => Admin::GrantAlias { asked_by, id, hash, rights: rights.clone() },
     };
-    issue(call, &rights, change).await
+    match issue(call, &(&rights, &name), change).await {
+        Err(Error::Service(service::Error::Refused { rejection: Rejection::NameInUse, .. })) => {
+            Err(Error::invalid("Another alias of this API key has this name: choose another, or delete that alias"))
+        }
+        issued => issued,
+    }
 }
 
 /// Only the present secret of a key with all rights makes and deletes aliases.
@@ -96,7 +111,9 @@ pub(crate) async fn alias_delete(mut call: KnownCall<'_>) -> Result<Response, Er
     }
     let request::Alias { alias } = call.call.json().await?;
     permit_aliases(&mut call)?;
-    let admin = Admin::DeleteAlias { owner: call.known.caller.entity.id, alias: id_or_hash(&alias) };
+    let owner = &call.known.caller.entity;
+    let named = call.call.app.service.values().local().alias_named(owner, &alias)?;
+    let admin = Admin::DeleteAlias { owner: owner.id, alias: named.map_or_else(|| id_or_hash(&alias), KeyRef::Id) };
     match call.administer(admin).await {
         Ok(()) => Ok(json(&response::Status { status: "ok".to_owned() })),
         Err(Error::Service(service::Error::Refused { rejection: Rejection::NoSuchKey, .. })) => {

@@ -46,9 +46,9 @@ pub(crate) async fn list(call: KnownCall<'_>) -> Result<Response, Error> {
 }
 
 /// Names go into the audit log. So none is a key that was given by mistake, or passes for the root key.
-fn check_name(name: &str) -> Result<(), Error> {
+pub(super) fn check_name(name: &str) -> Result<(), Error> {
     if name == "root" || name.starts_with(API_KEY_PREFIX) {
-        return Err(Error::invalid("Field `name` must be an operator's name, not `root` or a key"));
+        return Err(Error::invalid("Field `name` must not be `root` or an API key"));
     }
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.trim() != name || name.contains(char::is_control) {
         return Err(Error::invalid(format!(

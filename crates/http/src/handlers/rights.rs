@@ -62,7 +62,11 @@ pub(super) fn parse(rights: access::Rights) -> Result<Rights, Error> {
 
 fn respond(app: &App, rights: Rights, aliases: &[ApiKeyId]) -> Result<Response, Error> {
     let state = app.service.values().local();
-    let aliases = aliases.iter().map(|id| Ok(AliasRights::new(id.to_string(), describe(state.rights(*id)?))));
+    let aliases = aliases.iter().map(|id| {
+        let mut alias = AliasRights::new(id.to_string(), describe(state.rights(*id)?));
+        alias.name = state.alias_name(*id)?;
+        Ok(alias)
+    });
     Ok(json(&KeyRights::new(describe(rights), aliases.collect::<Result<_, Error>>()?)))
 }
 

@@ -56,6 +56,16 @@ pub(super) fn apply<T: Transaction>(
             create_alias(rows, owner, *id, *hash)?;
             set_rights(rows, *id, rights)
         }
+        Admin::GrantNamedAlias { asked_by, id, hash, rights, name } => {
+            let (_, entity) = find_entity(rows, &KeyRef::Hash(*asked_by))?;
+            if layout::alias_named(rows.read(), &entity.aliases, name)?.is_some() {
+                return Err(Rejection::NameInUse.into());
+            }
+            let grant = Admin::GrantAlias { asked_by: *asked_by, id: *id, hash: *hash, rights: rights.clone() };
+            apply(rows, keyspace, &grant, now_unix_ms)?;
+            rows.store(&layout::alias_name_key(*id), &layout::AliasName(name.clone()))?;
+            Ok(Done::Accepted)
+        }
         Admin::SetRights(key, rights) => set_rights(rows, find_entity(rows, key)?.0, rights),
         Admin::RotateKey { key, hash, grace_until_unix_ms, deletes_aliases } => {
             rotate_key(rows, key, *hash, *grace_until_unix_ms, *deletes_aliases)
@@ -217,6 +227,7 @@ fn forget_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), 
     if let Some(alias) = rows.load::<AliasRow>(&layout::alias_key(id))? {
         rows.discard(&layout::credential_key(&alias.hash))?;
         rows.discard(&layout::alias_key(id))?;
+        rows.discard(&layout::alias_name_key(id))?;
         rows.discard(&layout::rights_key(id))?;
     }
     Ok(())

@@ -89,6 +89,19 @@ pub enum Admin {
     DeleteOperator(String),
     /// Sets when an entity key expires, in wall-clock milliseconds since the Unix epoch. `None` means never.
     SetExpiry(KeyRef, Option<u64>),
+    /// As [`Admin::GrantAlias`], and gives the alias a name.
+    GrantNamedAlias {
+        /// See [`Admin::GrantAlias`].
+        asked_by: ApiKeyHash,
+        /// The alias's public id, never used before.
+        id: ApiKeyId,
+        /// What its secret hashes to.
+        hash: ApiKeyHash,
+        /// What it may do, as far as its owner may.
+        rights: Rights,
+        /// Its name. The command is refused if another alias of the owner has it.
+        name: String,
+    },
 }
 
 /// A change that issues a secret, with the idempotency key of its request. Needs [`FEATURE_LEVEL_BULK`].
@@ -128,7 +141,7 @@ impl Admin {
             | Self::RotateKey { .. }
             | Self::CreateOperator(..)
             | Self::DeleteOperator(_) => FEATURE_LEVEL_ACCESS,
-            Self::SetExpiry(..) => FEATURE_LEVEL_BULK,
+            Self::SetExpiry(..) | Self::GrantNamedAlias { .. } => FEATURE_LEVEL_BULK,
         }
     }
 
@@ -139,6 +152,7 @@ impl Admin {
             | Self::CreateOperator(_, Operator { name, .. })
             | Self::DeleteOperator(name) => name.len(),
             Self::GrantAlias { rights, .. } | Self::SetRights(_, rights) => rights.weight_bytes(),
+            Self::GrantNamedAlias { rights, name, .. } => rights.weight_bytes() + name.len(),
             Self::DeleteKey(_)
             | Self::SetLimits(..)
             | Self::CreateAlias { .. }

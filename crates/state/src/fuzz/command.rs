@@ -114,6 +114,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let access = [
         Admin::RotateKey { key: KeyRef::Id(entity), hash: secret, grace_until_unix_ms: Some(9), deletes_aliases: true },
         Admin::GrantAlias { asked_by: secret, id: alias, hash, rights: rights.clone() },
+        Admin::GrantNamedAlias { asked_by: secret, id: alias, hash, rights: rights.clone(), name: "n".to_owned() },
         Admin::SetRights(KeyRef::Id(entity), rights),
         Admin::CreateOperator(hash, operator),
         Admin::DeleteOperator("o".to_owned()),

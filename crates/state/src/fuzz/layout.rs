@@ -29,6 +29,7 @@ fn check(input: &[u8]) {
     record::<EntityRow>(input);
     record::<Credential>(input);
     record::<AliasRow>(input);
+    record::<layout::AliasName>(input);
     record::<layout::AdminRecord>(input);
     record::<Deletion>(input);
     record::<RegistryState>(input);

@@ -60,6 +60,10 @@ pub(crate) struct AliasRow {
     pub(crate) owner: ApiKeyId,
 }
 
+/// The name of an alias. It has a row of its own, so that [`AliasRow`] keeps its format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AliasName(pub(crate) String);
+
 /// A scope that is being removed, or, in the cache, that was closed in this generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deletion {
@@ -188,6 +192,9 @@ impl Record for EntityRow {
 }
 impl Record for Credential {
     const WHAT: &'static str = "a credential";
+}
+impl Record for AliasName {
+    const WHAT: &'static str = "an alias's name";
 }
 impl Record for AliasRow {
     const WHAT: &'static str = "an alias";

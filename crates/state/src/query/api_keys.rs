@@ -91,6 +91,16 @@ impl<V: View> Reader<V> {
         Ok(self.load(&layout::rights_key(id))?.unwrap_or_default())
     }
 
+    /// The name of an alias, if it has one.
+    pub fn alias_name(&self, id: ApiKeyId) -> Result<Option<String>, Fault> {
+        Ok(self.load::<layout::AliasName>(&layout::alias_name_key(id))?.map(|name| name.0))
+    }
+
+    /// The alias of `entity` that has this name.
+    pub fn alias_named(&self, entity: &Entity, name: &str) -> Result<Option<ApiKeyId>, Fault> {
+        layout::alias_named(&self.view, &entity.aliases, name)
+    }
+
     /// The operator whose secret hashes to `hash`, expired or not.
     pub fn operator(&self, hash: &ApiKeyHash) -> Result<Option<Operator>, Fault> {
         self.load(&layout::operator_key(hash))

@@ -345,7 +345,12 @@ impl<H: Host> Runner<H> {
             }
             "grant" => {
                 let alias = positional(args)?;
-                Admin::GrantAlias { asked_by: hash(first), id: api_key(alias), hash: hash(alias), rights: rights(args) }
+                let name = args.take_key("name").map(str::to_owned);
+                let (asked_by, id, hash, rights) = (hash(first), api_key(alias), hash(alias), rights(args));
+                match name {
+                    Some(name) => Admin::GrantNamedAlias { asked_by, id, hash, rights, name },
+                    None => Admin::GrantAlias { asked_by, id, hash, rights },
+                }
             }
             "set-rights" => Admin::SetRights(key_ref(first), rights(args)),
             "rotate" => Admin::RotateKey {
