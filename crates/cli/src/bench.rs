@@ -1,9 +1,9 @@
-//! `insic bench`: a load generator, and what it found.
+//! `insic bench`: a load generator and its report.
 //!
-//! 1. `args` is what was asked for; `target` finds the nodes, and each is asked once by the SDK, so that a wrong URL, key
+//! 1. `args` parses the options; `target` finds the nodes, and each is asked once by the SDK, so that a wrong URL, key
 //!    or certificate fails as it does with every other command.
 //! 2. `crew` opens all connections, on threads of their own.
-//! 3. `fill` sets all keys, when reads are to find something.
+//! 3. `fill` sets all keys, if the workload reads them.
 //! 4. `measure` sends requests of a `workload` by a `schedule`, closed or open; `connection` carries them, as bytes that
 //!    `request` has prepared, and `answer` reads what comes back.
 //! 5. `tally` counts; `report` prints, with `notes` on what the figures do not say.
@@ -44,11 +44,11 @@ use crate::profile::Profile;
 use crate::session::Session;
 use crate::settings;
 
-/// Whom to ask, and as whom.
+/// The nodes and API keys of a run.
 struct Service {
-    /// Where the keys are set first.
+    /// The nodes that the fill writes to.
     targets: Vec<Arc<Target>>,
-    /// Where the connections go that are measured, one after another.
+    /// The nodes that are measured. Connections are assigned to them in turn.
     measured: Vec<Arc<Target>>,
     api_keys: Arc<[String]>,
     /// Data operations a second that the first API key may do; root has no bound.

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 /// `text` with its control characters (C0, DEL, C1) as Rust writes them, `\n` or `\u{1b}`, but for those in `kept`.
 ///
-/// For eyes only: a backslash stays as it is, so what is shown cannot be read back.
+/// For display only: a backslash stays as it is, so what is shown cannot be read back.
 pub(crate) fn controls<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
     let is_escaped = |c: char| c.is_control() && !kept.contains(&c);
     if !text.contains(is_escaped) {

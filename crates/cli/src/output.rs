@@ -2,8 +2,8 @@
 //!
 //! 1. Text for people is escaped, so that no key or name acts on a terminal or forges a line (`escape`).
 //! 2. `get` and `ls` escape on a terminal only: a script gets the bytes as they are.
-//! 3. Standard output is handed over before anything is said on standard error, and each in one piece, so that the two
-//!    stand in order where both end up in one place.
+//! 3. Standard output is flushed before anything is written to standard error, so that the two stay in order when they
+//!    go to the same place.
 
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 

@@ -62,7 +62,7 @@ mod tests {
             alarm.until(at).await;
             assert!(Instant::now() >= at);
         }
-        // Given up before it rings, and set anew: the first setting does not ring in the second.
+        // A wait that was cancelled must not end the next wait early.
         tokio::select! {
             biased;
             () = alarm.until(Instant::now() + Duration::from_millis(1)) => unreachable!(),

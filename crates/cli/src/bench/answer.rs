@@ -16,7 +16,7 @@ pub(crate) struct Answer {
     pub(crate) code: Option<Code>,
     /// How long the server asks to wait, in seconds.
     pub(crate) retry_after_seconds: Option<u64>,
-    /// Whether the server closes the connection behind it.
+    /// Whether the server closes the connection after it.
     pub(crate) is_last: bool,
     /// How long it was, with its head.
     pub(crate) bytes: u64,
@@ -37,7 +37,7 @@ impl Reader {
     /// Takes the next answer out of `bytes`; `None` when it has not arrived to its end.
     ///
     /// # Errors
-    /// When the bytes are no answer. The connection is then of no use any more.
+    /// When the bytes are not a valid answer. The connection is then of no use any more.
     pub(crate) fn take(&mut self, bytes: &mut BytesMut) -> Result<Option<Answer>, Malformed> {
         match self {
             Self::Http(reader) => reader.take(bytes),

@@ -3,7 +3,7 @@
 //! 1. [`Work`] says what to send and when, and hears what became of it.
 //! 2. Requests that may go out together are one write.
 //! 3. It writes and reads at the same time: a server that waits for its answers to be taken reads no requests.
-//! 4. A connection that breaks, or answers nothing for [`ANSWER_TIMEOUT`], is opened anew.
+//! 4. A connection that breaks, or answers nothing for [`ANSWER_TIMEOUT`], is reopened.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -25,13 +25,13 @@ use super::target::{Stream, Target};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How much is read at once, in bytes.
 const READ_BYTES: usize = 16 * 1024;
-/// The pauses before a connection is opened anew, as long as none brings an answer.
+/// The pauses before a connection is reopened, as long as none brings an answer.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// What a connection is for.
+/// The source of a connection's requests, and the receiver of its answers.
 pub(crate) trait Work: Send {
-    /// A request under way.
+    /// A request in flight.
     type Ticket: Send;
 
     /// Writes the next request to `out`, if there is one to send now.
@@ -42,9 +42,9 @@ pub(crate) trait Work: Send {
     fn answered(&mut self, ticket: Self::Ticket, answer: Answer, now: Instant);
     /// Takes back a request that gets no answer.
     fn unanswered(&mut self, ticket: Self::Ticket);
-    /// Hears that the connection is open.
+    /// Is called when the connection is open.
     fn opened(&mut self);
-    /// Hears that the connection broke, or that none came about.
+    /// Is called when the connection breaks or cannot be opened.
     fn broken(&mut self, reason: String);
     /// Whether there is nothing to send any more.
     fn is_over(&self, now: Instant) -> bool;
@@ -68,7 +68,7 @@ impl<T> Next<T> {
     }
 }
 
-/// A connection, and opening it anew.
+/// A connection that reconnects after a failure.
 pub(crate) struct Connection<W: Work> {
     pub(crate) target: Arc<Target>,
     pub(crate) work: W,
@@ -76,7 +76,7 @@ pub(crate) struct Connection<W: Work> {
     pub(crate) pipeline: usize,
 }
 
-/// Why a connection is left.
+/// Why a connection ended without an error.
 enum Left {
     /// There is no more to send.
     Done,
@@ -193,7 +193,7 @@ impl<T: Send> Session<T> {
                     if !self.window.is_empty() && Instant::now() >= until {
                         return Left::Broken(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs()));
                     }
-                    // Looked at now and then only: setting a timer for each request costs more than the request's bytes.
+                    // Checked periodically: a timer per request would cost more than sending the request.
                     patience.as_mut().reset((until.max(Instant::now()) + PAUSE_MIN).into());
                 }
             }
@@ -228,7 +228,7 @@ impl<T: Send> Session<T> {
     }
 }
 
-/// Writes what is in `out`, and waits until something is read. Nothing is lost when it is dropped before.
+/// Writes what is in `out`, and waits until something is read. It is cancel-safe.
 async fn exchange(
     stream: &mut dyn Stream,
     out: &mut BytesMut,

@@ -1,5 +1,5 @@
 //! The threads that make the load. Each has a runtime of its own with its share of the connections, so that one request
-//! never crosses a thread; the thread that started them only looks on.
+//! never crosses a thread; the main thread only monitors them.
 
 use std::io;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::target::{Stream, Target};
 use crate::failure::Failure;
 
-/// A connection that is open, and to which of the targets.
+/// An open connection, with its target.
 pub(crate) struct Seat {
     /// Its number among all connections.
     pub(crate) number: usize,
@@ -36,10 +36,10 @@ struct Member {
 
 impl Crew {
     /// Opens `connections` to the targets in turn, on `threads` threads. All are open before anything is measured, so
-    /// that no latency holds the opening of one.
+    /// that no latency includes a handshake.
     ///
     /// # Errors
-    /// When one of the connections does not come about.
+    /// When one of the connections cannot be opened.
     pub(crate) async fn assemble(targets: &[Arc<Target>], connections: usize, threads: usize) -> Result<Self, Failure> {
         let mut members = Vec::new();
         let mut readies = Vec::new();
@@ -55,7 +55,7 @@ impl Crew {
                 .name(format!("load-{thread}"))
                 .spawn(move || {
                     let ended = serve(places, ready, begun);
-                    // Nobody listens when the run was given up.
+                    // The receiver is gone if the run was aborted.
                     let _ = done.send(ended);
                 })
                 .map_err(|error| cannot("start a thread", &error))?;
@@ -102,7 +102,7 @@ fn cannot(what: &str, error: &impl std::fmt::Display) -> Failure {
 
 type Place = (usize, usize, Arc<Target>);
 
-/// A thread's whole life. It ends early when nobody gives it work.
+/// The body of a load thread. It returns early if the run is aborted before it gets its jobs.
 fn serve(
     places: Vec<Place>,
     ready: oneshot::Sender<Result<(), Failure>>,
@@ -129,7 +129,7 @@ fn serve(
     })
 }
 
-/// At most so many connections are opened at once on one thread: a server's queue of new ones is short.
+/// At most so many connections are opened at once on one thread: a server's listen backlog is short.
 const OPENING_MAX: usize = 64;
 
 async fn open(places: Vec<Place>) -> Result<Vec<Seat>, Failure> {

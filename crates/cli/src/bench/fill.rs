@@ -15,7 +15,7 @@ use super::request::Template;
 /// The pause before a refused request is sent again, when the server asks for none.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// All keys of all tenants, and how far it has come.
+/// The progress of the fill, over all keys of all tenants.
 pub(crate) struct Fill {
     keys: u64,
     api_keys: Arc<[String]>,
@@ -29,7 +29,7 @@ pub(crate) struct Fill {
 /// Why a request of the fill was not served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// The connection broke, or none came about.
+    /// The connection broke, or could not be opened.
     Broken(String),
     /// It was refused.
     Refused(Answer),
@@ -62,19 +62,19 @@ impl Fill {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// What went wrong last, if anything.
+    /// The most recent failure.
     pub(crate) fn trouble(&self) -> Option<Trouble> {
         self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What went wrong, if it will not pass.
+    /// The failure, if it is permanent.
     pub(crate) fn lasting_trouble(&self) -> Option<Trouble> {
         self.trouble().filter(|trouble| !trouble.passes())
     }
 
     fn note(&self, trouble: Trouble) {
         let mut noted = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
-        // What will not pass is what has to be told.
+        // A permanent failure takes precedence in the report.
         if noted.as_ref().is_none_or(Trouble::passes) {
             *noted = Some(trouble);
         }
@@ -89,7 +89,7 @@ impl Fill {
 pub(crate) struct Filling {
     fill: Arc<Fill>,
     template: Arc<Template>,
-    /// What has to be sent again.
+    /// The requests to retry.
     again: Vec<u64>,
     not_before: Option<Instant>,
 }

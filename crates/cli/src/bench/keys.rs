@@ -6,9 +6,9 @@ use rand_distr::{Distribution as _, Zipf};
 
 /// The length of every key: a prefix and 14 decimal digits.
 pub(crate) const KEY_BYTES: usize = 20;
-/// What keys with values begin with.
+/// The prefix of the keys that hold values.
 pub(crate) const VALUE_PREFIX: &str = "bench/";
-/// What keys with integers, for bump, begin with: bump refuses a value that is none.
+/// The prefix of the counters. They are separate keys, because bump refuses a value that is not an integer.
 pub(crate) const COUNTER_PREFIX: &str = "bench:";
 /// The most keys: as many as 14 digits tell apart.
 pub(crate) const KEYS_MAX: u64 = 100_000_000_000_000;
@@ -101,7 +101,7 @@ fn greatest_common_divisor(mut a: u64, mut b: u64) -> u64 {
     a
 }
 
-/// Writes the digits of a key, which stand behind its prefix.
+/// Writes the digits of a key, which follow its prefix.
 pub(crate) fn write_digits(number: u64, out: &mut impl bytes::BufMut) {
     let mut digits = [b'0'; KEY_BYTES - VALUE_PREFIX.len()];
     let mut rest = number;

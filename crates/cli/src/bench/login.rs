@@ -1,4 +1,4 @@
-//! How a connection begins that speaks the protocol of Redis: with its API key and its store.
+//! The handshake of a Redis connection, which authenticates and selects the store.
 
 use std::io;
 

@@ -29,12 +29,12 @@ impl Desk {
     }
 }
 
-/// A tally is whole between any two calls, so that a panic elsewhere does not spoil it.
+/// Ignores poisoning, because a tally is consistent between any two calls.
 pub(crate) fn locked(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
     tally.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What all connections to one node ask with.
+/// The request templates that all connections to one node share.
 pub(crate) struct Stock {
     pub(crate) workload: Arc<Workload>,
     pub(crate) api_keys: Arc<[String]>,
@@ -51,7 +51,7 @@ pub(crate) struct Measured {
     has_permit: bool,
 }
 
-/// A request under way.
+/// A request in flight.
 pub(crate) struct Ticket {
     operation: Operation,
     due: Instant,
@@ -99,7 +99,7 @@ impl Work for Measured {
     }
 
     fn unanswered(&mut self, _ticket: Ticket) {
-        // It was counted as sent: what is not answered is the difference.
+        // Nothing to count: the unanswered requests are those sent minus those answered.
     }
 
     fn opened(&mut self) {

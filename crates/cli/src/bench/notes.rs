@@ -1,4 +1,4 @@
-//! What the reader should know before taking a run's figures for the service's, and when a run has failed as a whole.
+//! Caveats for a run's figures, and the failure of a run in which nothing was served.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(crate) fn fill_seconds(keys: u64, rate_limit: u64) -> Result<u64, Failure> {
     })
 }
 
-/// What is told before the run of a key with a rate limit.
+/// The notice before a run whose API key has a rate limit.
 pub(crate) fn rate_limit(rate_limit: u64, fill_seconds: Option<u64>) -> String {
     let limit = format!("note: the API key's rate limit is {rate_limit} requests a second");
     match fill_seconds {
@@ -77,7 +77,7 @@ pub(crate) fn refusal_note(code: Option<Code>, rate_limit: Option<u64>) -> Optio
             "a node sends writes on to the leader (307), which costs two requests: name the leader alone with --url"
                 .to_owned(),
         ),
-        // What they advise, to try again, is what the run does.
+        // Their usual hint is to try again, which the run does anyway.
         (Code::NoLeader | Code::NoQuorum | Code::Overloaded | Code::HeadTimeout | Code::BodyTimeout, _) => None,
         (code, _) => failure::code_hint(code, 1).map(|hint| format!("{code}: {hint}")),
     }

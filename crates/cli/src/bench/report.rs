@@ -1,4 +1,4 @@
-//! What a run has found, as it is printed.
+//! The report of a run, as text and as JSON.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::target::Protocol;
 use super::workload::{Share, Store};
 use crate::output::Output;
 
-/// What was asked for.
+/// The options of the run.
 #[derive(Serialize)]
 pub(crate) struct Settings {
     pub(crate) protocol: Protocol,
@@ -49,7 +49,7 @@ pub(crate) struct Page {
     pub(crate) offset: u64,
 }
 
-/// What was found.
+/// The results of the run.
 pub(crate) struct Findings {
     pub(crate) settings: Settings,
     pub(crate) tally: Tally,
@@ -62,7 +62,7 @@ pub(crate) struct Findings {
     /// Requests of an open loop that were due and not sent, and how long the oldest had waited.
     pub(crate) unsent: u64,
     pub(crate) unsent_for: Duration,
-    /// What the reader should know before taking the figures for the service's.
+    /// Caveats, such as a load generator that was the bottleneck.
     pub(crate) notes: Vec<String>,
 }
 
@@ -311,7 +311,7 @@ fn row(name: &str, served: u64, rate: f64, latency: Option<&Latency>) -> [String
     ]
 }
 
-/// What stands for a latency where nothing was served.
+/// The placeholder for a latency when nothing was served.
 fn nothing() -> String {
     "-".to_owned()
 }

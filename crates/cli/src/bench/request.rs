@@ -22,7 +22,7 @@ pub(crate) struct Shape {
     pub(crate) offset: u64,
 }
 
-/// A request with two gaps.
+/// A request with placeholders for the key and the API key.
 #[derive(Debug)]
 pub(crate) struct Template(Vec<Part>);
 

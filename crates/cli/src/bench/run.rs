@@ -1,5 +1,5 @@
-//! The two runs of a benchmark, seen from the thread that only looks on: it moves the bar, takes the seconds of the
-//! series, and listens for Ctrl-C.
+//! The two phases of a benchmark, fill and measurement. The main thread sends no requests: it updates the progress bar,
+//! samples the series once a second, and handles Ctrl-C.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,12 +34,12 @@ const TICKS_PER_SECOND: u64 = 4;
 /// How many requests of the fill are under way on each connection.
 const FILL_PIPELINE: usize = 8;
 /// How long the fill may go without any progress.
-const FILL_PATIENCE: Duration = Duration::from_secs(30);
+const FILL_STALL_MAX: Duration = Duration::from_secs(30);
 
 /// Sets every key once.
 ///
 /// # Errors
-/// When a request is refused in a way that does not pass, or nothing goes forward for [`FILL_PATIENCE`].
+/// When a request is refused permanently, or there is no progress for [`FILL_STALL_MAX`].
 pub(super) async fn fill(command: &Command, service: &Service, is_shown: bool) -> Result<(), Failure> {
     let (stop, stopped) = watch::channel(false);
     let fill = Arc::new(Fill::new(command.keys, service.api_keys.clone(), stopped));
@@ -71,7 +71,7 @@ pub(super) async fn fill(command: &Command, service: &Service, is_shown: bool) -
         if fill.done() > last {
             (last, last_at) = (fill.done(), Instant::now());
         }
-        let halted = if last_at.elapsed() > FILL_PATIENCE { fill.trouble() } else { fill.lasting_trouble() };
+        let halted = if last_at.elapsed() > FILL_STALL_MAX { fill.trouble() } else { fill.lasting_trouble() };
         if let Some(trouble) = halted {
             stop.send_replace(true);
             return Err(fill_failure(&fill, trouble, service.rate_limit));
@@ -100,7 +100,7 @@ fn fill_failure(fill: &Fill, trouble: Trouble, rate_limit: Option<u64>) -> Failu
 /// Sends the requests that are measured, until the end or Ctrl-C.
 ///
 /// # Errors
-/// When a connection does not come about at the beginning.
+/// When one of the initial connections fails.
 pub(super) async fn measure(
     command: &Command,
     shares: Vec<Share>,
@@ -111,7 +111,7 @@ pub(super) async fn measure(
     let crew = Crew::assemble(&service.measured, command.connections as usize, command.threads as usize).await?;
     let stocks = stocks(command, shares, service);
     let (stop, stopped) = watch::channel(false);
-    // From the first request on, Ctrl-C asks for what was found.
+    // From the first request on, Ctrl-C prints the results so far.
     let interrupts = signal(SignalKind::interrupt())?;
     let start = Instant::now();
     let cpu_before = processor_time();
@@ -142,7 +142,7 @@ pub(super) async fn measure(
     let ended = Instant::now();
     watch.take_second(ended);
     let measured_from = desks[0].schedule.measured_from;
-    // What was still under way at the end came later.
+    // Include the answers to requests that were in flight at the end.
     let last_sent =
         [interrupted_at, desks[0].schedule.ends(), Some(ended)].into_iter().flatten().min().unwrap_or(ended);
     let tally = watch.sum();
@@ -193,7 +193,7 @@ fn settings(command: &Command, shares: &[Share], service: &Service) -> Settings 
     }
 }
 
-/// What the connections to each of the targets ask with.
+/// The request templates for each target.
 fn stocks(command: &Command, shares: Vec<Share>, service: &Service) -> Vec<Arc<Stock>> {
     let keys = Chooser::new(command.keys, command.distribution);
     let workload = Arc::new(Workload { shares, keys, tenants: service.api_keys.len() });
@@ -226,7 +226,7 @@ fn ticks(first: Instant) -> Interval {
     ticks
 }
 
-/// Looks at a run from outside.
+/// Monitors a run from the main thread.
 struct Watch<'a> {
     desks: &'a [Arc<Desk>],
     measured_from: Instant,
@@ -247,8 +247,8 @@ impl<'a> Watch<'a> {
         Self { desks, measured_from, requests: command.requests, progress, series: Vec::new(), message: String::new() }
     }
 
-    /// Waits for the end; answers when Ctrl-C was pressed, if it was. Pressed again, it does not wait for what is under
-    /// way.
+    /// Waits for the end; returns the time of Ctrl-C, if it was pressed. A second Ctrl-C abandons the requests in
+    /// flight.
     async fn until(
         &mut self,
         done: impl Future<Output = Result<(), Failure>>,

@@ -1,6 +1,6 @@
 //! When the next request goes out.
 //!
-//! - **Closed loop**: as soon as an answer makes room. A server that stalls is asked less meanwhile.
+//! - **Closed loop**: as soon as an answer arrives. A server that stalls is asked less meanwhile.
 //! - **Open loop**: each request is due at its time, whatever became of the ones before, and its latency counts from
 //!   when it was due. So a stall is in the latency of all requests that fell due in it, and not in that of one request a
 //!   connection: leaving them out is what Gil Tene calls coordinated omission.
@@ -66,7 +66,7 @@ pub(crate) enum Turn {
 /// The turns of one thread's connections.
 #[derive(Debug)]
 pub(crate) struct Schedule {
-    /// What is due before is not counted.
+    /// Requests that are due before this are warm-up, and are not counted.
     pub(crate) measured_from: Instant,
     ends: Option<Instant>,
     stop: watch::Receiver<bool>,
@@ -83,10 +83,10 @@ struct Open {
     due: Semaphore,
 }
 
-/// What is due at the end may go out for so long behind it: otherwise every slip of the scheduler would leave some unsent.
+/// How long after the end a due request may still be sent. Without it, any scheduling delay would leave some unsent.
 const GRACE: Duration = Duration::from_millis(100);
 
-/// The shortest wait between two looks at what is due: what falls due meanwhile goes out together. Without it, a rate that
+/// The shortest timer interval. Requests that fall due within it are sent together. Without it, a rate that
 /// is too high would leave the thread no time to send anything.
 const PACE_MIN: Duration = Duration::from_micros(20);
 
@@ -123,7 +123,7 @@ impl Schedule {
         self.ends
     }
 
-    /// When the first request behind the last one of an open loop would be due.
+    /// When an open loop's next request would be due after its last one.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         self.open.as_ref().map(|open| open.timetable.due(self.given_max))
     }
@@ -300,7 +300,7 @@ mod tests {
             stop.send_replace(true);
         };
         tokio::join!(schedule.pace(Alarm::new().expect("a timer")), sender);
-        // What waits when it is stopped is woken.
+        // A stop wakes the connections that wait.
         schedule.later().await;
         assert_eq!(schedule.take(Instant::now(), true), Turn::Over);
     }

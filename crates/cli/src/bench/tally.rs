@@ -1,4 +1,4 @@
-//! What became of the requests. Each thread has a tally of its own; they are added up for what is shown.
+//! Counts and latencies. Each thread has its own tally, and the report adds them up.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use super::answer::Answer;
 use super::workload::Operation;
 
-/// The longest latency that is told from longer ones, in microseconds: an hour.
+/// The largest latency that the histogram records, in microseconds: an hour.
 const MICROS_MAX: u64 = 3_600_000_000;
 
 /// Latencies in microseconds, to three digits.
@@ -25,7 +25,7 @@ pub(crate) struct Served {
     pub(crate) latency: Histogram<u64>,
 }
 
-/// What was counted, after the warm-up alone.
+/// The counts since the end of the warm-up.
 #[derive(Clone, Default)]
 pub(crate) struct Tally {
     pub(crate) sent: u64,
@@ -34,13 +34,13 @@ pub(crate) struct Tally {
     /// When the last answer came.
     pub(crate) last_answer: Option<Instant>,
     served: [Option<Served>; Operation::ALL.len()],
-    /// Answers that did not serve, by status and code. They are quick, and are in no latency.
+    /// Error responses, by status and code. They are quick, so they are excluded from the latencies.
     pub(crate) refusals: BTreeMap<(u16, &'static str), Refusals>,
     pub(crate) connections: Connections,
     interval: Interval,
 }
 
-/// Answers of one kind that did not serve.
+/// The error responses of one kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Refusals {
     pub(crate) code: Option<Code>,
@@ -51,12 +51,12 @@ pub(crate) struct Refusals {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Connections {
     pub(crate) opened: u64,
-    /// Those that broke, and those that did not come about.
+    /// Connections that broke or could not be opened.
     pub(crate) broken: u64,
     pub(crate) last_reason: Option<String>,
 }
 
-/// What was answered since the last look.
+/// The answers since the last sample of the series.
 #[derive(Clone)]
 pub(crate) struct Interval {
     pub(crate) refused: u64,
@@ -94,7 +94,7 @@ impl Tally {
         std::mem::take(&mut self.interval)
     }
 
-    /// Adds another thread's.
+    /// Adds another thread's tally.
     pub(crate) fn add(&mut self, other: &Self) {
         let Self { sent, bytes_sent, bytes_received, last_answer, served, refusals, connections, interval } = other;
         self.sent += sent;
@@ -122,7 +122,7 @@ impl Tally {
         self.add_interval(interval);
     }
 
-    /// Adds another thread's answers since the last look.
+    /// Adds another thread's answers since the last sample.
     pub(crate) fn add_interval(&mut self, other: &Interval) {
         self.interval.refused += other.refused;
         self.interval.latency += &other.latency;
@@ -146,7 +146,7 @@ impl Tally {
         all
     }
 
-    /// How many answers did not serve.
+    /// The number of error responses.
     pub(crate) fn refused(&self) -> u64 {
         self.refusals.values().map(|refusals| refusals.count).sum()
     }

@@ -1,4 +1,4 @@
-//! The nodes that are asked, and how a connection to one comes about.
+//! The nodes that are asked, and how to connect to them.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,14 +21,14 @@ use super::answer::{Reader, Replies};
 use super::login::Login;
 use crate::failure::Failure;
 
-/// The longest that a connection may take to come about, as with the other commands.
+/// The timeout for establishing a connection, as with the other commands.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A connection, with TLS or without.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// What is spoken with the nodes.
+/// The protocol of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Protocol {
@@ -53,7 +53,7 @@ pub(crate) struct Target {
     login: Option<Login>,
 }
 
-/// The port of Redis clients, where nothing else is said.
+/// The default port of the Redis listener.
 const REDIS_PORT: u16 = 6380;
 
 impl Target {
@@ -123,7 +123,7 @@ impl Target {
     /// A connection, with its TLS handshake done.
     ///
     /// # Errors
-    /// When none comes about in three seconds.
+    /// When the connection is not established within three seconds.
     pub(crate) async fn connect(&self) -> io::Result<Box<dyn Stream>> {
         let opened = async {
             let stream = TcpStream::connect(self.addresses.as_slice()).await?;
@@ -144,7 +144,7 @@ impl Target {
         }
     }
 
-    /// The usual failure, of a connection that did not come about.
+    /// The same failure that other commands report for an unreachable node.
     pub(crate) fn unreachable(&self, error: &io::Error) -> Failure {
         unreachable(&self.node, error)
     }

@@ -1,4 +1,4 @@
-//! What is asked: operations by their shares, on keys by their distribution, under one API key or many.
+//! The workload: a weighted mix of operations, a distribution of keys, and one or more API keys.
 
 use clap::ValueEnum;
 use rand::RngExt;
@@ -47,7 +47,7 @@ impl Operation {
         }
     }
 
-    /// Whether it finds nothing to do when the keys are not there.
+    /// Whether it needs the keys to exist.
     pub(crate) const fn needs_keys(self) -> bool {
         match self {
             Self::Get | Self::Cas | Self::Iterate => true,
