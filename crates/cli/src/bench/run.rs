@@ -142,7 +142,7 @@ pub(super) async fn measure(
     let ended = Instant::now();
     watch.take_second(ended);
     let measured_from = desks[0].schedule.measured_from;
-    // Include the answers to requests that were in flight at the end.
+    // Sending stopped at the earliest of these times. Answers may have arrived later.
     let last_sent =
         [interrupted_at, desks[0].schedule.ends(), Some(ended)].into_iter().flatten().min().unwrap_or(ended);
     let tally = watch.sum();
