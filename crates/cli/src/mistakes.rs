@@ -72,7 +72,7 @@ impl<'a> Invoked<'a> {
 
     fn hint_for_extra_argument(&self, word: &str) -> Option<String> {
         let path = &self.path;
-        let last = self.command.get_positionals().last()?;
+        let names: Vec<_> = self.command.get_positionals().map(value_name).collect();
         Some(match self.command.get_name() {
             "lock" => "put `--` before the command: insic lock NAME -- COMMAND".to_owned(),
             "set" if ["EX", "PX"].iter().any(|option| word.eq_ignore_ascii_case(option)) => {
@@ -80,7 +80,8 @@ impl<'a> Invoked<'a> {
             }
             "set" | "setnx" => format!("quote a value that contains spaces: {path} greeting 'hello world'"),
             "get" => "quote a key that contains spaces, or use `mget` to read several keys".to_owned(),
-            _ => format!("`{path}` takes one {}: quote it if it contains spaces or `*`", value_name(last)),
+            _ if names.is_empty() => return None,
+            _ => format!("`{path}` takes only {}. Quote an argument that contains spaces or `*`", names.join(" ")),
         })
     }
 
@@ -91,12 +92,14 @@ impl<'a> Invoked<'a> {
         let nearest = known.map(|long| (strsim::jaro(typed, long), long)).max_by(|a, b| a.0.total_cmp(&b.0));
         let advice = match nearest {
             // After the first value of a list, clap takes every word for a value.
-            Some((_, long)) if option.strip_prefix("--") == Some(long) => format!("Put options before the {name}."),
+            Some((_, long)) if option.strip_prefix("--") == Some(long) => {
+                "Put options before the arguments.".to_owned()
+            }
             Some((similarity, long)) if similarity > SIMILARITY_MIN => format!("Did you mean `--{long}`?"),
             Some(_) | None => format!("`{path} --help` lists the options."),
         };
         format!(
-            "warning: `{option}` is taken as the {name}, not as an option. {advice} If it is data, put `--` before it."
+            "warning: `{option}` is taken as the argument {name}, not as an option. {advice} If it is data, put `--` before it."
         )
     }
 }

@@ -29,7 +29,7 @@ fn a_mistake_is_answered_with_the_next_step() {
         ("cache setnx greeting hello world", "insic cache setnx greeting 'hello world'"),
         ("set k v EX 10", "--ttl 90s"),
         ("get a b", "`mget`"),
-        ("keys create my shop", "`insic keys create` takes one NAME: quote it"),
+        ("keys create my shop", "`insic keys create` takes only NAME. Quote"),
         ("lock report echo done", "put `--` before the command"),
         ("set k v --tll 5m", "'--ttl'"),
     ] {
@@ -50,16 +50,24 @@ fn a_mistake_is_reported_whole_in_json() {
 #[test]
 fn a_mistyped_option_is_taken_as_data_with_a_warning() {
     for (line, sent, warning) in [
-        ("set k --tll", r#""value":"--tll""#, "`--tll` is taken as the VALUE, not as an option. Did you mean `--ttl`?"),
+        (
+            "set k --tll",
+            r#""value":"--tll""#,
+            "`--tll` is taken as the argument VALUE, not as an option. Did you mean `--ttl`?",
+        ),
         (
             "export --typo",
             r#""prefix":"--typo""#,
-            "`--typo` is taken as the PREFIX, not as an option. `insic export --help`",
+            "`--typo` is taken as the argument PREFIX, not as an option. `insic export --help`",
         ),
-        ("cache export -l", r#""prefix":"-l""#, "`-l` is taken as the PREFIX"),
+        ("cache export -l", r#""prefix":"-l""#, "`-l` is taken as the argument PREFIX"),
         ("export --jsno", r#""prefix":"--jsno""#, "Did you mean `--json`?"),
-        ("mget a --json", r#"["a","--json"]"#, "Put options before the KEYS."),
-        ("--json set k --kye=insi_secret", "insi_secret", r#"{"notice":"warning: `--kye` is taken as the VALUE"#),
+        ("mget a --json", r#"["a","--json"]"#, "Put options before the arguments."),
+        (
+            "--json set k --kye=insi_secret",
+            "insi_secret",
+            r#"{"notice":"warning: `--kye` is taken as the argument VALUE"#,
+        ),
     ] {
         let server = Server::of_this_release([Reply::json(200, r#"{"entries":[]}"#)]);
         let ran = Insic::of(&server).run(&words(line));

@@ -53,16 +53,16 @@ pub(crate) struct AdminRecord {
     pub(crate) seed: Seed,
 }
 
+/// The name of an alias. It has a row of its own, so that [`AliasRow`] keeps its format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AliasName(pub(crate) String);
+
 /// An alias, found by its public id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AliasRow {
     pub(crate) hash: ApiKeyHash,
     pub(crate) owner: ApiKeyId,
 }
-
-/// The name of an alias. It has a row of its own, so that [`AliasRow`] keeps its format.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AliasName(pub(crate) String);
 
 /// A scope that is being removed, or, in the cache, that was closed in this generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
