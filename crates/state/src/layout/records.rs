@@ -53,6 +53,10 @@ pub(crate) struct AdminRecord {
     pub(crate) seed: Seed,
 }
 
+/// The name of an alias. It has a row of its own, so that [`AliasRow`] keeps its format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AliasName(pub(crate) String);
+
 /// An alias, found by its public id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AliasRow {
@@ -188,6 +192,9 @@ impl Record for EntityRow {
 }
 impl Record for Credential {
     const WHAT: &'static str = "a credential";
+}
+impl Record for AliasName {
+    const WHAT: &'static str = "an alias's name";
 }
 impl Record for AliasRow {
     const WHAT: &'static str = "an alias";
