@@ -1,7 +1,7 @@
 # Every crate that users get can be packaged, with all of its sources. Nothing is compiled.
 . deploy/checks/assert.sh
 
-cargo package --locked --no-verify --allow-dirty --target-dir "$WORK" --workspace --exclude=insidb-{blackbox,oracle,sim,testkit}
+cargo package --locked --no-verify --allow-dirty --target-dir "$WORK" --workspace --exclude=insidb-{blackbox,harness,oracle,sim,testkit}
 for crate in "$WORK"/package/*.crate; do
     name=$(basename "$crate" .crate)
     tar -C "$WORK" -xf "$crate"

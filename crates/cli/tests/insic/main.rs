@@ -12,7 +12,4 @@ mod settings;
 mod stores;
 mod writes;
 
-#[path = "../../../client/tests/sdk/scripted.rs"]
-mod scripted;
-#[path = "../../../client/tests/sdk/scripted_tls.rs"]
-mod scripted_tls;
+use insidb_harness::{scripted, scripted_tls};

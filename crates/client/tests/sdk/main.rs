@@ -6,6 +6,6 @@ mod once;
 mod refusals;
 mod requests;
 mod retries;
-mod scripted;
-mod scripted_tls;
 mod tls;
+
+use insidb_harness::{scripted, scripted_tls};

@@ -7,8 +7,6 @@ mod changes;
 mod elections;
 mod expiry;
 mod failover;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod identities;
 mod lease;
 mod older_insidb;
@@ -18,3 +16,5 @@ mod requests;
 mod sdk;
 mod upgrade;
 mod upkeep;
+
+use insidb_harness as harness;

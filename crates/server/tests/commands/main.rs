@@ -8,8 +8,6 @@ mod bucket;
 mod compat;
 mod configuration;
 mod dev_cluster;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod lifecycle;
 mod mock_bucket;
 mod reload;
@@ -18,3 +16,5 @@ mod schedule;
 mod service;
 mod tour;
 mod wrong_clock;
+
+use insidb_harness as harness;

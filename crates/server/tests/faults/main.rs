@@ -6,8 +6,8 @@
 
 mod backup_room;
 mod disk_full;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod network;
 mod small_disk;
 mod under_traffic;
+
+use insidb_harness as harness;

@@ -9,8 +9,6 @@ mod data;
 mod errors;
 mod expiry;
 mod fuzz;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod keys;
 mod late_body;
 mod many;
@@ -21,3 +19,5 @@ mod requests;
 mod room;
 mod rotation;
 mod suspension;
+
+use insidb_harness as harness;

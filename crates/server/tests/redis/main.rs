@@ -5,14 +5,11 @@
 
 mod bounds;
 mod callers;
-mod client;
 mod clients;
 mod databases;
 mod deletes;
 mod errors;
 mod eviction;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod info;
 mod load;
 mod lua;
@@ -22,3 +19,5 @@ mod script_limits;
 mod scripts;
 mod stores;
 mod transcripts;
+
+use insidb_harness::{self as harness, redis as client};

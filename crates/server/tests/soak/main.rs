@@ -8,12 +8,9 @@ mod blackbox;
 mod corruption;
 mod crash;
 mod crash_cluster;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod lossy;
 mod overload;
 mod recovery;
-#[path = "../redis/client.rs"]
-#[allow(dead_code, reason = "each test binary uses a part of it")]
-mod redis;
 mod weeks;
+
+use insidb_harness::{self as harness, redis};

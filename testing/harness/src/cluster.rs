@@ -12,22 +12,22 @@ use std::{
 
 use serde_json::{Value, json};
 
-use super::{
-    Answer, Client, INSID, PATIENCE,
+use crate::{
+    Answer, Client, PATIENCE,
     names::{Names, name_of},
     wait_for,
 };
 
-pub(crate) const SECRET: &str = "the-tests-own-secret";
+pub const SECRET: &str = "the-tests-own-secret";
 
-pub(crate) fn root_key(config: &Path, secret: &str) -> String {
+pub fn root_key(config: &Path, secret: &str) -> String {
     let mut command = insid(&["root-key", "--config", config.to_str().unwrap()]);
     let printed = command.env("INSIDB_INSTANCE_SECRET", secret).output().unwrap();
     String::from_utf8(printed.stdout).unwrap().trim().to_owned()
 }
 
 fn insid(arguments: &[&str]) -> Command {
-    command(Path::new(INSID), arguments)
+    command(&crate::insid(), arguments)
 }
 
 fn command(program: &Path, arguments: &[&str]) -> Command {
@@ -53,22 +53,22 @@ fn free_port() -> u16 {
 }
 
 /// One node, running or not.
-pub(crate) struct Node {
-    pub(crate) dir: PathBuf,
-    pub(crate) public: SocketAddr,
-    pub(crate) private: SocketAddr,
-    pub(crate) peer: SocketAddr,
+pub struct Node {
+    pub dir: PathBuf,
+    pub public: SocketAddr,
+    pub private: SocketAddr,
+    pub peer: SocketAddr,
     /// For Redis clients.
-    pub(crate) resp: SocketAddr,
+    pub resp: SocketAddr,
     child: Option<Child>,
 }
 
 /// Nodes 0 to n-1. Everything that still runs is killed when it is dropped.
-pub(crate) struct Cluster {
-    pub(crate) nodes: Vec<Node>,
-    pub(crate) root_key: String,
-    /// The `insid` that nodes on loopback are started with from now on.
-    pub(crate) program: PathBuf,
+pub struct Cluster {
+    pub nodes: Vec<Node>,
+    pub root_key: String,
+    /// The `insid` that nodes are started with from now on.
+    pub program: PathBuf,
     /// Whether the nodes listen for Redis clients. Early releases do not know the setting.
     has_resp: bool,
     settings: String,
@@ -77,39 +77,39 @@ pub(crate) struct Cluster {
     /// A network namespace for each node; none on loopback.
     namespaces: Vec<String>,
     /// Where the nodes look each other up; none when they know each other by number.
-    pub(crate) names: Option<Names>,
+    pub names: Option<Names>,
     dir: tempfile::TempDir,
 }
 
 /// The address of a node that has a network namespace of its own.
-pub(crate) fn address_in_namespace(number: usize) -> IpAddr {
+pub fn address_in_namespace(number: usize) -> IpAddr {
     IpAddr::from([10, 77, 0, u8::try_from(number + 1).unwrap()])
 }
 
 impl Cluster {
     /// Starts `count` nodes, and returns when all of them vote in both groups and serve.
-    pub(crate) fn start(count: usize) -> Self {
+    pub fn start(count: usize) -> Self {
         Self::start_with(count, "")
     }
 
     /// As [`Cluster::start`], with further settings for all nodes.
-    pub(crate) fn start_with(count: usize, settings: &str) -> Self {
+    pub fn start_with(count: usize, settings: &str) -> Self {
         Self::start_at(count, settings, Vec::new(), false)
     }
 
     /// As [`Cluster::start`], with nodes that know each other by [names](Names).
-    pub(crate) fn start_named(count: usize) -> Self {
+    pub fn start_named(count: usize) -> Self {
         Self::start_at(count, "", Vec::new(), true)
     }
 
     /// A node in each of these network namespaces, at [`address_in_namespace`].
-    pub(crate) fn start_in(namespaces: Vec<String>, settings: &str) -> Self {
+    pub fn start_in(namespaces: Vec<String>, settings: &str) -> Self {
         Self::start_at(namespaces.len(), settings, namespaces, false)
     }
 
     /// Starts nodes at new addresses on the directories `node0` and so on in `dir`, which a cluster with this secret has left
     /// there.
-    pub(crate) fn open(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
+    pub fn open(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
         let mut cluster = Self::stored(dir, count, secret);
         (0..count).for_each(|number| cluster.spawn(number));
         cluster.await_whole();
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// As [`Cluster::open`], with nodes that have not been started.
-    pub(crate) fn stored(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
+    pub fn stored(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
         let mut cluster = Self::configured(dir, count, "", Vec::new(), None);
         secret.clone_into(&mut cluster.secret);
         cluster.root_key = self::root_key(&cluster.config(0), secret);
@@ -127,7 +127,7 @@ impl Cluster {
     }
 
     /// Nodes that have not been started, and that all know node 0 as their `founder`.
-    pub(crate) fn with_founder(count: usize) -> Self {
+    pub fn with_founder(count: usize) -> Self {
         let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
         cluster.settings = format!("founder = \"{}\"", cluster.advertised(0));
         cluster.has_founded = true;
@@ -148,7 +148,7 @@ impl Cluster {
         let mut cluster = Self {
             nodes,
             root_key,
-            program: INSID.into(),
+            program: crate::insid(),
             has_resp: true,
             settings,
             secret,
@@ -174,7 +174,7 @@ impl Cluster {
     }
 
     /// As [`Cluster::start`], with another build's `insid`.
-    pub(crate) fn start_by(count: usize, program: &Path) -> Self {
+    pub fn start_by(count: usize, program: &Path) -> Self {
         let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
         program.clone_into(&mut cluster.program);
         cluster.has_resp = false;
@@ -196,7 +196,7 @@ impl Cluster {
     }
 
     /// A node that does not run yet, with addresses of its own.
-    pub(crate) fn reserve(&mut self) -> usize {
+    pub fn reserve(&mut self) -> usize {
         let number = self.nodes.len();
         let addresses: Vec<SocketAddr> = if self.namespaces.is_empty() {
             (0..4).map(|_| SocketAddr::from(([127, 0, 0, 1], free_port()))).collect()
@@ -212,21 +212,21 @@ impl Cluster {
     }
 
     /// Further settings for nodes that are configured from now on.
-    pub(crate) fn add_settings(&mut self, settings: &str) {
+    pub fn add_settings(&mut self, settings: &str) {
         self.settings = format!("{}\n{settings}", self.settings);
     }
 
     /// Other settings for nodes that are configured from now on.
-    pub(crate) fn replace_settings(&mut self, settings: &str) {
+    pub fn replace_settings(&mut self, settings: &str) {
         settings.clone_into(&mut self.settings);
     }
 
-    pub(crate) fn config(&self, number: usize) -> PathBuf {
+    pub fn config(&self, number: usize) -> PathBuf {
         self.dir.path().join(format!("node{number}.toml"))
     }
 
     /// Writes a node's configuration; node 0 has nobody to join until it has founded.
-    pub(crate) fn configure(&self, number: usize) {
+    pub fn configure(&self, number: usize) {
         let join: Vec<String> =
             (0..self.nodes.len()).map(|number| format!("\"{}\"", self.advertised(number))).collect();
         let join = if number == 0 && !self.has_founded { String::new() } else { join.join(", ") };
@@ -249,13 +249,13 @@ impl Cluster {
         if self.names.is_some() { format!("{}:{}", name_of(number), peer.port()) } else { peer.to_string() }
     }
 
-    pub(crate) fn spawn(&mut self, number: usize) {
+    pub fn spawn(&mut self, number: usize) {
         let secret = self.secret.clone();
         self.spawn_with_secret(number, &secret);
     }
 
     /// As [`Cluster::spawn`], for a node that may have the secret of another cluster.
-    pub(crate) fn spawn_with_secret(&mut self, number: usize, secret: &str) {
+    pub fn spawn_with_secret(&mut self, number: usize, secret: &str) {
         assert!(self.nodes[number].child.is_none());
         drop(std::fs::remove_file(self.nodes[number].dir.join("addresses.json")));
         let log = File::options().create(true).append(true).open(self.log(number)).unwrap();
@@ -265,7 +265,7 @@ impl Cluster {
             None => command(&self.program, &run),
             Some(namespace) => {
                 let mut command = Command::new("ip");
-                command.args(["netns", "exec", namespace, env!("CARGO_BIN_EXE_insid")]).args(run);
+                command.args(["netns", "exec", namespace]).arg(&self.program).args(run);
                 command.stdin(Stdio::null()).env_remove("RUST_LOG");
                 command
             }
@@ -277,23 +277,23 @@ impl Cluster {
         self.nodes[number].child = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
-    pub(crate) fn log(&self, number: usize) -> PathBuf {
+    pub fn log(&self, number: usize) -> PathBuf {
         self.dir.path().join(format!("node{number}.log"))
     }
 
     /// What a node has logged, over all its processes.
-    pub(crate) fn log_text(&self, number: usize) -> String {
+    pub fn log_text(&self, number: usize) -> String {
         std::fs::read_to_string(self.log(number)).unwrap()
     }
 
     /// Starts a node and waits until it serves.
-    pub(crate) fn restart(&mut self, number: usize) {
+    pub fn restart(&mut self, number: usize) {
         self.configure(number);
         self.spawn(number);
         self.await_ready(number);
     }
 
-    pub(crate) fn await_ready(&mut self, number: usize) {
+    pub fn await_ready(&mut self, number: usize) {
         wait_for(&format!("node {number} to be ready"), || {
             if let Some(status) = self.nodes[number].child.as_mut().unwrap().try_wait().unwrap() {
                 panic!("node {number} ended with {status}");
@@ -302,13 +302,13 @@ impl Cluster {
         });
     }
 
-    pub(crate) fn is_ready(&self, number: usize) -> bool {
+    pub fn is_ready(&self, number: usize) -> bool {
         let Ok(mut client) = Client::try_connect(self.nodes[number].private) else { return false };
         client.try_request("GET", "/readyz", "").is_ok_and(|answer| answer.status == 200)
     }
 
     /// How long the node's process has computed since it began.
-    pub(crate) fn cpu_time(&self, number: usize) -> Duration {
+    pub fn cpu_time(&self, number: usize) -> Duration {
         let pid = self.nodes[number].child.as_ref().unwrap().id();
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
         // User and system time, counted behind the name, which may hold blanks; in hundredths of a second.
@@ -317,70 +317,70 @@ impl Cluster {
         Duration::from_millis(ticks * 10)
     }
 
-    pub(crate) fn is_running(&self, number: usize) -> bool {
+    pub fn is_running(&self, number: usize) -> bool {
         self.nodes[number].child.is_some()
     }
 
-    pub(crate) fn kill(&mut self, number: usize) {
+    pub fn kill(&mut self, number: usize) {
         let mut child = self.nodes[number].child.take().unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
     /// An orderly stop; its exit code.
-    pub(crate) fn stop(&mut self, number: usize) -> Option<i32> {
+    pub fn stop(&mut self, number: usize) -> Option<i32> {
         self.signal(number, "TERM");
         let mut child = self.nodes[number].child.take().unwrap();
         wait_for("the node to stop", || child.try_wait().unwrap()).code()
     }
 
     /// Waits until the node's process has ended by itself; its exit code.
-    pub(crate) fn await_end(&mut self, number: usize) -> Option<i32> {
+    pub fn await_end(&mut self, number: usize) -> Option<i32> {
         let mut child = self.nodes[number].child.take().unwrap();
         wait_for("the node to end by itself", || child.try_wait().unwrap()).code()
     }
 
-    pub(crate) fn signal(&self, number: usize, name: &str) {
+    pub fn signal(&self, number: usize, name: &str) {
         let pid = self.nodes[number].child.as_ref().unwrap().id().to_string();
         assert!(Command::new("kill").args([&format!("-{name}"), &pid]).status().unwrap().success());
     }
 
     /// Starts a node that must refuse; what it says.
-    pub(crate) fn refusal(&self, number: usize) -> String {
+    pub fn refusal(&self, number: usize) -> String {
         let output = insid(&["run", "--config", self.config(number).to_str().unwrap()]).output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stderr).unwrap()
     }
 
     /// What a machine with a new disk has.
-    pub(crate) fn wipe(&self, number: usize) {
+    pub fn wipe(&self, number: usize) {
         assert!(self.nodes[number].child.is_none());
         std::fs::remove_dir_all(&self.nodes[number].dir).unwrap();
     }
 
     /// Gives a node that does not run another peer address, which its next start takes.
-    pub(crate) fn move_peer(&mut self, number: usize) {
+    pub fn move_peer(&mut self, number: usize) {
         self.nodes[number].peer.set_port(free_port());
     }
 
     /// Copies the data directory of a node that does not run.
-    pub(crate) fn copy_data(&self, number: usize, to: &Path) {
+    pub fn copy_data(&self, number: usize, to: &Path) {
         assert!(self.nodes[number].child.is_none());
         let copied = Command::new("cp").arg("-a").arg(&self.nodes[number].dir).arg(to).status().unwrap();
         assert!(copied.success());
     }
 
-    pub(crate) fn client(&self, number: usize, key: &str) -> Client {
+    pub fn client(&self, number: usize, key: &str) -> Client {
         Client::connect(self.nodes[number].public).key(key)
     }
 
     /// The same, if the node can be reached.
-    pub(crate) fn connect(&self, number: usize, key: &str) -> Option<Client> {
+    pub fn connect(&self, number: usize, key: &str) -> Option<Client> {
         Client::try_connect(self.nodes[number].public).ok().map(|client| client.key(key))
     }
 
     /// A write through a node, tried again for as long as it is refused or its outcome is unknown. Safe: it always writes the same.
-    pub(crate) fn set_until_done(&self, number: usize, key: &str, store: &str, name: &str, value: &str) {
+    pub fn set_until_done(&self, number: usize, key: &str, store: &str, name: &str, value: &str) {
         let body = json!({"key": name, "value": value}).to_string();
         wait_for("a write", || {
             let answer = self.connect(number, key)?.try_request("POST", store, &body).ok()?;
@@ -389,21 +389,21 @@ impl Cluster {
     }
 
     /// All nodes but one.
-    pub(crate) fn others(&self, than: usize) -> Vec<usize> {
+    pub fn others(&self, than: usize) -> Vec<usize> {
         (0..self.nodes.len()).filter(|number| *number != than).collect()
     }
 
-    pub(crate) fn root(&self, number: usize) -> Client {
+    pub fn root(&self, number: usize) -> Client {
         let key = self.root_key.clone();
         self.client(number, &key)
     }
 
-    pub(crate) fn admin(&self, number: usize, method: &str, path: &str, body: &str) -> Answer {
+    pub fn admin(&self, number: usize, method: &str, path: &str, body: &str) -> Answer {
         Client::connect(self.nodes[number].private).key(&self.root_key).request(method, path, body)
     }
 
     /// A tenant's key with ample limits, and its public id.
-    pub(crate) fn create_key(&self, number: usize, name: &str) -> (String, String) {
+    pub fn create_key(&self, number: usize, name: &str) -> (String, String) {
         let made = self.admin(number, "POST", "/admin/api/create", &json!({ "key_name": name }).to_string());
         assert_eq!(made.status, 200, "{}", made.text());
         let (key, uuid) = (made.json()["key"].as_str().unwrap().to_owned(), made.json()["key_uuid"].clone());
@@ -414,19 +414,19 @@ impl Cluster {
     }
 
     /// `/admin/cluster/status` of a node.
-    pub(crate) fn status(&self, number: usize) -> Value {
+    pub fn status(&self, number: usize) -> Value {
         let answer = self.admin(number, "GET", "/admin/cluster/status", "");
         assert_eq!(answer.status, 200, "{}", answer.text());
         answer.json()
     }
 
     /// The id of a node, as it says itself.
-    pub(crate) fn id(&self, number: usize) -> String {
+    pub fn id(&self, number: usize) -> String {
         self.root(number).get("/ping").json()["node"].as_str().unwrap().to_owned()
     }
 
     /// Which running node leads the group of the Value Store.
-    pub(crate) fn leader(&self) -> usize {
+    pub fn leader(&self) -> usize {
         wait_for("a leader", || {
             let running: Vec<usize> = (0..self.nodes.len()).filter(|number| self.is_running(*number)).collect();
             let ids: BTreeMap<String, usize> = running
@@ -446,12 +446,12 @@ impl Cluster {
     }
 
     /// Waits until every node that runs is ready and votes in both groups.
-    pub(crate) fn await_voters(&mut self) {
+    pub fn await_voters(&mut self) {
         self.await_members(false);
     }
 
     /// The same, and until all have applied the same.
-    pub(crate) fn await_whole(&mut self) {
+    pub fn await_whole(&mut self) {
         self.await_members(true);
     }
 

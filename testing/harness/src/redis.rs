@@ -12,17 +12,17 @@ use resp::{
     request,
 };
 
-use crate::harness::{PATIENCE, Server, wait_for};
+use crate::{PATIENCE, Server, wait_for};
 
 /// One connection.
-pub(crate) struct Redis<S = TcpStream> {
-    pub(crate) stream: S,
+pub struct Redis<S = TcpStream> {
+    pub stream: S,
     parser: Parser,
     received: Vec<u8>,
 }
 
 impl Redis {
-    pub(crate) fn connect(address: SocketAddr) -> Self {
+    pub fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_nodelay(true).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -31,11 +31,11 @@ impl Redis {
     }
 
     /// A connection that has authenticated.
-    pub(crate) fn login(server: &Server, key: &str) -> Self {
+    pub fn login(server: &Server, key: &str) -> Self {
         Self::login_at(server.resp.unwrap(), key)
     }
 
-    pub(crate) fn login_at(address: SocketAddr, key: &str) -> Self {
+    pub fn login_at(address: SocketAddr, key: &str) -> Self {
         let mut redis = Self::connect(address);
         assert_eq!(redis.ask(&["AUTH", key]), "OK");
         redis
@@ -43,11 +43,11 @@ impl Redis {
 }
 
 impl<S: Read + Write> Redis<S> {
-    pub(crate) fn over(stream: S) -> Self {
+    pub fn over(stream: S) -> Self {
         Self { stream, parser: Parser::default(), received: Vec::new() }
     }
 
-    pub(crate) fn ask(&mut self, args: &[&str]) -> String {
+    pub fn ask(&mut self, args: &[&str]) -> String {
         let mut bytes = Vec::new();
         request::write(&mut bytes, args);
         self.send(&bytes);
@@ -55,7 +55,7 @@ impl<S: Read + Write> Redis<S> {
     }
 
     /// Sends commands together, each as words between spaces, and returns their replies.
-    pub(crate) fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
+    pub fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
         let mut bytes = Vec::new();
         for command in commands {
             request::write(&mut bytes, &command.as_ref().split(' ').collect::<Vec<_>>());
@@ -66,18 +66,18 @@ impl<S: Read + Write> Redis<S> {
 
     /// Runs a script until it meets its time limit, which any script can miss on a busy machine. `args` begins with the
     /// number of keys.
-    pub(crate) fn eval(&mut self, script: &str, args: &[&str]) -> String {
+    pub fn eval(&mut self, script: &str, args: &[&str]) -> String {
         let words = [&["EVAL", script], args].concat();
         let is_late = |reply: &str| reply.starts_with("-ERR the script took too long") || reply.contains("try again");
         wait_for(script, || Some(self.ask(&words)).filter(|reply| !is_late(reply)))
     }
 
-    pub(crate) fn send(&mut self, bytes: &[u8]) {
+    pub fn send(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).unwrap();
     }
 
     /// The next reply as text: an error with its minus, null as `nil`. None when the connection was closed.
-    pub(crate) fn read(&mut self) -> Option<String> {
+    pub fn read(&mut self) -> Option<String> {
         loop {
             let mut received = &self.received[..];
             let answer = self.parser.next(&mut received).unwrap().map(|answer| text(&answer));
@@ -106,7 +106,7 @@ fn text(answer: &Answer<'_>) -> String {
 }
 
 /// Runs `work` while another thread repeats `step`.
-pub(crate) fn meanwhile<T>(mut step: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
+pub fn meanwhile<T>(mut step: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
     // Also a panic of `work` drops the sender, and so ends the thread.
     let (working, ended) = mpsc::channel::<()>();
     thread::scope(|scope| {

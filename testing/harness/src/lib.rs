@@ -1,16 +1,26 @@
-//! What the black-box tests share: the real server as a child process, and a plain HTTP/1.1 client on a socket that
-//! can also send what no library would.
+//! What the integration tests share.
+//!
+//! - [`Server`] runs one real `insid` as a child process, and [`cluster::Cluster`] runs several.
+//! - [`Client`] and [`redis::Redis`] speak HTTP/1.1 and the Redis protocol on a plain socket, so they can also send what no
+//!   library would.
+//! - [`history::Traffic`] puts a cluster under load and checks the answers for linearizability.
+//! - [`scripted::Server`] stands in for a node in the tests of the SDK and of `insic`.
+//!
+//! Functions panic on any failure, unless their name begins with `try_`.
 
-#![allow(dead_code, reason = "each test binary uses a part of it")]
 #![allow(clippy::unwrap_used)]
+#![allow(missing_docs, reason = "only tests use it, and most names say enough")]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads")]
 
-pub(crate) mod backups;
-pub(crate) mod books;
-pub(crate) mod cluster;
-pub(crate) mod history;
-pub(crate) mod names;
-pub(crate) mod preload;
+pub mod backups;
+pub mod books;
+pub mod cluster;
+pub mod history;
+pub mod names;
+pub mod preload;
+pub mod redis;
+pub mod scripted;
+pub mod scripted_tls;
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -25,16 +35,16 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, Stream};
 use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject};
 
 /// How long anything may take before the test fails.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-pub(crate) const BASE: &str = "/db/api/v1";
+pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const BASE: &str = "/db/api/v1";
 
 /// A number that the environment may set: how many rounds there are, or their seed.
-pub(crate) fn setting(name: &str, default: u64) -> u64 {
+pub fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
 /// Waits until `condition` yields a value; panics with `what` when it never does.
-pub(crate) fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
+pub fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
         if let Some(value) = condition() {
@@ -48,7 +58,7 @@ pub(crate) fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) 
 }
 
 /// Writes a certificate for `localhost` and its key into a folder.
-pub(crate) fn self_signed(dir: &Path) -> [PathBuf; 2] {
+pub fn self_signed(dir: &Path) -> [PathBuf; 2] {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let files = [("tls.crt", made.cert.pem()), ("tls.key", made.signing_key.serialize_pem())];
     files.map(|(name, text)| {
@@ -58,44 +68,44 @@ pub(crate) fn self_signed(dir: &Path) -> [PathBuf; 2] {
 }
 
 /// A metric of the node with this private listener, by its name and labels.
-pub(crate) fn metric(private: SocketAddr, name: &str) -> f64 {
+pub fn metric(private: SocketAddr, name: &str) -> f64 {
     let page = Client::connect(private).get("/metrics");
     let value = page.text().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.unwrap_or_else(|| panic!("no {name} in {}", page.text())).parse().unwrap()
 }
 
 /// The events of a log in JSON that have this message.
-pub(crate) fn events(log: &Path, message: &str) -> Vec<serde_json::Value> {
+pub fn events(log: &Path, message: &str) -> Vec<serde_json::Value> {
     let text = std::fs::read_to_string(log).unwrap();
     let events = text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
     events.filter(|event| event["message"] == message).collect()
 }
 
 /// `insid dev` as a child process on free ports. Killed when dropped.
-pub(crate) struct Server {
+pub struct Server {
     child: Child,
-    pub(crate) public: SocketAddr,
-    pub(crate) private: SocketAddr,
+    pub public: SocketAddr,
+    pub private: SocketAddr,
     /// Where Redis clients are taken, if it was asked for a free port.
-    pub(crate) resp: Option<SocketAddr>,
-    pub(crate) root_key: String,
-    pub(crate) dir: PathBuf,
+    pub resp: Option<SocketAddr>,
+    pub root_key: String,
+    pub dir: PathBuf,
 }
 
 impl Server {
     /// Starts a server on `dir`, and returns when it says that it is ready.
-    pub(crate) fn start(dir: &Path) -> Self {
+    pub fn start(dir: &Path) -> Self {
         Self::start_with(dir, &[], &[])
     }
 
-    pub(crate) fn start_with(dir: &Path, args: &[&str], env: &[(&str, &str)]) -> Self {
-        Self::start_by(Command::new(INSID), dir, args, env)
+    pub fn start_with(dir: &Path, args: &[&str], env: &[(&str, &str)]) -> Self {
+        Self::start_by(Command::new(insid()), dir, args, env)
     }
 
     /// Starts a server at these addresses, public, private and for Redis clients; returns when it says that it is ready.
-    pub(crate) fn start_at(dir: &Path, [public, private, resp]: [SocketAddr; 3]) -> Self {
+    pub fn start_at(dir: &Path, [public, private, resp]: [SocketAddr; 3]) -> Self {
         let addresses = [public, private, resp].map(|address| address.to_string());
-        let mut program = Command::new(INSID);
+        let mut program = Command::new(insid());
         program.arg("dev").arg("--data-dir").arg(dir).args(["--public", &addresses[0], "--private", &addresses[1]]);
         program.args(["--resp", &addresses[2]]);
         let mut child = piped(program);
@@ -113,16 +123,16 @@ impl Server {
     }
 
     /// Starts a server that the system lets have no more than so many files open.
-    pub(crate) fn start_with_files(dir: &Path, files: u32, env: &[(&str, &str)]) -> Self {
+    pub fn start_with_files(dir: &Path, files: u32, env: &[(&str, &str)]) -> Self {
         let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("ulimit -n {files} && exec \"$0\" \"$@\""), INSID]);
+        shell.args(["-c", &format!("ulimit -n {files} && exec \"$0\" \"$@\"")]).arg(insid());
         Self::start_by(shell, dir, &[], env)
     }
 
     /// Starts a server that writes its log to a file.
-    pub(crate) fn start_with_log(dir: &Path, log: &Path, env: &[(&str, &str)]) -> Self {
+    pub fn start_with_log(dir: &Path, log: &Path, env: &[(&str, &str)]) -> Self {
         let mut shell = Command::new("sh");
-        shell.args(["-c", "exec \"$0\" \"$@\" 2>\"$INSID_LOG\"", INSID]).env("INSID_LOG", log);
+        shell.args(["-c", "exec \"$0\" \"$@\" 2>\"$INSID_LOG\""]).arg(insid()).env("INSID_LOG", log);
         Self::start_by(shell, dir, &[], env)
     }
 
@@ -152,29 +162,29 @@ impl Server {
         }
     }
 
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
     /// Ends the process as a power cut would end its memory.
-    pub(crate) fn kill(mut self) {
+    pub fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
     /// Sends a signal by its name: `TERM`, `INT`, `STOP`, `CONT`.
-    pub(crate) fn signal(&self, name: &str) {
+    pub fn signal(&self, name: &str) {
         let status = Command::new("kill").args([&format!("-{name}"), &self.pid().to_string()]).status().unwrap();
         assert!(status.success());
     }
 
     /// Waits for the process to end by itself; its exit code.
-    pub(crate) fn wait(mut self) -> Option<i32> {
+    pub fn wait(mut self) -> Option<i32> {
         wait_for("the server to end", || self.child.try_wait().unwrap()).code()
     }
 
     /// A tenant's key with ample limits.
-    pub(crate) fn create_key(&self, name: &str) -> String {
+    pub fn create_key(&self, name: &str) -> String {
         let (key, uuid) = self.create_key_with_id(name);
         let limits = serde_json::json!({"key_uuid": uuid, "limits": {"rate_per_second_data_limit": 10_000_000}});
         let answer = self.admin("POST", "/admin/limits/set", &limits.to_string());
@@ -183,7 +193,7 @@ impl Server {
     }
 
     /// A tenant's key with the default limits, and its public id.
-    pub(crate) fn create_key_with_id(&self, name: &str) -> (String, String) {
+    pub fn create_key_with_id(&self, name: &str) -> (String, String) {
         let body = serde_json::json!({ "key_name": name }).to_string();
         let answer = self.admin("POST", "/admin/api/create", &body);
         assert_eq!(answer.status, 200, "{}", answer.text());
@@ -192,12 +202,12 @@ impl Server {
     }
 
     /// A request to the private listener with the root key.
-    pub(crate) fn admin(&self, method: &str, path: &str, body: &str) -> Answer {
+    pub fn admin(&self, method: &str, path: &str, body: &str) -> Answer {
         Client::connect(self.private).key(&self.root_key).request(method, path, body)
     }
 
     /// A client of the public listener with this key.
-    pub(crate) fn client(&self, key: &str) -> Client {
+    pub fn client(&self, key: &str) -> Client {
         Client::connect(self.public).key(key)
     }
 }
@@ -210,12 +220,16 @@ impl Drop for Server {
 }
 
 /// Starts `insid dev` without waiting for it.
-pub(crate) fn spawn(dir: &Path, args: &[&str], env: &[(&str, &str)]) -> Child {
-    spawn_by(Command::new(INSID), dir, args, env)
+pub fn spawn(dir: &Path, args: &[&str], env: &[(&str, &str)]) -> Child {
+    spawn_by(Command::new(insid()), dir, args, env)
 }
 
-/// The server's program.
-const INSID: &str = env!("CARGO_BIN_EXE_insid");
+/// The `insid` that was built with the running test, which is `PROFILE/deps/NAME` in Cargo's target directory.
+pub fn insid() -> PathBuf {
+    let program = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("insid");
+    assert!(program.exists(), "{} does not exist: run `cargo build --bin insid`", program.display());
+    program
+}
 
 fn spawn_by(mut program: Command, dir: &Path, args: &[&str], env: &[(&str, &str)]) -> Child {
     program
@@ -244,28 +258,28 @@ fn drain(child: &mut Child) {
 
 /// An HTTP answer, as it came.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    pub(crate) headers: Vec<(String, String)>,
-    pub(crate) body: Vec<u8>,
+pub struct Answer {
+    pub status: u16,
+    pub headers: Vec<(String, String)>,
+    pub body: Vec<u8>,
 }
 
 impl Answer {
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 
-    pub(crate) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         std::str::from_utf8(&self.body).unwrap()
     }
 
-    pub(crate) fn json(&self) -> serde_json::Value {
+    pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error} in {:?}", self.text()))
     }
 }
 
 /// One connection. `try_request` fails as the socket does; `request` panics then.
-pub(crate) struct Client {
+pub struct Client {
     address: SocketAddr,
     stream: BufReader<TcpStream>,
     authorization: Option<String>,
@@ -273,11 +287,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn connect(address: SocketAddr) -> Self {
+    pub fn connect(address: SocketAddr) -> Self {
         Self::try_connect(address).unwrap()
     }
 
-    pub(crate) fn try_connect(address: SocketAddr) -> std::io::Result<Self> {
+    pub fn try_connect(address: SocketAddr) -> std::io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;
@@ -285,46 +299,46 @@ impl Client {
         Ok(Self { address, stream: BufReader::new(stream), authorization: None, accept: "*/*" })
     }
 
-    pub(crate) fn key(mut self, key: &str) -> Self {
+    pub fn key(mut self, key: &str) -> Self {
         self.authorization = Some(format!("Bearer {key}"));
         self
     }
 
     /// Asks for errors as problem documents, which carry their code.
-    pub(crate) fn problems(mut self) -> Self {
+    pub fn problems(mut self) -> Self {
         self.accept = "application/problem+json";
         self
     }
 
     /// Waits no longer than this for an answer.
-    pub(crate) fn patience(self, wait: Duration) -> std::io::Result<Self> {
+    pub fn patience(self, wait: Duration) -> std::io::Result<Self> {
         self.stream.get_ref().set_read_timeout(Some(wait))?;
         Ok(self)
     }
 
     /// `path` is below the base path and already encoded.
-    pub(crate) fn request(&mut self, method: &str, path: &str, body: &str) -> Answer {
+    pub fn request(&mut self, method: &str, path: &str, body: &str) -> Answer {
         self.try_request(method, path, body).unwrap()
     }
 
-    pub(crate) fn get(&mut self, path: &str) -> Answer {
+    pub fn get(&mut self, path: &str) -> Answer {
         self.request("GET", path, "")
     }
 
-    pub(crate) fn post(&mut self, path: &str, body: serde_json::Value) -> Answer {
+    pub fn post(&mut self, path: &str, body: serde_json::Value) -> Answer {
         self.request("POST", path, &body.to_string())
     }
 
-    pub(crate) fn try_request(&mut self, method: &str, path: &str, body: &str) -> std::io::Result<Answer> {
+    pub fn try_request(&mut self, method: &str, path: &str, body: &str) -> std::io::Result<Answer> {
         self.try_request_with(method, path, "", body.as_bytes())
     }
 
     /// A request with more headers, each with its line end, and a body of any bytes.
-    pub(crate) fn request_with(&mut self, method: &str, path: &str, headers: &str, body: &[u8]) -> Answer {
+    pub fn request_with(&mut self, method: &str, path: &str, headers: &str, body: &[u8]) -> Answer {
         self.try_request_with(method, path, headers, body).unwrap()
     }
 
-    pub(crate) fn try_request_with(
+    pub fn try_request_with(
         &mut self,
         method: &str,
         path: &str,
@@ -346,17 +360,17 @@ impl Client {
     }
 
     /// Sends these bytes as they are.
-    pub(crate) fn send(&mut self, bytes: &[u8]) -> std::io::Result<()> {
+    pub fn send(&mut self, bytes: &[u8]) -> std::io::Result<()> {
         self.stream.get_mut().write_all(bytes)
     }
 
     /// Tells the server that nothing more will be sent.
-    pub(crate) fn close_sending(&mut self) {
+    pub fn close_sending(&mut self) {
         self.stream.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
     }
 
     /// Reads one answer. `method` decides whether a body follows.
-    pub(crate) fn read_answer(&mut self, method: &str) -> std::io::Result<Answer> {
+    pub fn read_answer(&mut self, method: &str) -> std::io::Result<Answer> {
         let status_line = self.line()?;
         let status =
             status_line.split(' ').nth(1).and_then(|it| it.parse().ok()).ok_or_else(|| malformed(&status_line))?;
@@ -411,7 +425,7 @@ impl Client {
     }
 
     /// Reads to the end of what the server sends; panics when the end does not come.
-    pub(crate) fn read_to_close(&mut self) -> Vec<u8> {
+    pub fn read_to_close(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
         match self.stream.read_to_end(&mut rest) {
             Err(error) if error.kind() != std::io::ErrorKind::ConnectionReset => panic!("not closed: {error}"),
@@ -421,7 +435,7 @@ impl Client {
 }
 
 /// A request over TLS that trusts the certificates of this file alone.
-pub(crate) fn https(address: SocketAddr, certificate: &Path) -> String {
+pub fn https(address: SocketAddr, certificate: &Path) -> String {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_file_iter(certificate).unwrap().map(Result::unwrap));
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
@@ -440,14 +454,14 @@ pub(crate) fn https(address: SocketAddr, certificate: &Path) -> String {
 }
 
 /// A request whose head and half of whose body have been sent.
-pub(crate) struct Late {
+pub struct Late {
     client: Client,
     rest: Vec<u8>,
 }
 
 impl Late {
     /// Returns when the server has the request in hand: its key has been looked at.
-    pub(crate) fn begin(server: &Server, key: &str, path: &str, body: &serde_json::Value) -> Self {
+    pub fn begin(server: &Server, key: &str, path: &str, body: &serde_json::Value) -> Self {
         let mut client = Client::connect(server.public);
         let body = body.to_string();
         let (half, rest) = body.as_bytes().split_at(body.len() / 2);
@@ -463,7 +477,7 @@ impl Late {
         Self { client, rest: rest.to_vec() }
     }
 
-    pub(crate) fn finish(mut self) -> Answer {
+    pub fn finish(mut self) -> Answer {
         self.client.send(&self.rest).unwrap();
         self.client.read_answer("POST").unwrap()
     }
@@ -474,7 +488,7 @@ fn malformed(what: &str) -> std::io::Error {
 }
 
 /// Percent-encodes a query value.
-pub(crate) fn encode(text: &str) -> String {
+pub fn encode(text: &str) -> String {
     text.bytes()
         .map(|byte| match byte {
             b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => (byte as char).to_string(),

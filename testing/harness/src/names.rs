@@ -8,27 +8,27 @@ use std::{
 };
 
 /// What a node calls another one.
-pub(crate) fn name_of(number: usize) -> String {
+pub fn name_of(number: usize) -> String {
     format!("db{number}")
 }
 
 /// The names that the nodes of one cluster can look up.
-pub(crate) struct Names {
+pub struct Names {
     library: PathBuf,
     file: PathBuf,
 }
 
 impl Names {
     /// Nodes 0 to `count` - 1, all at the loopback address.
-    pub(crate) fn new(dir: &Path, count: usize) -> Self {
+    pub fn new(dir: &Path, count: usize) -> Self {
         let names = Self { library: dir.join("names.so"), file: dir.join("names") };
-        super::preload::compile(include_str!("names.c"), &names.library);
+        crate::preload::compile(include_str!("names.c"), &names.library);
         names.resolve(count, Duration::ZERO);
         names
     }
 
     /// From now on the names of so many nodes resolve, and each lookup takes so long.
-    pub(crate) fn resolve(&self, count: usize, delay: Duration) {
+    pub fn resolve(&self, count: usize, delay: Duration) {
         let known: String = (0..count).map(|number| format!("{} 127.0.0.1\n", name_of(number))).collect();
         let new = self.file.with_extension("new");
         std::fs::write(&new, format!("{}\n{known}", delay.as_millis())).unwrap();
@@ -36,17 +36,17 @@ impl Names {
     }
 
     /// From now on this name alone resolves.
-    pub(crate) fn resolve_only(&self, name: &str) {
+    pub fn resolve_only(&self, name: &str) {
         std::fs::write(&self.file, format!("0\n{name} 127.0.0.1\n")).unwrap();
     }
 
     /// The variables that make a process look its names up here.
-    pub(crate) fn variables(&self) -> [(&str, &str); 2] {
+    pub fn variables(&self) -> [(&str, &str); 2] {
         [("LD_PRELOAD", self.library.to_str().unwrap()), ("NAMES", self.file.to_str().unwrap())]
     }
 
     /// Has a node look its names up here.
-    pub(crate) fn serve(&self, node: &mut Command) {
+    pub fn serve(&self, node: &mut Command) {
         node.envs(self.variables());
     }
 }

@@ -2,13 +2,13 @@
 
 use insidb_testkit::Random;
 
-use super::{BASE, Client, Server};
+use crate::{BASE, Client, Server};
 
 /// The metric of backups that ended early.
-pub(crate) const CUT_OFF: &str = "insidb_backups_total{outcome=\"cut off\"}";
+pub const CUT_OFF: &str = "insidb_backups_total{outcome=\"cut off\"}";
 
 /// Stores so many mebibytes that do not compress, under `noise0` and so on.
-pub(crate) fn fill(server: &Server, mebibytes: usize) {
+pub fn fill(server: &Server, mebibytes: usize) {
     let (mut client, mut random) = (server.client(&server.root_key), Random::new(1));
     for n in 0..mebibytes {
         let noise: Vec<u8> = (0..1 << 17).flat_map(|_| random.next().to_le_bytes()).collect();
@@ -17,7 +17,7 @@ pub(crate) fn fill(server: &Server, mebibytes: usize) {
 }
 
 /// Asks for a backup, and reads only the head of the answer. None, if the node refuses.
-pub(crate) fn begin(server: &Server) -> Option<Client> {
+pub fn begin(server: &Server) -> Option<Client> {
     let mut client = Client::connect(server.private);
     let head = format!("GET {BASE}/admin/backup HTTP/1.1\r\nHost: x\r\nAuthorization: {}\r\n\r\n", server.root_key);
     client.send(head.as_bytes()).unwrap();

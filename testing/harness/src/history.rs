@@ -23,7 +23,7 @@ use insidb_oracle::{Answer, History, Operation, Outcome, Request, Store};
 use insidb_testkit::{Asker, Random, Reply};
 use serde_json::json;
 
-use super::{Answer as HttpAnswer, Client, books, cluster::Cluster, encode, wait_for};
+use crate::{Answer as HttpAnswer, Client, books, cluster::Cluster, encode, wait_for};
 
 /// How many clients each node has.
 const CLIENTS_PER_NODE: usize = 2;
@@ -38,7 +38,7 @@ const ANSWER_WAIT_MAX: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Where a store's routes begin.
-pub(crate) fn path(store: Store) -> &'static str {
+pub fn path(store: Store) -> &'static str {
     match store {
         Store::Values => "/vs",
         Store::Cache => "/cache",
@@ -67,14 +67,14 @@ impl Shared {
 }
 
 /// Clients at work.
-pub(crate) struct Traffic {
+pub struct Traffic {
     shared: Arc<Shared>,
     clients: Vec<JoinHandle<Vec<Operation>>>,
 }
 
 impl Traffic {
     /// Starts clients for every node that runs; the others may be added later.
-    pub(crate) fn start(cluster: &Cluster, key: &str) -> Self {
+    pub fn start(cluster: &Cluster, key: &str) -> Self {
         let shared = Arc::new(Shared {
             stop: AtomicBool::new(false),
             begun: AtomicU64::new(0),
@@ -92,7 +92,7 @@ impl Traffic {
     }
 
     /// Starts the clients of one more node.
-    pub(crate) fn use_node(&mut self, number: usize) {
+    pub fn use_node(&mut self, number: usize) {
         for _ in 0..CLIENTS_PER_NODE {
             let seed = self.clients.len() as u64 + 1;
             let worker = Worker::new(self.shared.clone(), number, seed);
@@ -101,12 +101,12 @@ impl Traffic {
     }
 
     /// Waits until so many more operations have been answered.
-    pub(crate) fn await_more(&self, operations: u64) {
+    pub fn await_more(&self, operations: u64) {
         self.await_count("answers", &self.shared.answered, operations);
     }
 
     /// Waits until so many more writes to the Value Store have been answered.
-    pub(crate) fn await_writes(&self, operations: u64) {
+    pub fn await_writes(&self, operations: u64) {
         self.await_count("writes", &self.shared.writes, operations);
     }
 
@@ -121,7 +121,7 @@ impl Traffic {
     }
 
     /// Ends the clients, waits until all nodes that run have applied the same, and checks everything.
-    pub(crate) fn end_and_check(self, cluster: &mut Cluster) {
+    pub fn end_and_check(self, cluster: &mut Cluster) {
         self.shared.stop.store(true, Ordering::SeqCst);
         let mut history = History::default();
         for client in self.clients {
@@ -255,7 +255,7 @@ fn hear(answer: &HttpAnswer, request: Request) -> Reply {
     }
 }
 
-pub(crate) fn generation(answer: &HttpAnswer) -> u64 {
+pub fn generation(answer: &HttpAnswer) -> u64 {
     answer.header("x-insidb-cache-generation").expect("every cache answer has one").parse().unwrap()
 }
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 /// Compiles C source into a library for `LD_PRELOAD`.
-pub(crate) fn compile(source: &str, library: &Path) {
+pub fn compile(source: &str, library: &Path) {
     let mut compiler = Command::new("cc")
         .args(["-shared", "-fPIC", "-x", "c", "-", "-ldl", "-o"])
         .arg(library)

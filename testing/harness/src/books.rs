@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use insidb_oracle::Store;
 use serde_json::{Value, json};
 
-use super::{
+use crate::{
     Answer, Client,
     cluster::Cluster,
     encode,
@@ -16,7 +16,7 @@ use super::{
 
 /// On every node that runs, what `/limits` says equals the sum over what a scan finds, and the scans are equal. All keys of
 /// the tenant begin with `k`.
-pub(crate) fn check_books(cluster: &Cluster, key: &str) {
+pub fn check_books(cluster: &Cluster, key: &str) {
     let running: Vec<usize> = (0..cluster.nodes.len()).filter(|number| cluster.is_running(*number)).collect();
     let recount = |number: usize, store: Store| {
         let mut client = cluster.client(number, key);
@@ -51,7 +51,7 @@ pub(crate) fn check_books(cluster: &Cluster, key: &str) {
 }
 
 /// All nodes have the same state hash in both groups, at the same applied index.
-pub(crate) fn check_hashes(cluster: &Cluster) {
+pub fn check_hashes(cluster: &Cluster) {
     let running = (0..cluster.nodes.len()).find(|number| cluster.is_running(*number)).unwrap();
     let nodes: Vec<Value> = wait_for("all nodes to have applied the same", || {
         let nodes = cluster.status(running)["nodes"].as_array().unwrap().clone();
@@ -68,20 +68,20 @@ pub(crate) fn check_hashes(cluster: &Cluster) {
 }
 
 /// Asks again while the answer is 503: for what may be done twice.
-pub(crate) fn until_served(mut ask: impl FnMut() -> Answer) -> Answer {
+pub fn until_served(mut ask: impl FnMut() -> Answer) -> Answer {
     wait_for("an answer other than 503", || Some(ask()).filter(|answer| answer.status != 503))
 }
 
 /// Cache keys that nothing but the loss of the cache may take away.
-pub(crate) struct Landmarks {
-    pub(crate) generation: u64,
+pub struct Landmarks {
+    pub generation: u64,
 }
 
 impl Landmarks {
     const COUNT: usize = 40;
 
     /// Writes them, through all nodes that run.
-    pub(crate) fn plant(cluster: &Cluster, key: &str) -> Self {
+    pub fn plant(cluster: &Cluster, key: &str) -> Self {
         let running: Vec<usize> = (0..cluster.nodes.len()).filter(|number| cluster.is_running(*number)).collect();
         let mut clients: Vec<Client> = running.iter().map(|number| cluster.client(*number, key)).collect();
         let mut generations = Vec::new();
@@ -94,14 +94,14 @@ impl Landmarks {
     }
 
     /// Every node that runs has all of them, in the same generation.
-    pub(crate) fn assert_intact(&self, cluster: &Cluster, key: &str) {
+    pub fn assert_intact(&self, cluster: &Cluster, key: &str) {
         self.each(cluster, key, |status, generation| {
             assert_eq!((status, generation), (200, self.generation), "the cache is not intact");
         });
     }
 
     /// No node that runs has any of them, in a later generation, which is the same one.
-    pub(crate) fn assert_gone(&self, cluster: &Cluster, key: &str) {
+    pub fn assert_gone(&self, cluster: &Cluster, key: &str) {
         let mut generations = Vec::new();
         self.each(cluster, key, |status, generation| {
             assert_eq!(status, 404, "the cache is neither intact nor empty");

@@ -8,7 +8,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use crate::scripted::{Reply, Server};
 
 /// A server for `localhost`, and the certificate to trust, as PEM.
-pub(crate) fn start(replies: impl IntoIterator<Item = Reply>) -> (Server, String) {
+pub fn start(replies: impl IntoIterator<Item = Reply>) -> (Server, String) {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));
     let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))

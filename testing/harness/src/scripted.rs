@@ -9,27 +9,26 @@ use std::thread::JoinHandle;
 
 /// What happens to one request.
 #[derive(Clone)]
-pub(crate) enum Reply {
+pub enum Reply {
     /// An answer.
     Answer { status: u16, headers: Vec<(&'static str, String)>, body: String },
     /// The request is read, and the connection closed without an answer.
     HangUp,
     /// The request is read, and nothing comes back until the client gives up.
-    #[allow(dead_code, reason = "the tests of the command line share this file, and do not wait so long")]
     Silence,
 }
 
 impl Reply {
-    pub(crate) fn json(status: u16, body: &str) -> Self {
+    pub fn json(status: u16, body: &str) -> Self {
         Self::Answer { status, headers: vec![("content-type", "application/json".into())], body: body.into() }
     }
 
-    pub(crate) fn plain(status: u16, text: &str) -> Self {
+    pub fn plain(status: u16, text: &str) -> Self {
         let headers = vec![("content-type", "text/plain; charset=utf-8".into())];
         Self::Answer { status, headers, body: text.into() }
     }
 
-    pub(crate) fn problem(status: u16, code: &str) -> Self {
+    pub fn problem(status: u16, code: &str) -> Self {
         let body = format!(
             r#"{{"type":"about:blank","title":"T","status":{status},"detail":"detail of {code}","code":"{code}"}}"#
         );
@@ -37,12 +36,11 @@ impl Reply {
     }
 
     /// A reply to a ping that the test asks for itself, and that is no success.
-    #[allow(dead_code, reason = "not all tests that share this file ask for it")]
-    pub(crate) fn answering_ping(self) -> Self {
+    pub fn answering_ping(self) -> Self {
         self.with(TO_PING, "")
     }
 
-    pub(crate) fn with(mut self, name: &'static str, value: impl ToString) -> Self {
+    pub fn with(mut self, name: &'static str, value: impl ToString) -> Self {
         if let Self::Answer { headers, .. } = &mut self {
             headers.push((name, value.to_string()));
         }
@@ -55,26 +53,26 @@ const TO_PING: &str = "x-to-ping";
 
 /// What the server was asked.
 #[derive(Clone, Debug)]
-pub(crate) struct Request {
-    pub(crate) method: String,
-    pub(crate) target: String,
-    pub(crate) headers: Vec<(String, String)>,
-    pub(crate) body: String,
+pub struct Request {
+    pub method: String,
+    pub target: String,
+    pub headers: Vec<(String, String)>,
+    pub body: String,
 }
 
 impl Request {
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
     /// Method and target, as in a request line.
-    pub(crate) fn line(&self) -> String {
+    pub fn line(&self) -> String {
         format!("{} {}", self.method, self.target)
     }
 }
 
 /// What a connection is, once any TLS is taken off.
-pub(crate) trait Connection: Read + Write + Send {}
+pub trait Connection: Read + Write + Send {}
 impl<T: Read + Write + Send> Connection for T {}
 
 struct Script {
@@ -104,7 +102,7 @@ impl Script {
 }
 
 /// The running server; it ends with the value.
-pub(crate) struct Server {
+pub struct Server {
     script: Arc<Script>,
     address: SocketAddr,
     scheme: &'static str,
@@ -112,17 +110,16 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn start(replies: impl IntoIterator<Item = Reply>) -> Self {
+    pub fn start(replies: impl IntoIterator<Item = Reply>) -> Self {
         Self::start_with("http", replies, |stream| Box::new(stream))
     }
 
     /// As [`Server::start`], of a cluster that can do all that this release knows.
-    #[allow(dead_code, reason = "not all tests that share this file ask for it")]
-    pub(crate) fn of_this_release(replies: impl IntoIterator<Item = Reply>) -> Self {
+    pub fn of_this_release(replies: impl IntoIterator<Item = Reply>) -> Self {
         Self::start_at_level("http", replies, |stream| Box::new(stream), 6)
     }
 
-    pub(crate) fn start_with(
+    pub fn start_with(
         scheme: &'static str,
         replies: impl IntoIterator<Item = Reply>,
         open: impl Fn(TcpStream) -> Box<dyn Connection> + Send + 'static,
@@ -144,7 +141,6 @@ impl Server {
             requests: Mutex::default(),
             is_over: AtomicBool::new(false),
         });
-        #[expect(clippy::disallowed_methods, reason = "a test's own thread")]
         let acceptor = std::thread::spawn({
             let script = script.clone();
             move || {
@@ -153,7 +149,6 @@ impl Server {
                         return;
                     }
                     let (script, connection) = (script.clone(), open(stream));
-                    #[expect(clippy::disallowed_methods, reason = "a test's own thread")]
                     std::thread::spawn(move || serve(connection, &script));
                 }
             }
@@ -161,17 +156,17 @@ impl Server {
         Self { script, address, scheme, acceptor: Some(acceptor) }
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("{}://localhost:{}", self.scheme, self.address.port())
     }
 
     /// What was asked so far.
-    pub(crate) fn requests(&self) -> Vec<Request> {
+    pub fn requests(&self) -> Vec<Request> {
         self.script.requests.lock().unwrap().clone()
     }
 
     /// The request lines so far.
-    pub(crate) fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<String> {
         self.requests().iter().map(Request::line).collect()
     }
 }
@@ -188,7 +183,7 @@ impl Drop for Server {
 }
 
 /// A URL where nothing listens.
-pub(crate) fn nowhere() -> String {
+pub fn nowhere() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     format!("http://{}", listener.local_addr().unwrap())
 }
