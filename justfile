@@ -28,10 +28,14 @@ dev *ARGS:
 deny:
     cargo deny check bans licenses sources
 
-# What commit b9c4c64 offered keeps working: data directories, requests, commands, settings, and the SDK's interface.
+# What the releases offered keeps working: data directories, backups, requests, commands, settings, and the SDK's interface.
 compat:
     cargo test --workspace --locked --test commands --test insic compat::
     .ci/sdk-interface.sh
+
+# Upgrade clusters of the release before node by node under load. Builds that release from git, unless INSID is its program.
+upgrade INSID="":
+    testing/upgrade.sh {{quote(INSID)}}
 
 # Kill the server at random moments and check that nothing acknowledged is lost; N rounds.
 crash N="1000":
@@ -43,7 +47,7 @@ crash-cluster N="100":
 
 # Kill it on a file system that loses what was not synced (needs the right to mount through FUSE); N rounds.
 crash-unsynced N="100":
-    INSIDB_LOSS_ROUNDS={{N}} cargo nextest run -p insidb-server --test soak --no-capture not_synced does_not_sync
+    INSIDB_NO_SKIPS=1 INSIDB_LOSS_ROUNDS={{N}} cargo nextest run -p insidb-server --test soak --no-capture not_synced does_not_sync
 
 # Damage the files of a stopped node, N random cases beside the systematic ones.
 corruption N="500":
@@ -55,7 +59,7 @@ soak N="180":
 
 # Compare Lua's functions with those of redis-server 7.0, N calls of each.
 lua N="2000" SEED="1":
-    INSIDB_LUA_REQUIRED=1 INSIDB_LUA_CALLS={{N}} INSIDB_LUA_SEED={{SEED}} cargo test -p insidb-server --test redis lua:: -- --nocapture
+    INSIDB_NO_SKIPS=1 INSIDB_LUA_CALLS={{N}} INSIDB_LUA_SEED={{SEED}} cargo test -p insidb-server --test redis lua:: -- --nocapture
 
 # Fuzz decoders, layout and messages, guided by coverage, so many seconds each (needs a C++ compiler).
 fuzz SECONDS="600" *TARGETS:
@@ -65,7 +69,7 @@ fuzz SECONDS="600" *TARGETS:
 fuzz-seeds:
     cargo test -p insidb-state -p insidb-consensus -p insidb-resp --lib fuzz::tests::write_seeds -- --ignored
 
-# Whole clusters in one process, N runs from seed FROM on: see docs/testing.md.
+# Whole clusters in one process, N runs from seed FROM on: see docs/internals/testing.md.
 sim FROM="1" N="1000":
     cargo run --release --bin insidb-sim -- --seed {{FROM}} --seeds {{N}}
 
@@ -73,13 +77,13 @@ sim FROM="1" N="1000":
 mutations *NAMES:
     mutations/run.sh {{NAMES}}
 
-# Real nodes, real clients, faults of every kind, and every check of what was answered: see docs/testing.md. For example
+# Real nodes, real clients, faults of every kind, and every check of what was answered: see docs/internals/testing.md. For example
 # `just blackbox --for 1h --seed 7 --dir /tmp/run`, and `just blackbox check /tmp/run`.
 blackbox *ARGS:
     cargo build --release --bin insid --bin insidb-blackbox
     target/release/insidb-blackbox {{ARGS}}
 
-# Five times what the nodes can serve, thousands of connections, slow and greedy clients: see docs/testing.md. For example
+# Five times what the nodes can serve, thousands of connections, slow and greedy clients: see docs/internals/testing.md. For example
 # `just overload --nodes 3 --seconds 5`.
 overload *ARGS:
     cargo build --release --bin insid --bin insidb-overload

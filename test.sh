@@ -11,6 +11,11 @@ target=${CARGO_TARGET_DIR:-target}
 # piece. No failure shows the line tables of debug information.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1 CARGO_PROFILE_DEV_DEBUG=0
 
+# Lists at the end what could not run on this machine (testing/skip.sh).
+INSIDB_SKIP_LOG=$(mktemp)
+export INSIDB_SKIP_LOG
+trap 'sort -u "$INSIDB_SKIP_LOG" >&2; rm -f "$INSIDB_SKIP_LOG"' EXIT
+
 # Seeds of the simulator, and rounds of faults under load.
 long_runs='package(insidb-sim) & test(/^seeds::/)
     | package(insidb-server) & (binary(soak) | binary(faults) | binary(redis) & test(/^clients::/))'
@@ -39,7 +44,7 @@ lint() {
         (cd $clients && "$tools/mypy" --cache-dir /dev/null .)
         (cd "$target/redis-clients/node" && npm run --silent lint)
     else
-        echo "NOT CHECKED: the programs in Python and JavaScript (needs $clients/install.sh $target/redis-clients)" >&2
+        testing/skip.sh lint::python-and-javascript "the linters are missing; run $clients/install.sh $target/redis-clients"
     fi
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --examples \
         --bin insic --bin insid --bin insidb-overload --bin insidb-sim
@@ -49,14 +54,12 @@ lint() {
 gate() {
     lint
     if has_nextest; then run_tests "not ($long_runs)"; else cargo test --workspace --tests --locked; fi
-    [[ $(redis-server --version 2>/dev/null) == *v=7.0.* ]] ||
-        echo "NOT COMPARED: the functions of Lua with those of Redis (needs redis-server 7.0)" >&2
     cargo test --workspace --doc --locked
     # How many instructions the hot paths take: counts, where seconds would say little.
     if command -v valgrind >/dev/null && command -v python3 >/dev/null; then
         bench/instructions.py --insid "$target/debug/insid"
     else
-        echo "NOT COUNTED: the instructions of the hot paths (bench/instructions.py needs valgrind and python3)" >&2
+        testing/skip.sh instruction-counts "valgrind or python3 is not installed"
     fi
     echo "The gate has passed after $SECONDS s."
 }

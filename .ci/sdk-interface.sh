@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
-# Compares the SDK's public interface with that of the first release, where cargo-semver-checks and that commit are at hand.
+# Compares the SDK's public interface with that of each release. Needs cargo-semver-checks and the releases' commits.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-first_release=b9c4c64
-if cargo semver-checks --version >/dev/null 2>&1 && git cat-file -e $first_release 2>/dev/null; then
-    cargo semver-checks --release-type minor --baseline-rev $first_release -p insidb-api -p insidb-client
-else
-    echo "NOT COMPARED: the SDK's public interface (needs cargo-semver-checks and commit $first_release)" >&2
-fi
+cargo semver-checks --version >/dev/null 2>&1 || exec testing/skip.sh sdk-interface "cargo-semver-checks is not installed"
+for release in b9c4c64 a0312c3; do
+    git cat-file -e $release 2>/dev/null || exec testing/skip.sh sdk-interface "this clone lacks commit $release"
+    cargo semver-checks --release-type minor --baseline-rev $release -p insidb-api -p insidb-client
+done

@@ -11,8 +11,11 @@ TOOLS=$(realpath -e "$target/deploy-tools")
 PROGRAMS=$(realpath -e "${PROGRAMS:-$target/debug}")
 OLD_PROGRAMS=$(realpath -e "${OLD_PROGRAMS:-$PROGRAMS}")
 export TOOLS PROGRAMS OLD_PROGRAMS PATH=$PROGRAMS:$TOOLS/bin:$TOOLS/cargo/bin:$TOOLS/conda/bin:$TOOLS/python/bin:$PATH
+if [ $# = 0 ]; then
+    set -- lint crates release package container kubernetes monitoring drill
+    testing/skip.sh deploy::rollout "it runs only when it is named; see deploy/README.md"
+fi
 unset "${!INSIDB_@}"
-[ $# -gt 0 ] || set -- lint crates release package container kubernetes monitoring drill
 
 cargo fetch --quiet --locked
 scratch=$(mktemp -d)

@@ -1,7 +1,7 @@
 # The scripts of this directory and of CI.
 . deploy/checks/assert.sh
 
-shellcheck .ci/run deploy/*.sh deploy/{container,debian}/*.sh deploy/debian/{postinst,prerm,postrm}
+shellcheck .ci/run .ci/*.sh testing/*.sh deploy/*.sh deploy/{container,debian}/*.sh deploy/debian/{postinst,prerm,postrm}
 shellcheck --shell bash deploy/checks/*.sh
 ruff check --no-cache --config crates/server/tests/redis/clients/pyproject.toml deploy
 mypy --strict --cache-dir /dev/null deploy

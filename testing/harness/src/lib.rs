@@ -5,6 +5,7 @@
 //!   library would.
 //! - [`history::Traffic`] puts a cluster under load and checks the answers for linearizability.
 //! - [`scripted::Server`] stands in for a node in the tests of the SDK and of `insic`.
+//! - [`skip()`] reports a test that cannot run on this machine.
 //!
 //! Functions panic on any failure, unless their name begins with `try_`.
 
@@ -21,6 +22,7 @@ pub mod preload;
 pub mod redis;
 pub mod scripted;
 pub mod scripted_tls;
+mod skip;
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -33,6 +35,8 @@ use std::{
 
 use rustls::{ClientConfig, ClientConnection, RootCertStore, Stream};
 use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject};
+
+pub use self::skip::skip;
 
 /// How long anything may take before the test fails.
 pub const PATIENCE: Duration = Duration::from_secs(30);

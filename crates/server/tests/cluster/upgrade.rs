@@ -30,7 +30,7 @@ impl Release {
 }
 
 #[test]
-#[ignore = "needs the insid of any earlier release, in EARLIER_INSID"]
+#[ignore = "needs the insid of any earlier release, in EARLIER_INSID: run `just upgrade`"]
 fn an_earlier_release_is_upgraded_under_traffic_and_refuses_to_come_back() {
     let mut upgrade = Upgrade::start();
     (0..3).for_each(|node| upgrade.restart(node, This));
@@ -38,7 +38,7 @@ fn an_earlier_release_is_upgraded_under_traffic_and_refuses_to_come_back() {
 }
 
 #[test]
-#[ignore = "needs the insid of the release before, in EARLIER_INSID"]
+#[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
 fn a_node_goes_back_to_the_release_before_until_the_last_one_is_upgraded() {
     let mut upgrade = Upgrade::start();
     for (node, release) in [(0, This), (1, This), (1, Earlier), (1, This), (2, This)] {
@@ -48,7 +48,7 @@ fn a_node_goes_back_to_the_release_before_until_the_last_one_is_upgraded() {
 }
 
 #[test]
-#[ignore = "needs the insid of the release before, in EARLIER_INSID"]
+#[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
 fn the_release_before_and_this_one_evict_and_expire_alike_and_hand_over_to_each_other() {
     let mut upgrade = Upgrade::start();
     let load = EvictingLoad::start(&upgrade.cluster);

@@ -194,11 +194,13 @@ impl Drop for Moto {
 }
 
 #[test]
-#[allow(clippy::print_stderr, reason = "a test that cannot run says so")]
 fn backups_go_into_a_bucket_in_parts_and_come_back() {
     let program = programs().join("../moto/bin/moto_server");
     if !program.exists() {
-        return eprintln!("SKIPPED: there is no {}", program.display());
+        return crate::harness::skip(&format!(
+            "{} does not exist; .ci/run shows how to install moto",
+            program.display()
+        ));
     }
     let home = tempdir().unwrap();
     let ([certificate, key], said) = (self_signed(home.path()), home.path().join("moto.log"));

@@ -14,6 +14,7 @@ mod reload;
 mod restore;
 mod schedule;
 mod service;
+mod skips;
 mod tour;
 mod wrong_clock;
 

@@ -121,11 +121,10 @@ fn a_refused_or_failed_restore_changes_nothing() {
 }
 
 #[test]
-#[allow(clippy::print_stderr, reason = "a test that cannot run says so")]
 fn files_written_by_root_go_to_the_owner_of_the_directory() {
     const SERVICE: u32 = 10_001;
     if !rustix::process::geteuid().is_root() {
-        return eprintln!("SKIPPED: this test needs root");
+        return crate::harness::skip("it needs root");
     }
     let home = tempdir().unwrap();
     let file = backup_in(home.path());

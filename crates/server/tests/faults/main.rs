@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
-#![allow(clippy::print_stderr, reason = "a test that is skipped must say so")]
 
 mod backup_room;
 mod disk_full;

@@ -89,8 +89,7 @@ impl Drop for Network {
 /// Runs [`inside`] where the nodes are to be reached.
 fn run_inside(cut: Cut) {
     let Some(network) = Network::new() else {
-        eprintln!("SKIPPED: network namespaces cannot be made here (`ip netns add` is missing or not permitted)");
-        return;
+        return crate::harness::skip("cannot create network namespaces: that needs `ip` and root");
     };
     let status = Command::new("ip")
         .args(["netns", "exec", &network.0])

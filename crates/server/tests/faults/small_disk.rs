@@ -11,10 +11,17 @@ use std::{
 pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
+    /// Mounts the file system. Where that fails, reports the test as skipped and returns `None`.
     pub(crate) fn mount(at: &Path, size: &str) -> Option<Self> {
         let options = format!("size={size}");
-        let mount = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "insidb-test"]).arg(at).output().ok()?;
-        mount.status.success().then(|| Self(at.to_owned()))
+        let mount = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "insidb-test"]).arg(at).output();
+        let error = match mount {
+            Ok(output) if output.status.success() => return Some(Self(at.to_owned())),
+            Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+            Err(error) => error.to_string(),
+        };
+        crate::harness::skip(&format!("cannot mount a tmpfs: {error}"));
+        None
     }
 
     /// Fills all of it; what comes back frees it again.

@@ -104,8 +104,7 @@ fn monitors_are_answered_past_the_bound_of_connections() {
 fn many_clients_may_come_at_one_moment() {
     let places: usize = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap().trim().parse().unwrap();
     if places < 1_024 {
-        println!("SKIPPED: the system allows {places} new connections; nothing to be seen");
-        return;
+        return crate::harness::skip(&format!("net.core.somaxconn is {places}, and the test needs 1024"));
     }
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());

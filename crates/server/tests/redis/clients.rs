@@ -23,7 +23,11 @@ fn programs(name: &str) -> Vec<Command> {
     let installed = Path::new(env!("CARGO_BIN_EXE_insid")).ancestors().nth(2).unwrap().join("redis-clients");
     if !installed.join("node/node_modules").exists() {
         let install = sources.join("install.sh");
-        println!("SKIPPED: no client libraries; install them with {} {}", install.display(), installed.display());
+        crate::harness::skip(&format!(
+            "the client libraries are missing; run {} {}",
+            install.display(),
+            installed.display()
+        ));
         return Vec::new();
     }
     // Node looks for libraries beside the program.

@@ -10,10 +10,7 @@ use crate::harness::{Server, setting};
 fn every_function_behaves_as_in_redis() {
     let version = Command::new("redis-server").arg("--version").output();
     if !version.is_ok_and(|version| String::from_utf8_lossy(&version.stdout).contains("v=7.0.")) {
-        assert_eq!(setting("INSIDB_LUA_REQUIRED", 0), 0, "this test needs redis-server 7.0");
-        // test.sh reports this too, because the output of a test that passes is not shown.
-        println!("SKIPPED: there is no redis-server 7.0");
-        return;
+        return crate::harness::skip("redis-server 7.0 is not installed");
     }
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());

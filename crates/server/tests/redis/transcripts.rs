@@ -26,8 +26,7 @@ const TRANSCRIPTS: [&str; 12] = [
 fn replies_are_those_of_redis() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis/transcripts");
     if Command::new("python3").arg("--version").output().is_err() {
-        println!("SKIPPED: there is no python3 to run check.py");
-        return;
+        return crate::harness::skip("python3 is not installed");
     }
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());

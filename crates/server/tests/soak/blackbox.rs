@@ -20,7 +20,7 @@ fn a_minute_of_faults_leaves_nothing_that_nothing_explains() {
     println!("{report}");
     for kind in FaultKind::ALL {
         if let Some(why) = report.skipped(kind) {
-            println!("SKIPPED: {kind} was not tried: {why}");
+            crate::harness::skip(&format!("the fault `{kind}` cannot be injected: {why}"));
         }
     }
     if !report.violations.is_empty() {

@@ -51,8 +51,7 @@ struct Switches {
 }
 
 impl Lossy {
-    /// Mounts an empty file system; none, and a word about it, where that is not permitted: without `/dev/fuse`, or without
-    /// the right to mount.
+    /// Mounts an empty file system. Without `/dev/fuse` or the right to mount, reports the test as skipped and returns `None`.
     pub(crate) fn mount(at: &Path) -> Option<Self> {
         let disk = FaultyDisk::new();
         let switches = Arc::<Switches>::default();
@@ -62,9 +61,7 @@ impl Lossy {
         match fuser::spawn_mount(filesystem, at, &config) {
             Ok(session) => Some(Self { disk, switches, _session: session }),
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => {
-                println!(
-                    "SKIPPED: mounting through FUSE is not permitted here; the loss of what was not synced was not tried"
-                );
+                crate::harness::skip(&format!("cannot mount through FUSE, which needs /dev/fuse and root: {error}"));
                 None
             }
             Err(error) => panic!("mounting on {}: {error}", at.display()),

@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# Upgrades clusters of the release before to the working tree, node by node and under load.
+#
+#   testing/upgrade.sh         builds that release from git, once, and keeps its insid in target/releases
+#   testing/upgrade.sh INSID   uses this program instead
+set -euo pipefail
+release_before=a0312c3
+
+fail() {
+    echo "upgrade.sh: $1" >&2
+    exit 2
+}
+
+# Builds the release's insid at this path.
+build() {
+    git cat-file -e "$release_before^{commit}" 2>/dev/null ||
+        fail "commit $release_before is missing. Run 'git fetch --unshallow', or pass the path of that release's insid."
+    # A failed build stays here, so that the next run continues it.
+    local work=$1.build
+    mkdir -p "$work"
+    git archive $release_before | tar -C "$work" -x
+    (cd "$work" && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --bin insid --target-dir target)
+    mv "$work/target/debug/insid" "$1"
+    rm -rf "$work"
+}
+
+[ $# -le 1 ] || fail "usage: testing/upgrade.sh [INSID]"
+insid=${1:+$(realpath -m -- "$1")}
+cd "$(dirname "$0")/.."
+if [ -z "$insid" ]; then
+    insid=$(realpath -m "${CARGO_TARGET_DIR:-target}/releases/$release_before/insid")
+    [ -x "$insid" ] || build "$insid"
+fi
+[[ -f $insid && -x $insid ]] || fail "$insid is not a program. Pass the path of the insid of release $release_before."
+
+EARLIER_INSID=$insid cargo test --workspace --locked --test cluster -- upgrade:: --ignored --test-threads 1
