@@ -87,31 +87,12 @@ mod tests {
 
     use super::*;
     use crate::{
-        CheckpointPolicy, Group, Options,
+        Group, Options,
         env::System,
         log::memory::MemoryLog,
-        transport::wire::{GroupId, Solitary},
+        transport::wire::Solitary,
         types::{Entry, MemberId, Membership, Peer, Vote, log_id},
     };
-
-    fn options() -> Options {
-        Options {
-            group: GroupId::Values,
-            member: MemberId::from(1),
-            heartbeat: Duration::from_millis(50),
-            election_timeout: Duration::from_millis(150),
-            checkpoints: CheckpointPolicy {
-                applied_bytes: u64::MAX,
-                interval: Duration::from_secs(3_600),
-                dirty_bytes_max: u64::MAX,
-            },
-            log_disk_full: Arc::new(|| false),
-            quiet: Duration::ZERO,
-            spool: None,
-            state_bytes_max: u64::MAX,
-            time_file: None,
-        }
-    }
 
     fn membership(voters: &[u64], index: u64) -> Entry {
         let voters: BTreeSet<MemberId> = voters.iter().copied().map(MemberId::from).collect();
@@ -130,7 +111,7 @@ mod tests {
         let entries = memberships.iter().zip(0..).map(|(voters, index)| membership(voters, index));
         log.append(entries.collect::<Vec<_>>(), IOFlushed::noop()).await.unwrap();
         let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap();
-        let group = Group::start(options(), log, Solitary, machine, Arc::new(System::new())).await.unwrap();
+        let group = Group::start(Options::for_tests(1), log, Solitary, machine, Arc::new(System::new())).await.unwrap();
         let waits = group.vote_hold().until().is_some();
         group.shutdown().await;
         waits

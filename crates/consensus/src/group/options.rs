@@ -35,6 +35,27 @@ pub struct Options {
 }
 
 impl Options {
+    /// Options for a test: a member of the `values` group with short timeouts, no bounds, and no checkpoint due for an hour.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn for_tests(member: u64) -> Self {
+        Self {
+            group: GroupId::Values,
+            member: MemberId::from(member),
+            heartbeat: Duration::from_millis(50),
+            election_timeout: Duration::from_millis(150),
+            checkpoints: CheckpointPolicy {
+                applied_bytes: u64::MAX,
+                interval: Duration::from_secs(3_600),
+                dirty_bytes_max: u64::MAX,
+            },
+            log_disk_full: std::sync::Arc::new(|| false),
+            quiet: Duration::ZERO,
+            spool: None,
+            state_bytes_max: u64::MAX,
+            time_file: None,
+        }
+    }
+
     /// The group's name in logs.
     pub(crate) fn name(&self) -> &'static str {
         match self.group {

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
 use consensus::{
-    CheckpointPolicy, Group, Options,
+    Group, Options,
     env::{Env, System},
     log::memory::MemoryLog,
     transport::{
@@ -38,19 +38,8 @@ pub struct Cluster {
 pub fn options(id: u64) -> Options {
     Options {
         group: GroupId::Cache { generation: 1 },
-        member: MemberId::from(id),
-        heartbeat: Duration::from_millis(50),
         election_timeout: Duration::from_millis(175),
-        checkpoints: CheckpointPolicy {
-            applied_bytes: u64::MAX,
-            interval: Duration::from_secs(3_600),
-            dirty_bytes_max: u64::MAX,
-        },
-        log_disk_full: Arc::new(|| false),
-        quiet: Duration::ZERO,
-        spool: None,
-        state_bytes_max: u64::MAX,
-        time_file: None,
+        ..Options::for_tests(id)
     }
 }
 

@@ -9,8 +9,8 @@ use consensus::{
     CheckpointPolicy, Error, Group, Options,
     env::System,
     log::memory::MemoryLog,
-    transport::wire::{GroupId, Solitary},
-    types::{MemberId, Peer},
+    transport::wire::Solitary,
+    types::Peer,
 };
 use state::{
     apply::StateMachine,
@@ -101,22 +101,9 @@ async fn start(
     let backlog = Arc::new(Mutex::new(backlog));
     let engine = Slow { rows: MemoryEngine::new(), backlog: backlog.clone(), began, goes_on: Mutex::new(goes_on) };
     let machine = StateMachine::open(Arc::new(engine), Keyspace::Values).unwrap();
-    let options = Options {
-        group: GroupId::Values,
-        member: MemberId::from(1),
-        heartbeat: Duration::from_millis(50),
-        election_timeout: Duration::from_millis(150),
-        checkpoints: CheckpointPolicy {
-            applied_bytes,
-            interval: Duration::from_secs(3_600),
-            dirty_bytes_max: 1_000_000,
-        },
-        log_disk_full: Arc::new(|| false),
-        quiet: Duration::ZERO,
-        spool: None,
-        state_bytes_max: u64::MAX,
-        time_file: None,
-    };
+    let checkpoints =
+        CheckpointPolicy { applied_bytes, interval: Duration::from_secs(3_600), dirty_bytes_max: 1_000_000 };
+    let options = Options { checkpoints, ..Options::for_tests(1) };
     let group = Group::start(options, MemoryLog::default(), Solitary, machine, Arc::new(System::new())).await.unwrap();
     group.found([(group.member(), Peer::default())].into()).await.unwrap();
     group.await_serving(Duration::from_secs(10)).await.unwrap();

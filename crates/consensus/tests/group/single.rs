@@ -12,8 +12,8 @@ use consensus::{
     CheckpointPolicy, Error, Group, Options,
     env::System,
     log::memory::MemoryLog,
-    transport::wire::{GroupId, Solitary},
-    types::{MemberId, Peer},
+    transport::wire::Solitary,
+    types::Peer,
 };
 use state::{
     apply::StateMachine,
@@ -26,18 +26,7 @@ use storage::memory::MemoryEngine;
 use tokio::time::Instant;
 
 fn options(checkpoints: CheckpointPolicy) -> Options {
-    Options {
-        group: GroupId::Values,
-        member: MemberId::from(1),
-        heartbeat: Duration::from_millis(50),
-        election_timeout: Duration::from_millis(150),
-        checkpoints,
-        log_disk_full: Arc::new(|| false),
-        quiet: Duration::ZERO,
-        spool: None,
-        state_bytes_max: u64::MAX,
-        time_file: None,
-    }
+    Options { checkpoints, ..Options::for_tests(1) }
 }
 
 fn rarely() -> CheckpointPolicy {

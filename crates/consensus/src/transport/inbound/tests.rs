@@ -13,10 +13,10 @@ use storage::memory::MemoryEngine;
 
 use super::*;
 use crate::{
-    CheckpointPolicy, Options,
+    Options,
     env::System,
     log::memory::MemoryLog,
-    transport::wire::{GroupId, Solitary},
+    transport::wire::Solitary,
     types::{LogId, MemberId, Vote, log_id},
 };
 
@@ -31,22 +31,7 @@ fn vote(term: u64, member: u64, committed: bool) -> Vote {
 
 /// Starts member 1 with this vote in its log. Its lease outlasts every test.
 async fn start(stored: Option<Vote>) -> Member {
-    let options = Options {
-        group: GroupId::Values,
-        member: MemberId::from(1),
-        heartbeat: Duration::from_millis(50),
-        election_timeout: Duration::from_secs(3_600),
-        checkpoints: CheckpointPolicy {
-            applied_bytes: u64::MAX,
-            interval: Duration::from_secs(3_600),
-            dirty_bytes_max: u64::MAX,
-        },
-        log_disk_full: Arc::new(|| false),
-        quiet: Duration::ZERO,
-        spool: None,
-        state_bytes_max: u64::MAX,
-        time_file: None,
-    };
+    let options = Options { election_timeout: Duration::from_secs(3_600), ..Options::for_tests(1) };
     let mut log = MemoryLog::default();
     if let Some(vote) = stored {
         log.save_vote(&vote).await.unwrap();

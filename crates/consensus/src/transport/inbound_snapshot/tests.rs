@@ -16,10 +16,10 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::{
-    CheckpointPolicy, Options,
+    Options,
     env::System,
     log::{counting_log::CountingLog, memory::MemoryLog},
-    transport::wire::{GroupId, Solitary},
+    transport::wire::Solitary,
     types::{MemberId, Peer, SnapshotMeta, Vote},
 };
 
@@ -28,22 +28,7 @@ type Member = Group<MemoryEngine>;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 async fn start(id: u64, spool: Option<PathBuf>) -> Member {
-    let options = Options {
-        group: GroupId::Values,
-        member: MemberId::from(id),
-        heartbeat: Duration::from_millis(50),
-        election_timeout: Duration::from_millis(150),
-        checkpoints: CheckpointPolicy {
-            applied_bytes: u64::MAX,
-            interval: Duration::from_secs(3_600),
-            dirty_bytes_max: u64::MAX,
-        },
-        log_disk_full: Arc::new(|| false),
-        quiet: Duration::ZERO,
-        spool,
-        state_bytes_max: u64::MAX,
-        time_file: None,
-    };
+    let options = Options { spool, ..Options::for_tests(id) };
     let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap();
     Group::start(options, MemoryLog::default(), Solitary, machine, Arc::new(System::new())).await.unwrap()
 }
