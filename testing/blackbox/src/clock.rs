@@ -9,14 +9,16 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 
-/// Where Debian's package `faketime` keeps it, and where others do.
-const PLACES: [&str; 5] = [
+/// Where Debian's package `faketime` and other distributions install the library.
+const LIBRARY_PATHS: [&str; 5] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/faketime/libfaketimeMT.so.1",
     "/usr/lib64/faketime/libfaketimeMT.so.1",
     "/usr/local/lib/faketime/libfaketimeMT.so.1",
 ];
+
+const DAY_SECONDS: i64 = 86_400;
 
 /// The library that moves clocks.
 pub(crate) struct FakeClock {
@@ -27,22 +29,22 @@ pub(crate) struct FakeClock {
 impl FakeClock {
     /// Finds the library and tries it, or says why that cannot be. The offsets are kept in `dir`.
     pub(crate) fn find(dir: &Path, nodes: usize) -> anyhow::Result<Self> {
-        let Some(library) = PLACES.iter().map(PathBuf::from).find(|path| path.exists()) else {
+        let Some(library) = LIBRARY_PATHS.iter().map(PathBuf::from).find(|path| path.exists()) else {
             bail!("libfaketime is not here (Debian: package `faketime`)");
         };
         let clock = Self { library, dir: dir.to_owned() };
         for number in 0..nodes {
             clock.set(number, 0)?;
         }
-        let year = |offset| -> anyhow::Result<u32> {
+        let unix_seconds = |offset| -> anyhow::Result<i64> {
             clock.set(0, offset)?;
             let mut date = Command::new("date");
-            date.arg("+%Y").envs(clock.environment(0)).stdin(Stdio::null());
+            date.arg("+%s").envs(clock.environment(0)).stdin(Stdio::null());
             let output = date.output().context("there is no program `date`")?;
-            String::from_utf8_lossy(&output.stdout).trim().parse().context("`date` tells no year")
+            String::from_utf8_lossy(&output.stdout).trim().parse().context("`date` printed no number")
         };
-        let (then, now) = (year(-10 * 365 * 86_400)?, year(0)?);
-        ensure!(now - then == 10, "libfaketime does not move the clock of `date`");
+        let (then, now) = (unix_seconds(-2 * DAY_SECONDS)?, unix_seconds(0)?);
+        ensure!(now - then > DAY_SECONDS, "libfaketime does not move the clock of `date`");
         Ok(clock)
     }
 

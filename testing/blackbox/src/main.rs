@@ -16,7 +16,7 @@ struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    run: Run,
+    run: RunArgs,
 }
 
 #[derive(Subcommand)]
@@ -29,7 +29,7 @@ enum Command {
 }
 
 #[derive(Args)]
-struct Run {
+struct RunArgs {
     /// The server
     #[arg(long, value_name = "PATH", default_value = "target/release/insid")]
     insid: PathBuf,
