@@ -238,3 +238,22 @@ fn the_stream_of_a_snapshot() {
     assert_message(&SnapshotAnswer::Done(ours(vote(true))), "01 01 03 01 0100 01");
     assert_message(&SnapshotAnswer::Failed("why".to_owned()), r#"01 02 03 "why""#);
 }
+
+/// The messages that a cluster of release a0312c3 exchanged during every kind of write. `record.py` beside them made the file.
+#[test]
+fn recorded_messages_keep_their_bytes() {
+    fn check<M: Serialize + DeserializeOwned + Debug>(recorded: &str, prefix: &str) {
+        let messages: Vec<&str> = recorded.lines().filter_map(|line| line.strip_prefix(prefix)).collect();
+        assert!(!messages.is_empty(), "no line begins with {prefix}");
+        for written in messages {
+            let message = decode::<M>(&bytes(written)).unwrap_or_else(|refusal| panic!("{written}: {}", refusal.0));
+            assert_message(&message, written);
+        }
+    }
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../server/tests/commands/compat/a0312c3/peers.txt");
+    let recorded = std::fs::read_to_string(file).expect("the file is in the repository");
+    check::<Question>(&recorded, "Question ");
+    check::<Answer>(&recorded, "Answer ");
+    check::<Append>(&recorded, "Append ");
+    check::<Appended>(&recorded, "Appended ");
+}

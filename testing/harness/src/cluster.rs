@@ -69,6 +69,8 @@ pub struct Cluster {
     pub root_key: String,
     /// The `insid` that nodes are started with from now on.
     pub program: PathBuf,
+    /// Further variables for the nodes that are started from now on.
+    pub environment: Vec<(String, String)>,
     /// Whether the nodes listen for Redis clients. Early releases do not know the setting.
     has_resp: bool,
     settings: String,
@@ -149,6 +151,7 @@ impl Cluster {
             nodes,
             root_key,
             program: crate::insid(),
+            environment: Vec::new(),
             has_resp: true,
             settings,
             secret,
@@ -270,7 +273,7 @@ impl Cluster {
                 command
             }
         };
-        command.env("INSIDB_INSTANCE_SECRET", secret);
+        command.env("INSIDB_INSTANCE_SECRET", secret).envs(self.environment.iter().cloned());
         if let Some(names) = &self.names {
             names.serve(&mut command);
         }

@@ -2,6 +2,8 @@
 
 mod commands;
 mod data;
+mod peers;
+mod replay;
 mod requests;
 mod sdk;
 mod settings;
@@ -17,10 +19,14 @@ fn versions() -> Vec<PathBuf> {
     versions
 }
 
-/// A text of each version that has it.
+/// This file of each version that has it.
+fn files(name: &str) -> Vec<PathBuf> {
+    let files: Vec<_> = versions().iter().map(|version| version.join(name)).filter(|file| file.exists()).collect();
+    assert!(!files.is_empty(), "no version has {name}");
+    files
+}
+
+/// The text of this file of each version that has it.
 fn texts(name: &str) -> Vec<String> {
-    let texts: Vec<_> =
-        versions().iter().filter_map(|version| std::fs::read_to_string(version.join(name)).ok()).collect();
-    assert!(!texts.is_empty(), "no version has {name}");
-    texts
+    files(name).iter().map(|file| std::fs::read_to_string(file).unwrap()).collect()
 }

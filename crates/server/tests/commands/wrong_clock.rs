@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -17,6 +17,37 @@ use crate::{
 };
 
 const HOUR_MS: i64 = 3_600_000;
+
+/// A wall clock for child processes that is ahead or behind.
+pub(crate) struct WrongClock {
+    library: PathBuf,
+    /// The clock is wrong while this file exists.
+    switch: PathBuf,
+    seconds_ahead: String,
+}
+
+impl WrongClock {
+    /// Keeps its files in `dir`.
+    pub(crate) fn new(dir: &Path, seconds_ahead: i64) -> Self {
+        let [library, switch] = ["clock.so", "wrong"].map(|name| dir.join(name));
+        preload::compile(include_str!("wrong_clock.c"), &library);
+        fs::write(&switch, "").unwrap();
+        Self { library, switch, seconds_ahead: seconds_ahead.to_string() }
+    }
+
+    /// The variables that give a process this clock.
+    pub(crate) fn environment(&self) -> [(&str, &str); 3] {
+        [
+            ("LD_PRELOAD", self.library.to_str().unwrap()),
+            ("WRONG_CLOCK", self.switch.to_str().unwrap()),
+            ("WRONG_CLOCK_SECONDS", &self.seconds_ahead),
+        ]
+    }
+
+    fn correct(self) {
+        fs::remove_file(self.switch).unwrap();
+    }
+}
 
 fn unix_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis().try_into().unwrap()
@@ -48,12 +79,10 @@ fn backup(server: &Server, dir: &Path, arguments: &[&str]) -> Vec<u8> {
 #[test]
 fn keys_keep_their_time_after_the_clock_is_corrected() {
     let home = tempdir().unwrap();
-    let [data, restored, library, wrong] = ["data", "restored", "clock.so", "wrong"].map(|name| home.path().join(name));
-    preload::compile(include_str!("wrong_clock.c"), &library);
-    fs::write(&wrong, "").unwrap();
-    let environment = [("LD_PRELOAD", library.to_str().unwrap()), ("WRONG_CLOCK", wrong.to_str().unwrap())];
-    let server = Server::start_with(&data, &[], &environment);
-    fs::remove_file(&wrong).unwrap();
+    let [data, restored] = ["data", "restored"].map(|name| home.path().join(name));
+    let clock = WrongClock::new(home.path(), -2 * HOUR_MS / 1000);
+    let server = Server::start_with(&data, &[], &clock.environment());
+    clock.correct();
 
     for database in [0, 1] {
         // In the Cache this is the first write of its generation.

@@ -98,7 +98,7 @@ impl Node for (&Cluster, usize) {
 }
 
 /// Asks until a node serves the request. One that has just started has little of the API key's rate limit at first.
-fn until_served(mut ask: impl FnMut() -> Answer) -> Answer {
+pub(super) fn until_served(mut ask: impl FnMut() -> Answer) -> Answer {
     wait_for("an answer other than 429 and 503", || Some(ask()).filter(|answer| ![429, 503].contains(&answer.status)))
 }
 
@@ -110,7 +110,7 @@ fn stored() -> impl Iterator<Item = (PathBuf, Contents)> {
     })
 }
 
-fn unpack(version: &Path, name: &str) -> TempDir {
+pub(super) fn unpack(version: &Path, name: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let archive = version.join(name);
     let tar = Command::new("tar").arg("-xzf").arg(archive).arg("--no-same-owner").arg("-C").arg(dir.path()).status();

@@ -1,6 +1,7 @@
-//! The Rust SDK's public interface. These modules compile against the SDK of commit b9c4c64, and use all that it offered.
-//! They change only when the SDK may break its callers.
+//! The Rust SDK's public interface. These modules use all that commit b9c4c64 offered, and `a0312c3` what that commit
+//! added. They change only when the SDK may break its callers.
 
+mod a0312c3;
 mod bodies;
 mod calls;
 mod codes;
@@ -14,6 +15,7 @@ fn what_callers_construct_and_match_stays() {
     bodies::check();
     errors::check();
     calls::check_names();
+    a0312c3::bodies::check();
 }
 
 #[test]
@@ -23,4 +25,5 @@ fn every_call_of_the_sdk_is_served() {
     let [public, private] = [server.public, server.private].map(|address| format!("http://{address}"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(calls::check(&public, &private, &server.root_key)).unwrap();
+    runtime.block_on(a0312c3::calls::check(&public, &private, &server.root_key)).unwrap();
 }

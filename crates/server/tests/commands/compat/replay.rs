@@ -1,0 +1,134 @@
+//! A release's log is applied exactly as that release applied it. `record.py` stores a cluster after every kind of write.
+//!
+//! Node 0 stopped in order, so it holds the state that the release computed. The other two were killed before their first
+//! checkpoint, so today's code computes their state from the log. The three state hashes must be equal.
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::Command,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{
+    data::{unpack, until_served},
+    requests::fits,
+};
+use crate::{
+    harness::{Client, Server, books::check_hashes, cluster::Cluster, insid},
+    wrong_clock::WrongClock,
+};
+
+/// How long after the release stopped the nodes start, by their wall clocks. The brief key has expired by then, and the
+/// idempotency records last another eight minutes.
+const DOWNTIME_S: u64 = 120;
+const TTL_HEADER: &str = "x-insidb-ttl-ms";
+
+/// `replay.json`.
+#[derive(Deserialize)]
+struct Recording {
+    secret: String,
+    stopped_unix_s: i64,
+    /// The API key whose key `brief` had less than a minute to live.
+    brief_key: String,
+    exchanges: Vec<Exchange>,
+}
+
+/// A request that changes nothing, and the release's answer.
+#[derive(Deserialize)]
+struct Exchange {
+    key: String,
+    method: String,
+    path: String,
+    headers: BTreeMap<String, String>,
+    body: String,
+    status: u16,
+    answer_headers: BTreeMap<String, String>,
+    answer: Option<Value>,
+}
+
+impl Recording {
+    /// The folder and the recording of each version that has one.
+    fn all() -> impl Iterator<Item = (PathBuf, Self)> {
+        super::files("replay.json").into_iter().map(|file| {
+            (file.parent().unwrap().to_owned(), serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap())
+        })
+    }
+
+    /// A wall clock that shows [`DOWNTIME_S`] after the stop, so that the test does not depend on today's date.
+    fn clock(&self, dir: &Path) -> WrongClock {
+        let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()).unwrap();
+        WrongClock::new(dir, self.stopped_unix_s.saturating_add_unsigned(DOWNTIME_S) - now)
+    }
+
+    /// The node with these listeners answers as the release did.
+    fn check(&self, public: SocketAddr, private: SocketAddr) {
+        for exchange in &self.exchanges {
+            exchange.check(if exchange.path.starts_with("/admin") { private } else { public });
+        }
+        assert_eq!(until_served(|| Client::connect(public).key(&self.brief_key).get("/vs?key=brief")).status, 404);
+    }
+}
+
+impl Exchange {
+    fn check(&self, address: SocketAddr) {
+        let Self { key, method, path, body, .. } = self;
+        let headers: String = self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        let answer =
+            until_served(|| Client::connect(address).key(key).request_with(method, path, &headers, body.as_bytes()));
+        let context = format!("{method} {path} {body}: {:?} {}", answer.headers, answer.text());
+        assert_eq!(answer.status, self.status, "{context}");
+        for (name, recorded) in &self.answer_headers {
+            let found = answer.header(name).unwrap_or_else(|| panic!("no {name} in {context}"));
+            if name == TTL_HEADER {
+                let [recorded, found] = [recorded.as_str(), found].map(|ms| ms.parse::<u64>().unwrap());
+                let elapsed_s = recorded.saturating_sub(found) / 1000;
+                assert!((DOWNTIME_S / 2..3600).contains(&elapsed_s), "{elapsed_s} s have elapsed for {context}");
+            } else {
+                assert_eq!(found, recorded, "{name} of {context}");
+            }
+        }
+        if let Some(recorded) = &self.answer {
+            assert!(fits(recorded, &answer.json()), "{recorded}\n{context}");
+        }
+    }
+}
+
+fn has_checkpoint(data_dir: &Path) -> bool {
+    let mut files = std::fs::read_dir(data_dir.join("store")).unwrap();
+    files.any(|file| file.unwrap().path().extension().is_some_and(|extension| extension == "run"))
+}
+
+#[test]
+fn a_log_with_every_kind_of_write_gives_the_state_that_its_release_computed() {
+    for (version, recording) in Recording::all() {
+        let dir = unpack(&version, "replay.tar.gz");
+        let clock = recording.clock(dir.path());
+        let mut cluster = Cluster::stored(dir, 3, &recording.secret);
+        assert_eq!([0, 1, 2].map(|number| has_checkpoint(&cluster.nodes[number].dir)), [true, false, false]);
+        cluster.environment = clock.environment().map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        (0..3).for_each(|number| cluster.spawn(number));
+        cluster.await_whole();
+        check_hashes(&cluster);
+        recording.check(cluster.nodes[1].public, cluster.nodes[1].private);
+        check_hashes(&cluster);
+    }
+}
+
+#[test]
+fn a_backup_keeps_expiry_rights_operators_and_idempotency_records() {
+    for (version, recording) in Recording::all() {
+        let home = tempfile::tempdir().unwrap();
+        let (clock, data_dir) = (recording.clock(home.path()), home.path().join("data"));
+        let mut restore = Command::new(insid());
+        restore.arg("restore").arg(version.join("replay.backup.zst")).arg("--data-dir").arg(&data_dir);
+        let output = restore.envs(clock.environment()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let server = Server::start_with(&data_dir, &[], &clock.environment());
+        recording.check(server.public, server.private);
+    }
+}
