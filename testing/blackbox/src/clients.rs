@@ -29,9 +29,9 @@ use crate::{
     redis, value, watch,
 };
 
-/// What every key begins with.
+/// The prefix of all keys.
 pub(crate) const PREFIX: &str = "k";
-/// What the names of tenants begin with that are deleted after a while.
+/// The prefix of the names of tenants that are deleted during the run.
 pub(crate) const PASSING: &str = "passing";
 /// How many clients each node has.
 pub(crate) const CLIENTS_PER_NODE: usize = 2;
@@ -48,7 +48,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// How many of a thousand operations are asked for by Redis clients.
 const REDIS_PER_MILLE: u64 = 350;
 
-/// What a tenant is there for.
+/// A tenant's role in the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Ample limits, for as long as the run lasts.
@@ -72,7 +72,7 @@ pub(crate) struct Tenant {
 /// A key of a tenant in a store.
 pub(crate) type Place = (Store, String, String);
 
-/// What all clients share.
+/// The state that all clients share.
 pub(crate) struct World {
     pub(crate) nodes: Vec<Addresses>,
     pub(crate) recorder: Recorder,
@@ -107,7 +107,7 @@ pub(crate) fn history_key(tenant: &str, key: &str) -> String {
     format!("{tenant}/{key}")
 }
 
-/// What a client heard.
+/// The result of a request, as its client knows it.
 pub(crate) enum Heard {
     Answer(Answer, Option<u64>),
     Refused(String),
@@ -184,7 +184,7 @@ impl<'a> Worker<'a> {
         let is_long = self.random.below(64) == 0 || is_flooding;
         let signed = i64::try_from(number).unwrap_or(0);
         let new = value::written(signed, is_long);
-        // What stays for ever is short.
+        // Values that are never deleted are short.
         let kept = value::written(signed, false);
         match (self.random.below(40), tenant.purpose) {
             (0, Purpose::Main) => return (Store::Values, format!("{PREFIX}/once/{number}"), Request::SetNx(kept)),
@@ -337,7 +337,7 @@ async fn ask_store<S: Keyspace>(store: &Sdk<S>, key: &str, request: Request) -> 
     })
 }
 
-/// What an error says about the operation.
+/// Translates an error into the operation's result.
 fn hear(error: &Error) -> Result<Heard, String> {
     match error {
         Error::Refused(refusal) => match refusal.code {

@@ -52,7 +52,7 @@ impl FakeClock {
         self.dir.join(format!("node{number}.clock"))
     }
 
-    /// What a node's environment must hold.
+    /// The variables that give a node this clock.
     pub(crate) fn environment(&self, number: usize) -> Vec<(&'static str, String)> {
         vec![
             ("LD_PRELOAD", self.library.display().to_string()),
@@ -66,7 +66,7 @@ impl FakeClock {
     pub(crate) fn set(&self, number: usize, offset_seconds: i64) -> anyhow::Result<()> {
         let path = self.file(number);
         let new = path.with_extension("clock.new");
-        // Whole or not at all: the node may read it at any moment.
+        // Replace the file atomically: the node may read it at any moment.
         std::fs::write(&new, format!("{offset_seconds:+}s\n")).context("cannot write the clock's offset")?;
         std::fs::rename(&new, &path).context("cannot write the clock's offset")
     }

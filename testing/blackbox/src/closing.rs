@@ -1,4 +1,4 @@
-//! What is read when the faults are over and the clients have ended: everything, through every node.
+//! The final reads, after the faults and the clients have ended: all keys, through every node.
 
 use std::{
     collections::BTreeSet,
@@ -138,8 +138,8 @@ fn said(error: &Error) -> String {
     error.code().map_or_else(|| error.to_string(), |code: Code| code.to_string())
 }
 
-/// What a node stores of all tenants, by its metrics: waits until that is what the living ones use, since the data of the others
-/// is removed in the background.
+/// The bytes that a node stores for all tenants, from its metrics. Waits until they equal `expected`, because the data
+/// of deleted tenants is removed in the background.
 async fn await_stored(client: &Client, expected: Bytes) -> Option<Bytes> {
     let deadline = Instant::now() + REST_WAIT_MAX;
     loop {

@@ -33,7 +33,7 @@ pub(crate) struct Addresses {
     pub(crate) resp: SocketAddr,
 }
 
-/// What the machine lets a run have.
+/// The tools for injecting faults that this machine provides.
 #[derive(Default)]
 pub(crate) struct Means {
     pub(crate) network: Option<Network>,
@@ -198,7 +198,7 @@ impl Cluster {
         Ok(None)
     }
 
-    /// What a machine with a new disk has.
+    /// Empties a node's data directory.
     pub(crate) fn wipe(&mut self, number: usize) -> anyhow::Result<()> {
         ensure!(self.children[number].is_none(), "node {number} runs");
         std::fs::remove_dir_all(data_dir(&self.dir, number).join("data")).context("cannot empty a disk")

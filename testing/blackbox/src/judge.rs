@@ -1,4 +1,4 @@
-//! What is wrong with a run, by its records alone.
+//! Checks a run, from its records alone.
 //!
 //! | check | what must hold |
 //! | --- | --- |
@@ -124,7 +124,7 @@ fn sums(history: &History, events: &[Event]) -> Vec<String> {
     off.collect()
 }
 
-/// What was read of each key when the cluster was at rest.
+/// The value of each key in the final reads.
 fn closing_reads<'a>(history: &'a History, events: &[Event]) -> BTreeMap<(Store, &'a str), Content> {
     let closing = events.iter().find_map(|event| match event {
         Event::Closing { at_ns } => Some(*at_ns),
@@ -202,7 +202,7 @@ struct Quotas {
     last: Option<Bytes>,
 }
 
-/// Quotas are moved and looked at by one task for each tenant, so that its events stand in order.
+/// One task per tenant changes and reads its quotas, so a tenant's events are in order.
 fn quotas(events: &[Event]) -> Vec<String> {
     let mut tenants: BTreeMap<&str, Quotas> = BTreeMap::new();
     let mut wrong = Vec::new();

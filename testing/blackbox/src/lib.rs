@@ -10,8 +10,8 @@
 //! 4. `closing.rs` reads everything through every node when the faults are over.
 //! 5. `judge.rs` says what is wrong with all that was recorded. It sees the records alone, so that a run can be judged again.
 //!
-//! The seed decides the schedule of faults and what the clients choose to ask. It does not decide what comes of it: real
-//! processes on a real machine do not repeat themselves. The records are what can be looked at again.
+//! The seed decides the schedule of faults and the clients' requests. It does not decide the results, because real
+//! processes are not deterministic. The records of a run can be checked again.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -40,7 +40,7 @@ pub use report::Report;
 pub use runner::{check, run};
 pub use schedule::FaultKind;
 
-/// What a run is made of.
+/// The settings of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The server's program.
@@ -49,7 +49,7 @@ pub struct Options {
     pub dir: PathBuf,
     /// How long faults are made. Starting, healing and checking come on top.
     pub duration: Duration,
-    /// What the schedule of faults is drawn from.
+    /// The seed of the schedule of faults.
     pub seed: u64,
     /// Which faults are made. Those that cannot be made here are passed over, and the report says so.
     pub faults: BTreeSet<FaultKind>,

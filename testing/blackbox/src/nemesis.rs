@@ -1,7 +1,8 @@
 //! Makes the faults, one after another and at times two together, and looks after each whether the cluster is whole again and
 //! the Cache is as it must be.
 //!
-//! It has a thread and a runtime of its own: what it does to processes, disks and networks blocks, and clients must not wait.
+//! It has its own thread and runtime, because its actions on processes, disks and networks block, and clients must not
+//! wait.
 
 use std::{
     sync::atomic::Ordering,
@@ -37,11 +38,11 @@ pub(crate) struct Nemesis<'a> {
 
 /// A fault that was begun.
 struct Begun {
-    /// Whom the others must do without.
+    /// The nodes that the fault takes out.
     victims: Vec<usize>,
     /// Whether the others must take writes meanwhile.
     others_go_on: bool,
-    /// What becomes of the Cache.
+    /// The expected effect on the Cache.
     cache: CacheFate,
 }
 
@@ -118,7 +119,7 @@ impl Nemesis<'_> {
         self.calm(hold / 4);
         self.end(also, &second.victims)?;
         Ok(match (cache, second.victims.is_empty()) {
-            // Two nodes at a time, or a leadership under way when a node was lost: what that costs is not foretold.
+            // With two nodes down, or a node lost during a transfer of leadership, the Cache may or may not survive.
             (CacheFate::Kept, false) => CacheFate::Either,
             (cache, _) => cache,
         })

@@ -1,5 +1,5 @@
-//! Load past the limit: far more connections, requests and bytes than the nodes can serve, and clients that are a nuisance;
-//! what becomes of those that are served, of those that are not, of the nodes' memory, and of what comes after.
+//! Overloads nodes with far more connections, requests and bytes than they can serve, and with misbehaving clients.
+//! Measures the accepted and the refused requests, the nodes' memory, and their speed afterwards.
 //!
 //! 1. `overload/nodes.rs` starts real nodes. A closed loop of a few connections finds out what they can serve.
 //! 2. `overload/pace.rs` then asks for many times as much, in an open loop over thousands of connections, while
@@ -46,7 +46,7 @@ const CLOSED_CONNECTIONS: usize = 64;
 const CONNECT_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A rate limit that nobody meets.
 const NO_RATE: i64 = 100_000_000;
-/// What the quiet tenant asks for in a second at most: less than half of what the nodes can serve.
+/// The quiet tenant's greatest rate: less than half of the nodes' capacity.
 const QUIET_PER_SECOND_MAX: u32 = 1_000;
 
 /// The nodes' own bounds in a run: small, so that a node that does not keep to them is seen. What is not here is as the
@@ -66,12 +66,12 @@ const PAGE_CACHE_BYTES: u64 = 16 << 20;
 /// The server's own bound on one key or value.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// What a byte of a body in flight may cost: its text, the values read out of it, the command, and its record in the log.
+/// The memory allowed for each byte of a body in flight: its text, the parsed values, the command, and its log record.
 const BODY_FACTOR: u64 = 4;
-/// What a connection may cost, beside bodies and answers: its task, and hyper's buffers.
+/// The memory allowed for a connection, apart from bodies and answers: its task, and hyper's buffers.
 const CONNECTION_BYTES: u64 = 48 * 1024;
 
-/// What a run is made of.
+/// The settings of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The server's program.
@@ -92,24 +92,24 @@ pub struct Options {
     pub neighbour_rounds: usize,
     /// How long each of those takes.
     pub neighbour_time: Duration,
-    /// What must hold.
+    /// The bounds that the run must keep.
     pub bounds: Bounds,
 }
 
-/// What must hold.
+/// The bounds that a run must keep.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// What the p99 of the requests that are served may be, from when they were due.
+    /// The greatest p99 of accepted requests, counted from when they were due.
     pub accepted_p99_max: Duration,
-    /// What the p99 of refusals may be, from when the request was sent.
+    /// The greatest p99 of refusals, counted from when the request was sent.
     pub refused_p99_max: Duration,
     /// How long an operator's probe may take.
     pub probe_max: Duration,
-    /// How fast the nodes must be behind the load, as a part of what they were before it: in the median of all rounds.
+    /// The least speed after the overload, as a fraction of the speed before it: the median of all rounds.
     pub speed_min: f64,
-    /// What a neighbour may make of a tenant's p99, as a factor: in the median of all rounds.
+    /// The greatest factor by which a neighbour may raise a tenant's p99: the median of all rounds.
     pub neighbour_factor_max: f64,
-    /// What is let pass beside: a p99 of a few milliseconds is doubled by one pause of a busy machine.
+    /// An allowance on top of that factor: one pause of a busy machine doubles a p99 of a few milliseconds.
     pub neighbour_slack: Duration,
 }
 
@@ -166,7 +166,7 @@ fn runtime() -> anyhow::Result<Runtime> {
     Builder::new_current_thread().enable_all().build().context("cannot start a runtime")
 }
 
-/// Before, meanwhile, and behind.
+/// Measures before, during and after the overload.
 fn round(
     nodes: &Nodes,
     target: &Target,

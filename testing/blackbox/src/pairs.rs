@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::clients::{Tenant, World};
 
-/// What the keys of pairs begin with. No register does.
+/// The prefix of the keys of pairs. No register has it.
 const PREFIX: &str = "pair/";
 const KEYS: [&str; 2] = ["pair/a", "pair/b"];
 /// How long a pair lives at most.
@@ -35,7 +35,7 @@ pub(crate) async fn ask(
     }
 }
 
-/// What a node shows that must not be. Errors say nothing here.
+/// Returns a violation, if the node shows one. Errors are ignored.
 async fn ask_store<S: Keyspace>(store: &Store<S>, random: &mut Random) -> Option<String> {
     if random.chance(400) {
         let options = WriteOptions::new().ttl(Duration::from_millis(random.between(1, TTL_MS_MAX)));

@@ -1,4 +1,4 @@
-//! What is written down: one operation a line in `history.jsonl`, and everything else in `events.jsonl`.
+//! The records of a run: one operation per line in `history.jsonl`, and all other events in `events.jsonl`.
 
 use std::{
     fs::File,
@@ -34,7 +34,7 @@ pub(crate) struct Line {
     pub(crate) reason: Option<String>,
 }
 
-/// What a fault may do to the Cache.
+/// The effect that a fault may have on the Cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CacheFate {
@@ -53,7 +53,7 @@ pub(crate) struct Bytes {
     pub(crate) memory: u64,
 }
 
-/// What happened, but for the operations. Times are those of the history.
+/// An event other than an operation. Times are on the history's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(crate) enum Event {
@@ -71,7 +71,7 @@ pub(crate) enum Event {
     Quotas { tenant: String, called_ns: u64, returned_ns: Option<u64>, quotas: Bytes },
     /// A tenant's usage, as its `/limits` tells.
     Usage { tenant: String, node: usize, called_ns: u64, returned_ns: u64, usage: Bytes },
-    /// The faults are over, and the last operations have ended; what follows is read of a cluster at rest.
+    /// The faults and the operations have ended. All later reads see a cluster at rest.
     Closing { at_ns: u64 },
     /// All keys of a tenant, as a node lists them.
     Listed { tenant: String, store: Store, node: usize, keys: Vec<String> },
@@ -83,7 +83,7 @@ pub(crate) enum Event {
     Stored { node: usize, stored: Bytes },
     /// A node's state.
     State { node: usize, group: String, applied_index: Option<u64>, hash: Option<String> },
-    /// What was seen to be wrong as it happened.
+    /// A violation that was noticed during the run.
     Wrong { at_ns: u64, what: String },
     /// The run came to its end.
     Ended { at_ns: u64 },

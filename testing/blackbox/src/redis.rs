@@ -105,7 +105,7 @@ async fn generation(http: &Client, store: Store) -> Option<u64> {
     http.cache().get(&format!("{PREFIX}/none")).await.ok()?.cache_generation
 }
 
-/// What an error says about the operation.
+/// Translates an error into the operation's result.
 fn hear(error: &str) -> Result<Heard, String> {
     let code = error.split(' ').next().unwrap_or_default();
     match code {

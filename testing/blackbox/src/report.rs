@@ -9,7 +9,7 @@ use crate::{
     schedule::FaultKind,
 };
 
-/// What a run did, and what came of it.
+/// The statistics and the verdict of a run.
 #[derive(Debug, Default)]
 pub struct Report {
     /// How many operations were answered, unknown and refused, by store and request.
@@ -22,7 +22,7 @@ pub struct Report {
     cache_losses: u64,
     seed: u64,
     insid: String,
-    /// What is wrong. Nothing: every check passed.
+    /// The violations; empty if every check passed.
     pub violations: Vec<String>,
 }
 

@@ -110,7 +110,7 @@ fn version(insid: &Path) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// What the machine lets a run have, and the kinds of faults that can be made with it.
+/// The tools for injecting faults that this machine provides, and the kinds of faults that they allow.
 fn means(options: &Options, dir: &Path, recorder: &Recorder) -> anyhow::Result<(Means, BTreeSet<FaultKind>)> {
     let mut kinds = options.faults.clone();
     let mut means = Means::default();
@@ -162,7 +162,7 @@ fn inside(
         let root_key = root_key.as_str();
         let nemesis = move || {
             let done = faults(world, cluster, schedule, duration, door, root_key);
-            // Whoever waits is told, whatever came of it; who does not wait any more has failed, and says so himself.
+            // Signal the end, whatever the result. A receiver that is gone has failed, and reports that itself.
             let _ = ended.send(());
             done
         };

@@ -22,7 +22,7 @@ const RATE: i64 = 10_000_000;
 const DELETE_WAIT_MAX: Duration = Duration::from_secs(90);
 /// The pause before a call is made again.
 const PACE: Duration = Duration::from_millis(100);
-/// How many looks at a tenant's usage follow a change of its quotas.
+/// How often a tenant's usage is read after a change of its quotas.
 const LOOKS: usize = 6;
 
 /// Makes the operators' calls, at one node after another.
@@ -52,7 +52,7 @@ impl<'a> Operator<'a> {
             let node = self.any();
             match self.admins[node].admin().create_key(name, None).await {
                 Ok(made) => break made,
-                // One that was made all the same has no client and no data.
+                // If the tenant was created anyway, it has no client and no data.
                 Err(error) => self.check(&error)?,
             }
             sleep(PACE).await;

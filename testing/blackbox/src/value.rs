@@ -18,7 +18,7 @@ pub(crate) fn written(number: i64, is_long: bool) -> i64 {
 pub(crate) fn text(value: i64) -> String {
     let written = value / STEP;
     if value <= 0 || value % STEP != 0 {
-        // What a bump has left is as short as can be.
+        // A bump stores the bare number.
         return value.to_string();
     }
     let is_long = written % KINDS == KINDS - 1;

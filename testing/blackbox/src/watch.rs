@@ -1,4 +1,4 @@
-//! What operators see: who leads, and whether the cluster is whole.
+//! Polls the cluster's status: its leaders, and whether all members are healthy.
 
 use std::time::{Duration, Instant};
 
@@ -62,7 +62,7 @@ impl Watch {
         self.nodes.iter().position(|it| it.peer.to_string() == found.address)
     }
 
-    /// Who has this role now; the first node when nobody knows.
+    /// The node that has this role now; the first node if that is unknown.
     pub(crate) async fn place(&self, role: Role) -> usize {
         let Some(cluster) = self.settled().await else { return 0 };
         let leads = |id: &Option<String>| id.as_ref().and_then(|id| self.number(&cluster, id));
@@ -105,7 +105,7 @@ impl Watch {
         generations.iter().all(|it| *it == newest).then_some(newest).ok_or(format!("generations {generations:?}"))
     }
 
-    /// Waits until the cluster is whole; what is missing when it does not become so in time.
+    /// Waits until the cluster is whole. After `wait_max`, the error says what is missing.
     pub(crate) async fn await_whole(&self, wait_max: Duration) -> Result<u64, String> {
         let deadline = Instant::now() + wait_max;
         loop {

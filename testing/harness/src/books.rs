@@ -1,5 +1,4 @@
-//! What must hold of the nodes once they have applied the same, whatever happened before: exact usage, equal states, and a
-//! cache that is intact or empty.
+//! Checks for nodes that have applied the same entries: exact usage, equal states, and a Cache that is intact or empty.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +13,8 @@ use crate::{
     wait_for,
 };
 
-/// On every node that runs, what `/limits` says equals the sum over what a scan finds, and the scans are equal. All keys of
-/// the tenant begin with `k`.
+/// Checks on every running node that `/limits` reports the usage that a scan finds, and that all scans are equal. All
+/// keys of the tenant must begin with `k`.
 pub fn check_books(cluster: &Cluster, key: &str) {
     let running: Vec<usize> = (0..cluster.nodes.len()).filter(|number| cluster.is_running(*number)).collect();
     let recount = |number: usize, store: Store| {
@@ -67,12 +66,12 @@ pub fn check_hashes(cluster: &Cluster) {
     }
 }
 
-/// Asks again while the answer is 503: for what may be done twice.
+/// Repeats a request while the answer is 503. The request must be safe to repeat.
 pub fn until_served(mut ask: impl FnMut() -> Answer) -> Answer {
     wait_for("an answer other than 503", || Some(ask()).filter(|answer| answer.status != 503))
 }
 
-/// Cache keys that nothing but the loss of the cache may take away.
+/// Keys in the Cache that disappear only if the whole Cache is lost.
 pub struct Landmarks {
     pub generation: u64,
 }
@@ -80,7 +79,7 @@ pub struct Landmarks {
 impl Landmarks {
     const COUNT: usize = 40;
 
-    /// Writes them, through all nodes that run.
+    /// Writes the keys, through all running nodes.
     pub fn plant(cluster: &Cluster, key: &str) -> Self {
         let running: Vec<usize> = (0..cluster.nodes.len()).filter(|number| cluster.is_running(*number)).collect();
         let mut clients: Vec<Client> = running.iter().map(|number| cluster.client(*number, key)).collect();
@@ -93,14 +92,14 @@ impl Landmarks {
         Self { generation: generations[0] }
     }
 
-    /// Every node that runs has all of them, in the same generation.
+    /// Checks that every running node has all the keys, in their original generation.
     pub fn assert_intact(&self, cluster: &Cluster, key: &str) {
         self.each(cluster, key, |status, generation| {
             assert_eq!((status, generation), (200, self.generation), "the cache is not intact");
         });
     }
 
-    /// No node that runs has any of them, in a later generation, which is the same one.
+    /// Checks that all running nodes are in the same later generation, and have none of the keys.
     pub fn assert_gone(&self, cluster: &Cluster, key: &str) {
         let mut generations = Vec::new();
         self.each(cluster, key, |status, generation| {

@@ -36,8 +36,8 @@ fn command(program: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// A port that is free now, and that no outgoing connection takes meanwhile: it lies below those that the system gives
-/// away. Each test process begins at a place of its own, so that clusters side by side do not meet.
+/// Returns a free port below the ephemeral range, so that no outgoing connection takes it meanwhile. Each test process
+/// starts at a different port, so that concurrent clusters do not collide.
 fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     const FIRST: u32 = 10_000;
@@ -78,7 +78,7 @@ pub struct Cluster {
     has_founded: bool,
     /// A network namespace for each node; none on loopback.
     namespaces: Vec<String>,
-    /// Where the nodes look each other up; none when they know each other by number.
+    /// The resolver of the nodes' host names; `None` if they use IP addresses.
     pub names: Option<Names>,
     dir: tempfile::TempDir,
 }
@@ -188,7 +188,7 @@ impl Cluster {
     fn found(mut cluster: Self) -> Self {
         for number in 0..cluster.nodes.len() {
             cluster.spawn(number);
-            // The first one founds.
+            // The first node founds the cluster.
             if number == 0 {
                 cluster.await_ready(0);
                 cluster.has_founded = true;
@@ -246,7 +246,7 @@ impl Cluster {
         std::fs::write(self.config(number), toml).unwrap();
     }
 
-    /// What the others call a node.
+    /// The address at which the other nodes reach this one.
     fn advertised(&self, number: usize) -> String {
         let peer = self.nodes[number].peer;
         if self.names.is_some() { format!("{}:{}", name_of(number), peer.port()) } else { peer.to_string() }
@@ -284,7 +284,7 @@ impl Cluster {
         self.dir.path().join(format!("node{number}.log"))
     }
 
-    /// What a node has logged, over all its processes.
+    /// The log of all of a node's processes.
     pub fn log_text(&self, number: usize) -> String {
         std::fs::read_to_string(self.log(number)).unwrap()
     }
@@ -310,11 +310,11 @@ impl Cluster {
         client.try_request("GET", "/readyz", "").is_ok_and(|answer| answer.status == 200)
     }
 
-    /// How long the node's process has computed since it began.
+    /// The CPU time that the node's process has used.
     pub fn cpu_time(&self, number: usize) -> Duration {
         let pid = self.nodes[number].child.as_ref().unwrap().id();
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
-        // User and system time, counted behind the name, which may hold blanks; in hundredths of a second.
+        // User and system time, in hundredths of a second. Fields are counted after the name, which may contain blanks.
         let fields: Vec<&str> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
         let ticks: u64 = fields[11..=12].iter().map(|ticks| ticks.parse::<u64>().unwrap()).sum();
         Duration::from_millis(ticks * 10)
@@ -330,14 +330,14 @@ impl Cluster {
         child.wait().unwrap();
     }
 
-    /// An orderly stop; its exit code.
+    /// Stops the node with SIGTERM, and returns its exit code.
     pub fn stop(&mut self, number: usize) -> Option<i32> {
         self.signal(number, "TERM");
         let mut child = self.nodes[number].child.take().unwrap();
         wait_for("the node to stop", || child.try_wait().unwrap()).code()
     }
 
-    /// Waits until the node's process has ended by itself; its exit code.
+    /// Waits until the node's process exits by itself, and returns its exit code.
     pub fn await_end(&mut self, number: usize) -> Option<i32> {
         let mut child = self.nodes[number].child.take().unwrap();
         wait_for("the node to end by itself", || child.try_wait().unwrap()).code()
@@ -348,14 +348,14 @@ impl Cluster {
         assert!(Command::new("kill").args([&format!("-{name}"), &pid]).status().unwrap().success());
     }
 
-    /// Starts a node that must refuse; what it says.
+    /// Starts a node that must refuse to run, and returns its error message.
     pub fn refusal(&self, number: usize) -> String {
         let output = insid(&["run", "--config", self.config(number).to_str().unwrap()]).output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stderr).unwrap()
     }
 
-    /// What a machine with a new disk has.
+    /// Deletes the data directory of a stopped node.
     pub fn wipe(&self, number: usize) {
         assert!(self.nodes[number].child.is_none());
         std::fs::remove_dir_all(&self.nodes[number].dir).unwrap();
@@ -377,12 +377,12 @@ impl Cluster {
         Client::connect(self.nodes[number].public).key(key)
     }
 
-    /// The same, if the node can be reached.
+    /// As [`Cluster::client`]; `None` if the node cannot be reached.
     pub fn connect(&self, number: usize, key: &str) -> Option<Client> {
         Client::try_connect(self.nodes[number].public).ok().map(|client| client.key(key))
     }
 
-    /// A write through a node, tried again for as long as it is refused or its outcome is unknown. Safe: it always writes the same.
+    /// Repeats a write until the node acknowledges it. That is safe, because every try writes the same value.
     pub fn set_until_done(&self, number: usize, key: &str, store: &str, name: &str, value: &str) {
         let body = json!({"key": name, "value": value}).to_string();
         wait_for("a write", || {
@@ -423,7 +423,7 @@ impl Cluster {
         answer.json()
     }
 
-    /// The id of a node, as it says itself.
+    /// The id that the node reports.
     pub fn id(&self, number: usize) -> String {
         self.root(number).get("/ping").json()["node"].as_str().unwrap().to_owned()
     }
@@ -453,7 +453,7 @@ impl Cluster {
         self.await_members(false);
     }
 
-    /// The same, and until all have applied the same.
+    /// As [`Cluster::await_voters`], and waits until all nodes have applied the same entries.
     pub fn await_whole(&mut self) {
         self.await_members(true);
     }

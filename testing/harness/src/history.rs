@@ -1,10 +1,11 @@
-//! Clients on every node that write down what they asked and what they were answered, and what must hold of it.
+//! Clients on every node that record their requests and answers, and the checks of that history.
 //!
-//! 1. [`Traffic`] starts two clients for each node. Each asks its own node for as long as that takes connections, and
-//!    another one meanwhile. Keys are few, so that clients meet, and change now and then, so that each key's history is
-//!    short.
-//! 2. What surely was not done is not written down. What may have been done is written down without an answer.
-//! 3. At the end every key is read through every node, `insidb-oracle` checks the history, and the books of every node are
+//! 1. [`Traffic`] starts two clients for each node. A client uses its own node, and another one while its own refuses
+//!    connections. Few keys are in use at a time, so that clients conflict. The keys change regularly, so that each
+//!    key's history stays short.
+//! 2. A request that surely had no effect is not recorded. A request with an unknown outcome is recorded without an
+//!    answer.
+//! 3. At the end every key is read through every node, `insidb-oracle` checks the history, and each node's usage is
 //!    compared with a recount.
 
 use std::{
@@ -31,8 +32,8 @@ const CLIENTS_PER_NODE: usize = 2;
 const KEYS: u64 = 4;
 /// After so many operations the next keys are used.
 const OPERATIONS_PER_KEYS: u64 = 1_600;
-/// How long a client waits for an answer: longer than any pause that tests make, so that what a node says when it wakes
-/// is heard.
+/// How long a client waits for an answer. It exceeds every pause in the tests, so that the answers of a resumed node
+/// are checked too.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(8);
 /// The pause of a client that was refused.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -66,7 +67,7 @@ impl Shared {
     }
 }
 
-/// Clients at work.
+/// The running clients.
 pub struct Traffic {
     shared: Arc<Shared>,
     clients: Vec<JoinHandle<Vec<Operation>>>,
@@ -172,7 +173,7 @@ impl Worker {
         self.operations
     }
 
-    /// The node to ask now, with a connection to it: the client's own where it takes one.
+    /// Returns a node and a connection to it: the client's own node, if that accepts connections.
     fn connect(&mut self) -> Option<usize> {
         let count = self.connections.len();
         (0..count).map(|n| (self.home + n) % count).find(|node| {
@@ -185,7 +186,7 @@ impl Worker {
         })
     }
 
-    /// Whether the node did as it was asked.
+    /// Sends one request. Returns whether the node served it.
     fn perform(&mut self, node: usize, store: Store, key: u64, request: Request) -> bool {
         let client = self.connections[node].as_mut().unwrap();
         let (method, path, body) = http(store, &name(key), request);

@@ -42,7 +42,7 @@ pub use self::skip::skip;
 pub const PATIENCE: Duration = Duration::from_secs(30);
 pub const BASE: &str = "/db/api/v1";
 
-/// A number that the environment may set: how many rounds there are, or their seed.
+/// Reads a number from the environment, such as a count of rounds or a seed.
 pub fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
@@ -55,7 +55,7 @@ pub fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
             return value;
         }
         assert!(Instant::now() < deadline, "timed out waiting for {what}");
-        // Only the pace of polling: the condition decides.
+        // The pause only paces the polling.
         std::thread::yield_now();
         std::thread::park_timeout(Duration::from_millis(2));
     }
@@ -90,7 +90,7 @@ pub struct Server {
     child: Child,
     pub public: SocketAddr,
     pub private: SocketAddr,
-    /// Where Redis clients are taken, if it was asked for a free port.
+    /// The address of the Redis listener.
     pub resp: Option<SocketAddr>,
     pub root_key: String,
     pub dir: PathBuf,
@@ -126,7 +126,7 @@ impl Server {
         Self { child, public, private, resp: Some(resp), root_key, dir: dir.to_owned() }
     }
 
-    /// Starts a server that the system lets have no more than so many files open.
+    /// Starts a server with this limit on open files.
     pub fn start_with_files(dir: &Path, files: u32, env: &[(&str, &str)]) -> Self {
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("ulimit -n {files} && exec \"$0\" \"$@\"")]).arg(insid());
@@ -142,7 +142,7 @@ impl Server {
 
     fn start_by(program: Command, dir: &Path, args: &[&str], env: &[(&str, &str)]) -> Self {
         let addresses = dir.join("addresses.json");
-        // Left from a killed process, it would name ports that nobody listens on.
+        // The file of a killed process would name ports that nobody listens on.
         drop(std::fs::remove_file(&addresses));
         let mut child = spawn_by(program, dir, args, env);
         let found = wait_for("addresses.json", || {
@@ -170,7 +170,7 @@ impl Server {
         self.child.id()
     }
 
-    /// Ends the process as a power cut would end its memory.
+    /// Kills the process with SIGKILL.
     pub fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -182,7 +182,7 @@ impl Server {
         assert!(status.success());
     }
 
-    /// Waits for the process to end by itself; its exit code.
+    /// Waits until the process exits by itself, and returns its exit code.
     pub fn wait(mut self) -> Option<i32> {
         wait_for("the server to end", || self.child.try_wait().unwrap()).code()
     }
@@ -250,7 +250,7 @@ fn piped(mut program: Command) -> Child {
     program.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// Reads away what the child says, so that a full pipe never stops it; kept beside its data for a look after a failure.
+/// Discards the child's output, so that a full pipe never blocks it.
 fn drain(child: &mut Child) {
     fn pump(stream: Option<impl Read + Send + 'static>) {
         let Some(mut stream) = stream else { return };
@@ -282,7 +282,7 @@ impl Answer {
     }
 }
 
-/// One connection. `try_request` fails as the socket does; `request` panics then.
+/// One HTTP connection. `try_request` returns the socket's errors, and `request` panics on them.
 pub struct Client {
     address: SocketAddr,
     stream: BufReader<TcpStream>,
@@ -464,7 +464,7 @@ pub struct Late {
 }
 
 impl Late {
-    /// Returns when the server has the request in hand: its key has been looked at.
+    /// Returns once the server has checked the API key and waits for the rest of the body.
     pub fn begin(server: &Server, key: &str, path: &str, body: &serde_json::Value) -> Self {
         let mut client = Client::connect(server.public);
         let body = body.to_string();
@@ -475,7 +475,7 @@ impl Late {
             body.len()
         );
         client.send(head.as_bytes()).unwrap();
-        // The server says "continue" when the handler asks for the body: past the look at the key.
+        // The server sends "100 Continue" when the handler reads the body, which is after it has checked the API key.
         assert_eq!(client.read_answer("POST").unwrap().status, 100);
         client.send(half).unwrap();
         Self { client, rest: rest.to_vec() }

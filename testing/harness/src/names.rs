@@ -1,5 +1,5 @@
-//! Names for nodes that are real processes. A `getaddrinfo` of the tests' own is loaded before the system's and reads a file,
-//! so that names fail or take long when a test says so.
+//! Host names for real nodes. A preloaded `getaddrinfo` reads them from a file, so that a test can make lookups fail or
+//! take long.
 
 use std::{
     path::{Path, PathBuf},
@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-/// What a node calls another one.
+/// A node's host name.
 pub fn name_of(number: usize) -> String {
     format!("db{number}")
 }
@@ -27,7 +27,7 @@ impl Names {
         names
     }
 
-    /// From now on the names of so many nodes resolve, and each lookup takes so long.
+    /// Makes the names of the first `count` nodes resolve, each after `delay`.
     pub fn resolve(&self, count: usize, delay: Duration) {
         let known: String = (0..count).map(|number| format!("{} 127.0.0.1\n", name_of(number))).collect();
         let new = self.file.with_extension("new");
@@ -40,12 +40,12 @@ impl Names {
         std::fs::write(&self.file, format!("0\n{name} 127.0.0.1\n")).unwrap();
     }
 
-    /// The variables that make a process look its names up here.
+    /// The variables that make a process use this resolver.
     pub fn variables(&self) -> [(&str, &str); 2] {
         [("LD_PRELOAD", self.library.to_str().unwrap()), ("NAMES", self.file.to_str().unwrap())]
     }
 
-    /// Has a node look its names up here.
+    /// Makes a node use this resolver.
     pub fn serve(&self, node: &mut Command) {
         node.envs(self.variables());
     }

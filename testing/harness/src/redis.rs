@@ -64,8 +64,8 @@ impl<S: Read + Write> Redis<S> {
         commands.iter().map(|_| self.read().unwrap()).collect()
     }
 
-    /// Runs a script until it meets its time limit, which any script can miss on a busy machine. `args` begins with the
-    /// number of keys.
+    /// Repeats a script until it finishes within its time limit, which any script can miss on a busy machine. `args`
+    /// begins with the number of keys.
     pub fn eval(&mut self, script: &str, args: &[&str]) -> String {
         let words = [&["EVAL", script], args].concat();
         let is_late = |reply: &str| reply.starts_with("-ERR the script took too long") || reply.contains("try again");

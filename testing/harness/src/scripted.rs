@@ -1,4 +1,4 @@
-//! A small HTTP server that answers what the test wrote down, in order, and records what it was asked.
+//! A small HTTP server that sends the test's replies in order, and records the requests.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-/// What happens to one request.
+/// The server's reaction to one request.
 #[derive(Clone)]
 pub enum Reply {
     /// An answer.
@@ -35,7 +35,7 @@ impl Reply {
         Self::Answer { status, headers: vec![("content-type", "application/problem+json".into())], body }
     }
 
-    /// A reply to a ping that the test asks for itself, and that is no success.
+    /// Marks this reply as the one to a ping. A successful reply to a ping needs no mark.
     pub fn answering_ping(self) -> Self {
         self.with(TO_PING, "")
     }
@@ -51,7 +51,7 @@ impl Reply {
 /// Marks a reply to a ping.
 const TO_PING: &str = "x-to-ping";
 
-/// What the server was asked.
+/// A request that the server received.
 #[derive(Clone, Debug)]
 pub struct Request {
     pub method: String,
@@ -71,12 +71,12 @@ impl Request {
     }
 }
 
-/// What a connection is, once any TLS is taken off.
+/// A connection's plain bytes, with or without TLS below.
 pub trait Connection: Read + Write + Send {}
 impl<T: Read + Write + Send> Connection for T {}
 
 struct Script {
-    /// What a client is told that looks what the cluster can do. Such a question is not written down, and no script has it.
+    /// The level that a client learns from its own ping. Such a ping is not recorded, and uses up no reply.
     feature_level: u32,
     replies: Mutex<VecDeque<Reply>>,
     requests: Mutex<Vec<Request>>,
@@ -101,7 +101,7 @@ impl Script {
     }
 }
 
-/// The running server; it ends with the value.
+/// The running server. It stops when it is dropped.
 pub struct Server {
     script: Arc<Script>,
     address: SocketAddr,
@@ -114,7 +114,7 @@ impl Server {
         Self::start_with("http", replies, |stream| Box::new(stream))
     }
 
-    /// As [`Server::start`], of a cluster that can do all that this release knows.
+    /// As [`Server::start`], with the feature level of this release.
     pub fn of_this_release(replies: impl IntoIterator<Item = Reply>) -> Self {
         Self::start_at_level("http", replies, |stream| Box::new(stream), 6)
     }
@@ -160,7 +160,7 @@ impl Server {
         format!("{}://localhost:{}", self.scheme, self.address.port())
     }
 
-    /// What was asked so far.
+    /// The requests so far.
     pub fn requests(&self) -> Vec<Request> {
         self.script.requests.lock().unwrap().clone()
     }

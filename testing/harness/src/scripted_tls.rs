@@ -1,4 +1,4 @@
-//! The same over TLS, with a certificate of its own.
+//! The scripted server over TLS, with a self-signed certificate.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What is wrong with a history.
+//! Violations in a history.
 
 use std::fmt;
 
@@ -7,20 +7,20 @@ use crate::{
     register::Content,
 };
 
-/// What is wrong, and with which key.
+/// A violation, and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// Where the key is.
+    /// The key's store.
     pub store: Store,
     /// The key.
     pub key: String,
     /// The generation of the Cache whose register it is; none in the Value Store.
     pub generation: Option<u64>,
-    /// What is wrong with it.
+    /// The violation.
     pub finding: Finding,
 }
 
-/// What is wrong with a key's history.
+/// A violation in one key's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// No order of the operations explains all answers.
@@ -36,14 +36,14 @@ pub enum Finding {
     },
     /// An older generation of the Cache answered what was called after a newer one had answered.
     OlderGeneration {
-        /// What the older one answered.
+        /// The operation that the older generation answered.
         operation: Box<Operation>,
         /// The newest generation that had answered before it was called.
         newest: u64,
     },
     /// An answer of the Cache without a generation, or one of the Value Store with one.
     StrayGeneration {
-        /// What was answered so.
+        /// The operation with that answer.
         operation: Box<Operation>,
     },
     /// The search was given up: too many operations at a time, or too many without an outcome.

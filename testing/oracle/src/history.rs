@@ -12,7 +12,7 @@ use crate::{
     search,
 };
 
-/// What clients noted of a cluster whose stores were empty when it began.
+/// The operations that clients recorded on a cluster whose stores began empty.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     operations: Vec<Operation>,
@@ -79,8 +79,8 @@ impl History {
         Ok(())
     }
 
-    /// What was answered or may have been done, by register. Where a key of the Cache was never answered, nothing is to be
-    /// explained.
+    /// The operations that were answered or may have taken effect, by register. A key of the Cache without any answered
+    /// operation needs no check.
     fn registers(&self) -> BTreeMap<Register<'_>, Vec<&Operation>> {
         let mut registers: BTreeMap<Register<'_>, Vec<&Operation>> = BTreeMap::new();
         for operation in &self.operations {

@@ -21,19 +21,19 @@ pub enum Store {
 /// back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Where the key is.
+    /// The key's store.
     pub store: Store,
     /// The key. Equal keys of different tenants are different registers: put the tenant's name before it.
     pub key: String,
-    /// What was asked.
+    /// The request.
     pub request: Request,
     /// A moment before it was sent.
     pub called_ns: u64,
-    /// What is known of it.
+    /// The outcome, as far as the client knows it.
     pub outcome: Outcome,
 }
 
-/// What a client knows of an operation.
+/// A client's knowledge of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
@@ -62,7 +62,7 @@ pub enum ReadError {
     Io {
         /// Counted from 1.
         line: usize,
-        /// What the system says.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The line is no operation.
@@ -70,7 +70,7 @@ pub enum ReadError {
     Json {
         /// Counted from 1.
         line: usize,
-        /// What is wrong with it.
+        /// The parser's error.
         source: serde_json::Error,
     },
 }

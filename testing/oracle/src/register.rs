@@ -1,18 +1,18 @@
-//! One key as a register of whole numbers: what is asked, what it does, what it answers.
+//! The model of one key: a register of integers, with its requests, effects and answers.
 //!
 //! Values are whole numbers, since `bump` needs them. Whoever wants long values pads their text with leading zeros, always in
 //! the same way for the same number: `cas` compares texts.
 
 use serde::{Deserialize, Serialize};
 
-/// What a register holds; none is absent.
+/// A register's value; `None` if the key is absent.
 pub type Content = Option<i64>;
 
-/// What is asked of a register.
+/// A request to a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Request {
-    /// What does it hold?
+    /// Reads the value.
     Get,
     /// Let it hold this.
     Set(i64),
@@ -20,9 +20,9 @@ pub enum Request {
     SetNx(i64),
     /// Let it hold `new` if it holds `old`.
     Cas {
-        /// What it must hold.
+        /// The expected value.
         old: i64,
-        /// What it shall hold.
+        /// The new value.
         new: i64,
     },
     /// Let it be absent.
@@ -35,11 +35,11 @@ pub enum Request {
     Expire(i64),
 }
 
-/// What is answered.
+/// A register's answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Answer {
-    /// Of [`Request::Get`]: what it holds.
+    /// The value that [`Request::Get`] read.
     Content(Content),
     /// Of [`Request::Set`] and [`Request::Delete`].
     Done,
@@ -50,8 +50,8 @@ pub enum Answer {
 }
 
 impl Request {
-    /// What a register does: the content afterwards, and the answer. A sum above the range of `i64` is refused by the server
-    /// and changes nothing; here no answer fits it.
+    /// Returns the register's next value and its answer. The server refuses a sum above the range of `i64` and changes
+    /// nothing; here no answer fits such a sum.
     #[must_use]
     pub fn apply(self, content: Content) -> (Content, Answer) {
         match self {

@@ -161,7 +161,7 @@ struct Place {
     beyond: Vec<usize>,
     /// The operations without an outcome that have taken effect.
     used: Used,
-    /// What the register holds.
+    /// The register's value.
     content: Content,
 }
 

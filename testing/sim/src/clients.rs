@@ -25,12 +25,12 @@ mod expiries;
 mod rotation;
 
 const MS_NS: u64 = 1_000_000;
-/// A client gives a request up after this. Longer than a node takes to answer: what comes later comes from a broken link.
-const PATIENCE_NS: u64 = 6_000 * MS_NS;
+/// A client's timeout. It exceeds a node's own, so only a broken link causes it.
+const TIMEOUT_NS: u64 = 6_000 * MS_NS;
 /// A change whose answer is missing is made within this, or never: a cut holds it up, and a node gives it up in time.
 const LATE_CHANGE_NS: u64 = 20_000 * MS_NS;
-/// What is added to counters, and how far apart the numbers lie that are written there: a sum then tells which additions were
-/// done. Without that, the oracle cannot decide some histories.
+/// The increments of counters, and the spacing of the numbers written to them. A sum then shows which increments took
+/// effect. Without that, the oracle cannot decide some histories.
 const AMOUNTS: [i64; 2] = [1, 1_000];
 const COUNTER_STEP: i64 = 1_000_000;
 /// Keys of each kind and store that a tenant uses.
@@ -56,12 +56,12 @@ pub(crate) struct Tenant {
     /// When its deletion was asked for, and when it was acknowledged.
     pub(crate) deletion_called_ns: Option<u64>,
     pub(crate) deletion_acknowledged_ns: Option<u64>,
-    /// Whether its keys in the Cache make room for others.
+    /// Whether its Cache evicts keys.
     pub(crate) evicts: bool,
 }
 
 impl Tenant {
-    /// One with these quotas in force.
+    /// A tenant with these quotas in force.
     pub(crate) fn new(name: String, key: String, quota: (u64, u64), evicts: bool) -> Self {
         Self {
             name,
@@ -92,9 +92,9 @@ impl Tenant {
     }
 }
 
-/// What a request under way is.
+/// The kind of a request in flight.
 enum Pending {
-    /// One on one key.
+    /// An operation on one key.
     Single {
         tenant: usize,
         client: Option<usize>,
@@ -104,7 +104,7 @@ enum Pending {
     },
     /// Two keys that are only written together.
     Twins { tenant: usize, called_ns: u64 },
-    /// One whose answer says nothing.
+    /// A request whose answer is not checked.
     Ignored,
     /// Usage and limits of a tenant.
     Usage { tenant: usize, called_ns: u64 },
@@ -133,7 +133,7 @@ pub(crate) struct Clients {
     trace: Trace,
     root_key: String,
     pub(crate) tenants: Vec<Tenant>,
-    /// Who is free from when on.
+    /// The time from which each client may send its next request.
     free_at: Vec<u64>,
     pending: BTreeMap<u64, (u64, Pending)>,
     waited: BTreeMap<u64, Option<Answer>>,
@@ -141,9 +141,9 @@ pub(crate) struct Clients {
     /// How many times as long values are as usually, and quotas as great.
     pub(crate) scale: u64,
     pub(crate) history: History,
-    /// What was written with an expiry.
+    /// The writes that had an expiry.
     expiring: Vec<Expiring>,
-    /// What was wrong by itself.
+    /// Violations that a single answer showed.
     pub(crate) findings: Vec<String>,
     pub(crate) counts: BTreeMap<&'static str, u64>,
 }
@@ -257,7 +257,7 @@ impl Clients {
             }
         }
         let late: Vec<u64> =
-            self.pending.iter().filter(|(_, (at, _))| at + PATIENCE_NS <= now).map(|(id, _)| *id).collect();
+            self.pending.iter().filter(|(_, (at, _))| at + TIMEOUT_NS <= now).map(|(id, _)| *id).collect();
         for id in late {
             let (_, pending) = self.pending.remove(&id).expect("it is there");
             self.answered(now, id, pending, None);
@@ -483,7 +483,7 @@ impl Clients {
         }
         let Operation { key, request, .. } = &operation;
         self.trace.note(now, &format!("{key} {request:?} ttl {ttl_ms:?} from {called_ns} {:?}", operation.outcome));
-        // Nothing was promised of what is asked while the tenant ends.
+        // Nothing is promised for requests during the tenant's deletion.
         if self.tenants[tenant].deletion_called_ns.is_none_or(|at| called_ns < at && now < at) {
             self.history.push(operation);
         } else if self.tenants[tenant].deletion_called_ns.is_some_and(|at| called_ns < at) {

@@ -13,7 +13,7 @@ use std::{
 use insidb_testkit::Random;
 use storage::fs::{Disk, File, faulty::FaultyDisk};
 
-/// What shall happen to a process's disk.
+/// The faults that are scheduled for a process's disk.
 #[derive(Clone, Copy, Debug, Default)]
 struct Plan {
     /// The operation at which machine and process die, and the seed of what is left.
@@ -30,7 +30,7 @@ struct Shared {
     plan: Mutex<Plan>,
 }
 
-/// One life of a process on a disk. The disk beneath stays.
+/// One process's access to a disk. The disk outlives the process.
 #[derive(Clone, Debug)]
 pub(crate) struct Life(Arc<Shared>);
 
@@ -66,7 +66,7 @@ impl Life {
         self.plan().fail_at = Some(self.0.operations.load(Ordering::Relaxed) + operations);
     }
 
-    /// What was to come and has not does not come any more.
+    /// Cancels the scheduled faults.
     pub(crate) fn disarm(&self) {
         let mut plan = self.plan();
         (plan.crash_at, plan.fail_at) = (None, None);
@@ -185,7 +185,7 @@ impl File for LifeFile {
     fn sync_data(&self) -> io::Result<()> {
         if let Err(error) = self.life.begin() {
             if !self.life.is_dead() {
-                // It has consequences of its own: what was written counts as clean.
+                // A failed sync has its own effect: the written pages count as clean.
                 let disk = &self.life.0.disk;
                 disk.fail_sync_at(disk.syncs(), error.kind());
                 drop(self.file.sync_data());

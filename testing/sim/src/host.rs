@@ -30,7 +30,7 @@ use crate::{
 mod copy;
 
 const MS_NS: u64 = 1_000_000;
-/// How often a node that has started is looked at, whether it serves.
+/// How often a started node is polled for readiness.
 const LOOK: Duration = Duration::from_millis(5);
 /// The instance secret of all nodes.
 pub(crate) const SECRET: &str = "a simulated cluster's secret, of no use anywhere else";
@@ -39,13 +39,13 @@ const SETTINGS: &str = "log_level = \"off\"\ncheckpoint_bytes = 65536\ncheckpoin
     log_segment_bytes = 1048576\nlog_tail_bytes = 16384\nmax_value_size = 16384\nbody_bytes_in_flight_max = 4194304\n\
     request_timeout_ms = 3000\n";
 
-/// What became of a process.
+/// The status of a process.
 #[derive(Default)]
 struct Fate {
     app: Option<Arc<Embedded>>,
     /// The node has ended by itself, with this reason; empty after an orderly stop.
     ended: Option<String>,
-    /// What it last missed to serve.
+    /// The last reason why it was not ready.
     missing: String,
 }
 
@@ -61,9 +61,9 @@ struct Process {
 /// A machine.
 pub(crate) struct Host {
     pub(crate) place: Place,
-    /// What the others call it.
+    /// The address at which the other nodes reach it.
     address: String,
-    /// How often it was called otherwise before.
+    /// How often its address has changed.
     moves: u64,
     disk: FaultyDisk,
     home: PathBuf,
@@ -123,7 +123,7 @@ impl Host {
         self.node
     }
 
-    /// What the others call it.
+    /// The address at which the other nodes reach this one.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
@@ -147,7 +147,7 @@ impl Host {
     /// Makes the data directory of the node that the host will run.
     pub(crate) fn format(&self, founds: bool) {
         embed::create_data_dir(&self.data_dir(), Uuid::from_u128(7), self.node(), founds).expect("an empty directory");
-        // What the node writes past its disk: snapshots on their way in.
+        // Incoming snapshots are written to the real file system, not to the simulated disk.
         std::fs::create_dir_all(self.data_dir().join("store")).expect("an empty directory");
         self.disk.create_dir(&self.data_dir()).expect("an empty disk");
     }
@@ -233,7 +233,7 @@ impl Host {
         self.process.as_ref().is_some_and(|process| process.has_served.load(Ordering::Relaxed))
     }
 
-    /// What the process last missed to serve.
+    /// The last reason why the process was not ready.
     pub(crate) fn missing(&self) -> String {
         let process = self.process.as_ref();
         process
@@ -280,7 +280,7 @@ impl Host {
             self.has_rebooted = true;
             self.clocks.boot_id.fetch_add(1, Ordering::Relaxed);
         }
-        // What was to fail was this process's.
+        // The scheduled failure applied to this process only.
         self.disk.fail_sync_at(u64::MAX, io::ErrorKind::Other);
         match torn {
             Some(seed) => process.life.crash(seed),
@@ -293,7 +293,7 @@ impl Host {
             let _inside = runtime.enter();
             drop(app);
         }
-        // Tasks first: what they held tells the threads to end, which then are ended anyway.
+        // Drop the tasks first. That tells the threads to end, and the remaining ones are killed.
         drop(runtime);
         threads.kill();
         (self.is_paused, self.is_suspended, self.is_disk_stalled) = (false, false, false);
@@ -318,14 +318,14 @@ impl Host {
         self.disk.fail_sync_at(self.disk.syncs() + syncs, io::ErrorKind::Other);
     }
 
-    /// Takes back what is to come to the disk.
+    /// Cancels the scheduled faults of the disk.
     pub(crate) fn disarm(&self) {
         if let Some(process) = &self.process {
             process.life.disarm();
         }
     }
 
-    /// Leaves the disk as much room as it uses and some more; all the room there is for none.
+    /// Limits the disk to its present usage plus `room_bytes`. `None` lifts the limit.
     pub(crate) fn limit_disk(&self, room_bytes: Option<u64>) {
         self.disk.set_capacity(room_bytes.map(|room| self.disk.used_bytes() + room));
     }

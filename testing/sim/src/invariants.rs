@@ -1,4 +1,4 @@
-//! What must hold in every run, whatever goes wrong. One file each.
+//! The invariants of every run, under any faults. Each has its own file.
 
 use std::fmt;
 
@@ -7,16 +7,16 @@ pub(crate) mod leaders;
 pub(crate) mod quotas;
 pub(crate) mod states;
 
-/// What did not hold.
+/// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Which invariant.
     pub invariant: Invariant,
-    /// What was seen.
+    /// The observation that breaks it.
     pub detail: String,
 }
 
-/// What must hold.
+/// A property that every run must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Invariant {
     /// Each key of each store behaves as one register: so an acknowledged write is there until the next one, none is applied
@@ -33,7 +33,7 @@ pub enum Invariant {
     Contents,
     /// No answer shows what it must not: another tenant's keys, a deleted tenant's, more than a quota.
     Answers,
-    /// Behind the faults, the cluster serves again within a bound.
+    /// After the faults, the cluster serves again within a bound.
     ServesAgain,
     /// A copy of a node's directory that is started elsewhere while the node goes on serves nobody, and says what it is when
     /// it ends.

@@ -1,8 +1,8 @@
 //! A whole InsiDB cluster in one process, from one seed.
 //!
-//! Each node is the server's own code, from its HTTP layers down to its log, in a world that is simulated ([`run`]): time,
-//! network, disks, machines. What goes wrong is drawn from the seed (`nemesis.rs`), what clients do too; what must
-//! hold is in [`invariants`]. The same seed gives the same run, event by event, as far as `docs/testing.md` says.
+//! Each node runs the server's own code, from its HTTP layers down to its log. [`run`] simulates time, network, disks
+//! and machines. The seed decides the faults (`nemesis.rs`) and the clients' requests, and [`invariants`] lists the
+//! checks. The same seed gives the same run, event by event, within the limits in `docs/internals/testing.md`.
 
 mod clients;
 mod disk;

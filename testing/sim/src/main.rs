@@ -36,7 +36,7 @@ struct Arguments {
     /// Only faults of these kinds, separated by commas; a few that are drawn from the seed without it.
     #[arg(long, value_delimiter = ',')]
     faults: Vec<Fault>,
-    /// Goes on behind a seed that shows a fault.
+    /// Continues after a seed that fails.
     #[arg(long)]
     keep_going: bool,
     /// Prints every event, of a single seed.
@@ -49,7 +49,7 @@ fn main() -> ExitCode {
     if arguments.seeds == 1 { run_one(&arguments) } else { run_many(&arguments) }
 }
 
-/// What was counted, a line each: a number and a name.
+/// Prints each count on a line: a number and a name.
 #[expect(clippy::print_stdout, reason = "a program's output")]
 fn print_counts(counts: &BTreeMap<String, u64>) {
     for (what, count) in counts {
@@ -118,7 +118,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// What a run counted, or what it said when something did not hold.
+/// Returns the run's counts, or its output if it failed.
 fn run_in_a_process(arguments: &Arguments, seed: u64) -> Result<BTreeMap<String, u64>, String> {
     let own = std::env::current_exe().map_err(|error| format!("this program cannot be found: {error}"))?;
     let mut command = Command::new(own);

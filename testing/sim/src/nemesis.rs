@@ -1,19 +1,19 @@
-//! What goes wrong, and when: drawn from the seed, so that each run has faults of its own.
+//! The schedule of faults. It is drawn from the seed, so that each run has different ones.
 
 use clap::ValueEnum;
 use insidb_testkit::Random;
 
 const MS_NS: u64 = 1_000_000;
 
-/// One thing that goes wrong.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[non_exhaustive]
 pub enum Fault {
     /// A machine loses its power, and what was not synced.
     Crash,
-    /// The same, in the middle of an operation of the disk.
+    /// A machine loses its power in the middle of a disk operation.
     CrashWhileWriting,
-    /// A process ends; what it wrote stays.
+    /// A process is killed. The operating system keeps its writes.
     Kill,
     /// All machines lose their power at once.
     CrashAll,

@@ -43,7 +43,7 @@ use parcel::{Asked, Parcel, Replied, Reply};
 pub(crate) use names::NameService;
 pub(crate) use way::SimNetwork;
 
-/// A node's place, or that of all clients: the last one.
+/// The index of a node on the network. All clients share the last one.
 pub(crate) type Place = usize;
 
 /// Frames of one direction of a stream that may be under way or unread.
@@ -52,7 +52,7 @@ const WINDOW_FRAMES: usize = 16;
 /// How long a sender may wait before it tries again to reach a machine that was silent, in microseconds.
 const RETRY_MAX_US: u64 = 1_000_000;
 
-/// What a link does to what it carries.
+/// The delays and losses of a link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Weather {
     /// The least and the greatest delay, in microseconds.
@@ -71,7 +71,7 @@ pub(crate) struct Answer {
     pub(crate) body: Bytes,
 }
 
-/// One process's end of everything.
+/// One process's connection to the network.
 #[derive(Default)]
 struct Port {
     inbound: Option<Arc<dyn Inbound>>,
@@ -80,7 +80,7 @@ struct Port {
     opening: BTreeMap<u64, oneshot::Sender<Result<(), WireError>>>,
     /// Where a stream's frames go, by stream and whether this is its opener's end.
     frames: BTreeMap<(u64, bool), mpsc::UnboundedSender<Result<Bytes, WireError>>>,
-    /// What sends the answers of streams that others opened.
+    /// The tasks that send the answers on streams that other nodes opened.
     pumps: BTreeMap<u64, AbortHandle>,
 }
 
@@ -293,11 +293,11 @@ impl Net {
             state.reply_broken(place, caller, id);
         }
         drop(state);
-        // What it held may send something when it is dropped.
+        // Dropping the port may send messages.
         drop(port);
     }
 
-    /// Where HTTP requests to this place go.
+    /// Sets the handler of this node's HTTP requests.
     pub(crate) fn serve_clients(&self, place: Place, app: Option<Arc<Embedded>>) {
         if let Some(port) = self.state().ports.get_mut(&place) {
             port.app = app;
@@ -337,14 +337,14 @@ impl Net {
         due
     }
 
-    /// Receives what is due at a place. On the place's runtime.
+    /// Delivers the messages that are due for a node. Call it on that node's runtime.
     pub(crate) fn receive(&self, place: Place) {
         for (from, parcel) in self.take_due(place) {
             self.receive_one(place, from, parcel);
         }
     }
 
-    /// What is due at a place without a process: connections are refused.
+    /// Refuses the messages that are due for a node without a process.
     pub(crate) fn refuse(&self, place: Place) {
         for (from, parcel) in self.take_due(place) {
             let mut state = self.state();
@@ -545,7 +545,7 @@ async fn http_answer(app: &Embedded, is_private: bool, request: Request<Body>) -
     Some(Answer { status: parts.status.as_u16(), generation, body })
 }
 
-/// What arrives at one end of a stream.
+/// The frames that arrive at one end of a stream.
 fn incoming(
     frames: mpsc::UnboundedReceiver<Result<Bytes, WireError>>,
     credit: Arc<Semaphore>,

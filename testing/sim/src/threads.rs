@@ -27,15 +27,15 @@ use tokio::runtime::Handle;
 /// may differ from its next.
 const BLOCKED_AFTER: Duration = Duration::from_millis(500);
 
-/// What a thread that was killed unwinds with.
+/// The panic payload that unwinds a killed thread.
 struct Killed;
 
-/// A process's time: what its clocks show.
+/// A process's clocks.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     /// The clock that never jumps, in nanoseconds. It stands still while the machine is suspended.
     pub(crate) monotonic_ns: AtomicU64,
-    /// The same, but it goes on meanwhile.
+    /// The boot clock, in nanoseconds. It also runs while the machine is suspended.
     pub(crate) boot_ns: AtomicU64,
     /// The wall clock, in milliseconds since the Unix epoch.
     pub(crate) unix_ms: AtomicU64,
@@ -117,7 +117,7 @@ impl Threads {
         for slot in &slots {
             lock(&slot.state).killed = true;
         }
-        // One may hold what another one waits for.
+        // One thread may hold a lock that another waits for.
         while slots.iter().any(|slot| lock(&slot.state).turn != Turn::Ended) {
             slots.iter().for_each(|slot| slot.give_turn());
         }

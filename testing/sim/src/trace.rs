@@ -1,4 +1,4 @@
-//! What happened, in order: a running hash of it all, and, when asked for, its lines.
+//! The events of a run, in order: their running hash, and on request their text.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

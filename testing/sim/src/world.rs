@@ -1,4 +1,4 @@
-//! One run: a cluster, its clients, what goes wrong, and what must hold.
+//! One run: a cluster, its clients, the faults, and the invariants.
 
 use std::{collections::BTreeMap, thread, time::Duration};
 
@@ -37,19 +37,19 @@ const TICK_NS: u64 = MS_NS;
 const EPOCH_MS: u64 = 1_800_000_000_000;
 /// The greatest quota that a tenant gets, where values are not longer than usually: about what its keys and values weigh, so that it is met again and again.
 const QUOTA_BYTES_MAX: u64 = 700;
-/// How often invariants of the nodes' states are looked at.
+/// How often the invariants of the nodes' states are checked.
 const LOOK_TICKS: u64 = 16;
-/// How long the cluster may take to form, and to serve again behind the faults.
+/// How long the cluster may take to form, and to serve again after the faults.
 const RECOVERY_MS: u64 = 30_000;
-/// What a node says that finds no room to make its store.
+/// The error of a node that has no disk space to create its store.
 const NO_ROOM: &str = "no space left on the disk";
-/// What a node says whose log is empty and should not be.
+/// The error of a node that has lost its log.
 const EMPTY_LOG: &str = "its log is empty: it was lost";
-/// What a node says that was removed.
+/// The error of a node that was removed.
 const REMOVED: &str = "was removed from the cluster";
 const FINE: Weather = Weather { delay_us: (50, 900), loss_per_mille: 0, doubled_per_mille: 0 };
 
-/// What to run.
+/// The settings of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Decides everything.
@@ -60,11 +60,11 @@ pub struct Options {
     pub nodes: Option<usize>,
     /// Kinds of faults; drawn from the seed when none is given.
     pub faults: Vec<Fault>,
-    /// Where the run is noted.
+    /// Receives the run's events.
     pub trace: Trace,
 }
 
-/// What was done in a run in which all held.
+/// The statistics of a run that passed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// Nodes.
@@ -85,7 +85,7 @@ pub struct Report {
 /// has other numbers in it, since tokio counts the runtimes that a process has made.
 ///
 /// # Errors
-/// What did not hold.
+/// The first invariant that was broken.
 ///
 /// # Panics
 /// When the machine has no thread or no directory to give.
@@ -121,10 +121,10 @@ struct World {
     generations: u64,
     /// A disk was lost, or rots, or a node was removed: another one would be a majority's.
     has_lost_disk: bool,
-    /// Whose disk may have failed: it may end by itself.
+    /// The nodes whose disks may have failed. They are allowed to exit.
     may_end: Vec<bool>,
     rotten: Option<Place>,
-    /// Whose removal was asked for, once in a run.
+    /// The node whose removal was requested. That happens at most once in a run.
     removed: Option<Place>,
     /// When a leader may have taken the downtime from a wrong wall clock.
     clocks_asked_ns: Vec<u64>,
@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    /// The node that leads the Value Store, as far as its last look at it goes.
+    /// The leader of the Value Store, as of the last poll.
     fn leader(&self) -> Option<Place> {
         let leads =
             |host: &&Host| host.look(Embedded::group_states).is_some_and(|(values, _)| self.leaders.is_newest(values));
@@ -281,7 +281,7 @@ impl World {
     fn look_at_quotas(&mut self) -> Result<(), Violation> {
         for (index, tenant) in self.clients.tenants.iter().enumerate() {
             let Some(quota) = tenant.quota.filter(|_| tenant.deletion_called_ns.is_none()) else { continue };
-            // A change may come and go between two looks.
+            // The leader may change and change back between two polls.
             self.quotas.begin(index, tenant.quota_epoch);
             let (mut of_values, mut of_cache) = (Vec::new(), Vec::new());
             for host in &self.hosts {
@@ -300,21 +300,21 @@ impl World {
         Ok(())
     }
 
-    /// What is to be done about a process that has ended by itself.
+    /// Handles a process that has exited by itself.
     fn mind_end(&mut self, place: Place) -> Result<(), Violation> {
         let Some(reason) = self.hosts[place].ended() else { return Ok(()) };
         self.trace.note(self.now_ns, &format!("node {place} has ended: {}", redacted(&reason)));
         // A machine that dies in its node's first moments comes back with the marker of its first start used up and an empty
         // log, which is refused as a lost one (`docs/limits.md`).
         let is_rotten = self.rotten == Some(place) || (self.hosts[place].was_wiped() && reason.contains(EMPTY_LOG));
-        // A store that is there is opened on a full disk; a new one needs room.
+        // An existing store opens on a full disk. A new one needs disk space.
         let lacks_room = reason.contains(NO_ROOM) && !self.hosts[place].has_store();
         let is_removed = self.removed == Some(place) && reason.contains(REMOVED);
         let may_end = reason.is_empty() || self.may_end[place] || is_rotten || is_removed || lacks_room;
         holds(may_end, Invariant::NoPanic, || format!("node {place} has ended by itself: {reason}"))?;
         self.hosts[place].end(&self.net, None);
         if is_rotten || is_removed {
-            // What the documentation says: an empty directory, and it joins as another.
+            // Follow the documentation: empty the directory, and the machine joins as a new node.
             self.rotten = self.rotten.filter(|_| !is_rotten);
             self.hosts[place].wipe();
         }

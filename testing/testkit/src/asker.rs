@@ -1,4 +1,4 @@
-//! What a client asks next of a key.
+//! Chooses a client's next request for a key.
 
 use std::{collections::HashMap, hash::Hash};
 
@@ -6,13 +6,13 @@ use insidb_oracle::{Answer, Content, Request, Store};
 
 use crate::Random;
 
-/// After so many choices a client forgets what it has seen: suites move on to new keys all the time.
+/// A client forgets the values that it has seen after this many requests, because the suites keep moving to new keys.
 const CHOICES_PER_MEMORY: u64 = 512;
 
 /// One client's choices. `K` names a key.
 #[derive(Debug)]
 pub struct Asker<K> {
-    /// What it last saw of each key: what a swap expects.
+    /// The last value seen for each key, which a compare-and-swap expects.
     last_seen: HashMap<K, Content>,
     choices: u64,
 }
@@ -42,7 +42,7 @@ impl<K: Eq + Hash> Asker<K> {
         }
     }
 
-    /// Remembers what an answer says of the key.
+    /// Remembers the key's value, if the answer shows it.
     pub fn note(&mut self, key: K, request: Request, answer: Answer) {
         let content = match (answer, request) {
             (Answer::Content(content), _) => content,

@@ -1,10 +1,10 @@
-//! What several test suites share.
+//! Parts that several test suites share.
 //!
-//! 1. [`Random`] draws what a test does. A failed run names its seed, and the seed repeats the run.
-//! 2. [`Asker`] is one client: it chooses what to ask of a key, and remembers what it was told.
-//! 3. [`Reply`] is what an HTTP answer says of an operation, and what `insidb-oracle` is told of it.
+//! 1. [`Random`] makes a test's random choices. A failed run names its seed, and the seed repeats the run.
+//! 2. [`Asker`] is one client. It chooses the next request for a key from the answers so far.
+//! 3. [`Reply`] translates an HTTP answer into an outcome for `insidb-oracle`.
 //!
-//! How a request reaches a node is each suite's own: a socket, the SDK, or a simulated network.
+//! Each suite sends the requests in its own way: over a socket, through the SDK, or over a simulated network.
 
 mod asker;
 mod random;

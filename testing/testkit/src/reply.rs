@@ -1,21 +1,21 @@
-//! What a node replies over HTTP, and what that says of an operation.
+//! Translates a node's HTTP answer into the outcome of an operation.
 
 use api::code::Code;
 use insidb_oracle::{Answer, Outcome, Request};
 
-/// What a client knows of an operation once it has an answer.
+/// The client's knowledge of an operation after the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// It was done, or looked at, and this came of it.
+    /// The operation was evaluated, with this outcome.
     Answer(Answer),
-    /// It was not done, and never will be.
+    /// The operation had no effect, and never will.
     Refused(Code),
-    /// It may have been done, or may still be.
+    /// The operation may have taken effect, or may still do so.
     Unknown,
 }
 
 impl Reply {
-    /// What an error code says of an operation; `None` where no correct node answers so.
+    /// The reply for an error code; `None` for a code that no correct node answers.
     #[must_use]
     pub fn from_code(request: Request, code: Code) -> Option<Self> {
         Some(match (request, code) {
@@ -40,7 +40,7 @@ impl Reply {
         })
     }
 
-    /// What a success says; `number` reads the number that the answer carries. `None` where there is none and should be.
+    /// The reply for a success. `number` reads the number in the answer. `None` if a required number is missing.
     pub fn from_success(request: Request, number: impl FnOnce() -> Option<i64>) -> Option<Self> {
         Some(Self::Answer(match request {
             Request::Get => Answer::Content(Some(number()?)),
@@ -50,7 +50,7 @@ impl Reply {
         }))
     }
 
-    /// What the oracle is told. `generation` is the Cache's; there is none in the Value Store.
+    /// The answer for the oracle. `generation` is the Cache's; the Value Store has none.
     #[must_use]
     pub fn outcome(self, returned_ns: u64, generation: Option<u64>) -> Outcome {
         match self {

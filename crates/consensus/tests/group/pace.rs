@@ -6,10 +6,7 @@ use std::{
 };
 
 use consensus::{
-    CheckpointPolicy, Error, Group, Options,
-    env::System,
-    log::memory::MemoryLog,
-    transport::wire::Solitary,
+    CheckpointPolicy, Error, Group, Options, env::System, log::memory::MemoryLog, transport::wire::Solitary,
     types::Peer,
 };
 use state::{

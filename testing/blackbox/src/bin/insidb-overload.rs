@@ -39,7 +39,7 @@ struct Arguments {
     neighbour_rounds: usize,
 }
 
-/// What must hold on a machine that has nothing else to do.
+/// The bounds for an otherwise idle machine.
 const BOUNDS: Bounds = Bounds {
     accepted_p99_max: Duration::from_secs(2),
     refused_p99_max: Duration::from_secs(1),

@@ -90,7 +90,7 @@ fn verdict(operations: Vec<Operation>, events: &[Event]) -> Vec<String> {
     judge(&history, events)
 }
 
-/// What is wrong when these are there too, or in place of others.
+/// The violations after these records were added, or have replaced another.
 fn with(operation: Option<Operation>, event: Option<Event>, instead_of: Option<Event>) -> Vec<String> {
     let (mut operations, mut events) = (operations(), events());
     operations.extend(operation);
@@ -123,7 +123,7 @@ fn each_flaw_of_the_history_is_found() {
     is_found("sums", &with(get(Store::Values, "t/k/sum", 110, Some(3)), None, None));
     is_found("sums", &with(get(Store::Values, "t/k/sum", 110, None), None, None));
     is_found("deleted", &with(get(Store::Values, "gone/k/0", 8, Some(3 * STEP)), None, None));
-    // What was called before may be answered after.
+    // An operation that was called earlier may be answered later.
     let late = get(Store::Values, "gone/k/0", 6, Some(3 * STEP));
     assert_eq!(with(late, None, None), Vec::<String>::new());
 }

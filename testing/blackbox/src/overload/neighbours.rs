@@ -1,4 +1,4 @@
-//! What a tenant that asks for a hundred times its rate does to another tenant.
+//! Measures how a tenant that sends a hundred times its rate limit affects another tenant.
 //!
 //! The noise of a shared machine is larger than what is looked for, so three kinds of rounds take turns: the *quiet* tenant
 //! alone; with the *noisy* one on the same nodes; and with the same noise on a node *beside*, which takes as much of the
@@ -24,7 +24,7 @@ const NOISY_RATE: u32 = 50;
 /// How many times as much it asks for.
 const NOISY_FACTOR: u32 = 100;
 
-/// What the quiet tenant does.
+/// The quiet tenant's operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
     /// Sets in the Value Store.
@@ -33,7 +33,7 @@ pub enum Verb {
     Get,
 }
 
-/// Who else is there.
+/// The load beside the quiet tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Noise {
     None,
@@ -41,16 +41,16 @@ enum Noise {
     NodeBeside,
 }
 
-/// What one verb came to.
+/// The results for one operation.
 #[derive(Clone, Debug)]
 pub struct Neighbours {
-    /// What the quiet tenant did.
+    /// The quiet tenant's operation.
     pub verb: Verb,
     /// Its p99 when it was alone, with the noise on the same nodes, and beside them; one a round.
     pub p99: [Vec<Duration>; 3],
-    /// What the quiet tenant was answered in all rounds.
+    /// The quiet tenant's answers in all rounds.
     pub quiet: Tally,
-    /// What the noisy tenant was answered on the same nodes in all rounds.
+    /// The noisy tenant's answers on the same nodes in all rounds.
     pub noisy: Tally,
 }
 

@@ -165,7 +165,7 @@ impl Node {
         Ok(kib * 1024)
     }
 
-    /// What the node holds in memory now, in bytes.
+    /// The node's resident memory, in bytes.
     pub(super) fn resident_bytes(&self) -> anyhow::Result<u64> {
         self.memory("VmRSS")
     }

@@ -19,10 +19,10 @@ const BYTE_PAUSE: Duration = Duration::from_millis(500);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 /// How many large answers a slow reader asks for at once: more than the system's own buffers take.
 const PIPELINED: usize = 12;
-/// What a slow reader's own system takes in for it.
+/// The receive buffer of a slow reader's socket.
 const RECEIVE_BYTES: u32 = 4 * 1024;
 
-/// Who is a nuisance, and how.
+/// A kind of misbehaving client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Nuisance {
     /// Connects, and says nothing.
@@ -49,7 +49,7 @@ impl fmt::Display for Nuisance {
     }
 }
 
-/// What came of nuisances of one kind.
+/// The results for misbehaving clients of one kind.
 #[derive(Clone, Debug, Default)]
 pub struct Fate {
     /// Connections made.
@@ -65,7 +65,7 @@ pub struct Fate {
 /// All of them.
 pub(super) type Fates = BTreeMap<Nuisance, Fate>;
 
-/// What the nuisances ask for, and of whom.
+/// The requests and targets of the misbehaving clients.
 pub(super) struct Means {
     pub(super) addresses: Vec<SocketAddr>,
     /// A tenant's key with no rate worth the name.
@@ -93,7 +93,7 @@ pub(super) async fn annoy(
             let mut stop = stop.clone();
             all.spawn_local(async move {
                 tokio::select! {
-                    // Whoever could say so is gone: that says it too.
+                    // A dropped sender also means stop.
                     _ = stop.wait_for(|stop| *stop) => {}
                     () = annoyer.run() => {}
                 }
@@ -131,7 +131,7 @@ impl Annoyer {
 
     fn connected(&self) {
         self.fates.borrow_mut().entry(self.kind).or_default().connections += 1;
-        // Who does not count any more does not want to know.
+        // The receiver may have stopped counting.
         let _ = self.made.send(());
     }
 

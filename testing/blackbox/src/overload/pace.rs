@@ -27,7 +27,7 @@ const LATE_MAX: Duration = Duration::from_millis(250);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 /// How long a new connection waits for its first answer.
 const FIRST_ANSWER_WAIT_MAX: Duration = Duration::from_secs(30);
-/// What is still under way at the end of a load has this long to be answered.
+/// How long requests that are in flight at the end of a load may still take.
 const LAST_ANSWER_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// Times, in microseconds.
@@ -61,7 +61,7 @@ impl Times {
     }
 }
 
-/// What came of many requests.
+/// The results of many requests.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// How long those took that were served, from when they were due.
@@ -74,7 +74,7 @@ pub struct Tally {
     pub unsent: u64,
     /// Requests whose connection broke, or could not be made.
     pub broken: u64,
-    /// What was still unanswered long after the end.
+    /// Requests that were still unanswered long after the end.
     pub unanswered: u64,
 }
 
@@ -114,7 +114,7 @@ impl Tally {
     }
 }
 
-/// Who is asked what.
+/// The nodes, and the requests to send them.
 #[derive(Clone)]
 pub(super) struct Target {
     /// Connections are spread over these.

@@ -1,4 +1,4 @@
-//! What came of it, and whether it may be so.
+//! The results of a run, and their comparison with the bounds.
 
 use std::{fmt, time::Duration};
 
@@ -11,28 +11,28 @@ pub struct Round {
     pub time: Duration,
     /// How many connections there were, of all kinds.
     pub connections: usize,
-    /// What was asked for in a second.
+    /// The offered load, in requests per second.
     pub offered: f64,
     /// The closed loop before the load.
     pub before: Tally,
     /// The open loop.
     pub load: Tally,
-    /// The closed loop behind it.
+    /// The closed loop after the overload.
     pub after: Tally,
-    /// What became of the nuisances.
+    /// The results for the misbehaving clients.
     pub fates: std::collections::BTreeMap<Nuisance, Fate>,
-    /// What an operator saw meanwhile.
+    /// The operator's observations during the overload.
     pub sight: Sight,
     /// Bytes of memory of each node: before, at most, and the bound.
     pub memory: Vec<(u64, u64, u64)>,
 }
 
-/// What a run came to.
+/// The results of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// How many nodes there were.
     pub nodes: usize,
-    /// What must hold.
+    /// The bounds that the run must keep.
     pub bounds: Bounds,
     /// The rounds of load.
     pub rounds: Vec<Round>,
@@ -52,7 +52,7 @@ fn ms(time: Duration) -> f64 {
 const MIB: u64 = 1 << 20;
 
 impl Round {
-    /// How fast the nodes are behind the load, as a part of what they were before it.
+    /// The speed after the overload, as a fraction of the speed before it.
     #[must_use]
     pub fn speed(&self) -> f64 {
         per_second(self.after.accepted.count(), self.time)
@@ -100,7 +100,7 @@ impl Report {
         speeds.get(speeds.len() / 2).copied().unwrap_or(1.0)
     }
 
-    /// What is not as it must be. Nothing: all is well.
+    /// The bounds that were broken; empty if the run passed.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! What an operator sees meanwhile: whether the nodes say that they are alive, and who leads.
+//! Polls the nodes' health and their leader during the overload, as an operator would.
 
 use std::{
     collections::BTreeSet,
@@ -22,7 +22,7 @@ const PACE: Duration = Duration::from_millis(200);
 /// A probe that is not answered within this time has failed.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// What was seen.
+/// The results of the polling.
 #[derive(Clone, Debug, Default)]
 pub struct Sight {
     /// Answers to `/livez` and to `cluster status`.

@@ -1,4 +1,4 @@
-//! HTTP/1.1 on one connection, as cheap as can be: what the load costs, the nodes on the same machine do not have.
+//! A minimal HTTP/1.1 client. It must be cheap, because it shares the machine with the nodes.
 
 use std::{io, net::SocketAddr};
 
@@ -7,9 +7,9 @@ use tokio::{
     net::TcpStream,
 };
 
-/// Where every route begins.
+/// The prefix of all routes.
 const BASE: &str = "/db/api/v1";
-/// What is read at once.
+/// The size of one read.
 const READ_BYTES: usize = 16 * 1024;
 
 /// The bytes of one request. `path` is below the base path, and encoded.
@@ -61,7 +61,7 @@ impl Connection {
             biased;
             sent = writer.write_all(request) => {
                 let answered = answer.await;
-                // What was said before the close counts, else why nothing could be sent.
+                // An answer that arrived before the close counts. Otherwise report the error of the send.
                 answered.map_err(|error| sent.err().unwrap_or(error))
             }
             answered = &mut answer => answered.map(|answer| Answer { is_last: true, ..answer }),

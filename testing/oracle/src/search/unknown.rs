@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use super::{Call, Place, need::Needs};
 use crate::register::{Answer, Content, Request};
 
-/// What an answer needs the register to hold.
+/// The value that an answer requires the register to hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Goal {
     /// This.
@@ -45,7 +45,7 @@ impl Goal {
     }
 }
 
-/// What must be there for a sum to come out.
+/// The values from which a bump gives this sum.
 fn before_bump(by: i64, sum: i64) -> Vec<Goal> {
     match sum.checked_sub(by) {
         Some(_) if sum < 0 => Vec::new(),
@@ -199,7 +199,7 @@ struct Looking<'a> {
     unknowns: &'a Unknowns,
     /// All answered operations before this one are explained.
     first: usize,
-    /// What the register holds before the chain.
+    /// The register's value before the chain.
     content: Content,
     horizon: u64,
     budget: usize,
@@ -328,7 +328,7 @@ impl Looking<'_> {
     }
 }
 
-/// What must be there for a request to have its effect.
+/// The value that a request needs in order to take effect.
 fn needed(request: Request) -> Content {
     match request {
         Request::Cas { old, .. } => Some(old),

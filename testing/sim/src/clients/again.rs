@@ -1,4 +1,4 @@
-//! Writes that are sent again under a name when nothing tells what became of them, as the SDK does it.
+//! Writes that are repeated with an idempotency key while their outcome is unknown, as the SDK does it.
 
 use api::{
     code::{Code, Reason},
@@ -13,7 +13,7 @@ use super::{Answer, Clients, Pending, TWINS};
 /// How often a write is sent at most.
 const TRIES_MAX: u32 = 12;
 
-/// A write under a name.
+/// A write with an idempotency key.
 pub(super) struct Again {
     name: String,
     below: String,
@@ -23,9 +23,9 @@ pub(super) struct Again {
     may_be_done: bool,
 }
 
-/// What an answer means for a write that may be sent again.
+/// The meaning of an answer for a write that may be repeated.
 enum Meaning {
-    /// It is what became of the write.
+    /// The answer is the write's outcome.
     Final,
     /// Nothing is known yet.
     Open,
@@ -88,7 +88,7 @@ impl Clients {
         }
     }
 
-    /// Whether the judge is told of an operation. What is evicted may be gone at any time.
+    /// Whether the oracle checks this operation. It cannot check keys that may be evicted at any time.
     pub(super) fn is_judged(&self, tenant: usize, operation: &Operation) -> bool {
         operation.store == Store::Values || !self.tenants[tenant].evicts
     }
@@ -96,7 +96,7 @@ impl Clients {
     /// Writes two keys together, or reads both: they never differ.
     pub(super) fn ask_twins(&mut self, now: u64, tenant: usize) {
         let (to, key) = (self.any_node(), self.tenants[tenant].key.clone());
-        // Where room is made, one of them may go.
+        // A Cache that evicts may remove one of the two keys.
         let is_durable = self.twins.chance(700) || self.tenants[tenant].evicts;
         let root = if is_durable { path::VS } else { path::CACHE };
         if self.twins.chance(500) {

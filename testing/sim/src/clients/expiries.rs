@@ -1,4 +1,4 @@
-//! What the judge is told of values that expire.
+//! Tells the oracle when values expire.
 //!
 //! A value with a time to live ends between two moments: that long after its write was called, and that long and a second
 //! after the write was answered, give or take the drift of the clocks. There is one excuse. When a majority was down and a
@@ -8,7 +8,7 @@ use insidb_oracle::{Answer, Operation, Outcome, Request};
 
 use super::{Clients, MS_NS};
 
-/// What was written with an expiry.
+/// A write with an expiry.
 pub(super) struct Expiring {
     pub(super) write: Operation,
     pub(super) ttl_ms: u64,

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Clients, Pending};
 use crate::network::Answer;
 
-/// What a request under way does.
+/// The step that a request in flight performs.
 pub(super) enum Step {
     Create,
     Rotate {
@@ -29,7 +29,7 @@ impl Clients {
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         match (step, body["key"].as_str()) {
             (Step::Create, Some(key)) => {
-                // So that the nodes remember the caller.
+                // Puts the key into the nodes' caches of callers.
                 self.present(now, key, 403);
                 let step = Step::Rotate { former: key.to_owned() };
                 self.ask_as_root(now, path::ADMIN_ROTATE, json!({"key": key, "grace_ms": 0}), step);

@@ -1,5 +1,5 @@
-//! What is there when all is quiet: every node shows the same values, usage is the sum over the live entries, and a page
-//! of keys has each of them once, in order.
+//! The contents of a cluster at rest: every node shows the same values, usage is the sum over the live entries, and a
+//! page of keys has each of them once, in order.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use insidb_oracle::Store;
 use super::{Invariant, Violation, holds};
 use crate::network::Place;
 
-/// What one node shows of one tenant's store.
+/// One node's view of one tenant's store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shown {
     /// The values of the keys that are there.

@@ -19,7 +19,7 @@ impl Leaders {
         standing.is_leader && newest == Some(standing.term)
     }
 
-    /// Takes up where a node stands.
+    /// Checks and records a node's Raft state.
     pub(crate) fn see(&mut self, place: Place, standing: GroupState) -> Result<(), Violation> {
         if !standing.is_leader {
             return Ok(());

@@ -11,10 +11,10 @@ use insidb_oracle::Store;
 use super::{Invariant, Violation, holds};
 use crate::network::Place;
 
-/// Which books: a tenant's, in a store and, of the Cache, in a generation.
+/// Identifies a usage counter: the tenant, the store, and the Cache's generation.
 type Book = (usize, Store, u64);
 
-/// What a node shows of one tenant in one store.
+/// One node's view of one tenant's usage in one store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shown {
     /// Of the Cache; 0 for the Value Store.
@@ -27,18 +27,18 @@ pub(crate) struct Shown {
     pub(crate) leads: bool,
 }
 
-/// What is known since the last change of a quota.
+/// The observations since the last change of a quota.
 #[derive(Clone, Copy, Debug)]
 struct Known {
     index: u64,
     usage_bytes: u64,
 }
 
-/// What was seen of all tenants.
+/// The observations of all tenants.
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
     known: BTreeMap<Book, Known>,
-    /// Since which change of its quotas each tenant's books are kept.
+    /// For each tenant, the change of its quotas at which its observations begin.
     epochs: BTreeMap<usize, u64>,
 }
 
@@ -50,7 +50,8 @@ impl Quotas {
         }
     }
 
-    /// Takes up what all nodes show of a tenant in one store, whose quota has been in force since before.
+    /// Checks and records the usage that all nodes report for a tenant in one store. The quota must have been in force
+    /// before they were asked.
     pub(crate) fn see(
         &mut self,
         tenant: usize,

@@ -13,7 +13,7 @@ use crate::network::Place;
 pub(crate) struct States(BTreeMap<(u64, u64), (StateHash, Place)>);
 
 impl States {
-    /// Takes up where a node stands.
+    /// Checks and records a node's state hash.
     pub(crate) fn see(&mut self, place: Place, standing: GroupState) -> Result<(), Violation> {
         let Some((index, hash)) = standing.applied else { return Ok(()) };
         let (known, whose) = *self.0.entry((standing.generation, index)).or_insert((hash, place));

@@ -23,13 +23,13 @@ pub(crate) enum NameService {
     Fails,
 }
 
-/// Who is where.
+/// The names and addresses of all machines.
 #[derive(Debug, Default)]
 pub(super) struct Directory {
     service: NameService,
     names: BTreeMap<String, SocketAddr>,
     machines: BTreeMap<SocketAddr, Place>,
-    /// What each machine has found, which its node keeps for its next start.
+    /// The addresses that each machine has resolved. Its node saves them for its next start.
     found: BTreeMap<Place, BTreeMap<String, Vec<SocketAddr>>>,
     /// Socket addresses given out so far.
     given: u32,
@@ -104,7 +104,7 @@ impl Net {
         }
     }
 
-    /// Where earlier processes at this place have found the names.
+    /// The addresses that earlier processes on this machine resolved.
     pub(super) fn found_before(&self, place: Place) -> BTreeMap<String, Vec<SocketAddr>> {
         self.state().directory.found.get(&place).cloned().unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! What the network carries: questions and their answers, frames of streams, HTTP.
+//! The messages on the network: calls and their answers, frames of streams, and HTTP.
 
 use axum::{body::Body, http::Request};
 use bytes::Bytes;
@@ -50,7 +50,7 @@ pub(super) enum Parcel {
 }
 
 impl Parcel {
-    /// For the trace: what it is, without what is different in equal runs.
+    /// The parcel's kind, for the trace. It omits details that differ between equal runs.
     pub(super) fn kind(&self) -> &'static str {
         match self {
             Self::Call { .. } => "call",

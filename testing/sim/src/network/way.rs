@@ -1,4 +1,4 @@
-//! A node's own view of the network: what it hands to the code under test.
+//! The implementation of the network that the code under test uses.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{Asked, Ends, NameServer, Net, Parcel, Place, Replied, Reply, WINDOW_FRAMES, incoming};
 
-/// The network, from one place.
+/// One node's access to the network.
 #[derive(Clone, Debug)]
 pub(crate) struct SimNetwork {
     pub(crate) net: Net,
@@ -68,7 +68,7 @@ impl Network for SimNetwork {
 }
 
 impl SimWay {
-    /// Who is where the name leads, as far as the node knows.
+    /// Resolves an address to a machine, as this node sees it.
     async fn find(&self, address: &str) -> Result<Place, WireError> {
         let unreachable = |reason: String| WireError::Unreachable(reason);
         let sockets = self.names.resolve(address).await.map_err(|error| unreachable(error.to_string()))?;
@@ -96,7 +96,7 @@ impl SimWay {
     }
 }
 
-/// What a stream's opener holds: with it the stream ends.
+/// The opener's handle of a stream. Dropping it ends the stream.
 struct Opened {
     net: Net,
     place: Place,

@@ -1,4 +1,4 @@
-//! What an operator of the simulated cluster asks: whether all nodes serve, for tenants, and what is there in the end.
+//! The operator's requests: readiness of all nodes, creation of tenants, and the final contents.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ const ANSWER_WAIT_MS: u64 = 2_000;
 
 /// How long the last keys may take to expire, and to leave the usage.
 const EXPIRY_NS: u64 = 20_000 * MS_NS;
-/// How long to wait before the contents are looked at again.
+/// How long to wait before the contents are read again.
 const LOOK_AGAIN_TICKS: u64 = 250;
 
 impl World {
@@ -50,7 +50,7 @@ impl World {
         Ok(())
     }
 
-    /// What all nodes say of the cluster.
+    /// The cluster's status, as each node reports it.
     fn tell_all(&mut self) -> Result<String, Violation> {
         let mut all = String::new();
         for place in 0..self.hosts.len() {

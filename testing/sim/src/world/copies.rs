@@ -13,16 +13,16 @@ use crate::{
     invariants::{Invariant, Violation, holds},
 };
 
-/// What a node says that finds out that its directory is a copy, or an old one.
+/// Part of the error of a node that finds its directory to be a copy.
 const COPY: &str = " copy";
 
 /// The machines with copies.
 #[derive(Default)]
 pub(super) struct Copies {
     pub(super) hosts: Vec<Host>,
-    /// What they know the cluster by.
+    /// The `join` addresses of the copies.
     join: Vec<String>,
-    /// How many were made so far: each has a place of its own.
+    /// How many copies were made so far. Each gets a new index on the network.
     made: usize,
 }
 
@@ -39,7 +39,7 @@ impl World {
                 self.hosts[place].end(&self.net, torn);
                 self.later(20, 1_000, End::Start(place));
             }
-            // The clients are at the first place that no node has.
+            // The clients have the first index after the nodes.
             let copy = self.hosts[place].copied_to(self.hosts.len() + 1 + self.copies.made, random.next());
             self.net.name(copy.address(), copy.place);
             self.copies.made += 1;
@@ -47,7 +47,7 @@ impl World {
         }
         let copies = self.copies.hosts.iter().map(|copy| copy.address().to_owned()).collect();
         self.copies.join = if random.chance(500) { copies } else { self.addresses() };
-        // What stops a node then, or keeps it from being heard, would make a copy as good as the node.
+        // If a node were down or cut off meanwhile, its copy could not be told from it.
         self.later(300, 2_500, End::Begin(Trial::Copies));
     }
 
@@ -85,7 +85,7 @@ impl World {
             self.trace.note(self.now_ns, &format!("a copy of node {node} has ended: {}", redacted(&reason)));
             // A copy of a node that has left is one of nobody.
             let has_left = reason.contains(REMOVED) && !self.hosts.iter().any(|host| host.node() == node);
-            // One that was made in the node's first moments has not much of it.
+            // A copy from the node's first moments may have an empty log.
             let is_empty = reason.contains(EMPTY_LOG);
             holds(reason.contains(COPY) || has_left || is_empty, Invariant::CopiesStayOut, || {
                 format!("a copy of node {node} has ended, and does not say why: {reason}")

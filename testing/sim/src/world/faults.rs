@@ -1,4 +1,4 @@
-//! What goes wrong in the world, and what ends it.
+//! Begins and ends faults.
 
 use api::path;
 use axum::http::Method;
@@ -13,7 +13,7 @@ use crate::{
     network::{Place, Weather},
 };
 
-/// What ends a fault.
+/// An action that ends a fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum End {
     Start(Place),
@@ -32,7 +32,7 @@ pub(super) enum End {
     ReleaseAcks(Place, Place),
 }
 
-/// What is tried only while all nodes serve, and no other fault stops one or keeps it from being heard.
+/// A fault that begins only while all nodes serve, and no other fault stops one or cuts it off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trial {
     /// Copies of the nodes' directories run.
@@ -56,7 +56,7 @@ impl World {
         self.hosts[place].start(&self.net, &join);
     }
 
-    /// What the nodes are called now.
+    /// The nodes' present addresses.
     pub(super) fn addresses(&self) -> Vec<String> {
         self.hosts.iter().map(|host| host.address().to_owned()).collect()
     }
@@ -286,7 +286,7 @@ impl World {
     }
 
     pub(super) fn end_faults(&mut self) {
-        // A node that dies between two looks at what it holds shows the Cache of two generations.
+        // A node that died between two reads of its contents would show two generations of the Cache.
         self.hosts.iter().for_each(Host::disarm);
         self.restore_names();
         for end in std::mem::take(&mut self.ends).into_values() {
