@@ -85,7 +85,6 @@ mod tests {
     };
     use storage::memory::MemoryEngine;
 
-    use super::*;
     use crate::{
         Group, Options,
         env::System,

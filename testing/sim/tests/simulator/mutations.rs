@@ -1,4 +1,4 @@
-//! The deliberate bugs of `mutations/`: each still applies, says what finds it, and is listed in `docs/testing.md`.
+//! The deliberate bugs of `mutations/`: each still applies, says what finds it, and is listed in `docs/internals/testing.md`.
 //! That they are found is what `just mutations` shows; it takes too long for each change.
 
 use std::{
@@ -55,7 +55,7 @@ fn every_header_says_what_the_runner_needs() {
 
 #[test]
 fn the_documentation_lists_just_these() {
-    let docs = fs::read_to_string(root().join("docs/testing.md")).unwrap();
+    let docs = fs::read_to_string(root().join("docs/internals/testing.md")).unwrap();
     let (_, section) = docs.split_once("\n## Mutation checks\n").expect("a section on them");
     let section = section.split_once("\n## ").map_or(section, |(section, _)| section);
     let cell = |row: &str| Some(row.strip_prefix("| `")?.split_once('`')?.0.to_owned());

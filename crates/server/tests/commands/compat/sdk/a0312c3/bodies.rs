@@ -149,7 +149,7 @@ fn accounts() {
     assert_eq!(account::MaxLimits::new(max.numbers, CacheWhenFull::Evict), max);
     assert_eq!(account::MaxLimits::default().cache_when_full, None);
     let usage: response::Usage = parse(json!({"bytes_on_disk": 1, "bytes_in_memory": 2}));
-    let limits = answer!(account::Limits { usage: usage, max_limits: max });
+    let limits = answer!(account::Limits { usage: usage.clone(), max_limits: max });
     let entity = answer!(account::Entity {
         key_name: text("n"), key_uuid: text("u"), data_scope_uuid: text("s"), aliases: vec![text("a")], expires_at: some("t"),
         usage: limits.clone()
