@@ -8,8 +8,6 @@ mod bucket;
 mod compat;
 mod configuration;
 mod dev_cluster;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod lifecycle;
 mod mock_bucket;
 mod recipes;
@@ -17,5 +15,8 @@ mod reload;
 mod restore;
 mod schedule;
 mod service;
+mod skips;
 mod tour;
 mod wrong_clock;
+
+use insidb_harness as harness;

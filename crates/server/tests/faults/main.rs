@@ -2,12 +2,11 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
-#![allow(clippy::print_stderr, reason = "a test that is skipped must say so")]
 
 mod backup_room;
 mod disk_full;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod network;
 mod small_disk;
 mod under_traffic;
+
+use insidb_harness as harness;

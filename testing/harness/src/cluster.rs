@@ -1,0 +1,507 @@
+//! A cluster of real processes on loopback.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    net::{IpAddr, SocketAddr, TcpListener},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    sync::atomic::{AtomicU32, Ordering},
+    time::{Duration, Instant},
+};
+
+use serde_json::{Value, json};
+
+use crate::{
+    Answer, Client, PATIENCE,
+    names::{Names, name_of},
+    wait_for,
+};
+
+pub const SECRET: &str = "the-tests-own-secret";
+
+pub fn root_key(config: &Path, secret: &str) -> String {
+    let mut command = insid(&["root-key", "--config", config.to_str().unwrap()]);
+    let printed = command.env("INSIDB_INSTANCE_SECRET", secret).output().unwrap();
+    String::from_utf8(printed.stdout).unwrap().trim().to_owned()
+}
+
+fn insid(arguments: &[&str]) -> Command {
+    command(&crate::insid(), arguments)
+}
+
+fn command(program: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::null()).env_remove("RUST_LOG").env("INSIDB_INSTANCE_SECRET", SECRET);
+    command
+}
+
+/// Returns a free port below the ephemeral range, so that no outgoing connection takes it meanwhile. Each test process
+/// starts at a different port, so that concurrent clusters do not collide.
+fn free_port() -> u16 {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    const FIRST: u32 = 10_000;
+    const COUNT: u32 = 20_000;
+    let begin = std::process::id().wrapping_mul(97);
+    loop {
+        let port = FIRST + begin.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % COUNT;
+        let port = u16::try_from(port).unwrap();
+        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            return port;
+        }
+    }
+}
+
+/// One node, running or not.
+pub struct Node {
+    pub dir: PathBuf,
+    pub public: SocketAddr,
+    pub private: SocketAddr,
+    pub peer: SocketAddr,
+    /// For Redis clients.
+    pub resp: SocketAddr,
+    child: Option<Child>,
+}
+
+/// Nodes 0 to n-1. Everything that still runs is killed when it is dropped.
+pub struct Cluster {
+    pub nodes: Vec<Node>,
+    pub root_key: String,
+    /// The `insid` that nodes are started with from now on.
+    pub program: PathBuf,
+    /// Further variables for the nodes that are started from now on.
+    pub environment: Vec<(String, String)>,
+    /// Whether the nodes listen for Redis clients. Early releases do not know the setting.
+    has_resp: bool,
+    settings: String,
+    secret: String,
+    has_founded: bool,
+    /// A network namespace for each node; none on loopback.
+    namespaces: Vec<String>,
+    /// The resolver of the nodes' host names; `None` if they use IP addresses.
+    pub names: Option<Names>,
+    dir: tempfile::TempDir,
+}
+
+/// The address of a node that has a network namespace of its own.
+pub fn address_in_namespace(number: usize) -> IpAddr {
+    IpAddr::from([10, 77, 0, u8::try_from(number + 1).unwrap()])
+}
+
+impl Cluster {
+    /// Starts `count` nodes, and returns when all of them vote in both groups and serve.
+    pub fn start(count: usize) -> Self {
+        Self::start_with(count, "")
+    }
+
+    /// As [`Cluster::start`], with further settings for all nodes.
+    pub fn start_with(count: usize, settings: &str) -> Self {
+        Self::start_at(count, settings, Vec::new(), false)
+    }
+
+    /// As [`Cluster::start`], with nodes that know each other by [names](Names).
+    pub fn start_named(count: usize) -> Self {
+        Self::start_at(count, "", Vec::new(), true)
+    }
+
+    /// A node in each of these network namespaces, at [`address_in_namespace`].
+    pub fn start_in(namespaces: Vec<String>, settings: &str) -> Self {
+        Self::start_at(namespaces.len(), settings, namespaces, false)
+    }
+
+    /// Starts nodes at new addresses on the directories `node0` and so on in `dir`, which a cluster with this secret has left
+    /// there.
+    pub fn open(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
+        let mut cluster = Self::stored(dir, count, secret);
+        (0..count).for_each(|number| cluster.spawn(number));
+        cluster.await_whole();
+        cluster
+    }
+
+    /// As [`Cluster::open`], with nodes that have not been started.
+    pub fn stored(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
+        let mut cluster = Self::configured(dir, count, "", Vec::new(), None);
+        secret.clone_into(&mut cluster.secret);
+        cluster.root_key = self::root_key(&cluster.config(0), secret);
+        cluster.has_founded = true;
+        cluster.configure(0);
+        cluster
+    }
+
+    /// Nodes that have not been started, and that all know node 0 as their `founder`.
+    pub fn with_founder(count: usize) -> Self {
+        let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
+        cluster.settings = format!("founder = \"{}\"", cluster.advertised(0));
+        cluster.has_founded = true;
+        (0..count).for_each(|number| cluster.configure(number));
+        cluster
+    }
+
+    /// Nodes that have a configuration each, and have not been started.
+    fn configured(
+        dir: tempfile::TempDir,
+        count: usize,
+        settings: &str,
+        namespaces: Vec<String>,
+        names: Option<Names>,
+    ) -> Self {
+        let (settings, secret) = (settings.to_owned(), SECRET.to_owned());
+        let (nodes, root_key) = (Vec::new(), String::new());
+        let mut cluster = Self {
+            nodes,
+            root_key,
+            program: crate::insid(),
+            environment: Vec::new(),
+            has_resp: true,
+            settings,
+            secret,
+            has_founded: false,
+            namespaces,
+            names,
+            dir,
+        };
+        for _ in 0..count {
+            cluster.reserve();
+        }
+        for number in 0..count {
+            cluster.configure(number);
+        }
+        cluster.root_key = self::root_key(&cluster.config(0), SECRET);
+        cluster
+    }
+
+    fn start_at(count: usize, settings: &str, namespaces: Vec<String>, has_names: bool) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let names = has_names.then(|| Names::new(dir.path(), count));
+        Self::found(Self::configured(dir, count, settings, namespaces, names))
+    }
+
+    /// As [`Cluster::start`], with another build's `insid`.
+    pub fn start_by(count: usize, program: &Path) -> Self {
+        let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
+        program.clone_into(&mut cluster.program);
+        cluster.has_resp = false;
+        (0..count).for_each(|number| cluster.configure(number));
+        Self::found(cluster)
+    }
+
+    fn found(mut cluster: Self) -> Self {
+        for number in 0..cluster.nodes.len() {
+            cluster.spawn(number);
+            // The first node founds the cluster.
+            if number == 0 {
+                cluster.await_ready(0);
+                cluster.has_founded = true;
+            }
+        }
+        cluster.await_whole();
+        cluster
+    }
+
+    /// A node that does not run yet, with addresses of its own.
+    pub fn reserve(&mut self) -> usize {
+        let number = self.nodes.len();
+        let addresses: Vec<SocketAddr> = if self.namespaces.is_empty() {
+            (0..4).map(|_| SocketAddr::from(([127, 0, 0, 1], free_port()))).collect()
+        } else {
+            (8080..8084).map(|port| SocketAddr::new(address_in_namespace(number), port)).collect()
+        };
+        let address = |n: usize| addresses[n];
+        let dir = self.dir.path().join(format!("node{number}"));
+        let node =
+            Node { dir, public: address(0), private: address(1), peer: address(2), resp: address(3), child: None };
+        self.nodes.push(node);
+        number
+    }
+
+    /// Further settings for nodes that are configured from now on.
+    pub fn add_settings(&mut self, settings: &str) {
+        self.settings = format!("{}\n{settings}", self.settings);
+    }
+
+    /// Other settings for nodes that are configured from now on.
+    pub fn replace_settings(&mut self, settings: &str) {
+        settings.clone_into(&mut self.settings);
+    }
+
+    pub fn config(&self, number: usize) -> PathBuf {
+        self.dir.path().join(format!("node{number}.toml"))
+    }
+
+    /// Writes a node's configuration; node 0 has nobody to join until it has founded.
+    pub fn configure(&self, number: usize) {
+        let join: Vec<String> =
+            (0..self.nodes.len()).map(|number| format!("\"{}\"", self.advertised(number))).collect();
+        let join = if number == 0 && !self.has_founded { String::new() } else { join.join(", ") };
+        let Node { dir, public, private, peer, resp, .. } = &self.nodes[number];
+        let advertised = self.names.is_some().then(|| format!("peer_advertise = \"{}\"\n", self.advertised(number)));
+        let advertise = advertised.unwrap_or_default();
+        let resp = if self.has_resp { format!("resp_address = \"{resp}\"\n") } else { String::new() };
+        let toml = format!(
+            "data_dir = \"{}\"\npublic_address = \"{public}\"\nprivate_address = \"{private}\"\n\
+             peer_address = \"{peer}\"\n{resp}{advertise}join = [{join}]\n{}\n",
+            dir.display(),
+            self.settings
+        );
+        std::fs::write(self.config(number), toml).unwrap();
+    }
+
+    /// The address at which the other nodes reach this one.
+    fn advertised(&self, number: usize) -> String {
+        let peer = self.nodes[number].peer;
+        if self.names.is_some() { format!("{}:{}", name_of(number), peer.port()) } else { peer.to_string() }
+    }
+
+    pub fn spawn(&mut self, number: usize) {
+        let secret = self.secret.clone();
+        self.spawn_with_secret(number, &secret);
+    }
+
+    /// As [`Cluster::spawn`], for a node that may have the secret of another cluster.
+    pub fn spawn_with_secret(&mut self, number: usize, secret: &str) {
+        assert!(self.nodes[number].child.is_none());
+        drop(std::fs::remove_file(self.nodes[number].dir.join("addresses.json")));
+        let log = File::options().create(true).append(true).open(self.log(number)).unwrap();
+        let config = self.config(number);
+        let run = ["run", "--config", config.to_str().unwrap(), "--log-level", "info"];
+        let mut command = match self.namespaces.get(number) {
+            None => command(&self.program, &run),
+            Some(namespace) => {
+                let mut command = Command::new("ip");
+                command.args(["netns", "exec", namespace]).arg(&self.program).args(run);
+                command.stdin(Stdio::null()).env_remove("RUST_LOG");
+                command
+            }
+        };
+        command.env("INSIDB_INSTANCE_SECRET", secret).envs(self.environment.iter().cloned());
+        if let Some(names) = &self.names {
+            names.serve(&mut command);
+        }
+        self.nodes[number].child = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
+    }
+
+    pub fn log(&self, number: usize) -> PathBuf {
+        self.dir.path().join(format!("node{number}.log"))
+    }
+
+    /// The log of all of a node's processes.
+    pub fn log_text(&self, number: usize) -> String {
+        std::fs::read_to_string(self.log(number)).unwrap()
+    }
+
+    /// Starts a node and waits until it serves.
+    pub fn restart(&mut self, number: usize) {
+        self.configure(number);
+        self.spawn(number);
+        self.await_ready(number);
+    }
+
+    pub fn await_ready(&mut self, number: usize) {
+        wait_for(&format!("node {number} to be ready"), || {
+            if let Some(status) = self.nodes[number].child.as_mut().unwrap().try_wait().unwrap() {
+                panic!("node {number} ended with {status}");
+            }
+            self.is_ready(number).then_some(())
+        });
+    }
+
+    pub fn is_ready(&self, number: usize) -> bool {
+        let Ok(mut client) = Client::try_connect(self.nodes[number].private) else { return false };
+        client.try_request("GET", "/readyz", "").is_ok_and(|answer| answer.status == 200)
+    }
+
+    /// The CPU time that the node's process has used.
+    pub fn cpu_time(&self, number: usize) -> Duration {
+        let pid = self.nodes[number].child.as_ref().unwrap().id();
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+        // User and system time, in hundredths of a second. Fields are counted after the name, which may contain blanks.
+        let fields: Vec<&str> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
+        let ticks: u64 = fields[11..=12].iter().map(|ticks| ticks.parse::<u64>().unwrap()).sum();
+        Duration::from_millis(ticks * 10)
+    }
+
+    pub fn is_running(&self, number: usize) -> bool {
+        self.nodes[number].child.is_some()
+    }
+
+    pub fn kill(&mut self, number: usize) {
+        let mut child = self.nodes[number].child.take().unwrap();
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
+    /// Stops the node with SIGTERM, and returns its exit code.
+    pub fn stop(&mut self, number: usize) -> Option<i32> {
+        self.signal(number, "TERM");
+        let mut child = self.nodes[number].child.take().unwrap();
+        wait_for("the node to stop", || child.try_wait().unwrap()).code()
+    }
+
+    /// Waits until the node's process exits by itself, and returns its exit code.
+    pub fn await_end(&mut self, number: usize) -> Option<i32> {
+        let mut child = self.nodes[number].child.take().unwrap();
+        wait_for("the node to end by itself", || child.try_wait().unwrap()).code()
+    }
+
+    pub fn signal(&self, number: usize, name: &str) {
+        let pid = self.nodes[number].child.as_ref().unwrap().id().to_string();
+        assert!(Command::new("kill").args([&format!("-{name}"), &pid]).status().unwrap().success());
+    }
+
+    /// Starts a node that must refuse to run, and returns its error message.
+    pub fn refusal(&self, number: usize) -> String {
+        let output = insid(&["run", "--config", self.config(number).to_str().unwrap()]).output().unwrap();
+        assert_eq!(output.status.code(), Some(1));
+        String::from_utf8(output.stderr).unwrap()
+    }
+
+    /// Deletes the data directory of a stopped node.
+    pub fn wipe(&self, number: usize) {
+        assert!(self.nodes[number].child.is_none());
+        std::fs::remove_dir_all(&self.nodes[number].dir).unwrap();
+    }
+
+    /// Gives a node that does not run another peer address, which its next start takes.
+    pub fn move_peer(&mut self, number: usize) {
+        self.nodes[number].peer.set_port(free_port());
+    }
+
+    /// Copies the data directory of a node that does not run.
+    pub fn copy_data(&self, number: usize, to: &Path) {
+        assert!(self.nodes[number].child.is_none());
+        let copied = Command::new("cp").arg("-a").arg(&self.nodes[number].dir).arg(to).status().unwrap();
+        assert!(copied.success());
+    }
+
+    pub fn client(&self, number: usize, key: &str) -> Client {
+        Client::connect(self.nodes[number].public).key(key)
+    }
+
+    /// As [`Cluster::client`]; `None` if the node cannot be reached.
+    pub fn connect(&self, number: usize, key: &str) -> Option<Client> {
+        Client::try_connect(self.nodes[number].public).ok().map(|client| client.key(key))
+    }
+
+    /// Repeats a write until the node acknowledges it. That is safe, because every try writes the same value.
+    pub fn set_until_done(&self, number: usize, key: &str, store: &str, name: &str, value: &str) {
+        let body = json!({"key": name, "value": value}).to_string();
+        wait_for("a write", || {
+            let answer = self.connect(number, key)?.try_request("POST", store, &body).ok()?;
+            (answer.status == 200).then_some(())
+        });
+    }
+
+    /// All nodes but one.
+    pub fn others(&self, than: usize) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|number| *number != than).collect()
+    }
+
+    pub fn root(&self, number: usize) -> Client {
+        let key = self.root_key.clone();
+        self.client(number, &key)
+    }
+
+    pub fn admin(&self, number: usize, method: &str, path: &str, body: &str) -> Answer {
+        Client::connect(self.nodes[number].private).key(&self.root_key).request(method, path, body)
+    }
+
+    /// A tenant's key with ample limits, and its public id.
+    pub fn create_key(&self, number: usize, name: &str) -> (String, String) {
+        let made = self.admin(number, "POST", "/admin/api/create", &json!({ "key_name": name }).to_string());
+        assert_eq!(made.status, 200, "{}", made.text());
+        let (key, uuid) = (made.json()["key"].as_str().unwrap().to_owned(), made.json()["key_uuid"].clone());
+        let limits = json!({"key_uuid": uuid, "limits": {"rate_per_second_data_limit": 10_000_000}});
+        let set = self.admin(number, "POST", "/admin/limits/set", &limits.to_string());
+        assert_eq!(set.status, 200, "{}", set.text());
+        (key, uuid.as_str().unwrap().to_owned())
+    }
+
+    /// `/admin/cluster/status` of a node.
+    pub fn status(&self, number: usize) -> Value {
+        let answer = self.admin(number, "GET", "/admin/cluster/status", "");
+        assert_eq!(answer.status, 200, "{}", answer.text());
+        answer.json()
+    }
+
+    /// The id that the node reports.
+    pub fn id(&self, number: usize) -> String {
+        self.root(number).get("/ping").json()["node"].as_str().unwrap().to_owned()
+    }
+
+    /// Which running node leads the group of the Value Store.
+    pub fn leader(&self) -> usize {
+        wait_for("a leader", || {
+            let running: Vec<usize> = (0..self.nodes.len()).filter(|number| self.is_running(*number)).collect();
+            let ids: BTreeMap<String, usize> = running
+                .iter()
+                .filter_map(|number| {
+                    let mut client = Client::try_connect(self.nodes[*number].public).ok()?.key(&self.root_key);
+                    let answer = client.try_request("GET", "/ping", "").ok().filter(|answer| answer.status == 200)?;
+                    Some((answer.json()["node"].as_str()?.to_owned(), *number))
+                })
+                .collect();
+            running.iter().find_map(|number| {
+                let mut client = Client::try_connect(self.nodes[*number].public).ok()?.key(&self.root_key);
+                let answer = client.try_request("GET", "/ping", "").ok().filter(|answer| answer.status == 200)?;
+                ids.get(answer.json()["leader"].as_str()?).copied()
+            })
+        })
+    }
+
+    /// Waits until every node that runs is ready and votes in both groups.
+    pub fn await_voters(&mut self) {
+        self.await_members(false);
+    }
+
+    /// As [`Cluster::await_voters`], and waits until all nodes have applied the same entries.
+    pub fn await_whole(&mut self) {
+        self.await_members(true);
+    }
+
+    fn await_members(&mut self, equal: bool) {
+        let running: Vec<usize> = (0..self.nodes.len()).filter(|number| self.is_running(*number)).collect();
+        for number in &running {
+            self.await_ready(*number);
+        }
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let status = self.status(running[0]);
+            let nodes = status["nodes"].as_array().unwrap();
+            let is_whole = |group: &str| {
+                let members: Vec<&Value> = nodes.iter().map(|node| &node[group]).collect();
+                let votes = |member: &&Value| matches!(member["role"].as_str(), Some("leader" | "voter"));
+                let applied = members[0]["applied_index"].as_u64();
+                members.iter().all(votes)
+                    && applied.is_some()
+                    && members.iter().all(|member| !equal || member["applied_index"].as_u64() == applied)
+            };
+            if nodes.len() == running.len() && is_whole("values") && is_whole("cache") {
+                return;
+            }
+            assert!(Instant::now() < deadline, "the cluster does not become whole: {status:#}");
+            std::thread::park_timeout(Duration::from_millis(20));
+        }
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for node in &mut self.nodes {
+            if let Some(mut child) = node.child.take() {
+                drop(child.kill());
+                drop(child.wait());
+            }
+        }
+        if std::thread::panicking() {
+            for number in 0..self.nodes.len() {
+                let log = std::fs::read_to_string(self.log(number)).unwrap_or_default();
+                let lines: Vec<&str> = log.lines().filter(|line| !line.contains("\"request\"")).collect();
+                let tail = &lines[lines.len().saturating_sub(40)..];
+                #[allow(clippy::print_stderr, reason = "for whoever reads a failed test")]
+                {
+                    eprintln!("--- node {number}\n{}", tail.join("\n"));
+                }
+            }
+        }
+    }
+}

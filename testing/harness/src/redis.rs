@@ -1,0 +1,121 @@
+//! A Redis client that sends anything, and reads replies as lines of text.
+
+use std::{
+    io::{Read, Write},
+    net::{SocketAddr, TcpStream},
+    sync::mpsc::{self, TryRecvError},
+    thread,
+};
+
+use resp::{
+    answer::{Answer, Parser},
+    request,
+};
+
+use crate::{PATIENCE, Server, wait_for};
+
+/// One connection.
+pub struct Redis<S = TcpStream> {
+    pub stream: S,
+    parser: Parser,
+    received: Vec<u8>,
+}
+
+impl Redis {
+    pub fn connect(address: SocketAddr) -> Self {
+        let stream = TcpStream::connect(address).unwrap();
+        stream.set_nodelay(true).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        Self::over(stream)
+    }
+
+    /// A connection that has authenticated.
+    pub fn login(server: &Server, key: &str) -> Self {
+        Self::login_at(server.resp.unwrap(), key)
+    }
+
+    pub fn login_at(address: SocketAddr, key: &str) -> Self {
+        let mut redis = Self::connect(address);
+        assert_eq!(redis.ask(&["AUTH", key]), "OK");
+        redis
+    }
+}
+
+impl<S: Read + Write> Redis<S> {
+    pub fn over(stream: S) -> Self {
+        Self { stream, parser: Parser::default(), received: Vec::new() }
+    }
+
+    pub fn ask(&mut self, args: &[&str]) -> String {
+        let mut bytes = Vec::new();
+        request::write(&mut bytes, args);
+        self.send(&bytes);
+        self.read().unwrap()
+    }
+
+    /// Sends commands together, each as words between spaces, and returns their replies.
+    pub fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
+        let mut bytes = Vec::new();
+        for command in commands {
+            request::write(&mut bytes, &command.as_ref().split(' ').collect::<Vec<_>>());
+        }
+        self.send(&bytes);
+        commands.iter().map(|_| self.read().unwrap()).collect()
+    }
+
+    /// Repeats a script until it finishes within its time limit, which any script can miss on a busy machine. `args`
+    /// begins with the number of keys.
+    pub fn eval(&mut self, script: &str, args: &[&str]) -> String {
+        let words = [&["EVAL", script], args].concat();
+        let is_late = |reply: &str| reply.starts_with("-ERR the script took too long") || reply.contains("try again");
+        wait_for(script, || Some(self.ask(&words)).filter(|reply| !is_late(reply)))
+    }
+
+    pub fn send(&mut self, bytes: &[u8]) {
+        self.stream.write_all(bytes).unwrap();
+    }
+
+    /// The next reply as text: an error with its minus, null as `nil`. None when the connection was closed.
+    pub fn read(&mut self) -> Option<String> {
+        loop {
+            let mut received = &self.received[..];
+            let answer = self.parser.next(&mut received).unwrap().map(|answer| text(&answer));
+            let parsed = self.received.len() - received.len();
+            self.received.drain(..parsed);
+            if answer.is_some() {
+                return answer;
+            }
+            let mut bytes = [0; 64 * 1024];
+            match self.stream.read(&mut bytes).unwrap() {
+                0 => return None,
+                count => self.received.extend_from_slice(&bytes[..count]),
+            }
+        }
+    }
+}
+
+fn text(answer: &Answer<'_>) -> String {
+    match answer {
+        Answer::Error(error) => format!("-{}", String::from_utf8_lossy(error)),
+        Answer::Null => "nil".to_owned(),
+        Answer::Integer(integer) => integer.to_string(),
+        Answer::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        Answer::Aggregate(answers) => format!("[{}]", answers.iter().map(text).collect::<Vec<_>>().join(" ")),
+    }
+}
+
+/// Runs `work` while another thread repeats `step`.
+pub fn meanwhile<T>(mut step: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
+    // Also a panic of `work` drops the sender, and so ends the thread.
+    let (working, ended) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            while ended.try_recv() == Err(TryRecvError::Empty) {
+                step();
+            }
+        });
+        let _working = working;
+        work()
+    })
+}

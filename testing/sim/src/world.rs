@@ -1,0 +1,330 @@
+//! One run: a cluster, its clients, the faults, and the invariants.
+
+use std::{collections::BTreeMap, thread, time::Duration};
+
+use insidb_oracle::Store;
+use insidb_testkit::Random;
+use server::embed::{Embedded, GroupState, Usage};
+
+use self::{
+    copies::Copies,
+    faults::{End, Trial},
+};
+use crate::{
+    clients::Clients,
+    entropy::Simulated,
+    host::{Host, SECRET},
+    invariants::{
+        Invariant, Violation, holds,
+        leaders::Leaders,
+        quotas::{self, Quotas},
+        states::States,
+    },
+    nemesis::{Fault, Nemesis},
+    network::{Net, Place, Weather},
+    trace::Trace,
+};
+
+mod asking;
+mod copies;
+mod faults;
+mod names;
+
+const MS_NS: u64 = 1_000_000;
+/// A tick: the least time between two things that happen to a node from outside.
+const TICK_NS: u64 = MS_NS;
+/// When the simulated time begins, in milliseconds since the Unix epoch.
+const EPOCH_MS: u64 = 1_800_000_000_000;
+/// The greatest quota that a tenant gets, where values are not longer than usually: about what its keys and values weigh, so that it is met again and again.
+const QUOTA_BYTES_MAX: u64 = 700;
+/// How often the invariants of the nodes' states are checked.
+const LOOK_TICKS: u64 = 16;
+/// How long the cluster may take to form, and to serve again after the faults.
+const RECOVERY_MS: u64 = 30_000;
+/// The error of a node that has no disk space to create its store.
+const NO_ROOM: &str = "no space left on the disk";
+/// The error of a node that has lost its log.
+const EMPTY_LOG: &str = "its log is empty: it was lost";
+/// The error of a node that was removed.
+const REMOVED: &str = "was removed from the cluster";
+const FINE: Weather = Weather { delay_us: (50, 900), loss_per_mille: 0, doubled_per_mille: 0 };
+
+/// The settings of a run.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Decides everything.
+    pub seed: u64,
+    /// How long faults and clients go on, in simulated time.
+    pub duration: Duration,
+    /// Nodes; drawn from the seed when none is given.
+    pub nodes: Option<usize>,
+    /// Kinds of faults; drawn from the seed when none is given.
+    pub faults: Vec<Fault>,
+    /// Receives the run's events.
+    pub trace: Trace,
+}
+
+/// The statistics of a run that passed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// Nodes.
+    pub nodes: usize,
+    /// Simulated time, in milliseconds.
+    pub simulated_ms: u64,
+    /// Operations, by what clients learned of them.
+    pub operations: BTreeMap<String, u64>,
+    /// Faults, by kind.
+    pub faults: BTreeMap<String, u64>,
+    /// Generations of the Cache that were seen.
+    pub generations: u64,
+    /// Events of the trace, and what they hash to.
+    pub digest: (u64, u64),
+}
+
+/// Runs one simulation, on a thread of its own. The first run of a process is the one that a seed stands for: a later one
+/// has other numbers in it, since tokio counts the runtimes that a process has made.
+///
+/// # Errors
+/// The first invariant that was broken.
+///
+/// # Panics
+/// When the machine has no thread or no directory to give.
+pub fn run(options: Options) -> Result<Report, Violation> {
+    let random = Random::new(options.seed);
+    let _simulated = Simulated::begin(random.fork("entropy"));
+    let body = move || World::new(&options, &random).run(&options);
+    let thread = thread::Builder::new().name("sim".to_owned()).spawn(body).expect("a thread can be started");
+    thread.join().unwrap_or_else(|reason| {
+        let said = reason.downcast_ref::<String>().cloned();
+        let detail = said.or_else(|| reason.downcast_ref::<&str>().map(|said| (*said).to_owned())).unwrap_or_default();
+        Err(Violation { invariant: Invariant::NoPanic, detail })
+    })
+}
+
+struct World {
+    now_ns: u64,
+    ticks: u64,
+    net: Net,
+    hosts: Vec<Host>,
+    copies: Copies,
+    trial: Option<Trial>,
+    /// When it is looked whether the nodes go on without names.
+    names_judged_ns: Option<u64>,
+    clients: Clients,
+    random: Random,
+    trace: Trace,
+    leaders: Leaders,
+    states: States,
+    quotas: Quotas,
+    ends: BTreeMap<(u64, u64), End>,
+    faults: BTreeMap<String, u64>,
+    generations: u64,
+    /// A disk was lost, or rots, or a node was removed: another one would be a majority's.
+    has_lost_disk: bool,
+    /// The nodes whose disks may have failed. They are allowed to exit.
+    may_end: Vec<bool>,
+    rotten: Option<Place>,
+    /// The node whose removal was requested. That happens at most once in a run.
+    removed: Option<Place>,
+    /// When a leader may have taken the downtime from a wrong wall clock.
+    clocks_asked_ns: Vec<u64>,
+    _home: tempfile::TempDir,
+}
+
+impl World {
+    fn new(options: &Options, random: &Random) -> Self {
+        let mut own = random.fork("world");
+        let nodes = options.nodes.unwrap_or_else(|| *own.pick(&[1, 3, 3, 3, 3, 5]));
+        let home = tempfile::tempdir().expect("a temporary directory");
+        let net = Net::new(random.fork("network"), FINE, options.trace.clone());
+        let hosts: Vec<Host> = (0..nodes)
+            .map(|place| {
+                let drift_ppm = i64::try_from(own.below(2_000)).expect("small") - 1_000;
+                let host = Host::new(place, home.path(), random.fork(&format!("host {place}")), drift_ppm);
+                net.name(host.address(), place);
+                host
+            })
+            .collect();
+        let root_key = server::embed::root_key(SECRET);
+        let clients = Clients::new(net.clone(), nodes, 6, &root_key, random.fork("clients"), options.trace.clone());
+        Self {
+            now_ns: 0,
+            ticks: 0,
+            net,
+            hosts,
+            copies: Copies::default(),
+            trial: None,
+            names_judged_ns: None,
+            clients,
+            random: own,
+            trace: options.trace.clone(),
+            leaders: Leaders::default(),
+            states: States::default(),
+            quotas: Quotas::default(),
+            ends: BTreeMap::new(),
+            faults: BTreeMap::new(),
+            generations: 0,
+            has_lost_disk: false,
+            may_end: vec![false; nodes],
+            rotten: None,
+            removed: None,
+            clocks_asked_ns: Vec::new(),
+            _home: home,
+        }
+    }
+
+    fn run(mut self, options: &Options) -> Result<Report, Violation> {
+        let done = self.play(options);
+        for host in self.hosts.iter_mut().chain(&mut self.copies.hosts) {
+            host.end(&self.net, None);
+        }
+        done?;
+        Ok(Report {
+            nodes: self.hosts.len(),
+            simulated_ms: self.now_ns / MS_NS,
+            operations: self.clients.counts.iter().map(|(what, count)| ((*what).to_owned(), *count)).collect(),
+            faults: self.faults,
+            generations: self.generations,
+            digest: self.trace.digest(),
+        })
+    }
+
+    fn play(&mut self, options: &Options) -> Result<(), Violation> {
+        let nodes = self.hosts.len();
+        for place in 0..nodes {
+            self.hosts[place].format(place == 0);
+        }
+        for place in 0..nodes {
+            self.start(place);
+        }
+        self.await_all_serving("the cluster to form")?;
+        for _ in 0..3 {
+            self.make_tenant()?;
+        }
+        let until = self.now_ns + u64::try_from(options.duration.as_nanos()).expect("not for centuries");
+        let mut nemesis = Nemesis::new(self.random.fork("nemesis"), &options.faults, self.now_ns, until);
+        while self.now_ns < until {
+            if let Some(fault) = nemesis.next(self.now_ns) {
+                self.begin(fault, &mut nemesis.random);
+            }
+            self.tick(true)?;
+        }
+        self.end_faults();
+        self.await_all_serving("the cluster to serve again")?;
+        while !self.clients.is_idle() {
+            self.tick(false)?;
+        }
+        self.check_contents()?;
+        self.clients.note_expiries(&self.clocks_asked_ns);
+        self.clients
+            .history
+            .check()
+            .map_err(|fault| Violation { invariant: Invariant::Linearizable, detail: fault.to_string() })
+    }
+
+    /// Lets a tick pass for all.
+    fn tick(&mut self, clients_ask: bool) -> Result<(), Violation> {
+        self.now_ns += TICK_NS;
+        self.ticks += 1;
+        self.net.set_now(self.now_ns);
+        while let Some(entry) = self.ends.first_entry().filter(|entry| entry.key().0 <= self.now_ns) {
+            let end = entry.remove();
+            self.end(end);
+        }
+        let unix_ms = EPOCH_MS + self.now_ns / MS_NS;
+        for host in self.hosts.iter_mut().chain(&mut self.copies.hosts) {
+            host.tick(&self.net, TICK_NS, unix_ms);
+        }
+        self.clients.step(self.now_ns, clients_ask);
+        for place in 0..self.hosts.len() {
+            self.mind_end(place)?;
+        }
+        self.mind_copies()?;
+        self.mind_names()?;
+        if let Some(finding) = self.clients.findings.first() {
+            return Err(Violation { invariant: Invariant::Answers, detail: finding.clone() });
+        }
+        if self.ticks.is_multiple_of(LOOK_TICKS) {
+            self.look()?;
+        }
+        Ok(())
+    }
+
+    fn look(&mut self) -> Result<(), Violation> {
+        self.mind_clocks();
+        for host in &self.hosts {
+            let Some((values, cache)) = host.look(Embedded::group_states) else { continue };
+            for standing in std::iter::once(values).chain(cache) {
+                self.leaders.see(host.place, standing)?;
+                self.states.see(host.place, standing)?;
+                self.generations = self.generations.max(standing.generation);
+            }
+        }
+        self.look_at_quotas()
+    }
+
+    fn mind_clocks(&mut self) {
+        let knows = |host: &&Host| host.is_up() && host.has_served() && !host.is_paused && !host.is_suspended;
+        let is_majority_away = 2 * self.hosts.iter().filter(knows).count() <= self.hosts.len();
+        if is_majority_away && self.hosts.iter().any(Host::may_misjudge_downtime) {
+            self.clocks_asked_ns.push(self.now_ns);
+        }
+    }
+
+    /// The leader of the Value Store, as of the last poll.
+    fn leader(&self) -> Option<Place> {
+        let leads =
+            |host: &&Host| host.look(Embedded::group_states).is_some_and(|(values, _)| self.leaders.is_newest(values));
+        self.hosts.iter().find(leads).map(|host| host.place)
+    }
+
+    fn look_at_quotas(&mut self) -> Result<(), Violation> {
+        for (index, tenant) in self.clients.tenants.iter().enumerate() {
+            let Some(quota) = tenant.quota.filter(|_| tenant.deletion_called_ns.is_none()) else { continue };
+            // The leader may change and change back between two polls.
+            self.quotas.begin(index, tenant.quota_epoch);
+            let (mut of_values, mut of_cache) = (Vec::new(), Vec::new());
+            for host in &self.hosts {
+                let shown = host.look(|app| (app.group_states(), app.usages(&tenant.key)));
+                let Some(((in_values, in_cache), Some(usages))) = shown else { continue };
+                let shown = |Usage { generation, term, index, bytes }, standing: Option<GroupState>| {
+                    let leads = standing.is_some_and(|it| self.leaders.is_newest(it) && it.term == term);
+                    (host.place, quotas::Shown { generation, index, usage_bytes: bytes, leads })
+                };
+                of_values.push(shown(usages.0, Some(in_values)));
+                of_cache.extend(usages.1.map(|usage| shown(usage, in_cache)));
+            }
+            self.quotas.see(index, Store::Values, quota.0, &of_values)?;
+            self.quotas.see(index, Store::Cache, quota.1, &of_cache)?;
+        }
+        Ok(())
+    }
+
+    /// Handles a process that has exited by itself.
+    fn mind_end(&mut self, place: Place) -> Result<(), Violation> {
+        let Some(reason) = self.hosts[place].ended() else { return Ok(()) };
+        self.trace.note(self.now_ns, &format!("node {place} has ended: {}", redacted(&reason)));
+        // A machine that dies in its node's first moments comes back with the marker of its first start used up and an empty
+        // log, which is refused as a lost one (`docs/limits.md`).
+        let is_rotten = self.rotten == Some(place) || (self.hosts[place].was_wiped() && reason.contains(EMPTY_LOG));
+        // An existing store opens on a full disk. A new one needs disk space.
+        let lacks_room = reason.contains(NO_ROOM) && !self.hosts[place].has_store();
+        let is_removed = self.removed == Some(place) && reason.contains(REMOVED);
+        let may_end = reason.is_empty() || self.may_end[place] || is_rotten || is_removed || lacks_room;
+        holds(may_end, Invariant::NoPanic, || format!("node {place} has ended by itself: {reason}"))?;
+        self.hosts[place].end(&self.net, None);
+        if is_rotten || is_removed {
+            // Follow the documentation: empty the directory, and the machine joins as a new node.
+            self.rotten = self.rotten.filter(|_| !is_rotten);
+            self.hosts[place].wipe();
+        }
+        self.may_end[place] = false;
+        self.later(100, 1_500, End::Start(place));
+        Ok(())
+    }
+}
+
+/// A reason without the temporary directory in it, which is another one in each run.
+fn redacted(reason: &str) -> String {
+    reason.split_whitespace().filter(|word| !word.contains('/')).collect::<Vec<_>>().join(" ")
+}

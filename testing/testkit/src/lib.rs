@@ -1,0 +1,15 @@
+//! Parts that several test suites share.
+//!
+//! 1. [`Random`] makes a test's random choices. A failed run names its seed, and the seed repeats the run.
+//! 2. [`Asker`] is one client. It chooses the next request for a key from the answers so far.
+//! 3. [`Reply`] translates an HTTP answer into an outcome for `insidb-oracle`.
+//!
+//! Each suite sends the requests in its own way: over a socket, through the SDK, or over a simulated network.
+
+mod asker;
+mod random;
+mod reply;
+
+pub use asker::Asker;
+pub use random::Random;
+pub use reply::Reply;
