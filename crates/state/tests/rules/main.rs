@@ -11,6 +11,7 @@ mod model;
 mod opening;
 mod precheck;
 mod random;
+mod released;
 mod scripts;
 mod snapshots;
 mod words;
