@@ -2,7 +2,7 @@ use std::{io, sync::Arc};
 
 use state::{
     apply::{Payload, StateMachine},
-    command::{Batch, Command, Condition, Data, Write},
+    command::{Batch, Command, Condition, Mode, Write, Writes},
     ids::{ApiKeyId, Keyspace, Position, ScopeId},
     kv::{Key, Value},
 };
@@ -28,14 +28,23 @@ fn empty() -> Machine {
 /// More than a frame holds.
 fn filled() -> Machine {
     let mut machine = empty();
-    let put = |number: u32| Write::Put {
-        key: Key::new(format!("key {number}"), 64).unwrap(),
-        value: Value::new(vec![b'v'; 1_000], 1_000).unwrap(),
-        condition: Condition::Always,
+    let put = |number: u32| {
+        Write::put(
+            Key::new(format!("key {number}"), 64).unwrap(),
+            Value::new(vec![b'v'; 1_000], 1_000).unwrap(),
+            Condition::Always,
+        )
     };
     let (scope, api_key) = (ScopeId::ROOT, ApiKeyId::ROOT);
-    let data = Data { scope, api_key, request: None, quota_bytes: None, writes: (0..1_000).map(put).collect() };
-    let batch = Batch { time_unix_ms: 5, commands: vec![Command::Data(data)] };
+    let data = Writes {
+        scope,
+        api_key,
+        control_index: 0,
+        quota_bytes: None,
+        writes: (0..1_000).map(put).collect(),
+        mode: Mode::Plain,
+    };
+    let batch = Batch { time_unix_ms: 5, commands: vec![Command::Writes(data)] };
     let mut applying = machine.begin();
     applying.apply(Position { term: 1, index: 1 }, Payload::Batch(&batch)).unwrap();
     applying.commit().unwrap();

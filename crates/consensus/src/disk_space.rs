@@ -31,20 +31,15 @@ pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
 pub(crate) fn is_vital(command: &Command) -> bool {
     match command {
         Command::Registry(_) | Command::RaiseLevel(_) => true,
-        Command::Data(_)
+        Command::Writes(_)
         | Command::Admin(_)
         | Command::AdminOnce(_)
         | Command::Cleanup(_)
-        | Command::Admitted(_)
         | Command::Fence(_)
         | Command::Expire(_)
-        | Command::Transaction(_)
-        | Command::Execute(_)
         | Command::Sighted(_)
         | Command::Evict(_)
         | Command::Reclaim(_)
-        | Command::Pipeline(_)
-        | Command::Guarded(_)
         | Command::Flush(_)
         | Command::NoteBackup(_) => false,
     }

@@ -20,11 +20,11 @@ use openraft::{
 use serde::{Serialize, de::DeserializeOwned};
 use state::{
     applied::{self, Applied, Totals},
-    command::{Batch, Command, Condition, Data, Write},
+    command::{Batch, Command, Condition, Mode, Write, Writes},
     hash::StateHash,
-    ids::{ApiKeyId, Keyspace, Position, ScopeId},
+    ids::{Keyspace, Position},
     kv::Key,
-    outcome::{DataOutcome, Outcome, Rejection},
+    outcome::{Outcome, Rejection, WritesOutcome},
 };
 
 use crate::{
@@ -93,13 +93,7 @@ const COMMAND: &str =
 
 fn command() -> Command {
     let write = Write::Delete { key: Key::new("key", 10).expect("it is short"), condition: Condition::Always };
-    Command::Data(Data {
-        scope: ScopeId::ROOT,
-        api_key: ApiKeyId::ROOT,
-        request: None,
-        quota_bytes: None,
-        writes: vec![write],
-    })
+    Command::Writes(Writes::of_root([write], Mode::Plain))
 }
 
 /// One voter; three and a learner; three of which one is being replaced by what was the learner.
@@ -167,7 +161,8 @@ fn questions() {
 
 #[test]
 fn answers() {
-    let refused = Outcome::Data(DataOutcome { revision: 7, result: Err(Rejection::KeyExists) });
+    let refused = Outcome::Writes(WritesOutcome { revision: 7, result: Err(Rejection::KeyExists.into()) });
+    let refused = command().outcome_encoder()(refused);
     let changed = TransferLeaderError::VoteChanged { expected: vote(true), actual: vote(false) };
     let behind = TransferLeaderError::LogNotFlushed { expected: Some(log_id()), actual: None };
     for (answer, written) in [

@@ -1,10 +1,8 @@
-//! From the log into the engine: the same on every node.
+//! Applies committed log entries to the engine, with the same result on every node.
 //!
-//! 1. The caller, which has committed entries at hand, [begins](StateMachine::begin) one engine transaction for all of
-//!    them.
-//! 2. It hands over each entry with its position. An entry's commands are decided one after another, each by one
-//!    function, and each answers one [`Outcome`]. A refusal changes nothing; a [`Fault`] means that the state is not
-//!    known to be right: the transaction must be dropped and the node must stop.
+//! 1. The caller [begins](StateMachine::begin) one engine transaction for all committed entries that it has.
+//! 2. It passes each entry with its position. The entry's commands are applied in order, and each returns one [`Outcome`].
+//!    A refusal changes nothing. After a [`Fault`] the state may be wrong, so the caller drops the transaction and stops the node.
 //! 3. [Commit](Applying::commit) writes the applied row into the same transaction and makes it all visible at once. So
 //!    an engine never holds an entry's change without its position, whatever it loses in a crash.
 
@@ -13,7 +11,6 @@ mod admin_once;
 mod cleanup;
 mod data;
 mod evict;
-mod execute;
 mod expire;
 mod fence;
 mod flush;
@@ -33,11 +30,11 @@ use std::sync::{
 
 use storage::{Engine, KeyRange, Prefetched, Read};
 
-use self::data::Request;
-pub(crate) use self::evict::SIGHTINGS_MAX;
+use self::data::OpenScope;
+pub(crate) use self::{evict::SIGHTINGS_MAX, precheck::refusal};
 use crate::{
     applied::{Applied, Membership},
-    command::{Batch, Command},
+    command::{Batch, Command, Writes},
     hash::StateHash,
     ids::{Keyspace, Position},
     layout::{self, damaged},
@@ -54,12 +51,12 @@ pub struct StateMachine<E: Engine> {
     first_revision: u64,
 }
 
-/// What a snapshot has made of the engine; the state machine does not know of it yet.
+/// A snapshot that is installed in the engine, and that the state machine has not yet adopted.
 #[derive(Debug)]
-#[must_use = "a state machine that goes on without it applies to the state of before"]
+#[must_use = "the state machine must adopt the snapshot before it applies another entry"]
 pub struct Installed(Applied);
 
-/// What readers on other threads hold of a state machine: cheap to clone.
+/// A handle for reading the state from other threads. It is cheap to clone.
 pub struct Shared<E: Engine> {
     engine: Arc<E>,
     keyspace: Keyspace,
@@ -83,24 +80,24 @@ impl<E: Engine> StateMachine<E> {
         Ok(Self { shared, applied, first_revision: 0 })
     }
 
-    /// Lets scopes count their writes from here on, where the first write makes their account. All members of a generation of
-    /// the Cache must have the same: see [`Reader::first_revision`].
+    /// Sets the revision at which a scope begins when its first write creates its account. All members of a generation of the
+    /// Cache must use the same value: see [`Reader::first_revision`].
     #[must_use]
     pub fn with_first_revision(self, first_revision: u64) -> Self {
         Self { first_revision, ..self }
     }
 
-    /// How far the last commit came.
+    /// The applied position and the totals as of the last commit.
     pub fn applied(&self) -> &Applied {
         &self.applied
     }
 
-    /// Begins one engine transaction for as many entries as the caller has at hand.
+    /// Begins one engine transaction for any number of entries.
     pub fn begin(&mut self) -> Applying<'_, E> {
         Applying::new(self.shared.engine.begin(), self.first_revision, &self.shared.control_version, &mut self.applied)
     }
 
-    /// As [`StateMachine::begin`], with what [`Shared::look_ahead`] has found.
+    /// As [`StateMachine::begin`], with the rows that [`Shared::look_ahead`] has prefetched.
     pub fn begin_with(&mut self, ahead: Prefetched<E::View>) -> Applying<'_, E> {
         let transaction = self.shared.engine.begin_with(ahead);
         Applying::new(transaction, self.first_revision, &self.shared.control_version, &mut self.applied)
@@ -114,7 +111,7 @@ impl<E: Engine> StateMachine<E> {
         Ok(())
     }
 
-    /// Goes on from what [`Shared::install`] has put into the engine. Nothing may be applied in between.
+    /// Continues from the snapshot that [`Shared::install`] has put into the engine. Nothing may be applied in between.
     pub fn adopt(&mut self, installed: Installed) {
         self.applied = installed.0;
         self.shared.control_version.fetch_add(1, Ordering::Release);
@@ -125,7 +122,7 @@ impl<E: Engine> StateMachine<E> {
         self.shared.reader()
     }
 
-    /// A reader of what the last checkpoint made durable: what a restart would find.
+    /// A reader of the last checkpoint, which is the state that a restart would find.
     pub fn checkpointed(&self) -> Reader<E::View> {
         Reader::new(self.shared.engine.checkpointed(), self.shared.keyspace)
     }
@@ -135,7 +132,7 @@ impl<E: Engine> StateMachine<E> {
         &self.shared.engine
     }
 
-    /// What readers on other threads hold.
+    /// A handle for readers on other threads.
     pub fn shared(&self) -> Shared<E> {
         self.shared.clone()
     }
@@ -152,8 +149,8 @@ impl<E: Engine> Shared<E> {
         Reader::new(view, self.keyspace)
     }
 
-    /// Looks up the rows that tenants' writes of `batches` are about, up to so many bytes, as the last checkpoint left them: for
-    /// another thread than the one that applies what comes before.
+    /// Prefetches up to `bytes_max` of the rows that `batches` write, from the last checkpoint. It can run on another thread while
+    /// earlier entries are applied.
     pub fn look_ahead<'a>(
         &self,
         batches: impl Iterator<Item = &'a Batch>,
@@ -171,15 +168,14 @@ impl<E: Engine> Shared<E> {
         snapshot::install(self.engine.as_ref(), self.keyspace, pieces).map(Installed)
     }
 
-    /// A counter that has grown when the commit of a change of keys, aliases or limits, or a replacement of the whole
-    /// state, returns. Who keeps what he read of them compares it: read the counter first, then the reader, so that
-    /// what is kept is never older than the counter kept with it.
+    /// A counter for caches of API keys, aliases and limits. It is raised before the commit of a change to them returns, and when
+    /// a snapshot is adopted. Read the counter before the state, so that a cached entry is never older than its version.
     pub fn control_version(&self) -> u64 {
         self.control_version.load(Ordering::Acquire)
     }
 }
 
-// Derived, it would ask for an engine that can be cloned.
+// A derived `Clone` would require `E: Clone`.
 impl<E: Engine> Clone for Shared<E> {
     fn clone(&self) -> Self {
         Self {
@@ -190,7 +186,7 @@ impl<E: Engine> Clone for Shared<E> {
     }
 }
 
-/// What one entry of the log holds for the state machine.
+/// The content of one log entry.
 #[derive(Clone, Copy, Debug)]
 pub enum Payload<'a> {
     /// Nothing: a new leader's first entry.
@@ -228,12 +224,12 @@ impl<'a, E: Engine> Applying<'a, E> {
         }
     }
 
-    /// Lets the engine look up together the rows that tenants' writes of `batches` are about, up to so many bytes.
+    /// Prefetches up to `bytes_max` of the rows that `batches` write.
     pub fn prefetch<'b>(&mut self, batches: impl Iterator<Item = &'b Batch>, bytes_max: usize) -> Result<(), Fault> {
         self.rows.prefetch(written_rows(self.next.keyspace, batches), bytes_max)
     }
 
-    /// Applies one entry, and answers one outcome a command, in order. After a fault, drop this and stop the node.
+    /// Applies one entry, and returns the outcomes of its commands in order. After a fault, drop this and stop the node.
     pub fn apply(&mut self, position: Position, payload: Payload<'_>) -> Result<Vec<Outcome>, Fault> {
         if let Some(applied) = self.next.position
             && (position.index <= applied.index || position.term < applied.term)
@@ -257,41 +253,34 @@ impl<'a, E: Engine> Applying<'a, E> {
 
     fn commands(&mut self, commands: &[Command]) -> Result<Vec<Outcome>, Fault> {
         let mut outcomes = Vec::with_capacity(commands.len());
-        let mut run: Option<data::Run> = None;
+        let mut open: Option<OpenScope> = None;
         for command in commands {
-            let request = Request::of(self.next.keyspace, command);
-            if let Some(ended) = run.take_if(|run| request.is_none_or(|request| request.data.scope != run.scope())) {
+            let writes = command.writes().filter(|writes| data::is_for_group(writes, self.next.keyspace));
+            if let Some(ended) = open.take_if(|open| writes.is_none_or(|writes| writes.scope != open.scope())) {
                 ended.close(&mut self.rows)?;
             }
-            outcomes.push(match request {
-                Some(request) => {
-                    let run = match &mut run {
-                        Some(run) => run,
+            outcomes.push(match writes {
+                Some(writes) => {
+                    let open = match &mut open {
+                        Some(open) => open,
                         None => {
-                            let (scope, first_revision) = (request.data.scope, self.first_revision);
-                            run.insert(data::Run::open(&self.rows, &self.next, scope, first_revision)?)
+                            open.insert(OpenScope::open(&self.rows, &self.next, writes.scope, self.first_revision)?)
                         }
                     };
-                    run.apply(&mut self.rows, request)?
+                    Outcome::Writes(open.apply(&mut self.rows, writes)?)
                 }
                 None => self.command(command)?,
             });
         }
-        run.map_or(Ok(()), |run| run.close(&mut self.rows))?;
+        open.map_or(Ok(()), |open| open.close(&mut self.rows))?;
         Ok(outcomes)
     }
 
-    /// Whatever is no write of a tenant.
+    /// Applies a command other than a tenant's writes to this group.
     fn command(&mut self, command: &Command) -> Result<Outcome, Fault> {
         let (keyspace, rows) = (self.next.keyspace, &mut self.rows);
         let decided = match command {
-            // Those that this group takes are a `Request`.
-            Command::Data(_)
-            | Command::Admitted(_)
-            | Command::Transaction(_)
-            | Command::Execute(_)
-            | Command::Guarded(_)
-            | Command::Pipeline(_) => Err(Rejection::WrongGroup.into()),
+            Command::Writes(_) => Err(Rejection::WrongGroup.into()),
             Command::NoteBackup(_) if keyspace != Keyspace::Values => Err(Rejection::WrongGroup.into()),
             Command::NoteBackup(last) => {
                 rows.store(&layout::LAST_BACKUP_KEY, last).map(|()| Done::Accepted).map_err(Stop::from)
@@ -319,12 +308,12 @@ impl<'a, E: Engine> Applying<'a, E> {
         outcome(decided)
     }
 
-    /// The state's hash behind the entries applied so far.
+    /// The state's hash after the entries applied so far.
     pub fn state_hash(&self) -> StateHash {
         self.rows.hash()
     }
 
-    /// Makes everything visible at once, with the position of the last entry. Durability is the engine's own matter.
+    /// Makes everything visible at once, with the position of the last entry. The engine makes it durable at its next checkpoint.
     pub fn commit(mut self) -> Result<(), Fault> {
         self.next.state_hash = self.rows.hash();
         self.next.totals = self.rows.totals();
@@ -337,24 +326,13 @@ impl<'a, E: Engine> Applying<'a, E> {
     }
 }
 
-/// The keys of the rows that tenants' writes of `batches` are about.
+/// The keys of the rows that tenants write in `batches`.
 fn written_rows<'a>(keyspace: Keyspace, batches: impl Iterator<Item = &'a Batch>) -> impl Iterator<Item = Vec<u8>> {
     batches
         .flat_map(|batch| &batch.commands)
-        .filter_map(move |command| Request::of(keyspace, command))
-        .flat_map(|Request { data, .. }| data.writes.iter().map(|write| (data.scope, write.key())))
+        .filter_map(Command::writes)
+        .flat_map(|Writes { scope, writes, .. }| writes.iter().map(|write| (*scope, write.key())))
         .map(move |(scope, key)| layout::value_key(keyspace, scope, key.as_bytes()))
-}
-
-/// What comes of a command that is refused for its condition alone, as `read` shows it; see [`Reader::refusal`].
-pub(crate) fn refusal(
-    read: &impl Read,
-    keyspace: Keyspace,
-    command: &Command,
-    now_ms: impl FnOnce() -> u64,
-) -> Result<Option<Outcome>, Fault> {
-    let Some(request) = Request::of(keyspace, command).filter(|_| command.is_conditional()) else { return Ok(None) };
-    Ok(precheck::refusal(read, keyspace, request, now_ms)?.map(Outcome::Data))
 }
 
 fn outcome(decided: Result<Done, Stop>) -> Result<Outcome, Fault> {

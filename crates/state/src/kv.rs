@@ -1,15 +1,17 @@
 //! Keys and values: parsed once at the edge into types that are their own proof.
 
-use serde::{Deserialize, Serialize};
+use bytes::Bytes;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A tenant's key: not empty, within the bound that was in force when it was parsed. Bytes inside; text only at
 /// the HTTP edge. Its `Debug` shows its length alone, so that no log can hold it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Key(#[serde(with = "serde_bytes")] Vec<u8>);
 
-/// A stored value: any bytes within the bound, the empty string included. Its `Debug` shows its length alone.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Value(#[serde(with = "serde_bytes")] Vec<u8>);
+/// A stored value: any bytes within the bound, the empty string included. Clones share the bytes. Its `Debug` shows its
+/// length alone.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Value(Bytes);
 
 /// Why bytes are no key, value or prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,12 +48,24 @@ impl Value {
     /// A value of at most `bytes_max` bytes.
     pub fn new(bytes: impl Into<Vec<u8>>, bytes_max: usize) -> Result<Self, Invalid> {
         let bytes = bytes.into();
-        if bytes.len() > bytes_max { Err(Invalid::ValueTooLarge) } else { Ok(Self(bytes)) }
+        if bytes.len() > bytes_max { Err(Invalid::ValueTooLarge) } else { Ok(Self(bytes.into())) }
     }
 
     /// The value's bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
+    }
+}
+
+impl Serialize for Value {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        serde_bytes::deserialize::<Vec<u8>, D>(deserializer).map(|bytes| Self(bytes.into()))
     }
 }
 

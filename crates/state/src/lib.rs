@@ -16,6 +16,7 @@ pub mod apply;
 pub mod audit;
 pub mod bounds;
 pub mod command;
+pub mod encoding;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod hash;

@@ -1,6 +1,7 @@
-//! What applying a command answers. A refusal is a result, the same on every node; a [`Fault`] stops the node.
+//! The results of commands. A refusal is a result, the same on every node. A [`Fault`] stops the node.
 //!
-//! The order of variants and fields of [`Outcome`] and what it holds is the format of the peers' messages.
+//! [`encoding`](crate::encoding) defines the bytes of [`Outcome`]. For the types here that derive `Serialize`, the order of
+//! variants and fields is the format of the peers' messages. [`WriteOutcome`] is also stored in idempotency records.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,84 +10,86 @@ use crate::{
     ids::{NodeId, ScopeId},
 };
 
-/// The answer to one [`crate::command::Command`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of one [`Command`](crate::command::Command).
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// To [`crate::command::Command::Data`], done or refused.
-    Data(DataOutcome),
-    /// To an admin, cleanup or registry command that was done.
+    /// A tenant's writes were accepted or refused.
+    Writes(WritesOutcome),
+    /// Another command was applied.
     Done(Done),
-    /// To an admin, cleanup or registry command that was refused; nothing changed.
+    /// Another command was refused, or the command is for the other group. Nothing changed.
     Refused(Rejection),
-    /// To [`crate::command::Command::Transaction`], done or refused.
-    Transaction(TransactionOutcome),
-    /// To [`crate::command::Command::Execute`], done or refused.
-    Executed(Executed),
-    /// To [`crate::command::Command::Pipeline`].
-    Pipeline(PipelineOutcome),
 }
 
-/// The answer to a tenant's write.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DataOutcome {
-    /// The scope's counter of accepted writes to this keyspace, after this command (`docs/api.md` section 1).
+/// The result of [`Writes`](crate::command::Writes).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WritesOutcome {
+    /// The scope's revision in this store after the command. A repeated request gets the revision of its first outcome.
     pub revision: u64,
-    /// The new value where a bump was the last write; or why nothing changed.
-    pub result: Result<Option<i64>, Rejection>,
+    /// The results, or the reason why no write was applied. Independent writes are refused only one by one.
+    pub result: Result<Accepted, Refusal>,
 }
 
-/// The answer to a tenant's writes, of which either all were done or none.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TransactionOutcome {
-    /// As in [`DataOutcome`].
-    pub revision: u64,
-    /// One answer a write, in order; or why nothing changed.
-    pub result: Result<Vec<WriteOutcome>, TransactionRefusal>,
-}
-
-/// The answer to a tenant's writes that may be sent again.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Executed {
-    /// As in [`DataOutcome`].
-    pub revision: u64,
-    /// Whether this is the first answer, to a request that came again.
-    pub is_replay: bool,
-    /// Whether the first write's key did not exist before.
-    pub was_absent: bool,
-    /// As in [`TransactionOutcome`].
-    pub result: Result<Vec<WriteOutcome>, TransactionRefusal>,
-}
-
-/// The answer to writes that were sent together.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PipelineOutcome {
-    /// As in [`DataOutcome`].
-    pub revision: u64,
-    /// What came of each, in order.
+/// The results of writes that were not refused as a whole.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Accepted {
+    /// The result of each write, in order. It is empty for [`Mode::Plain`](crate::command::Mode::Plain), and has errors only for
+    /// [`Mode::Independent`](crate::command::Mode::Independent).
     pub results: Vec<Result<WriteOutcome, Rejection>>,
+    /// The counter's new value, if the last write is an addition.
+    pub sum: Option<i64>,
+    /// Whether the first write's key was absent before the command. Valid only with
+    /// [`Atomic::reports_absence`](crate::command::Atomic::reports_absence).
+    pub was_absent: bool,
+    /// Whether the request was a repetition, and these results come from its idempotency record.
+    pub is_replay: bool,
 }
 
-/// The answer to one write of several.
+impl Accepted {
+    /// The outcome of plain writes.
+    pub fn plain(sum: Option<i64>) -> Self {
+        Self { results: Vec::new(), sum, was_absent: false, is_replay: false }
+    }
+
+    /// The outcome of writes with these results.
+    pub fn of(results: Vec<Result<WriteOutcome, Rejection>>) -> Self {
+        let sum = results.last().and_then(|last| last.ok()?.sum);
+        Self { results, sum, was_absent: false, is_replay: false }
+    }
+
+    /// The results of the writes that were applied. For atomic writes these are all results.
+    pub fn applied(&self) -> impl Iterator<Item = WriteOutcome> {
+        self.results.iter().flatten().copied()
+    }
+}
+
+/// The result of one applied write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteOutcome {
-    /// The scope's counter of accepted writes after this one.
+    /// The scope's revision after this write.
     pub revision: u64,
-    /// The new value where it was a bump.
+    /// The counter's new value, if the write is an addition.
     pub sum: Option<i64>,
-    /// Whether it changed anything: a delete of an absent key does not.
+    /// Whether it changed anything. A delete of an absent key does not.
     pub changed: bool,
 }
 
-/// Why a transaction was refused.
+/// The reason why no write of a command was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TransactionRefusal {
-    /// Which of the writes was refused, from 0; none when it was all of them together.
+pub struct Refusal {
+    /// The position of the refused write, from 0. `None` if no single write is the cause, and for plain writes.
     pub write: Option<u32>,
-    /// Why.
+    /// The cause.
     pub rejection: Rejection,
 }
 
-/// What a command other than a tenant's write did.
+impl From<Rejection> for Refusal {
+    fn from(rejection: Rejection) -> Self {
+        Self { write: None, rejection }
+    }
+}
+
+/// The result of an applied command other than a tenant's writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
     /// The key or alias exists, the limits are set, or the scope is flushed.
@@ -121,14 +124,14 @@ pub enum Done {
     },
     /// The registry is changed: a node joined, came into the node set or left it, or a change of the set is settled.
     RegistryChanged,
-    /// One step of the removal of keys whose time has passed.
+    /// One step of the removal of expired keys.
     Expired {
         /// How many keys it removed.
         keys: u32,
         /// Whether no such key of the scope is left.
         done: bool,
     },
-    /// One step that made room in a scope of the Cache.
+    /// One step of eviction in a scope of the Cache.
     RoomMade {
         /// Bytes of the keys and values that it removed.
         bytes: u64,
@@ -172,13 +175,13 @@ pub enum Rejection {
     /// The key has as many aliases as it may have.
     #[error("too many aliases")]
     TooManyAliases,
-    /// An id or a hash that is in use: the proposer drew it badly.
+    /// The random id or hash of a new API key is already in use.
     #[error("the id is in use")]
     IdInUse,
     /// A cleanup step for a scope that is not being removed, or is not empty yet; or a flush of too many keys.
     #[error("the scope is not ready for this step")]
     NotReady,
-    /// A registry command that is late: the registry has moved on.
+    /// The registry has changed since the command was proposed.
     #[error("the registry has moved on")]
     RegistryConflict,
     /// The command is not one for this keyspace's group.
@@ -187,7 +190,7 @@ pub enum Rejection {
     /// The API key or alias that asked has been deleted since.
     #[error("the key has been deleted")]
     KeyGone,
-    /// The caller was let in under keys or limits that have changed since.
+    /// The scope's API keys or limits have changed since the caller was checked.
     #[error("keys or limits have changed")]
     Fenced,
     /// The key was last written at another revision.
@@ -196,13 +199,13 @@ pub enum Rejection {
     /// touch on an absent key.
     #[error("the key does not exist")]
     KeyAbsent,
-    /// The quota would be exceeded, and there are more keys to be removed first than one step takes.
+    /// The write exceeds the quota until more keys are expired or evicted than one step removes. A retry continues the removal.
     #[error("room is being made")]
     RoomUnfinished,
-    /// The members have changed since they were asked what they know.
+    /// The members have changed since they were asked for their feature levels.
     #[error("the members have changed")]
     MembersChanged,
-    /// Another request was sent under the same name.
+    /// The idempotency key was used for a different request.
     #[error("another request has the same name")]
     RequestReused,
     /// Another operator has the name.
@@ -213,7 +216,7 @@ pub enum Rejection {
     TooManyOperators,
 }
 
-/// A failure to apply. The state is not known to be right any more: the node stops.
+/// A failure to apply a command. The state may be wrong afterwards, so the node stops.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// The engine failed.
@@ -232,7 +235,7 @@ pub enum Fault {
     OutOfOrder {
         /// The last applied index.
         applied: u64,
-        /// The index of the entry at hand.
+        /// The index of the entry that was to be applied.
         found: u64,
     },
     /// Usage would fall below zero, or a counter above its range: the books do not balance.

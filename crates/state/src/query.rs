@@ -12,11 +12,11 @@ use crate::{
     applied::{Applied, Totals},
     apply,
     bounds::{DELETIONS_PAGE_MAX, EXPIRIES_PAGE_MAX},
-    command::{Command, LastBackup},
+    command::{LastBackup, Writes},
     ids::{Keyspace, ScopeId, Slot},
     kv::{Key, Page, PageStart},
     layout::{self, CacheStart, EvictedKeys, StoredValue},
-    outcome::{Fault, Outcome},
+    outcome::{Fault, WritesOutcome},
     registry::RegistryState,
     usage::Account,
 };
@@ -193,10 +193,9 @@ impl<V: View> Reader<V> {
         Ok(row_keys.map(|row_key| Ok(layout::deadline_of(&row_key?)?.at_ms)))
     }
 
-    /// The outcome of a command that this view's state refuses for its condition, and nothing else: it changes nothing
-    /// wherever in the log it stands behind this view. None for every other one. `now_ms` is asked for the time where the
-    /// key expires some time: from then on the condition may hold.
-    pub fn refusal(&self, command: &Command, now_ms: impl FnOnce() -> u64) -> Result<Option<Outcome>, Fault> {
+    /// Returns the outcome of a command if this view shows that the condition of each of its writes fails. Such a command changes
+    /// nothing and need not be logged. `now_ms` is called only for keys that have an expiry.
+    pub fn refusal(&self, command: &Writes, now_ms: impl Fn() -> u64) -> Result<Option<WritesOutcome>, Fault> {
         apply::refusal(&self.view, self.keyspace, command, now_ms)
     }
 

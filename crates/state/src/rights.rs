@@ -20,7 +20,7 @@ pub enum Rights {
 }
 
 impl Rights {
-    /// The rights that these prefixes give.
+    /// The rights to read and write keys with these prefixes.
     pub fn new(read: Vec<String>, write: Vec<String>) -> Self {
         if covers(&write, b"") { Self::All } else { Self::Prefixes { read, write } }
     }
@@ -43,7 +43,7 @@ impl Rights {
         }
     }
 
-    /// Whether the write may go into the log. A check only reads, but a read-only key puts nothing there.
+    /// Whether the write is allowed. A check needs only the right to read its key, but a read-only API key may not add to the log.
     pub fn allows(&self, asked: &Write) -> bool {
         match (self, asked) {
             (Self::All, _) => true,
@@ -54,7 +54,7 @@ impl Rights {
         }
     }
 
-    /// What both allow.
+    /// The intersection of both rights.
     pub(crate) fn within(&self, outer: &Self) -> Self {
         match (self, outer) {
             (Self::All, rights) | (rights, Self::All) => rights.clone(),

@@ -147,7 +147,7 @@ mod tests {
         storage::{IOFlushed, RaftStateMachine},
     };
     use state::{
-        command::{Batch, Command, Condition, Data, Write},
+        command::{Batch, Command, Condition, Mode, Write, Writes},
         ids::{ApiKeyId, Position, ScopeId},
         kv::{Key, Value},
     };
@@ -167,14 +167,15 @@ mod tests {
 
     /// Sets one of 300 keys.
     fn set(index: u64) -> Entry {
-        let write = Write::Put {
-            key: Key::new(format!("k{}", index % 300), 100).unwrap(),
-            value: Value::new(format!("{index}"), 100).unwrap(),
-            condition: Condition::Always,
-        };
+        let write = Write::put(
+            Key::new(format!("k{}", index % 300), 100).unwrap(),
+            Value::new(format!("{index}"), 100).unwrap(),
+            Condition::Always,
+        );
         let (scope, api_key) = (ScopeId::ROOT, ApiKeyId::ROOT);
-        let data = Data { scope, api_key, request: None, quota_bytes: None, writes: vec![write] };
-        let batch = Batch { time_unix_ms: 0, commands: vec![Command::Data(data)] };
+        let data =
+            Writes { scope, api_key, control_index: 0, quota_bytes: None, writes: [write].into(), mode: Mode::Plain };
+        let batch = Batch { time_unix_ms: 0, commands: vec![Command::Writes(data)] };
         Entry::new(id(index), EntryPayload::Normal(Proposal(Arc::new(batch))))
     }
 

@@ -131,7 +131,7 @@ mod tests {
     use std::time::Duration;
 
     use state::{
-        command::{Cleanup, Command, Data},
+        command::{Cleanup, Command, Mode, Writes},
         ids::ApiKeyId,
     };
     use tokio::{sync::oneshot, time::Instant};
@@ -141,9 +141,16 @@ mod tests {
 
     fn pending(scope: u128, bytes: usize) -> PendingCommand {
         let scope = ScopeId(Uuid::from_u128(scope));
-        let data = Data { scope, api_key: ApiKeyId::ROOT, request: None, quota_bytes: None, writes: Vec::new() };
+        let data = Writes {
+            scope,
+            api_key: ApiKeyId::ROOT,
+            control_index: 0,
+            quota_bytes: None,
+            writes: [].into(),
+            mode: Mode::Plain,
+        };
         let deadline = Instant::now() + Duration::from_secs(60);
-        PendingCommand { command: Command::Data(data), bytes, deadline, answer: oneshot::channel().0 }
+        PendingCommand { command: Command::Writes(data), bytes, deadline, answer: oneshot::channel().0 }
     }
 
     fn queue_of(commands: impl IntoIterator<Item = PendingCommand>) -> (mpsc::Sender<PendingCommand>, FairQueue) {

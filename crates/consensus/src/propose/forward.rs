@@ -17,7 +17,7 @@ use std::{
 use openraft::{
     async_runtime::watch::WatchReceiver as _, metrics::RaftServerMetrics, type_config::alias::WatchReceiverOf,
 };
-use state::command::Command;
+use state::{command::Command, outcome::Outcome};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::Instant,
@@ -159,7 +159,9 @@ impl Sender {
         match answer {
             Ok(Answer::Proposed(results)) if results.len() == expected => {
                 let results = results.into_iter().zip(commands);
-                results.map(|(result, command)| result.map_err(|error| failed(error, command))).collect()
+                results
+                    .map(|(result, command)| result.map(Outcome::from).map_err(|error| failed(error, command)))
+                    .collect()
             }
             Err(WireError::Unreachable(_) | WireError::Refused(_)) => {
                 commands.into_iter().map(|command| Err(failed(Error::NoLeader, command))).collect()

@@ -10,7 +10,7 @@ use std::{
 };
 
 use state::{
-    command::{Command, Write},
+    command::{Command, Mode, Write, Writes},
     kv::Key,
     outcome::Fault,
     query::{Reader, Stored},
@@ -37,7 +37,7 @@ impl<E: Engine> Group<E> {
     ///
     /// # Errors
     /// When the state cannot be read.
-    pub fn memory_need(&self, command: &Command) -> Result<MemoryNeed, Fault> {
+    pub fn memory_need(&self, command: &Writes) -> Result<MemoryNeed, Fault> {
         let state = self.local();
         let growth_bytes = growth_bytes(command, &state)?;
         let excess_bytes = (state.totals()?.bytes + growth_bytes).saturating_sub(self.memory_limit().bytes_max);
@@ -73,8 +73,8 @@ impl MemoryLimit {
         state: impl FnOnce() -> Reader<V>,
     ) -> Result<Reservation<'_>, Error> {
         let nothing = Reservation { limit: self, bytes: 0 };
-        let Some(data) = command.data() else { return Ok(nothing) };
-        let bytes: u64 = data.writes.iter().map(bytes_of).sum();
+        let Some(command) = command.writes() else { return Ok(nothing) };
+        let bytes: u64 = command.writes.iter().map(bytes_of).sum();
         if bytes == 0 || self.bytes_max == u64::MAX {
             return Ok(nothing);
         }
@@ -95,35 +95,27 @@ impl MemoryLimit {
 fn bytes_of(write: &Write) -> u64 {
     let key_bytes = write.key().as_bytes().len() as u64;
     match write {
-        Write::Put { value, .. } | Write::PutExpiring { value, .. } => key_bytes + value.as_bytes().len() as u64,
-        Write::Bump { .. } | Write::BumpIf { .. } | Write::Add { .. } => key_bytes + COUNTER_BYTES_MAX,
+        Write::Put { value, .. } => key_bytes + value.as_bytes().len() as u64,
+        Write::Add { .. } => key_bytes + COUNTER_BYTES_MAX,
         Write::Delete { .. } | Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } => 0,
     }
 }
 
 /// The most bytes that a command adds to `state`. Each key counts once, however often it is written.
-fn growth_bytes<V: View>(command: &Command, state: &Reader<V>) -> Result<u64, Fault> {
-    let Some(data) = command.data() else { return Ok(0) };
-    // Any write of a pipeline can be refused alone, so no other write may count on the bytes that it frees.
-    let is_atomic = !matches!(command, Command::Pipeline(_));
+fn growth_bytes<V: View>(command: &Writes, state: &Reader<V>) -> Result<u64, Fault> {
+    // An independent write can be refused alone, so no other write may count on the bytes that it frees.
+    let is_atomic = !matches!(command.mode, Mode::Independent(_));
     // Each key's size before and after the command.
     let mut sizes: BTreeMap<&Key, (u64, u64)> = BTreeMap::new();
-    for write in &data.writes {
+    for write in &*command.writes {
         let key = write.key();
-        let stored = state.get(data.scope, key)?;
+        let stored = state.get(command.scope, key)?;
         let key_bytes = key.as_bytes().len() as u64;
         let before = stored.as_ref().map_or(0, |stored| key_bytes + stored.value().len() as u64);
         let earlier = sizes.get(key).map(|(_, after)| *after);
         let after = match write {
-            Write::Bump { delta, .. } | Write::BumpIf { delta, .. } | Write::Add { delta, .. } if earlier.is_none() => {
-                key_bytes + sum_bytes(stored.as_ref(), *delta)
-            }
-            Write::Bump { .. }
-            | Write::BumpIf { .. }
-            | Write::Add { .. }
-            | Write::Put { .. }
-            | Write::PutExpiring { .. }
-            | Write::Delete { .. } => bytes_of(write),
+            Write::Add { delta, .. } if earlier.is_none() => key_bytes + sum_bytes(stored.as_ref(), *delta),
+            Write::Add { .. } | Write::Put { .. } | Write::Delete { .. } => bytes_of(write),
             Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } => continue,
         };
         sizes.insert(key, (before, if is_atomic { after } else { after.max(earlier.unwrap_or(before)) }));

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use state::{command::Command, outcome::Outcome};
+use state::{command::Command, encoding::EncodedOutcome, outcome::Outcome};
 use storage::Engine;
 use tokio::time::{Instant, timeout_at};
 
@@ -98,8 +98,9 @@ impl<E: Engine> Group<E> {
     }
 
     /// Proposes a command on this member, or says that it does not lead.
-    async fn propose(&self, command: Command, deadline: Instant) -> Result<Outcome, Error> {
-        self.enqueue_here(command, deadline).await.map_err(|failed| failed.error)
+    async fn propose(&self, command: Command, deadline: Instant) -> Result<EncodedOutcome, Error> {
+        let encode = command.outcome_encoder();
+        self.enqueue_here(command, deadline).await.map(encode).map_err(|failed| failed.error)
     }
 
     async fn enqueue_here(&self, command: Command, deadline: Instant) -> CommandResult {
@@ -120,18 +121,17 @@ impl<E: Engine> Group<E> {
         self.enqueue(self.proposals().local(), command, deadline).await
     }
 
-    /// The refusal of a conditional write whose condition does not hold. A read of the present state tells, and nothing
-    /// goes through the log, so that clients which wait for a lock cost no sync. None where the refusal is not proved,
-    /// and where the command is refused for want of disk space first.
+    /// Refuses conditional writes from a read of the leader's state, so that clients which wait for a lock cause no log entry and
+    /// no sync. Returns `None` if the log must decide, or if a full disk refuses the command first.
     ///
-    /// Forwarded commands are not checked here. Many arrive at once, and looking all of them up may take a slow disk
-    /// long, on a thread that peers wait for.
+    /// Forwarded commands are not checked. Many arrive at once, and their lookups could block a thread that peers wait for.
     fn precheck(&self, command: &Command) -> Option<Outcome> {
-        if !(command.is_conditional() && self.may_read_at_once()) || self.disk_space().lacks_room() {
+        let writes = command.writes()?;
+        if !(writes.is_conditional() && self.may_read_at_once()) || self.disk_space().lacks_room() {
             return None;
         }
         // Where the state is damaged, applying the command finds that too, and ends the node.
-        self.local().refusal(command, || self.now_ms()).unwrap_or_default()
+        self.local().refusal(writes, || self.now_ms()).unwrap_or_default().map(Outcome::Writes)
     }
 
     async fn enqueue(&self, queue: &CommandQueue, command: Command, deadline: Instant) -> CommandResult {

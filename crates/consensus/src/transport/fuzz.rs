@@ -8,9 +8,9 @@ use std::sync::Arc;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use serde::{Serialize, de::DeserializeOwned};
 use state::{
-    command::{Batch, Command, Condition, Data, Write},
+    command::{Batch, Command, Condition, Mode, Write, Writes},
     fuzz::Target,
-    ids::{ApiKeyId, Position, ScopeId},
+    ids::Position,
     kv::{Key, Value},
 };
 
@@ -50,14 +50,13 @@ fn seeds() -> Vec<Vec<u8>> {
     };
     let at = Position { term: 3, index: 300 };
     let log_id = types::log_id(at);
-    let write = Write::Put {
-        key: Key::new("key", 10).expect("it is short"),
-        value: Value::new("value", 10).expect("it is short"),
-        condition: Condition::Absent,
-    };
-    let data =
-        Data { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, request: None, quota_bytes: None, writes: vec![write] };
-    let command = Command::Data(data);
+    let write = Write::put(
+        Key::new("key", 10).expect("it is short"),
+        Value::new("value", 10).expect("it is short"),
+        Condition::Absent,
+    );
+    let data = Writes::of_root([write], Mode::Plain);
+    let command = Command::Writes(data);
     let batch = Batch { time_unix_ms: 5, commands: vec![command.clone()] };
     let entry = Entry { log_id, payload: openraft::EntryPayload::Normal(Proposal(Arc::new(batch))) };
     let append = || Append {

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use openraft::raft::StreamAppendError;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use state::{command::Command, ids::Position, outcome::Outcome};
+use state::{command::Command, encoding::EncodedOutcome, ids::Position};
 
 use crate::{
     encoding::{
@@ -83,7 +83,7 @@ pub(crate) enum Answer {
     /// To [`Question::Transfer`]: taken, or why not.
     Transfer(Result<(), TransferError>),
     /// To [`Question::Propose`]: one a command, in order.
-    Proposed(Vec<Result<Outcome, Error>>),
+    Proposed(Vec<Result<EncodedOutcome, Error>>),
     /// To [`Question::ReadIndex`]; none when nothing was ever committed.
     ReadIndex(Result<Option<Position>, Error>),
     /// The group's core has stopped.

@@ -17,9 +17,9 @@ use consensus::{
 use state::{
     applied::Applied,
     apply::StateMachine,
-    command::{Command, Condition, Data, Write},
+    command::{Command, Condition, Mode, Write, Writes},
     hash::StateHash,
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    ids::{Keyspace, ScopeId},
     kv::{Key, Value},
 };
 use storage::{Engine, memory::MemoryEngine};
@@ -167,23 +167,17 @@ pub fn within(time: Duration) -> Instant {
 }
 
 fn command(write: Write) -> Command {
-    Command::Data(Data {
-        scope: ScopeId::ROOT,
-        api_key: ApiKeyId::ROOT,
-        request: None,
-        quota_bytes: None,
-        writes: vec![write],
-    })
+    Command::Writes(Writes::of_root([write], Mode::Plain))
 }
 
 pub fn set(key: &str, value: &str) -> Command {
     let value = Value::new(value, 10_000_000).unwrap();
-    command(Write::Put { key: Key::new(key, 100).unwrap(), value, condition: Condition::Always })
+    command(Write::put(Key::new(key, 100).unwrap(), value, Condition::Always))
 }
 
 pub fn setnx(key: &str, value: &str) -> Command {
     let value = Value::new(value, 10_000_000).unwrap();
-    command(Write::Put { key: Key::new(key, 100).unwrap(), value, condition: Condition::Absent })
+    command(Write::put(Key::new(key, 100).unwrap(), value, Condition::Absent))
 }
 
 pub fn delete(key: &str) -> Command {
@@ -191,7 +185,7 @@ pub fn delete(key: &str) -> Command {
 }
 
 pub fn bump(key: &str) -> Command {
-    command(Write::Bump { key: Key::new(key, 100).unwrap(), delta: 1 })
+    command(Write::bump(Key::new(key, 100).unwrap(), 1))
 }
 
 /// A linearizable read through the member.

@@ -14,8 +14,8 @@ use consensus::{
 };
 use state::{
     apply::StateMachine,
-    command::{Command, Data, Registry, Write},
-    ids::{ApiKeyId, Keyspace, NodeId, ScopeId},
+    command::{Command, Mode, Registry, Write, Writes},
+    ids::{Keyspace, NodeId},
     kv::Key,
 };
 use storage::{Backlog, Engine, MemoryEngine, Pause, Row};
@@ -82,8 +82,8 @@ impl Engine for Slow {
 }
 
 fn bump() -> Command {
-    let writes = vec![Write::Bump { key: Key::new("n", 10).unwrap(), delta: 1 }];
-    Command::Data(Data { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, request: None, quota_bytes: None, writes })
+    let writes = vec![Write::bump(Key::new("n", 10).unwrap(), 1)];
+    Command::Writes(Writes::of_root(writes, Mode::Plain))
 }
 
 fn soon() -> Instant {

@@ -24,7 +24,7 @@ use futures_util::{
     FutureExt as _, StreamExt as _,
     stream::{self, BoxStream},
 };
-use state::outcome::{DataOutcome, Outcome, Rejection};
+use state::outcome::{Outcome, Rejection, WritesOutcome};
 use std::collections::BTreeMap;
 use storage::MemoryEngine;
 use tokio::sync::watch;
@@ -217,8 +217,8 @@ async fn what_a_condition_refuses_goes_through_no_log_while_reads_need_no_questi
     let leader = cluster.member(1);
     let before = leader.status().last_index;
     let at_once = || leader.submit(setnx("k", "w"), soon()).now_or_never();
-    let refused = DataOutcome { revision: 1, result: Err(Rejection::KeyExists) };
-    assert_eq!(at_once().unwrap().unwrap(), Outcome::Data(refused));
+    let refused = WritesOutcome { revision: 1, result: Err(Rejection::KeyExists.into()) };
+    assert_eq!(at_once().unwrap().unwrap(), Outcome::Writes(refused));
     assert_eq!(leader.status().last_index, before);
 
     muting.send_replace(true);

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use consensus::{Error, Options, transport::loopback::Hub, types::MemberId};
 use state::{
-    command::{Command, Condition, Data, Eviction, Pipeline, Transaction, Write},
+    command::{Atomic, Command, Condition, Counter, Eviction, Mode, Write, Writes},
     kv::{Key, Value},
+    listing::Listing,
 };
 
 use crate::members::{self, Cluster, get, set, soon};
@@ -77,29 +78,30 @@ fn key(name: &str) -> Key {
 }
 
 fn put(name: &str, value_bytes: usize, condition: Condition) -> Write {
-    Write::Put { key: key(name), value: Value::new(vec![b'x'; value_bytes], usize::MAX).unwrap(), condition }
+    Write::put(key(name), Value::new(vec![b'x'; value_bytes], usize::MAX).unwrap(), condition)
 }
 
-fn data(writes: Vec<Write>) -> Data {
-    Data { writes, ..set("any", "").data().unwrap().clone() }
+fn command(writes: Vec<Write>, mode: Mode) -> Command {
+    Command::Writes(Writes::of_root(writes, mode))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_kind_of_write_passes_the_bound() {
     let cluster = start().await;
     let group = cluster.member(cluster.leader().await);
-    let together = |writes| Command::Transaction(Transaction { data: data(writes), control_index: 0 });
-    let apart = |writes| {
-        Command::Pipeline(Box::new(Pipeline { data: data(writes), control_index: 0, eviction: Eviction::Off }))
-    };
-    let add = |name, delta| Write::Add { key: key(name), delta };
+    let together = |writes| command(writes, Mode::Atomic(Atomic::default()));
+    let apart = |writes| command(writes, Mode::Independent(Eviction::Off));
+    let guarded = Atomic { listing: Some(Box::new(Listing::Revision(2))), ..Atomic::default() };
+    let add = |name, delta| Write::Add { key: key(name), delta, counter: Counter::Signed };
     let always = |name, value_bytes| put(name, value_bytes, Condition::Always);
     group.submit(together(vec![always("a", 99_997), add("n", 8)]), soon()).await.unwrap();
     for (what, command) in [
+        ("a plain write", command(vec![always("b", 1)], Mode::Plain)),
+        ("a write with a listing", command(vec![always("b", 1)], Mode::Atomic(guarded))),
         ("a new counter", apart(vec![add("m", 1)])),
         ("a counter that gains a digit", apart(vec![add("n", 2)])),
         ("two additions that gain a digit", apart(vec![add("n", 1), add("n", 1)])),
-        ("a bump", together(vec![Write::Bump { key: key("m"), delta: 1 }])),
+        ("a bump", together(vec![Write::bump(key("m"), 1)])),
         ("one key shrunk twice", together(vec![always("a", 0), always("a", 0), always("b", 150_000)])),
         ("a shrinking write that is refused", apart(vec![put("a", 0, Condition::Absent), always("b", 100)])),
     ] {

@@ -17,10 +17,10 @@ use consensus::{
 };
 use state::{
     apply::StateMachine,
-    command::{Command, Condition, Data, Write},
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    command::{Command, Condition, Mode, Write, Writes},
+    ids::{Keyspace, ScopeId},
     kv::{Key, Value},
-    outcome::{DataOutcome, Outcome, Rejection},
+    outcome::{Accepted, Outcome, Rejection, WritesOutcome},
 };
 use storage::memory::MemoryEngine;
 use tokio::time::Instant;
@@ -59,13 +59,7 @@ fn soon() -> Instant {
 }
 
 fn command(write: Write) -> Command {
-    Command::Data(Data {
-        scope: ScopeId::ROOT,
-        api_key: ApiKeyId::ROOT,
-        request: None,
-        quota_bytes: None,
-        writes: vec![write],
-    })
+    Command::Writes(Writes::of_root([write], Mode::Plain))
 }
 
 fn key(name: &str) -> Key {
@@ -74,11 +68,11 @@ fn key(name: &str) -> Key {
 
 fn set(name: &str, value: &str) -> Command {
     let value = Value::new(value, 10_000_000).unwrap();
-    command(Write::Put { key: key(name), value, condition: Condition::Always })
+    command(Write::put(key(name), value, Condition::Always))
 }
 
 fn bump(name: &str) -> Command {
-    command(Write::Bump { key: key(name), delta: 1 })
+    command(Write::bump(key(name), 1))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -93,7 +87,7 @@ async fn every_proposer_gets_its_own_outcome() {
     let mut sums = Vec::new();
     for proposer in proposers {
         match proposer.await.unwrap() {
-            Outcome::Data(DataOutcome { revision, result: Ok(Some(sum)) }) => {
+            Outcome::Writes(WritesOutcome { revision, result: Ok(Accepted { sum: Some(sum), .. }) }) => {
                 assert_eq!(revision as i64, sum, "one step of revision a bump");
                 sums.push(sum);
             }
@@ -110,16 +104,13 @@ async fn every_proposer_gets_its_own_outcome() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refusal_is_an_outcome_and_not_an_error() {
     let group = start(options(rarely()), MemoryLog::default()).await;
-    let setnx =
-        command(Write::Put { key: key("k"), value: Value::new("v", 10).unwrap(), condition: Condition::Absent });
+    let setnx = command(Write::put(key("k"), Value::new("v", 10).unwrap(), Condition::Absent));
     assert!(matches!(
         group.submit(setnx.clone(), soon()).await,
-        Ok(Outcome::Data(DataOutcome { result: Ok(None), .. }))
+        Ok(Outcome::Writes(WritesOutcome { result: Ok(Accepted { sum: None, .. }), .. }))
     ));
-    assert!(matches!(
-        group.submit(setnx, soon()).await,
-        Ok(Outcome::Data(DataOutcome { revision: 1, result: Err(Rejection::KeyExists) }))
-    ));
+    let refused = WritesOutcome { revision: 1, result: Err(Rejection::KeyExists.into()) };
+    assert_eq!(group.submit(setnx, soon()).await, Ok(Outcome::Writes(refused)));
     group.shutdown().await;
 }
 

@@ -12,7 +12,7 @@ use consensus::{Group, log::LocalLog as _, types::MemberId};
 use state::{
     ids::ScopeId,
     kv::Key,
-    outcome::{DataOutcome, Outcome},
+    outcome::{Accepted, Outcome, WritesOutcome},
 };
 use storage::disk::DiskEngine;
 
@@ -35,7 +35,9 @@ async fn bump_on(group: Group<DiskEngine>, end: Arc<AtomicBool>) -> Seen {
     let (mut seen, mut last) = (Seen::default(), Instant::now());
     while !end.load(Ordering::Relaxed) {
         match group.submit(bump("n"), within(Duration::from_secs(5))).await {
-            Ok(Outcome::Data(DataOutcome { result: Ok(Some(_)), .. })) => seen.acknowledged += 1,
+            Ok(Outcome::Writes(WritesOutcome { result: Ok(Accepted { sum: Some(_), .. }), .. })) => {
+                seen.acknowledged += 1
+            }
             Ok(other) => panic!("{other:?}"),
             Err(_) => {
                 seen.unknown += 1;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use consensus::{Error, Options, types::MemberId};
-use state::outcome::{DataOutcome, Outcome};
+use state::outcome::{Accepted, Outcome, WritesOutcome};
 
 use crate::members::{self, Cluster, bump, get, set, soon, within};
 
@@ -23,7 +23,10 @@ async fn a_write_through_any_member_is_read_through_all() {
     for (n, through) in [A, B, C, A, B, C].into_iter().enumerate() {
         let key = format!("k{n}");
         let outcome = cluster.member(through).submit(set(&key, "v"), soon()).await.unwrap();
-        assert!(matches!(outcome, Outcome::Data(DataOutcome { result: Ok(None), .. })), "{outcome:?}");
+        assert!(
+            matches!(outcome, Outcome::Writes(WritesOutcome { result: Ok(Accepted { sum: None, .. }), .. })),
+            "{outcome:?}"
+        );
         for reader in [A, B, C] {
             assert_eq!(get(cluster.member(reader), &key).await.as_deref(), Some(&b"v"[..]), "{key} through {reader}");
         }
@@ -64,7 +67,7 @@ async fn bumps_from_all_members_are_each_applied_once() {
     let mut sums = Vec::new();
     for bump in bumps {
         match bump.await.unwrap().unwrap() {
-            Outcome::Data(DataOutcome { result: Ok(Some(sum)), .. }) => sums.push(sum),
+            Outcome::Writes(WritesOutcome { result: Ok(Accepted { sum: Some(sum), .. }), .. }) => sums.push(sum),
             other => panic!("{other:?}"),
         }
     }

@@ -25,8 +25,7 @@ use openraft::{
     vote::leader_id_std::CommittedLeaderId,
 };
 use state::{
-    command::{Batch, Command, Condition, Data, Write},
-    ids::{ApiKeyId, ScopeId},
+    command::{Batch, Command, Condition, Counter, Mode, Write, Writes},
     kv::{Key, Value},
 };
 use storage::fs::{Disk, faulty::FaultyDisk};
@@ -146,14 +145,13 @@ pub fn vote(term: u64) -> Vote {
 /// An entry whose value has `bytes` bytes that tell it from the entries before and behind it.
 pub fn entry(term: u64, index: u64, bytes: usize) -> Entry {
     let tag = (term * 31 + index) as u8;
-    let write = Write::Put {
-        key: Key::new(format!("{term}/{index}"), 1024).unwrap(),
-        value: Value::new(vec![tag; bytes], usize::MAX).unwrap(),
-        condition: Condition::Always,
-    };
-    let data =
-        Data { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, request: None, quota_bytes: None, writes: vec![write] };
-    let batch = Batch { time_unix_ms: index, commands: vec![Command::Data(data)] };
+    let write = Write::put(
+        Key::new(format!("{term}/{index}"), 1024).unwrap(),
+        Value::new(vec![tag; bytes], usize::MAX).unwrap(),
+        Condition::Always,
+    );
+    let data = Writes::of_root([write], Mode::Plain);
+    let batch = Batch { time_unix_ms: index, commands: vec![Command::Writes(data)] };
     Entry { log_id: log_id(term, index), payload: EntryPayload::Normal(Proposal(Arc::new(batch))) }
 }
 

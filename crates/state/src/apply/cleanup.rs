@@ -53,7 +53,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
         return Ok(Done::Purged { rows: 0, done: true });
     }
     let Step { taken, done } = next_step(rows, keyspace, scope, &deletion.cursor, rows_max)?;
-    let done = done && requests::forget_all(rows, scope, rows_max)?;
+    let done = done && requests::delete_all(rows, scope, rows_max)?;
     let removed = u32::try_from(taken.len()).expect("a step takes at most rows_max rows, which is a u32");
     let opened = Opened::find(rows, scope)?;
     match opened {

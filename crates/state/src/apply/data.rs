@@ -1,11 +1,10 @@
-//! Tenants' writes, in either store (`docs/api.md` sections 1 and 4): one code path, so that the two cannot drift apart.
+//! Applies a tenant's writes. Both stores use this code, so that their rules cannot drift apart.
 //!
-//! 1. The scope's account says whether it takes writes, what it uses, and, in the Value Store, its quota. The key that
-//!    asked must exist still: in the Value Store it is looked for, in the Cache the scope's fence stands for it.
-//! 2. Each write reads its row, checks its condition, and charges the account with the difference in size (`writer.rs`).
-//! 3. A refusal takes back what earlier writes of the command did (`writes.rs`). What had expired stays removed.
-//! 4. The account goes back in the same transaction, once for all of the scope's commands that follow each other in an entry:
-//!    nothing else looks at it in between.
+//! 1. The scope's account says whether the scope accepts writes and how much it uses. In the Value Store it also has the quota.
+//! 2. The caller must still be valid. The Value Store looks up its API key, and the Cache checks the scope's fence.
+//! 3. Each write reads its row, checks its condition, and charges the difference in size to the account (`writer.rs`).
+//! 4. If an atomic write is refused, the earlier ones are rolled back (`writes.rs`). Expired keys stay removed.
+//! 5. The account is stored in the same transaction, once for all consecutive commands of the scope in an entry.
 
 use std::{mem, slice};
 
@@ -13,97 +12,47 @@ use storage::{Read, Transaction};
 
 use super::{
     evict::Room,
-    requests::Memory,
+    requests::IdempotencyRecords,
     writer::Writer,
-    writes::{Halt, answer_each, answer_last, answer_one},
+    writes::{Halt, write_atomic, write_one, write_plain},
 };
 use crate::{
     applied::Applied,
     bounds::EXPIRE_KEYS_MAX,
-    command::{self, Command, Data, Eviction, Execute, Write},
+    command::{Atomic, Eviction, Mode, Write, Writes},
     ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
     layout,
-    listing::Listing,
-    outcome::{DataOutcome, Fault, Outcome, PipelineOutcome, Rejection, TransactionOutcome, WriteOutcome},
+    outcome::{Accepted, Fault, Rejection, WriteOutcome, WritesOutcome},
     rows::{Rows, Stop},
     usage::{Account, Opened, Usage},
 };
 
-/// A tenant's command that a group takes.
-#[derive(Clone, Copy)]
-pub(super) struct Request<'a> {
-    pub(super) data: &'a Data,
-    /// See [`command::Admitted`].
-    pub(super) control_index: u64,
-    pub(super) form: Form<'a>,
+/// Whether the group of `keyspace` applies the command. In every release the Value Store refuses plain writes that have a control
+/// index.
+pub(super) fn is_for_group(command: &Writes, keyspace: Keyspace) -> bool {
+    command.control_index == 0 || keyspace == Keyspace::Cache || !matches!(command.mode, Mode::Plain)
 }
 
-/// What a command's writes are answered with, and what else it asks for.
-#[derive(Clone, Copy)]
-pub(super) enum Form<'a> {
-    /// The answer to the last write.
-    Last,
-    /// An answer to each.
-    Each,
-    /// The same, and more.
-    Execute(&'a Execute, Option<&'a Listing>),
-    /// Each write is a command of its own.
-    Separate { eviction: Eviction },
-}
-
-impl<'a> Request<'a> {
-    /// What the group of `keyspace` takes of a command; none when it is no tenant's, or another group's.
-    pub(super) fn of(keyspace: Keyspace, command: &'a Command) -> Option<Self> {
-        let (data, control_index, form) = match command {
-            Command::Data(data) => (data, 0, Form::Last),
-            Command::Admitted(command::Admitted { data, control_index }) if keyspace == Keyspace::Cache => {
-                (data, *control_index, Form::Last)
-            }
-            Command::Transaction(command::Transaction { data, control_index }) => (data, *control_index, Form::Each),
-            Command::Execute(execute) => (&execute.data, execute.control_index, Form::Execute(execute, None)),
-            Command::Guarded(guarded) => {
-                let command::Guarded { execute, listing } = &**guarded;
-                (&execute.data, execute.control_index, Form::Execute(execute, Some(listing)))
-            }
-            Command::Pipeline(pipeline) => {
-                (&pipeline.data, pipeline.control_index, Form::Separate { eviction: pipeline.eviction })
-            }
-            _ => return None,
-        };
-        Some(Self { data, control_index, form })
-    }
-}
-
-impl Request<'_> {
-    fn eviction(&self) -> Eviction {
-        match self.form {
-            Form::Last | Form::Each => Eviction::Off,
-            Form::Execute(execute, _) => execute.eviction,
-            Form::Separate { eviction } => eviction,
-        }
-    }
-}
-
-/// Commands of one scope that follow each other, and its account meanwhile. Then it is [closed](Run::close).
-#[must_use = "what it charged the account with is lost unless it is closed"]
-pub(super) struct Run {
+/// A scope whose account is held in memory while its consecutive commands are applied.
+#[must_use = "the changes to the account are lost unless it is closed"]
+pub(super) struct OpenScope {
     keyspace: Keyspace,
-    pub(super) scope: ScopeId,
-    /// The index of the entry that has the commands.
+    scope: ScopeId,
+    /// The log index of the entry.
     index: u64,
     /// The state's time.
-    pub(super) now_ms: u64,
-    /// Where the counter of a scope begins that has no account.
+    now_ms: u64,
+    /// The revision of a new account.
     first_revision: u64,
     opened: Option<Opened>,
-    /// Who was found to exist last.
-    known: Option<ApiKeyId>,
-    /// Requests that were answered, and whose answers are kept.
-    pub(super) remembered: Vec<RequestId>,
+    /// The API key that was checked last.
+    checked: Option<ApiKeyId>,
+    /// The requests that got an idempotency record.
+    recorded: Vec<RequestId>,
 }
 
-impl Run {
-    /// Begins with what the scope's account says.
+impl OpenScope {
+    /// Reads the scope's account.
     pub(super) fn open<T: Transaction>(
         rows: &Rows<T>,
         next: &Applied,
@@ -117,122 +66,142 @@ impl Run {
             now_ms: next.time_unix_ms,
             first_revision,
             opened: Opened::find(rows, scope)?,
-            known: None,
-            remembered: Vec::new(),
+            checked: None,
+            recorded: Vec::new(),
         })
     }
 
-    /// The scope.
     pub(super) fn scope(&self) -> ScopeId {
         self.scope
     }
 
-    /// One command of the scope.
-    pub(super) fn apply<T: Transaction>(&mut self, rows: &mut Rows<T>, request: Request<'_>) -> Result<Outcome, Fault> {
-        let writes = &*request.data.writes;
-        let admitted = self.admit(rows, request).map_err(Halt::from);
-        match request.form {
-            Form::Last => {
-                let written = admitted.and_then(|writer| {
-                    self.write(rows, writer, writes, |rows, writer| answer_last(rows, writer, writes))
-                });
-                let result = match written {
-                    Ok(sum) => Ok(sum),
-                    Err(Halt { stop, .. }) => Err(stop.refusal()?),
-                };
-                Ok(Outcome::Data(DataOutcome { revision: self.revision(), result }))
-            }
-            Form::Each => {
-                let written = admitted.and_then(|writer| {
-                    self.write(rows, writer, writes, |rows, writer| answer_each(rows, writer, writes))
-                });
-                let result = written.map_or_else(|halt| halt.refusal().map(Err), |answers| Ok(Ok(answers)))?;
-                Ok(Outcome::Transaction(TransactionOutcome { revision: self.revision(), result }))
-            }
-            Form::Execute(execute, listing) => {
-                let executed = admitted.and_then(|writer| self.execute(rows, writer, execute, listing));
-                let executed = executed.or_else(|halt| Ok::<_, Fault>(self.refused(halt.refusal()?)))?;
-                Ok(Outcome::Executed(executed))
-            }
-            Form::Separate { eviction } => {
-                let mut results = Vec::with_capacity(writes.len());
-                for write in writes {
-                    results.push(match results.last() {
-                        Some(Err(Rejection::RoomUnfinished)) if eviction.keeps_order() => {
-                            Err(Rejection::RoomUnfinished)
-                        }
-                        _ => self.write_alone(rows, request, write)?,
-                    });
-                }
-                Ok(Outcome::Pipeline(PipelineOutcome { revision: self.revision(), results }))
-            }
+    /// Applies one command of the scope.
+    pub(super) fn apply<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        command: &Writes,
+    ) -> Result<WritesOutcome, Fault> {
+        let outcome = match &command.mode {
+            Mode::Plain => self.apply_plain(rows, command),
+            Mode::Atomic(options) => self.apply_atomic(rows, command, options),
+            Mode::Independent(eviction) => return self.apply_independent(rows, command, *eviction),
+        };
+        match outcome {
+            Ok(outcome) => Ok(outcome),
+            Err(halt) => Ok(WritesOutcome { revision: self.revision(), result: Err(halt.refusal()?) }),
         }
     }
 
-    /// One write of several that have nothing to do with each other.
-    fn write_alone<T: Transaction>(
-        &mut self,
-        rows: &mut Rows<T>,
-        request: Request<'_>,
-        write: &Write,
-    ) -> Result<Result<WriteOutcome, Rejection>, Fault> {
-        let admitted = self.admit(rows, request).map_err(Halt::from);
-        let written = admitted.and_then(|writer| {
-            let writes = slice::from_ref(write);
-            self.write(rows, writer, writes, |rows, writer| match writer.eviction.evicts() {
-                // How much room is needed is known of writes that are judged by their result.
-                true => answer_each(rows, writer, writes).map(|answers| answers[0]),
-                false => {
-                    let answer = answer_one(rows, writer, write)?;
-                    // The end of a key whose time had passed is no change by the write.
-                    Ok(WriteOutcome { changed: writer.usage.revision != writer.settled.revision, ..answer })
-                }
-            })
-        });
-        written.map_or_else(|halt| halt.stop.refusal().map(Err), |answer| Ok(Ok(answer)))
-    }
-
-    /// Puts the account back.
+    /// Stores the account, and the list of the new idempotency records.
     pub(super) fn close<T: Transaction>(mut self, rows: &mut Rows<T>) -> Result<(), Fault> {
-        if !self.remembered.is_empty() {
-            let (ids, revision) = (mem::take(&mut self.remembered), self.revision());
-            Memory { scope: self.scope, now_ms: self.now_ms, revision }.list(rows, self.index, ids)?;
+        if !self.recorded.is_empty() {
+            self.records().list(rows, self.index, mem::take(&mut self.recorded))?;
         }
         self.opened.map_or(Ok(()), |opened| opened.store_changed(rows))
     }
 
-    pub(super) fn index(&self) -> u64 {
-        self.index
+    fn apply_plain<T: Transaction>(&mut self, rows: &mut Rows<T>, command: &Writes) -> Result<WritesOutcome, Halt> {
+        let (writer, writes) = (self.writer(rows, command)?, &*command.writes);
+        let sum = self.within_quota(rows, writer, writes, |rows, writer| write_plain(rows, writer, writes))?;
+        Ok(WritesOutcome { revision: self.revision(), result: Ok(Accepted::plain(sum)) })
     }
 
-    pub(super) fn revision(&self) -> u64 {
-        self.opened.as_ref().map_or(0, |opened| opened.account.usage.revision)
-    }
-
-    /// What the writes of a caller are done with, who may write still.
-    fn admit<T: Transaction>(&mut self, rows: &Rows<T>, request: Request<'_>) -> Result<Writer, Stop> {
-        let (keyspace, data) = (self.keyspace, request.data);
-        let account = admit(rows, keyspace, self.scope, self.first_revision, &mut self.opened)?.account;
-        // In the Value Store one look is enough: whatever ends a key is no data command, and so ends the run.
-        if keyspace == Keyspace::Cache || self.known != Some(data.api_key) {
-            check_caller(rows.read(), keyspace, data.scope, data.api_key, request.control_index)?;
-            self.known = Some(data.api_key);
+    fn apply_atomic<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        command: &Writes,
+        options: &Atomic,
+    ) -> Result<WritesOutcome, Halt> {
+        let (writer, writes) = (self.writer(rows, command)?, &*command.writes);
+        if let Some(once) = options.once
+            && let Some(first) = self.records().replay(rows, once)?
+        {
+            return Ok(first);
         }
-        Ok(Writer {
-            keyspace,
-            scope: data.scope,
-            now_ms: self.now_ms,
-            quota_bytes: account.quota_bytes(keyspace, data.quota_bytes),
-            usage: account.usage,
-            settled: account.usage,
-            excess_bytes: 0,
-            eviction: if keyspace == Keyspace::Cache { request.eviction() } else { Eviction::Off },
+        if let Some(listing) = &options.listing
+            && !listing.holds(rows.read(), self.keyspace, self.scope, writer.usage, self.now_ms).map_err(Stop::from)?
+        {
+            return Err(Stop::from(Rejection::RevisionDiffers).into());
+        }
+        let accepted = self.within_quota(rows, writer, writes, |rows, writer| write_atomic(rows, writer, writes))?;
+        if let Some(once) = options.once {
+            self.records().insert(rows, once, self.index, &accepted).map_err(Stop::from)?;
+            self.recorded.push(once.request);
+        }
+        Ok(WritesOutcome { revision: self.revision(), result: Ok(accepted) })
+    }
+
+    fn apply_independent<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        command: &Writes,
+        eviction: Eviction,
+    ) -> Result<WritesOutcome, Fault> {
+        let mut results = Vec::with_capacity(command.writes.len());
+        for write in &*command.writes {
+            results.push(match results.last() {
+                Some(Err(Rejection::RoomUnfinished)) if eviction.keeps_order() => Err(Rejection::RoomUnfinished),
+                _ => match self.apply_one(rows, command, write) {
+                    Ok(result) => Ok(result),
+                    Err(halt) => Err(halt.stop.refusal()?),
+                },
+            });
+        }
+        Ok(WritesOutcome { revision: self.revision(), result: Ok(Accepted::of(results)) })
+    }
+
+    /// Applies one of a command's independent writes.
+    fn apply_one<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        command: &Writes,
+        write: &Write,
+    ) -> Result<WriteOutcome, Halt> {
+        let (writer, writes) = (self.writer(rows, command)?, slice::from_ref(write));
+        self.within_quota(rows, writer, writes, |rows, writer| {
+            if writer.eviction.evicts() {
+                // Eviction needs the excess over the quota, which only an atomic write measures.
+                let accepted = write_atomic(rows, writer, writes)?;
+                return Ok(accepted.results[0].map_err(Stop::from)?);
+            }
+            let result = write_one(rows, writer, write)?;
+            // The removal of an expired key does not count as a change by the write.
+            Ok(WriteOutcome { changed: writer.usage.revision != writer.settled.revision, ..result })
         })
     }
 
-    /// Does what `attempt` does, or nothing. Where the quota refuses it, what has expired of the scope is removed first, in a
-    /// bounded step, and it is tried again. Where the scope makes room, other keys follow.
-    pub(super) fn write<T: Transaction, A>(
+    fn revision(&self) -> u64 {
+        self.opened.as_ref().map_or(0, |opened| opened.account.usage.revision)
+    }
+
+    fn records(&self) -> IdempotencyRecords {
+        IdempotencyRecords { scope: self.scope, now_ms: self.now_ms, revision: self.revision() }
+    }
+
+    /// Checks the scope and the caller, and returns the command's writer.
+    fn writer<T: Transaction>(&mut self, rows: &Rows<T>, command: &Writes) -> Result<Writer, Stop> {
+        let (keyspace, scope) = (self.keyspace, self.scope);
+        let account = writable_account(rows, keyspace, scope, self.first_revision, &mut self.opened)?.account;
+        // In the Value Store one lookup is enough, because a command that deletes an API key closes this `OpenScope` first.
+        if keyspace == Keyspace::Cache || self.checked != Some(command.api_key) {
+            check_caller(rows.read(), keyspace, scope, command.api_key, command.control_index)?;
+            self.checked = Some(command.api_key);
+        }
+        Ok(Writer {
+            keyspace,
+            scope,
+            now_ms: self.now_ms,
+            quota_bytes: account.quota_bytes(keyspace, command.quota_bytes),
+            usage: account.usage,
+            settled: account.usage,
+            excess_bytes: 0,
+            eviction: if keyspace == Keyspace::Cache { command.mode.eviction() } else { Eviction::Off },
+        })
+    }
+
+    /// Runs `attempt` and updates the account. If the quota refuses the attempt, this removes one bounded step of expired keys and
+    /// tries again. If that is not enough and the scope allows it, this evicts one bounded step of other keys and tries once more.
+    fn within_quota<T: Transaction, A>(
         &mut self,
         rows: &mut Rows<T>,
         mut writer: Writer,
@@ -272,8 +241,8 @@ fn is_for_quota(halt: &Halt) -> bool {
     matches!(halt.stop, Stop::Refused(Rejection::QuotaExceeded { .. }))
 }
 
-/// The account to write under, or a refusal when the scope is closed or was never made.
-fn admit<'a, T: Transaction>(
+/// Returns the scope's account. Refuses a scope that is closed or was never created.
+fn writable_account<'a, T: Transaction>(
     rows: &Rows<T>,
     keyspace: Keyspace,
     scope: ScopeId,
@@ -290,7 +259,7 @@ fn admit<'a, T: Transaction>(
     }
 }
 
-/// The caller was let in some time ago, by a node that may have known less than is known now.
+/// Refuses a caller whose API key or limits have changed since the proposer checked them.
 pub(super) fn check_caller(
     read: &impl Read,
     keyspace: Keyspace,
@@ -310,8 +279,8 @@ pub(super) fn check_caller(
     if is_valid { Ok(()) } else { Err(Rejection::KeyGone.into()) }
 }
 
-/// Whether a scope without an account gets one by its first write. In the Value Store only the root scope does: every
-/// other one is made with its key. The Cache knows no keys: every scope does that was not closed there.
+/// Whether a scope without an account gets one by its first write. In the Value Store only the root scope does, because
+/// every other account is created with its API key. The Cache has no API keys, so there every scope does that was not closed.
 fn takes_first_write<T: Transaction>(rows: &Rows<T>, keyspace: Keyspace, scope: ScopeId) -> Result<bool, Fault> {
     match keyspace {
         Keyspace::Values => Ok(scope == ScopeId::ROOT),
@@ -319,7 +288,7 @@ fn takes_first_write<T: Transaction>(rows: &Rows<T>, keyspace: Keyspace, scope: 
     }
 }
 
-/// A refusal for the quota tells what the scope uses, not what it would have used halfway through the command.
+/// Makes a quota refusal report the scope's usage after the rollback, instead of the usage halfway through the command.
 fn with_usage(stop: Stop, usage: Usage) -> Stop {
     match stop {
         Stop::Refused(Rejection::QuotaExceeded { quota_bytes, .. }) => {

@@ -8,7 +8,7 @@ use std::iter;
 use storage::{Bytes, KeyRange, Transaction};
 
 use super::{
-    requests::{self, Memory},
+    requests::{self, IdempotencyRecords},
     writer::{Target, Writer},
 };
 use crate::{
@@ -35,8 +35,8 @@ pub(super) fn apply<T: Transaction>(
         let usage = opened.account.usage;
         let mut writer = Writer::unlimited(keyspace, scope, now_ms, usage);
         (keys, done) = writer.remove_overdue(rows, keys_max)?;
-        let memory = Memory { scope, now_ms, revision: writer.usage.revision };
-        done &= memory.forget(rows, keys_max)?;
+        let records = IdempotencyRecords { scope, now_ms, revision: writer.usage.revision };
+        done &= records.delete_expired(rows, keys_max)?;
         opened.account.usage = writer.usage;
         opened.store_changed(rows)?;
     }

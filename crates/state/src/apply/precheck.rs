@@ -1,44 +1,57 @@
-//! What a write would be refused for, as a view shows it: told without the log.
+//! Refuses conditional writes from a view, without the log.
 //!
-//! Who waits for a lock asks for it again and again, and is refused each time. Such a refusal changes nothing, so that it
-//! may be answered like a read, by whoever may answer reads. Only what is certain is told: where the write may be done, or
-//! be refused for anything but its condition, the log decides.
+//! A client that waits for a lock repeats a write whose condition does not hold. Such a refusal changes nothing, so any node that
+//! may serve a read may give it. The log decides if any write of the command could be accepted, or could be refused for another
+//! reason.
 
 use storage::Read;
 
 use super::{
-    data::{Request, check_caller},
+    data::{check_caller, is_for_group},
     writer::Target,
 };
 use crate::{
+    command::{Mode, Write, Writes},
     ids::Keyspace,
     layout,
-    outcome::{DataOutcome, Fault},
+    outcome::{Accepted, Fault, Refusal, Rejection, WritesOutcome},
     rows::Stop,
     usage::Account,
 };
 
-/// The refusal of a single write whose condition does not hold, if that is what comes of it. `now_ms` is asked where the
-/// key expires some time.
-pub(super) fn refusal(
+/// Implements [`Reader::refusal`](crate::query::Reader::refusal).
+pub(crate) fn refusal(
     read: &impl Read,
     keyspace: Keyspace,
-    request: Request<'_>,
-    now_ms: impl FnOnce() -> u64,
-) -> Result<Option<DataOutcome>, Fault> {
-    let data = request.data;
-    let Some((key, condition)) = data.conditional() else { return Ok(None) };
-    let account: Option<Account> = layout::load(read, &layout::account_key(data.scope))?;
+    command: &Writes,
+    now_ms: impl Fn() -> u64,
+) -> Result<Option<WritesOutcome>, Fault> {
+    if !(command.is_conditional() && is_for_group(command, keyspace)) {
+        return Ok(None);
+    }
+    let account: Option<Account> = layout::load(read, &layout::account_key(command.scope))?;
     let Some(account) = account.filter(|account| !account.closed) else { return Ok(None) };
-    match check_caller(read, keyspace, data.scope, data.api_key, request.control_index) {
+    match check_caller(read, keyspace, command.scope, command.api_key, command.control_index) {
         Ok(()) => {}
         Err(Stop::Refused(_)) => return Ok(None),
         Err(Stop::Failed(fault)) => return Err(fault),
     }
-    let target = Target::read(read, keyspace, data.scope, key)?;
-    if target.expires_at_ms()?.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms())) {
-        return Ok(None);
-    }
-    let refusal = target.refusal(condition)?;
-    Ok(refusal.map(|rejection| DataOutcome { revision: account.usage.revision, result: Err(rejection) }))
+    let rejection = |write: &Write| -> Result<Option<Rejection>, Fault> {
+        let target = Target::read(read, keyspace, command.scope, write.key())?;
+        let has_expired = target.expires_at_ms()?.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms()));
+        match write.condition() {
+            Some(condition) if !has_expired => target.refusal(condition),
+            Some(_) | None => Ok(None),
+        }
+    };
+    let result = match command.mode {
+        Mode::Plain => rejection(&command.writes[0])?.map(|rejection| Err(rejection.into())),
+        Mode::Atomic(_) => rejection(&command.writes[0])?.map(|rejection| Err(Refusal { write: Some(0), rejection })),
+        Mode::Independent(_) => {
+            // No write changes anything, so each sees the same view. The lookups stop at the first write that is not refused.
+            let results = command.writes.iter().map(|write| Ok(rejection(write)?.map(Err)));
+            results.collect::<Result<Option<_>, Fault>>()?.map(|results| Ok(Accepted::of(results)))
+        }
+    };
+    Ok(result.map(|result| WritesOutcome { revision: account.usage.revision, result }))
 }

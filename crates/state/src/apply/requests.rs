@@ -1,82 +1,98 @@
-//! The first answers to requests, kept for those who send them again (`docs/api.md`, section 1).
+//! Idempotency records: the stored outcomes of requests that a client may repeat (`docs/api.md`).
 //!
-//! 1. An accepted request leaves its answer in a row of its own, in the transaction of its writes.
-//! 2. All requests of a scope that one entry of the log answers are listed in one more row. Its key is the entry's index, so
-//!    that the lists lie in the order of time.
-//! 3. An answer that is too old counts as forgotten. Its row goes later, with its list: each new list removes twice what it
-//!    brings, and the removal of expired keys does the rest.
+//! 1. An accepted request stores its outcome in a row of its own, in the same transaction as its writes.
+//! 2. One more row lists all records that a log entry has added to a scope. Its key is the entry's index, so the lists are sorted
+//!    by age.
+//! 3. An expired record is ignored, and is deleted later together with its list. Each new list deletes up to twice as many records
+//!    as it adds. The removal of expired keys deletes the rest.
 
 use storage::{KeyRange, Transaction};
 
 use crate::{
     bounds::{REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
+    command::Once,
     ids::{RequestId, ScopeId, Slot},
     layout::{self, Remembered, RememberedIds, RequestCursor},
-    outcome::Fault,
-    rows::Rows,
+    outcome::{Accepted, Fault, Rejection, WritesOutcome},
+    rows::{Rows, Stop},
 };
 
-/// What a scope remembers at some moment.
-pub(super) struct Memory {
+/// A scope's idempotency records. The time and the revision decide which of them have expired.
+pub(super) struct IdempotencyRecords {
     pub(super) scope: ScopeId,
     /// The state's time.
     pub(super) now_ms: u64,
-    /// The scope's counter of writes.
+    /// The scope's revision.
     pub(super) revision: u64,
 }
 
-impl Memory {
-    /// The first answer to a request, unless it is forgotten.
-    pub(super) fn recall<T: Transaction>(
-        &self,
-        rows: &Rows<T>,
-        request: RequestId,
-    ) -> Result<Option<Remembered>, Fault> {
-        let first: Option<Remembered> = rows.load(&layout::remembered_key(self.scope, request))?;
-        Ok(first.filter(|first| !self.is_over(first.at_ms, first.revision)))
+impl IdempotencyRecords {
+    /// Returns the first outcome of a repeated request. Refuses a different request with the same idempotency key.
+    pub(super) fn replay<T: Transaction>(&self, rows: &Rows<T>, once: Once) -> Result<Option<WritesOutcome>, Stop> {
+        let record: Option<Remembered> = rows.load(&layout::remembered_key(self.scope, once.request))?;
+        let Some(record) = record.filter(|record| !self.has_expired(record.at_ms, record.revision)) else {
+            return Ok(None);
+        };
+        if record.fingerprint != once.fingerprint {
+            return Err(Rejection::RequestReused.into());
+        }
+        // A restore raises the record's own revision. The last write still has the revision of the first outcome.
+        let revision = record.writes.last().map_or(record.revision, |last| last.revision);
+        let accepted = Accepted::of(record.writes.into_iter().map(Ok).collect());
+        let accepted = Accepted { is_replay: true, was_absent: record.was_absent, ..accepted };
+        Ok(Some(WritesOutcome { revision, result: Ok(accepted) }))
     }
 
-    /// Keeps the answer to a request, which must be [listed](Memory::list) too.
-    pub(super) fn remember<T: Transaction>(
+    /// Stores the outcome of a request in the log entry `index`. The caller must also [list](Self::list) the request.
+    pub(super) fn insert<T: Transaction>(
         &self,
         rows: &mut Rows<T>,
-        request: RequestId,
-        first: &Remembered,
+        once: Once,
+        index: u64,
+        accepted: &Accepted,
     ) -> Result<(), Fault> {
-        rows.store(&layout::remembered_key(self.scope, request), first)
+        let record = Remembered {
+            fingerprint: once.fingerprint,
+            index,
+            at_ms: self.now_ms,
+            revision: self.revision,
+            was_absent: accepted.was_absent,
+            writes: accepted.applied().collect(),
+        };
+        rows.store(&layout::remembered_key(self.scope, once.request), &record)
     }
 
-    /// Lists the requests that the entry at `index` has answered, and forgets some that are over.
+    /// Lists the records that the log entry `index` has added, and deletes some expired records.
     pub(super) fn list<T: Transaction>(
         &self,
         rows: &mut Rows<T>,
         index: u64,
         ids: Vec<RequestId>,
     ) -> Result<(), Fault> {
-        let forgotten_max = u32::try_from(2 * ids.len()).unwrap_or(u32::MAX);
+        let deleted_max = u32::try_from(2 * ids.len()).unwrap_or(u32::MAX);
         let row_key = layout::remembered_ids_key(self.scope, index);
-        // The scope's commands may stand in more than one place of the entry.
+        // The scope's commands need not be consecutive, so the entry may have a list already.
         let mut listed: RememberedIds = rows.load(&row_key)?.unwrap_or_default();
         listed.ids.extend(ids);
         rows.store(&row_key, &RememberedIds { at_ms: self.now_ms, revision: self.revision, ids: listed.ids })?;
         rows.add_slot(Slot::of(self.now_ms + REQUEST_KEPT_MS), self.scope)?;
-        self.forget(rows, forgotten_max)?;
+        self.delete_expired(rows, deleted_max)?;
         Ok(())
     }
 
-    /// Removes answers that are over, the oldest first, some `requests_max` of them. Answers whether none is left.
-    pub(super) fn forget<T: Transaction>(&self, rows: &mut Rows<T>, requests_max: u32) -> Result<bool, Fault> {
-        forget_while(rows, self.scope, requests_max, |oldest| self.is_over(oldest.at_ms, oldest.revision))
+    /// Deletes about `requests_max` expired records, the oldest first. Returns whether no expired record is left.
+    pub(super) fn delete_expired<T: Transaction>(&self, rows: &mut Rows<T>, requests_max: u32) -> Result<bool, Fault> {
+        delete_while(rows, self.scope, requests_max, |oldest| self.has_expired(oldest.at_ms, oldest.revision))
     }
 
-    fn is_over(&self, at_ms: u64, revision: u64) -> bool {
+    fn has_expired(&self, at_ms: u64, revision: u64) -> bool {
         at_ms + REQUEST_KEPT_MS < self.now_ms || revision + REQUEST_KEPT_WRITES < self.revision
     }
 }
 
-/// Removes all answers of a scope that is being removed, some `requests_max` at a time. Answers whether none is left.
-pub(super) fn forget_all<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, requests_max: u32) -> Result<bool, Fault> {
-    let is_done = forget_while(rows, scope, requests_max, |_| true)?;
+/// Deletes about `requests_max` records of a scope that is being removed. Returns whether no record is left.
+pub(super) fn delete_all<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, requests_max: u32) -> Result<bool, Fault> {
+    let is_done = delete_while(rows, scope, requests_max, |_| true)?;
     if is_done {
         rows.discard(&layout::request_cursor_key(scope))?;
     }
@@ -93,20 +109,20 @@ pub(super) fn oldest<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<O
     Ok(Some((layout::remembered_ids_index(&row_key)?, layout::decode(&row)?)))
 }
 
-fn forget_while<T: Transaction>(
+fn delete_while<T: Transaction>(
     rows: &mut Rows<T>,
     scope: ScopeId,
     requests_max: u32,
-    is_over: impl Fn(&RememberedIds) -> bool,
+    has_expired: impl Fn(&RememberedIds) -> bool,
 ) -> Result<bool, Fault> {
     let mut left = u64::from(requests_max);
-    while let Some((index, listed)) = oldest(rows, scope)?.filter(|(_, listed)| is_over(listed)) {
+    while let Some((index, listed)) = oldest(rows, scope)?.filter(|(_, listed)| has_expired(listed)) {
         if left == 0 {
             return Ok(false);
         }
         for id in &listed.ids {
             let row_key = layout::remembered_key(scope, *id);
-            // One that was forgotten and asked again belongs to a later list.
+            // A request that was repeated after its record expired has a new record, which belongs to a later list.
             if rows.load::<Remembered>(&row_key)?.is_some_and(|first| first.index == index) {
                 rows.discard(&row_key)?;
             }

@@ -9,7 +9,7 @@ use storage::{Bytes, Read, Transaction};
 
 use super::evict;
 use crate::{
-    command::{Condition, Eviction, Expiry, Write},
+    command::{Condition, Counter, Eviction, Expiry, Write},
     ids::{Keyspace, ScopeId},
     kv::Key,
     layout::{self, Deadline, StoredValue},
@@ -54,15 +54,12 @@ impl Writer {
         let key = write.key();
         let row = self.target(rows, key)?;
         match write {
-            Write::Put { value, condition, .. } => {
-                row.check(condition)?;
-                self.put(rows, key, row, value.as_bytes(), None)?;
-            }
-            Write::PutExpiring { value, condition, expiry, .. } => {
+            Write::Put { value, condition, expiry, .. } => {
                 row.check(condition)?;
                 let expires_at_ms = match expiry {
-                    Expiry::After(ttl_ms) => Some(self.after(*ttl_ms)),
-                    Expiry::Kept => row.expires_at_ms()?,
+                    None => None,
+                    Some(Expiry::After(ttl_ms)) => Some(self.after(*ttl_ms)),
+                    Some(Expiry::Kept) => row.expires_at_ms()?,
                 };
                 self.put(rows, key, row, value.as_bytes(), expires_at_ms)?;
             }
@@ -70,12 +67,11 @@ impl Writer {
                 row.check(condition)?;
                 self.delete(rows, key, row)?;
             }
-            Write::Bump { delta, .. } => return self.bump(rows, key, row, *delta, None),
-            Write::Add { delta, .. } => {
+            Write::Add { delta, counter: Counter::Signed, .. } => {
                 let sum = add(row.stored()?.map(|stored| stored.value), *delta)?;
                 return self.store_sum(rows, key, row, sum, None);
             }
-            Write::BumpIf { delta, condition, ttl_ms, .. } => {
+            Write::Add { delta, counter: Counter::Clamped { condition, ttl_ms }, .. } => {
                 row.check(condition)?;
                 return self.bump(rows, key, row, *delta, *ttl_ms);
             }

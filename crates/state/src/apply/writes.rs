@@ -1,25 +1,25 @@
-//! A command's writes: all of them or none.
+//! Applies several writes atomically. If one is refused, the earlier ones are rolled back.
 
 use storage::Transaction;
 
 use super::writer::Writer;
 use crate::{
     command::Write,
-    outcome::{Fault, TransactionRefusal, WriteOutcome},
+    outcome::{Accepted, Fault, Refusal, WriteOutcome},
     rows::{Rows, Savepoint, Stop},
 };
 
-/// Why a command's writes went no further.
+/// The refusal or fault that ended a command's writes.
 pub(super) struct Halt {
-    /// Which of them, from 0; none when it was all together.
+    /// The position of the write that caused it, from 0; `None` if no single write did.
     pub(super) write: Option<u32>,
     pub(super) stop: Stop,
 }
 
 impl Halt {
-    /// The refusal, if it is one.
-    pub(super) fn refusal(self) -> Result<TransactionRefusal, Fault> {
-        Ok(TransactionRefusal { write: self.write, rejection: self.stop.refusal()? })
+    /// Separates a refusal from a fault.
+    pub(super) fn refusal(self) -> Result<Refusal, Fault> {
+        Ok(Refusal { write: self.write, rejection: self.stop.refusal()? })
     }
 }
 
@@ -29,21 +29,21 @@ impl From<Stop> for Halt {
     }
 }
 
-/// Answers the new value where the last write was a bump.
-pub(super) fn answer_last<T: Transaction>(
+/// Checks the quota at each write. Returns the new value if the last write is an addition.
+pub(super) fn write_plain<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
     writes: &[Write],
 ) -> Result<Option<i64>, Halt> {
-    // A refused write has changed nothing itself, so that the usual single write needs no way back.
+    // A refused write changes nothing, so a single write needs no savepoint.
     if let [write] = writes {
         return Ok(writer.write(rows, write)?);
     }
-    let savepoint = settle(rows, writer, writes)?;
+    let (savepoint, _) = prepare(rows, writer, writes)?;
     let mut sum = None;
     for write in writes {
         match writer.write(rows, write) {
-            Ok(bumped) => sum = bumped,
+            Ok(added) => sum = added,
             Err(stop) => {
                 rows.rollback(savepoint);
                 return Err(stop.into());
@@ -53,32 +53,32 @@ pub(super) fn answer_last<T: Transaction>(
     Ok(sum)
 }
 
-/// Answers each write. The quota is judged by the result of them all.
-pub(super) fn answer_each<T: Transaction>(
+/// Checks the quota once, after the last write. Returns the result of each write.
+pub(super) fn write_atomic<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
     writes: &[Write],
-) -> Result<Vec<WriteOutcome>, Halt> {
-    let savepoint = settle(rows, writer, writes)?;
+) -> Result<Accepted, Halt> {
+    let (savepoint, was_absent) = prepare(rows, writer, writes)?;
     let quota_bytes = writer.quota_bytes.take();
-    let answers = (0..)
+    let results = (0..)
         .zip(writes)
-        .map(|(at, write)| answer_one(rows, writer, write).map_err(|stop| Halt { write: Some(at), stop }));
-    let mut answers = answers.collect::<Result<Vec<_>, _>>();
+        .map(|(at, write)| write_one(rows, writer, write).map(Ok).map_err(|stop| Halt { write: Some(at), stop }));
+    let mut results = results.collect::<Result<Vec<_>, _>>();
     writer.quota_bytes = quota_bytes;
-    if answers.is_ok()
+    if results.is_ok()
         && let Err(stop) = writer.check_quota()
     {
-        answers = Err(stop.into());
+        results = Err(stop.into());
     }
-    if answers.is_err() {
+    if results.is_err() {
         rows.rollback(savepoint);
     }
-    answers
+    Ok(Accepted { was_absent, ..Accepted::of(results?) })
 }
 
-/// Answers a write.
-pub(super) fn answer_one<T: Transaction>(
+/// Applies one write and returns its result.
+pub(super) fn write_one<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
     write: &Write,
@@ -89,10 +89,16 @@ pub(super) fn answer_one<T: Transaction>(
     Ok(WriteOutcome { revision, sum, changed: revision != before })
 }
 
-/// Removes what has expired of the keys that are written, and answers where a refusal goes back to.
-fn settle<T: Transaction>(rows: &mut Rows<T>, writer: &mut Writer, writes: &[Write]) -> Result<Savepoint<T>, Stop> {
+/// Removes those of the written keys that have expired. Returns the savepoint for a rollback, and whether the first key is absent.
+fn prepare<T: Transaction>(
+    rows: &mut Rows<T>,
+    writer: &mut Writer,
+    writes: &[Write],
+) -> Result<(Savepoint<T>, bool), Stop> {
+    let mut is_first_absent = None;
     for write in writes {
-        drop(writer.target(rows, write.key())?);
+        let target = writer.target(rows, write.key())?;
+        is_first_absent.get_or_insert(target.into_row().is_none());
     }
-    Ok(rows.savepoint())
+    Ok((rows.savepoint(), is_first_absent == Some(true)))
 }

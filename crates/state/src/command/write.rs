@@ -1,151 +1,92 @@
-//! A tenant's write to one key, and its conditions. The order of variants and fields is the format of the log.
+//! A tenant's write to one key, and its conditions.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    applied::{FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_REDIS},
-    kv::{Key, Value},
-};
+use crate::kv::{Key, Value};
 
-/// One write to one key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// One write to one key. Its bytes are defined in [`encoding`](crate::encoding).
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Sets the key when the condition holds.
+    /// Sets the key.
     Put {
         /// The key.
         key: Key,
         /// Its new value.
         value: Value,
-        /// When to.
+        /// The write is refused unless this holds.
         condition: Condition,
+        /// When the key expires; `None` if it never does.
+        expiry: Option<Expiry>,
     },
-    /// Removes the key when the condition holds. An absent key is no refusal by itself, and then nothing is written;
-    /// but a condition that asks for a value or a revision does not hold of it.
+    /// Removes the key. If the key is absent and the condition holds, the write is accepted and changes nothing.
     Delete {
         /// The key.
         key: Key,
-        /// When to.
+        /// The write is refused unless this holds.
         condition: Condition,
     },
-    /// Adds to the integer at the key. A result below 0 is stored as 0 (`docs/api.md` section 1).
-    Bump {
+    /// Adds to the integer at the key. An absent key counts as 0, and an existing key keeps its expiry.
+    Add {
         /// The key.
         key: Key,
-        /// What to add.
+        /// The amount to add.
         delta: i64,
+        /// The rules of the addition.
+        counter: Counter,
     },
-    /// As [`Write::Put`], with an expiry. [`Write::Put`] makes a key that never expires.
-    PutExpiring {
-        /// The key.
-        key: Key,
-        /// Its new value.
-        value: Value,
-        /// When to.
-        condition: Condition,
-        /// When the key expires.
-        expiry: Expiry,
-    },
-    /// As [`Write::Bump`], under a condition. Either keeps the expiry of a key that exists.
-    BumpIf {
-        /// The key.
-        key: Key,
-        /// What to add.
-        delta: i64,
-        /// When to.
-        condition: Condition,
-        /// How long a key lives that this makes, in milliseconds.
-        ttl_ms: Option<u64>,
-    },
-    /// Gives a key another expiry, or none. Its value and revision stay.
+    /// Changes or removes the expiry of an existing key. Its value and revision stay.
     Touch {
         /// The key.
         key: Key,
-        /// When to.
+        /// The write is refused unless this holds.
         condition: Condition,
-        /// How long the key lives from now on, in milliseconds.
+        /// The new time to live, in milliseconds.
         ttl_ms: Option<u64>,
     },
-    /// Holds its condition, and changes nothing.
+    /// Checks a condition and changes nothing.
     Check {
         /// The key.
         key: Key,
-        /// What must hold.
+        /// The write is refused unless this holds.
         condition: Condition,
     },
-    /// Removes the key when it was last written at this revision or before. Anything else is no refusal.
+    /// Removes the key if it was last written at or before this revision. It is never refused.
     DeleteUpTo {
         /// The key.
         key: Key,
         /// The revision.
         revision: u64,
     },
-    /// Adds to the integer at the key, below zero too. Unlike [`Write::Bump`], it takes no `+1` or `01` for an integer. A key
-    /// that exists keeps its expiry.
-    Add {
-        /// The key.
-        key: Key,
-        /// What to add.
-        delta: i64,
-    },
 }
 
-/// When a key expires that is written.
+/// The rules of [`Write::Add`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Counter {
+    /// HTTP's bump: a sum below 0 is stored as 0.
+    Clamped {
+        /// The write is refused unless this holds.
+        condition: Condition,
+        /// The time to live of a key that the write creates, in milliseconds.
+        ttl_ms: Option<u64>,
+    },
+    /// Redis's `INCRBY`: the sum may be negative, and `+1` and `01` are not accepted as stored integers.
+    Signed,
+}
+
+/// When a written key expires. The order of the variants is the format of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiry {
-    /// So many milliseconds after the write.
+    /// This many milliseconds after the write.
     After(u64),
     /// When it would have expired without the write, if ever.
     Kept,
 }
 
-impl Write {
-    /// The key that it is about.
-    pub fn key(&self) -> &Key {
-        match self {
-            Self::Put { key, .. }
-            | Self::Delete { key, .. }
-            | Self::Bump { key, .. }
-            | Self::PutExpiring { key, .. }
-            | Self::BumpIf { key, .. }
-            | Self::Touch { key, .. }
-            | Self::Check { key, .. }
-            | Self::DeleteUpTo { key, .. }
-            | Self::Add { key, .. } => key,
-        }
-    }
-
-    /// The feature level that the cluster must have for it.
-    pub fn feature_level(&self) -> u32 {
-        let own = match self {
-            Self::Put { .. } | Self::Delete { .. } | Self::Bump { .. } => FEATURE_LEVEL_FIRST,
-            Self::PutExpiring { .. }
-            | Self::BumpIf { .. }
-            | Self::Touch { .. }
-            | Self::Check { .. }
-            | Self::DeleteUpTo { .. } => FEATURE_LEVEL_EXPIRY,
-            Self::Add { .. } => FEATURE_LEVEL_REDIS,
-        };
-        own.max(self.condition().map_or(FEATURE_LEVEL_FIRST, Condition::feature_level))
-    }
-
-    /// What must hold for it, where it can be refused for that.
-    pub(super) fn condition(&self) -> Option<&Condition> {
-        match self {
-            Self::Put { condition, .. }
-            | Self::Delete { condition, .. }
-            | Self::PutExpiring { condition, .. }
-            | Self::BumpIf { condition, .. }
-            | Self::Touch { condition, .. }
-            | Self::Check { condition, .. } => Some(condition).filter(|condition| **condition != Condition::Always),
-            Self::Bump { .. } | Self::DeleteUpTo { .. } | Self::Add { .. } => None,
-        }
-    }
-}
-
-/// What must hold for a write to happen: set, set-if-absent and compare-and-swap are one write with a condition.
+/// The condition of a write: set, set-if-absent and compare-and-swap differ only in this. The order of variants and fields is the
+/// format of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
-    /// Nothing.
+    /// Always holds.
     Always,
     /// The key does not exist.
     Absent,
@@ -153,45 +94,70 @@ pub enum Condition {
     ValueIs(Value),
     /// The key exists and was last written at this revision. No client can ask for it: see [`Condition::RevisionAmong`].
     RevisionIs(u64),
-    /// The key was last written at one of these revisions; 0: it does not exist.
+    /// The key was last written at one of these revisions. An absent key has revision 0.
     RevisionAmong(Vec<u64>),
-    /// The key was last written at none of these revisions; 0: it exists.
+    /// The key was last written at none of these revisions. An absent key has revision 0.
     RevisionNotAmong(Vec<u64>),
-    /// The key is as it was: last written at this revision, or absent where that is 0, and with the same expiry.
+    /// The key has this revision and this expiry.
     Unchanged {
-        /// The revision.
+        /// The revision of its last write; 0 if the key is absent.
         revision: u64,
-        /// When it expires, by the time of the state.
+        /// When it expires, in the time of the state.
         expires_at_ms: Option<u64>,
     },
 }
 
 impl Write {
+    /// A [`Write::Put`] of a key that never expires.
+    pub fn put(key: Key, value: Value, condition: Condition) -> Self {
+        Self::Put { key, value, condition, expiry: None }
+    }
+
+    /// A [`Write::Add`] to a [`Counter::Clamped`], without a condition or a time to live.
+    pub fn bump(key: Key, delta: i64) -> Self {
+        Self::Add { key, delta, counter: Counter::Clamped { condition: Condition::Always, ttl_ms: None } }
+    }
+
+    /// The key that it writes or checks.
+    pub fn key(&self) -> &Key {
+        match self {
+            Self::Put { key, .. }
+            | Self::Delete { key, .. }
+            | Self::Add { key, .. }
+            | Self::Touch { key, .. }
+            | Self::Check { key, .. }
+            | Self::DeleteUpTo { key, .. } => key,
+        }
+    }
+
+    /// Its condition, unless that always holds.
+    pub(crate) fn condition(&self) -> Option<&Condition> {
+        let condition = match self {
+            Self::Put { condition, .. }
+            | Self::Delete { condition, .. }
+            | Self::Add { counter: Counter::Clamped { condition, .. }, .. }
+            | Self::Touch { condition, .. }
+            | Self::Check { condition, .. } => condition,
+            Self::Add { counter: Counter::Signed, .. } | Self::DeleteUpTo { .. } => return None,
+        };
+        if matches!(condition, Condition::Always) { None } else { Some(condition) }
+    }
+
     /// The bytes of its key, its value and its condition.
     pub fn weight_bytes(&self) -> usize {
         let value_bytes = match self {
-            Self::Put { value, .. } | Self::PutExpiring { value, .. } => value.as_bytes().len(),
+            Self::Put { value, .. } => value.as_bytes().len(),
             Self::Delete { .. }
-            | Self::Bump { .. }
-            | Self::BumpIf { .. }
+            | Self::Add { .. }
             | Self::Touch { .. }
             | Self::Check { .. }
-            | Self::DeleteUpTo { .. }
-            | Self::Add { .. } => 0,
+            | Self::DeleteUpTo { .. } => 0,
         };
         self.key().as_bytes().len() + value_bytes + self.condition().map_or(0, Condition::weight_bytes)
     }
 }
 
 impl Condition {
-    fn feature_level(&self) -> u32 {
-        match self {
-            Self::Always | Self::Absent | Self::ValueIs(_) | Self::RevisionIs(_) => FEATURE_LEVEL_FIRST,
-            Self::RevisionAmong(_) | Self::RevisionNotAmong(_) => FEATURE_LEVEL_EXPIRY,
-            Self::Unchanged { .. } => FEATURE_LEVEL_REDIS,
-        }
-    }
-
     fn weight_bytes(&self) -> usize {
         match self {
             Self::ValueIs(value) => value.as_bytes().len(),

@@ -1,7 +1,7 @@
-//! Batches of commands: what the log and the peers bring.
+//! Fuzzes batches of commands, as they come from the log and from peers.
 //!
-//! Any bytes are refused, or are a batch whose encoding is the same batch again and no longer than they were. Any batch can
-//! be applied to either group, whatever it says: it is decided, and the books balance behind it.
+//! Any input is either refused, or decodes to a batch that survives encoding and does not grow by it. Any batch can be applied to
+//! either group without a fault, and the stored usage then equals a recount.
 
 use std::sync::Arc;
 
@@ -13,9 +13,8 @@ use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Expiry,
-        Fence, Flush, Guarded, KeyRef, LastBackup, Once, Pipeline, RaiseLevel, Reclaim, Registry, Seed, Sighted,
-        Transaction, Write,
+        Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry, Fence,
+        Flush, KeyRef, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Seed, Sighted, Write, Writes,
     },
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
@@ -71,38 +70,44 @@ fn seeds() -> Vec<Vec<u8>> {
         limits,
         expires_at_unix_ms: Some(7),
     });
-    let put = |name: &str, condition| Write::Put { key: key(name), value: value("17"), condition };
+    let put = |name: &str, condition| Write::put(key(name), value("17"), condition);
     let writes = vec![
         put("a", Condition::Always),
         put("b", Condition::Absent),
         put("b", Condition::ValueIs(value("17"))),
         put("a", Condition::RevisionIs(1)),
-        Write::Bump { key: key("a"), delta: -5 },
+        Write::bump(key("a"), -5),
         Write::Delete { key: key("b"), condition: Condition::Always },
     ];
-    let data = |scope, api_key, writes: &[Write]| Data {
+    let data = |scope, api_key, writes: &[Write]| Writes {
         scope,
         api_key,
-        request: None,
+        control_index: 0,
         quota_bytes: Some(50),
-        writes: writes.to_vec(),
+        writes: writes.into(),
+        mode: Mode::Plain,
     };
     let expiring = [
-        Write::PutExpiring { key: key("a"), value: value("1"), condition: Condition::Always, expiry: Expiry::After(1) },
-        Write::PutExpiring { key: key("b"), value: value("2"), condition: Condition::Absent, expiry: Expiry::Kept },
-        Write::BumpIf { key: key("c"), delta: 2, condition: Condition::RevisionNotAmong(vec![7]), ttl_ms: Some(1) },
+        Write::Put { key: key("a"), value: value("1"), condition: Condition::Always, expiry: Some(Expiry::After(1)) },
+        Write::Put { key: key("b"), value: value("2"), condition: Condition::Absent, expiry: Some(Expiry::Kept) },
+        Write::Add {
+            key: key("c"),
+            delta: 2,
+            counter: Counter::Clamped { condition: Condition::RevisionNotAmong(vec![7]), ttl_ms: Some(1) },
+        },
         Write::Touch { key: key("b"), condition: Condition::RevisionAmong(vec![0, 2]), ttl_ms: Some(9000) },
         Write::Check { key: key("b"), condition: Condition::ValueIs(value("2")) },
         Write::DeleteUpTo { key: key("b"), revision: 1 },
     ];
     let root = data(ScopeId::ROOT, ApiKeyId::ROOT, &writes);
     let all = data(ScopeId::ROOT, ApiKeyId::ROOT, &expiring);
+    let in_mode = |writes: &Writes, mode| Command::Writes(Writes { control_index: 3, mode, ..writes.clone() });
     let execute = |name: &[u8], eviction| {
-        let (data, once) = (all.clone(), Some(Once::new(name, &expiring)));
-        Command::Execute(Box::new(Execute { data, control_index: 3, once, eviction }))
+        let once = Some(Once::new(name, &expiring));
+        in_mode(&all, Mode::Atomic(Atomic { once, eviction, ..Atomic::default() }))
     };
     let alone = [
-        Write::Add { key: key("c"), delta: -5 },
+        Write::Add { key: key("c"), delta: -5, counter: Counter::Signed },
         Write::Check { key: key("c"), condition: Condition::Unchanged { revision: 1, expires_at_ms: Some(9) } },
         writes[0].clone(),
     ];
@@ -124,40 +129,36 @@ fn seeds() -> Vec<Vec<u8>> {
         Command::AdminOnce(Box::new(AdminOnce { once: Once::new(b"r", &[]), seed, admin: access[0].clone() }));
     let access = [create.clone(), repeated.clone(), repeated].into_iter().chain(access.map(Command::Admin)).collect();
     let ranges = vec![Range { prefix: b"a".into(), after: Vec::new(), last: Some(b"ab".into()) }];
-    let guarded = Guarded {
-        execute: Execute { data: root.clone(), control_index: 3, once: None, eviction: Eviction::Off },
-        listing: Listing::Keys { ranges, hash: StateHash::default(), count: Some(0) },
-    };
-    let bulk = Guarded {
-        listing: Listing::BulkKeys { ranges: Vec::new(), hash: StateHash::default(), count: None },
-        ..guarded.clone()
-    };
+    let guard =
+        |listing| in_mode(&root, Mode::Atomic(Atomic { listing: Some(Box::new(listing)), ..Atomic::default() }));
+    let guarded = guard(Listing::Keys { ranges, hash: StateHash::default(), count: Some(0) });
+    let bulk = guard(Listing::BulkKeys { ranges: Vec::new(), hash: StateHash::default(), count: None });
     let flush = Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 3 };
     let batches = [
         vec![],
-        vec![Command::Data(root.clone())],
-        vec![create.clone(), Command::Data(own.clone())],
+        vec![Command::Writes(root.clone())],
+        vec![create.clone(), Command::Writes(own.clone())],
         vec![
             create.clone(),
             Command::Admin(Admin::CreateAlias { owner: entity, id: alias, hash: ApiKeyHash([5; 32]) }),
-            Command::Data(data(scope, alias, &writes[..1])),
+            Command::Writes(data(scope, alias, &writes[..1])),
             Command::Admin(Admin::SetLimits(KeyRef::Id(entity), LimitsPatch::default())),
             Command::Admin(Admin::DeleteAlias { owner: entity, alias: KeyRef::Hash(ApiKeyHash([5; 32])) }),
         ],
         vec![
             create,
-            Command::Data(own.clone()),
+            Command::Writes(own.clone()),
             Command::Admin(Admin::DeleteKey(KeyRef::Id(entity))),
             Command::Cleanup(Cleanup::Purge { scope, rows_max: 1 }),
             Command::Cleanup(Cleanup::Purge { scope, rows_max: 100 }),
             Command::Cleanup(Cleanup::Finish(scope)),
         ],
         vec![
-            Command::Admitted(Admitted { data: own.clone(), control_index: 3 }),
+            in_mode(&own, Mode::Plain),
             Command::Fence(Fence { scope, control_index: 4 }),
-            Command::Admitted(Admitted { data: own, control_index: 3 }),
+            in_mode(&own, Mode::Plain),
             Command::Cleanup(Cleanup::CloseScope(scope)),
-            Command::Data(root),
+            Command::Writes(root),
         ],
         vec![
             Command::Registry(Registry::AddNode(NodeId(1))),
@@ -169,11 +170,11 @@ fn seeds() -> Vec<Vec<u8>> {
         ],
         vec![
             Command::RaiseLevel(RaiseLevel { level: 3, membership: Position::default() }),
-            Command::Transaction(Transaction { data: all.clone(), control_index: 3 }),
+            in_mode(&all, Mode::Atomic(Atomic::default())),
             Command::Expire(Expire { scope: ScopeId::ROOT, slot: Slot::of(6), keys_max: 2 }),
         ],
         vec![execute(b"one", Eviction::Off), execute(b"one", Eviction::Off), execute(b"other", Eviction::ByUse)],
-        vec![Command::Pipeline(Box::new(Pipeline { data: alone, control_index: 3, eviction: Eviction::ByUse }))],
+        vec![in_mode(&alone, Mode::Independent(Eviction::ByUse))],
         vec![
             Command::Admin(Admin::SetCachePolicy(KeyRef::Id(entity), LimitsPatch::default(), WhenFull::Evict)),
             execute(b"one", Eviction::ByUse),
@@ -188,17 +189,15 @@ fn seeds() -> Vec<Vec<u8>> {
             }),
         ],
         access,
-        vec![
-            Command::Guarded(Box::new(guarded)),
-            Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) }),
-        ],
-        vec![Command::Guarded(Box::new(bulk)), execute(b"one", Eviction::Off), Command::Flush(flush)],
+        vec![guarded, Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) })],
+        vec![bulk, execute(b"one", Eviction::Off), Command::Flush(flush)],
     ];
     let mut seeds: Vec<_> = batches.into_iter().map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();
     // 2^60 commands, none of which is there; and a write with as long a key.
     let long = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10];
     seeds.push([&[5][..], &long].concat());
-    let written = encode(&Batch { time_unix_ms: 5, commands: vec![Command::Data(data(scope, entity, &writes[..1]))] });
+    let written =
+        encode(&Batch { time_unix_ms: 5, commands: vec![Command::Writes(data(scope, entity, &writes[..1]))] });
     let at = written.windows(2).position(|pair| pair == [1, b'a']).expect("the key and its length");
     seeds.push([&written[..at], &long, b"a"].concat());
     seeds

@@ -14,7 +14,7 @@ use super::{CHECKSUM_BYTES, KIND_BYTES, LENGTH_BYTES, checksum};
 use crate::{
     api_keys::Limits,
     apply::{Payload, StateMachine},
-    command::{Admin, Batch, Command, Condition, Data, Write},
+    command::{Admin, Batch, Command, Condition, Mode, Write, Writes},
     fuzz::{Taker, Target},
     ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, ScopeId},
     kv::{Key, Value},
@@ -70,14 +70,23 @@ fn receive(bytes: &[u8]) {
 
 fn filled(keyspace: Keyspace) -> Machine {
     let mut machine = StateMachine::open(Arc::new(MemoryEngine::new()), keyspace).expect("an empty engine is taken");
-    let put = |name: &str| Write::Put {
-        key: Key::new(name, 64).expect("it is short"),
-        value: Value::new("value", 64).expect("it is short"),
-        condition: Condition::Always,
+    let put = |name: &str| {
+        Write::put(
+            Key::new(name, 64).expect("it is short"),
+            Value::new("value", 64).expect("it is short"),
+            Condition::Always,
+        )
     };
     let data = |scope, api_key| {
-        let writes = ["a", "b", "long key"].map(put).to_vec();
-        Command::Data(Data { scope, api_key, request: None, quota_bytes: None, writes })
+        let writes = ["a", "b", "long key"].map(put);
+        Command::Writes(Writes {
+            scope,
+            api_key,
+            control_index: 0,
+            quota_bytes: None,
+            writes: writes.into(),
+            mode: Mode::Plain,
+        })
     };
     let (id, scope) = (ApiKeyId(Uuid::from_bytes([1; 16])), ScopeId(Uuid::from_bytes([2; 16])));
     let limits = Limits { bytes_in_memory: 100, bytes_on_disk: 100, rate_per_second_data_limit: 5 };

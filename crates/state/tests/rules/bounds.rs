@@ -3,7 +3,7 @@
 use state::{
     apply::{Payload, StateMachine},
     bounds::{PURGE_BYTES_MAX, PURGE_ROWS_MAX},
-    command::{Batch, Cleanup, Command, Condition, Data, Write},
+    command::{Batch, Cleanup, Command, Condition, Mode, Write, Writes},
     ids::{ApiKeyId, Keyspace, Position, ScopeId},
     kv::{Key, Value},
     outcome::{Done, Outcome},
@@ -30,9 +30,16 @@ fn write_and_close<E: Engine>(machine: &mut StateMachine<E>, keys: u32, value_by
     for n in 0..keys {
         let key = Key::new([[7; 1_000].as_slice(), &n.to_be_bytes()].concat(), MIB).unwrap();
         let value = Value::new(vec![1; value_bytes], MIB).unwrap();
-        let writes = vec![Write::Put { key, value, condition: Condition::Always }];
-        let data = Data { scope: SCOPE, api_key: ApiKeyId::ROOT, request: None, quota_bytes: None, writes };
-        apply(machine, Command::Data(data));
+        let writes = vec![Write::put(key, value, Condition::Always)];
+        let data = Writes {
+            scope: SCOPE,
+            api_key: ApiKeyId::ROOT,
+            control_index: 0,
+            quota_bytes: None,
+            writes: writes.into(),
+            mode: Mode::Plain,
+        };
+        apply(machine, Command::Writes(data));
     }
     apply(machine, Command::Cleanup(Cleanup::CloseScope(SCOPE)));
 }

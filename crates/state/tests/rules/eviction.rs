@@ -3,8 +3,8 @@
 use state::{
     apply::{Payload, StateMachine},
     bounds::{EVICT_KEYS_MAX, EXPIRE_KEYS_MAX},
-    command::{Batch, Command, Condition, Data, Eviction, Expiry, Pipeline, Sighted, Write},
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    command::{Batch, Command, Condition, Eviction, Expiry, Mode, Sighted, Write, Writes},
+    ids::{Keyspace, ScopeId},
     kv::Value,
     outcome::{Outcome, Rejection},
 };
@@ -32,7 +32,7 @@ fn cache(quota_bytes: usize, eviction: Eviction) -> Cache<impl Engine> {
 
 fn set(key: &str, value_bytes: usize) -> Write {
     let value = Value::new(vec![b'v'; value_bytes], usize::MAX).unwrap();
-    Write::Put { key: parse_key(key), value, condition: Condition::Always }
+    Write::put(parse_key(key), value, Condition::Always)
 }
 
 impl<E: Engine> Cache<E> {
@@ -49,10 +49,9 @@ impl<E: Engine> Cache<E> {
     /// Returns why each write was refused.
     fn pipeline(&mut self, writes: Vec<Write>) -> Vec<Option<Rejection>> {
         let quota_bytes = Some(self.quota_bytes);
-        let data = Data { scope: SCOPE, api_key: ApiKeyId::ROOT, request: None, quota_bytes, writes };
-        let pipeline = Pipeline { data, control_index: 0, eviction: self.eviction };
-        let Outcome::Pipeline(outcome) = self.apply(Command::Pipeline(Box::new(pipeline))) else { panic!() };
-        outcome.results.into_iter().map(Result::err).collect()
+        let command = Writes { quota_bytes, ..Writes::of_root(writes, Mode::Independent(self.eviction)) };
+        let Outcome::Writes(outcome) = self.apply(Command::Writes(command)) else { panic!() };
+        outcome.result.unwrap().results.into_iter().map(Result::err).collect()
     }
 
     fn has(&self, key: &str) -> bool {
@@ -115,11 +114,11 @@ fn a_pipeline_stops_at_a_write_that_needs_another_step_of_eviction() {
 #[test]
 fn a_pipeline_stops_at_a_write_that_needs_another_step_of_expiry() {
     let (keys, unfinished) = (3 * EXPIRE_KEYS_MAX as usize, Some(Rejection::RoomUnfinished));
-    let expiring = |number| Write::PutExpiring {
+    let expiring = |number| Write::Put {
         key: parse_key(&format!("{number:06}")),
         value: parse_value("vvvv"),
         condition: Condition::Always,
-        expiry: Expiry::After(1),
+        expiry: Some(Expiry::After(1)),
     };
     for (eviction, later) in [(Eviction::ExpiredOnly, unfinished), (Eviction::Off, None)] {
         let mut cache = cache(10 * keys, eviction);

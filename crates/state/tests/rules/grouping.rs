@@ -4,9 +4,10 @@ use proptest::{collection::vec, prelude::*};
 use state::{
     applied::Applied,
     apply::Payload,
-    command::{Batch, Command},
+    command::{Atomic, Batch, Command, Mode, Writes},
+    encoding::EncodedOutcome,
     ids::Keyspace,
-    outcome::Outcome,
+    outcome::{Outcome, WritesOutcome},
 };
 
 use crate::{
@@ -32,15 +33,33 @@ proptest! {
         prop_assert_eq!(one_by_one, run::<MemoryHost>(Keyspace::Cache, &entries, group_entries));
     }
 
+    /// The leader applies the commands that were proposed, and a follower applies what it has decoded.
+    #[test]
+    fn encoding_changes_nothing(entries in vec(batch(), 0..30), cache in any::<bool>()) {
+        let keyspace = if cache { Keyspace::Cache } else { Keyspace::Values };
+        let decoded: Vec<Vec<Command>> = postcard::from_bytes(&postcard::to_stdvec(&entries).unwrap()).unwrap();
+        let (state, outcomes) = run::<PlainHost>(keyspace, &entries, 1);
+        prop_assert_eq!(&(state, outcomes.clone()), &run::<PlainHost>(keyspace, &decoded, 1));
+        for ((proposed, received), mut outcome) in entries.iter().flatten().zip(decoded.iter().flatten()).zip(outcomes) {
+            let level = |command: &Command| command.writes().map(Writes::feature_level);
+            prop_assert_eq!(level(proposed), level(received));
+            let bytes = postcard::to_stdvec(&received.outcome_encoder()(outcome.clone())).unwrap();
+            if let (Command::Writes(writes), Outcome::Writes(WritesOutcome { result: Ok(accepted), .. })) = (proposed, &mut outcome) {
+                accepted.was_absent &= writes.mode != Mode::Atomic(Atomic::default());
+            }
+            prop_assert_eq!(Outcome::from(postcard::from_bytes::<EncodedOutcome>(&bytes).unwrap()), outcome);
+        }
+    }
+
     /// A scope's commands that stand together in an entry share its account: that must not show.
     #[test]
     fn an_entry_of_many_commands_does_what_many_entries_do(commands in vec(batch(), 0..12), cache in any::<bool>()) {
         let keyspace = if cache { Keyspace::Cache } else { Keyspace::Values };
         let mut commands = commands.concat();
         for command in &mut commands {
-            // Answers that are kept say in which entry they were given.
-            if let Command::Execute(execute) = command {
-                execute.once = None;
+            // An idempotency record holds the index of its entry.
+            if let Command::Writes(Writes { mode: Mode::Atomic(options), .. }) = command {
+                options.once = None;
             }
         }
         let together = vec![commands];

@@ -9,14 +9,12 @@ use std::{
 use state::{
     bounds::{EVICT_CANDIDATES_MAX, REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
     command::{
-        Admin, Admitted, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expiry, Fence, KeyRef, Pipeline,
-        Reclaim, Sighted, Transaction, Write,
+        Admin, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expiry, Fence, KeyRef, Mode, Reclaim,
+        Sighted, Write, Writes,
     },
     ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
-    outcome::{
-        DataOutcome, Done, Executed, Outcome, PipelineOutcome, Rejection, TransactionOutcome, TransactionRefusal,
-        WriteOutcome,
-    },
+    listing::Listing,
+    outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
     usage::Usage,
 };
 
@@ -54,7 +52,7 @@ pub(crate) struct Tenant {
     /// The key that the eviction came by last.
     passed: Vec<u8>,
     /// The answers to requests: what they asked for, when, and what they got.
-    requests: BTreeMap<RequestId, ([u8; 16], u64, Executed)>,
+    requests: BTreeMap<RequestId, ([u8; 16], u64, WritesOutcome)>,
 }
 
 impl Tenant {
@@ -142,15 +140,12 @@ impl Tenant {
         let key = write.key().as_bytes();
         let kept = self.live.get(key).and_then(|entry| entry.expires_at_ms);
         match write {
-            Write::Put { value, condition, .. } => {
-                self.check(key, condition)?;
-                self.put(key, value.as_bytes().to_vec(), None);
-            }
-            Write::PutExpiring { value, condition, expiry, .. } => {
+            Write::Put { value, condition, expiry, .. } => {
                 self.check(key, condition)?;
                 let expires_at_ms = match expiry {
-                    Expiry::After(ttl_ms) => Some(now_ms + ttl_ms),
-                    Expiry::Kept => kept,
+                    None => None,
+                    Some(Expiry::After(ttl_ms)) => Some(now_ms + ttl_ms),
+                    Some(Expiry::Kept) => kept,
                 };
                 self.put(key, value.as_bytes().to_vec(), expires_at_ms);
             }
@@ -158,9 +153,8 @@ impl Tenant {
                 self.check(key, condition)?;
                 self.delete(key);
             }
-            Write::Bump { delta, .. } => return self.bump(key, *delta, kept, true),
-            Write::Add { delta, .. } => return self.bump(key, *delta, kept, false),
-            Write::BumpIf { delta, condition, ttl_ms, .. } => {
+            Write::Add { delta, counter: Counter::Signed, .. } => return self.bump(key, *delta, kept, false),
+            Write::Add { delta, counter: Counter::Clamped { condition, ttl_ms }, .. } => {
                 self.check(key, condition)?;
                 let is_new = !self.live.contains_key(key);
                 let expires_at_ms = if is_new { ttl_ms.map(|ttl_ms| now_ms + ttl_ms) } else { kept };
@@ -262,8 +256,7 @@ impl Model {
     }
 
     /// Whether the command's first write is to a key whose time has passed.
-    pub(crate) fn is_past(&self, command: &Command) -> bool {
-        let (Command::Data(data) | Command::Admitted(Admitted { data, .. })) = command else { return false };
+    pub(crate) fn is_past(&self, data: &Writes) -> bool {
         let entry = || self.tenants.get(&data.scope)?.live.get(data.writes.first()?.key().as_bytes());
         entry().is_some_and(|entry| entry.is_past(self.now_ms))
     }
@@ -271,13 +264,16 @@ impl Model {
     /// What comes of a command. How soon answers to requests go with their scope is left to `found`.
     pub(crate) fn apply(&mut self, command: &Command, found: &Outcome) -> Outcome {
         let decided = match (command, self.keyspace) {
-            (Command::Data(data), _) => return Outcome::Data(self.data(data, 0)),
-            (Command::Admitted(Admitted { data, control_index }), Keyspace::Cache) => {
-                return Outcome::Data(self.data(data, *control_index));
+            (Command::Writes(Writes { mode: Mode::Plain, control_index: 1.., .. }), Keyspace::Values) => {
+                Err(Rejection::WrongGroup)
             }
-            (Command::Transaction(transaction), _) => return Outcome::Transaction(self.transaction(transaction)),
-            (Command::Execute(execute), _) => return Outcome::Executed(self.execute(execute)),
-            (Command::Pipeline(pipeline), _) => return Outcome::Pipeline(self.pipeline(pipeline)),
+            (Command::Writes(data), _) => {
+                return Outcome::Writes(match &data.mode {
+                    Mode::Plain => self.plain(data),
+                    Mode::Atomic(options) => self.atomic(data, options),
+                    Mode::Independent(_) => self.independent(data),
+                });
+            }
             (Command::Sighted(Sighted { scope, keys }), Keyspace::Cache) => {
                 if let Some(tenant) = self.tenants.get_mut(scope) {
                     keys.iter().for_each(|key| tenant.sight(key.as_bytes()));
@@ -328,48 +324,43 @@ impl Model {
         Ok(Done::Accepted)
     }
 
-    fn data(&mut self, data: &Data, control_index: u64) -> DataOutcome {
+    fn plain(&mut self, data: &Writes) -> WritesOutcome {
         let now_ms = self.now_ms;
-        let result = self.write(data, control_index, Eviction::Off, |tenant, quota_bytes| {
+        let result = self.write(data, Eviction::Off, |tenant, quota_bytes| {
             let mut sum = None;
-            for write in &data.writes {
+            for write in &*data.writes {
                 let before = tenant.usage().bytes;
                 sum = tenant.write(write, now_ms)?;
                 check_quota(before, tenant.usage().bytes, quota_bytes)?;
             }
-            Ok(sum)
+            Ok(Accepted::plain(sum))
         });
-        DataOutcome { revision: self.revision(data.scope), result }
+        WritesOutcome { revision: self.revision(data.scope), result: result.map_err(Refusal::from) }
     }
 
-    fn transaction(&mut self, transaction: &Transaction) -> TransactionOutcome {
-        let Transaction { data, control_index } = transaction;
-        self.write_each(data, *control_index, Eviction::Off)
-    }
-
-    fn execute(&mut self, execute: &Execute) -> Executed {
-        let Execute { data, control_index, once, eviction } = execute;
-        let known = self.tenants.get(&data.scope);
-        let may_write = self.admit(data, *control_index).is_ok();
-        let first = once.filter(|_| may_write).and_then(|once| known?.requests.get(&once.request));
-        let first = first.filter(|(_, at_ms, answer)| {
-            let revision = known.map_or(0, |tenant| tenant.revision);
+    fn atomic(&mut self, data: &Writes, Atomic { once, listing, .. }: &Atomic) -> WritesOutcome {
+        let (known, revision) = (self.tenants.get(&data.scope), self.revision(data.scope));
+        let refused = |rejection: Rejection| WritesOutcome { revision, result: Err(rejection.into()) };
+        if let Err(rejection) = self.admit(data) {
+            return refused(rejection);
+        }
+        let first = once.and_then(|once| known?.requests.get(&once.request)).filter(|(_, at_ms, answer)| {
             at_ms + REQUEST_KEPT_MS >= self.now_ms && answer.revision + REQUEST_KEPT_WRITES >= revision
         });
         if let (Some(once), Some((fingerprint, _, answer))) = (once, first) {
-            return if *fingerprint == once.fingerprint {
-                Executed { is_replay: true, ..answer.clone() }
-            } else {
-                let result = Err(TransactionRefusal { write: None, rejection: Rejection::RequestReused });
-                Executed { revision: self.revision(data.scope), is_replay: false, was_absent: false, result }
-            };
+            let result = answer.result.clone().map(|first| Accepted { is_replay: true, ..first });
+            let is_same = *fingerprint == once.fingerprint;
+            return if is_same { WritesOutcome { result, ..*answer } } else { refused(Rejection::RequestReused) };
+        }
+        // The random commands have no other kind of listing.
+        if listing.as_deref().is_some_and(|listing| *listing != Listing::Revision(revision)) {
+            return refused(Rejection::RevisionDiffers);
         }
         let key = data.writes.first().map(|write| write.key().as_bytes());
         let entry = key.and_then(|key| known?.live.get(key)).filter(|entry| !entry.is_past(self.now_ms));
         let was_absent = key.is_some() && entry.is_none();
-        let TransactionOutcome { revision, result } = self.write_each(data, *control_index, *eviction);
-        let was_absent = was_absent && result.is_ok();
-        let answer = Executed { revision, is_replay: false, was_absent, result };
+        let result = self.write_each(data).map(|answers| Accepted { was_absent, ..Accepted::of(answers) });
+        let answer = WritesOutcome { revision: self.revision(data.scope), result };
         if let (Some(once), Ok(_)) = (once, &answer.result) {
             let tenant = self.tenants.get_mut(&data.scope).unwrap();
             tenant.requests.insert(once.request, (once.fingerprint, self.now_ms, answer.clone()));
@@ -378,26 +369,24 @@ impl Model {
     }
 
     /// Each write is a transaction of its own.
-    fn pipeline(&mut self, pipeline: &Pipeline) -> PipelineOutcome {
-        let Pipeline { data, control_index, eviction } = pipeline;
+    fn independent(&mut self, data: &Writes) -> WritesOutcome {
         let results = data.writes.iter().map(|write| {
-            let alone = Data { writes: vec![write.clone()], ..data.clone() };
-            let TransactionOutcome { result, .. } = self.write_each(&alone, *control_index, *eviction);
-            result.map(|answers| answers[0]).map_err(|refusal| refusal.rejection)
+            let alone = Writes { writes: [write.clone()].into(), ..data.clone() };
+            self.write_each(&alone).map_err(|refusal| refusal.rejection)?[0]
         });
-        let results = results.collect();
-        PipelineOutcome { revision: self.revision(data.scope), results }
+        let result = Ok(Accepted::of(results.collect()));
+        WritesOutcome { revision: self.revision(data.scope), result }
     }
 
-    fn write_each(&mut self, data: &Data, control_index: u64, eviction: Eviction) -> TransactionOutcome {
+    fn write_each(&mut self, data: &Writes) -> Result<Vec<Result<WriteOutcome, Rejection>>, Refusal> {
         let now_ms = self.now_ms;
         let mut refused = None;
-        let eviction = if self.keyspace == Keyspace::Cache { eviction } else { Eviction::Off };
-        let result = self.write(data, control_index, eviction, |tenant, quota_bytes| {
+        let eviction = if self.keyspace == Keyspace::Cache { data.mode.eviction() } else { Eviction::Off };
+        let result = self.write(data, eviction, |tenant, quota_bytes| {
             refused = None;
             let before = tenant.usage().bytes;
             let mut answers = Vec::new();
-            for (at, write) in (0..).zip(&data.writes) {
+            for (at, write) in (0..).zip(&*data.writes) {
                 let before = tenant.revision;
                 let was_there = tenant.live.contains_key(write.key().as_bytes());
                 let sum = tenant.write(write, now_ms).inspect_err(|_| refused = Some(at))?;
@@ -405,13 +394,12 @@ impl Model {
                 if eviction.evicts() && puts && was_there {
                     tenant.sight(write.key().as_bytes());
                 }
-                answers.push(WriteOutcome { revision: tenant.revision, sum, changed: tenant.revision != before });
+                answers.push(Ok(WriteOutcome { revision: tenant.revision, sum, changed: tenant.revision != before }));
             }
             check_quota(before, tenant.usage().bytes, quota_bytes)?;
             Ok(answers)
         });
-        let result = result.map_err(|rejection| TransactionRefusal { write: refused, rejection });
-        TransactionOutcome { revision: self.revision(data.scope), result }
+        result.map_err(|rejection| Refusal { write: refused, rejection })
     }
 
     fn revision(&self, scope: ScopeId) -> u64 {
@@ -421,12 +409,11 @@ impl Model {
     /// Does the writes to a copy of the tenant, which takes its place unless one was refused.
     fn write<A>(
         &mut self,
-        data: &Data,
-        control_index: u64,
+        data: &Writes,
         eviction: Eviction,
         mut writes: impl FnMut(&mut Tenant, Option<u64>) -> Result<A, Rejection>,
     ) -> Result<A, Rejection> {
-        let mut settled = self.admit(data, control_index)?;
+        let mut settled = self.admit(data)?;
         let is_new = !self.tenants.contains_key(&data.scope);
         let quota_bytes = match self.keyspace {
             Keyspace::Values => settled.quota_bytes,
@@ -466,14 +453,14 @@ impl Model {
     }
 
     /// The tenant whose writes these are, unless they may not be done.
-    fn admit(&self, data: &Data, control_index: u64) -> Result<Tenant, Rejection> {
+    fn admit(&self, data: &Writes) -> Result<Tenant, Rejection> {
         let tenant = match (self.tenants.get(&data.scope), self.keyspace) {
             (Some(tenant), _) if tenant.standing != Standing::Open => return Err(Rejection::ScopeGone),
             (Some(tenant), _) => tenant.clone(),
             (None, Keyspace::Values) if data.scope != ScopeId::ROOT => return Err(Rejection::ScopeGone),
             (None, _) => Tenant::new(Standing::Open, None),
         };
-        let is_fenced = self.fences.get(&data.scope).is_some_and(|fence| control_index < *fence);
+        let is_fenced = self.fences.get(&data.scope).is_some_and(|fence| data.control_index < *fence);
         if is_fenced { Err(Rejection::Fenced) } else { Ok(tenant) }
     }
 

@@ -1,6 +1,8 @@
 //! Random histories against the model, with checkpoints, crashes and snapshots between them. After every step the
 //! books must equal a recount, and everything that can be read must equal the model.
 
+use std::ops::Range;
+
 use proptest::{
     collection::vec,
     prelude::*,
@@ -10,12 +12,13 @@ use state::{
     api_keys::{Limits, LimitsPatch},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Expiry, Fence,
-        KeyRef, Once, Pipeline, Reclaim, Sighted, Transaction, Write,
+        Admin, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry, Fence, KeyRef,
+        Mode, Once, Reclaim, Sighted, Write, Writes,
     },
     ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, RequestId, ScopeId, Slot},
     kv::{Key, Page, PageStart, Value},
-    outcome::{DataOutcome, Outcome, Rejection},
+    listing::Listing,
+    outcome::{Outcome, Rejection, WritesOutcome},
 };
 use storage::Engine;
 use uuid::Uuid;
@@ -94,22 +97,22 @@ fn follow<H: Host>(keyspace: Keyspace, steps: &[Step]) -> Result<(), TestCaseErr
             Step::Apply(commands) => {
                 // Now and then so much time goes by that answers to requests are forgotten.
                 let now_ms = log.len() as u64 * ENTRY_MS + log.len() as u64 / 12 * 650_000;
-                let foretold =
-                    commands.first().and_then(|command| machine.reader().refusal(command, || now_ms).unwrap());
+                let first = commands.first().and_then(Command::writes);
+                let foretold = first.and_then(|command| machine.reader().refusal(command, || now_ms).unwrap());
                 log.push(Batch { time_unix_ms: now_ms, commands: commands.clone() });
                 model.now_ms = now_ms;
-                let past = commands.first().is_some_and(|command| model.is_past(command));
+                let past = first.is_some_and(|command| model.is_past(command));
                 let outcomes = apply_rest(&mut machine, &log);
                 let expected = commands.iter().zip(&outcomes).map(|(command, found)| model.apply(command, found));
                 let expected: Vec<Outcome> = expected.collect();
                 prop_assert_eq!(&outcomes, &expected);
-                let refused = commands.first().filter(|command| command.is_conditional()).and(expected.first());
+                let refused = first.filter(|command| command.is_conditional()).and(expected.first());
                 match (foretold, refused) {
-                    (Some(foretold), refused) => prop_assert_eq!(Some(&foretold), refused),
+                    (Some(foretold), refused) => prop_assert_eq!(Some(&Outcome::Writes(foretold)), refused),
                     // Of a scope without an account the log decides.
-                    (None, Some(Outcome::Data(DataOutcome { revision: 1.., result: Err(refusal) }))) => {
+                    (None, Some(Outcome::Writes(WritesOutcome { revision: 1.., result: Err(refusal) }))) => {
                         let is_for_condition = matches!(
-                            refusal,
+                            refusal.rejection,
                             Rejection::KeyExists | Rejection::ValueDiffers | Rejection::RevisionDiffers
                         );
                         prop_assert!(past || !is_for_condition);
@@ -207,10 +210,10 @@ pub(crate) fn batch() -> impl Strategy<Value = Vec<Command>> {
 pub(crate) fn crowding_batch() -> impl Strategy<Value = Vec<Command>> {
     let scope = ScopeId(Uuid::from_u128(1));
     let set = (key(), value(), expiry(), any::<bool>()).prop_map(move |(key, value, expiry, by_age)| {
-        let writes = vec![Write::PutExpiring { key, value, condition: Condition::Always, expiry }];
-        let data = Data { scope, api_key: ApiKeyId::ROOT, request: None, quota_bytes: Some(30), writes };
+        let writes = vec![Write::Put { key, value, condition: Condition::Always, expiry: Some(expiry) }];
         let eviction = if by_age { Eviction::ByUseAndAge } else { Eviction::ByUse };
-        Command::Execute(Box::new(Execute { data, control_index: 0, once: None, eviction }))
+        let mode = Mode::Atomic(Atomic { eviction, ..Atomic::default() });
+        Command::Writes(Writes { scope, quota_bytes: Some(30), ..Writes::of_root(writes, mode) })
     });
     let read = vec(key(), 1..4).prop_map(move |keys| Command::Sighted(Sighted { scope, keys }));
     vec(prop_oneof![4 => set, 1 => read], 1..6)
@@ -218,14 +221,11 @@ pub(crate) fn crowding_batch() -> impl Strategy<Value = Vec<Command>> {
 
 fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
-        12 => data().prop_map(Command::Data),
-        6 => (data(), 0_u64..4).prop_map(|(data, control_index)| Command::Transaction(Transaction { data, control_index })),
-        6 => (data(), 0_u64..4, proptest::option::of(once()), eviction()).prop_map(
-            |(data, control_index, once, eviction)| Command::Execute(Box::new(Execute { data, control_index, once, eviction })),
-        ),
-        6 => (data(), 0_u64..4, eviction()).prop_map(|(data, control_index, eviction)| {
-            Command::Pipeline(Box::new(Pipeline { data, control_index, eviction }))
-        }),
+        12 => writes(0..1, Just(Mode::Plain)),
+        4 => writes(0..4, Just(Mode::Plain)),
+        6 => writes(0..4, Just(Mode::Atomic(Atomic::default()))),
+        6 => writes(0..4, atomic().prop_map(Mode::Atomic)),
+        6 => writes(0..4, eviction().prop_map(Mode::Independent)),
         2 => (scope(), vec(key(), 0..4)).prop_map(|(scope, keys)| Command::Sighted(Sighted { scope, keys })),
         1 => (scope(), 0..20_u64, vec(key(), 0..3)).prop_map(|(scope, bytes, spared)| {
             Command::Evict(Evict { scope, bytes, spared })
@@ -236,7 +236,6 @@ fn command() -> impl Strategy<Value = Command> {
         2 => (scope(), 0..200_000_u64).prop_map(|(scope, at_ms)| {
             Command::Expire(Expire { scope, slot: Slot::of(at_ms), keys_max: 100 })
         }),
-        4 => (data(), 0_u64..4).prop_map(|(data, control_index)| Command::Admitted(Admitted { data, control_index })),
         1 => (scope(), 0_u64..4).prop_map(|(scope, control_index)| Command::Fence(Fence { scope, control_index })),
         4 => admin().prop_map(Command::Admin),
         3 => cleanup().prop_map(Command::Cleanup),
@@ -251,35 +250,39 @@ fn once() -> impl Strategy<Value = Once> {
     (0..3_u8, 0..2_u8).prop_map(|(name, asked)| Once { request: RequestId([name; 16]), fingerprint: [asked; 16] })
 }
 
-fn data() -> impl Strategy<Value = Data> {
-    let quota_bytes = proptest::option::of(0..40_u64);
-    (scope(), quota_bytes, vec(write(), 0..4)).prop_map(|(scope, quota_bytes, writes)| Data {
-        scope,
-        api_key: ApiKeyId::ROOT,
-        request: None,
-        quota_bytes,
-        writes,
-    })
+fn atomic() -> impl Strategy<Value = Atomic> {
+    let listing =
+        proptest::option::weighted(0.2, (0..4_u64).prop_map(|revision| Box::new(Listing::Revision(revision))));
+    (proptest::option::of(once()), listing, eviction(), any::<bool>())
+        .prop_map(|(once, listing, eviction, reports_absence)| Atomic { once, listing, eviction, reports_absence })
+}
+
+fn writes(control_index: Range<u64>, mode: impl Strategy<Value = Mode>) -> impl Strategy<Value = Command> {
+    (scope(), control_index, proptest::option::of(0..40_u64), vec(write(), 0..4), mode).prop_map(
+        |(scope, control_index, quota_bytes, writes, mode)| {
+            Command::Writes(Writes { scope, control_index, quota_bytes, ..Writes::of_root(writes, mode) })
+        },
+    )
 }
 
 fn write() -> impl Strategy<Value = Write> {
     let delta = prop_oneof![-9_i64..100, Just(i64::MAX), Just(i64::MIN)];
     prop_oneof![
-        3 => (key(), value(), condition()).prop_map(|(key, value, condition)| Write::Put { key, value, condition }),
+        3 => (key(), value(), condition()).prop_map(|(key, value, condition)| Write::put(key, value, condition)),
         2 => (key(), condition()).prop_map(|(key, condition)| Write::Delete { key, condition }),
-        2 => (key(), delta.clone()).prop_map(|(key, delta)| Write::Bump { key, delta }),
+        2 => (key(), delta.clone()).prop_map(|(key, delta)| Write::bump(key, delta)),
         3 => (key(), value(), condition(), expiry()).prop_map(|(key, value, condition, expiry)| {
-            Write::PutExpiring { key, value, condition, expiry }
+            Write::Put { key, value, condition, expiry: Some(expiry) }
         }),
         1 => (key(), delta, condition(), proptest::option::of(ttl_ms())).prop_map(|(key, delta, condition, ttl_ms)| {
-            Write::BumpIf { key, delta, condition, ttl_ms }
+            Write::Add { key, delta, counter: Counter::Clamped { condition, ttl_ms } }
         }),
         1 => (key(), condition(), proptest::option::of(ttl_ms())).prop_map(|(key, condition, ttl_ms)| {
             Write::Touch { key, condition, ttl_ms }
         }),
         1 => (key(), condition()).prop_map(|(key, condition)| Write::Check { key, condition }),
         1 => (key(), 0..9_u64).prop_map(|(key, revision)| Write::DeleteUpTo { key, revision }),
-        2 => (key(), -99_i64..100).prop_map(|(key, delta)| Write::Add { key, delta }),
+        2 => (key(), -99_i64..100).prop_map(|(key, delta)| Write::Add { key, delta, counter: Counter::Signed }),
     ]
 }
 

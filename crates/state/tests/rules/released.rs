@@ -110,7 +110,8 @@ fn apply(machine: &mut StateMachine<MemoryEngine>, time_unix_ms: u64, encoded: &
     let mut applying = machine.begin();
     let outcomes = applying.apply(Position { term: 1, index }, Payload::Batch(&batch)).unwrap();
     applying.commit().unwrap();
-    outcomes.into_iter().map(|outcome| (outcome.clone(), encode(outcome))).collect()
+    let encoders = batch.commands.iter().map(Command::outcome_encoder);
+    outcomes.into_iter().zip(encoders).map(|(outcome, encoder)| (outcome.clone(), encode(encoder(outcome)))).collect()
 }
 
 fn encode(value: impl Serialize) -> Vec<u8> {

@@ -11,8 +11,8 @@ use state::{
     api_keys::{Limits, LimitsPatch, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, AdminOnce, Admitted, Batch, Cleanup, Command, Condition, Data, Evict, Eviction, Execute, Expire, Fence,
-        Flush, Guarded, KeyRef, Once, Pipeline, Reclaim, Registry, Seed, Sighted, Transaction, Write,
+        Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Fence, Flush,
+        KeyRef, Mode, Once, Reclaim, Registry, Seed, Sighted, Write, Writes,
     },
     ids::{ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Page, PageStart},
@@ -181,41 +181,36 @@ impl<H: Host> Runner<H> {
                 vec![if condition == Condition::Always && ttl_ms.is_none() {
                     bump(key, delta)?
                 } else {
-                    Write::BumpIf { key: parse_key(key), delta: delta.parse()?, condition, ttl_ms }
+                    Write::Add {
+                        key: parse_key(key),
+                        delta: delta.parse()?,
+                        counter: Counter::Clamped { condition, ttl_ms },
+                    }
                 }]
             }
             _ => std::iter::from_fn(|| args.next_pos()).map(parse_write).collect::<Result<_, _>>()?,
         };
         let quota_bytes = self.quotas.get(&scope).copied();
         let api_key = args.take_key("by").map_or(ApiKeyId::ROOT, api_key);
-        let data = Data { scope, api_key, request: None, quota_bytes, writes };
-        let at = args.take_key("at").map(str::parse).transpose()?;
-        let once = args.take_key("once").map(|name| Once::new(name.as_bytes(), &data.writes));
+        let control_index = args.take_key("at").map_or(Ok(0), str::parse)?;
+        let once = args.take_key("once").map(|name| Once::new(name.as_bytes(), &writes));
         let eviction = match args.take_key("room") {
             None => Eviction::Off,
             Some("age") => Eviction::ByUseAndAge,
             Some(_) => Eviction::ByUse,
         };
-        self.apply(match at {
-            _ if name == "execute" => {
-                Command::Execute(Box::new(Execute { data, control_index: at.unwrap_or_default(), once, eviction }))
+        let options = Atomic { once, listing: None, eviction, reports_absence: true };
+        let mode = match name {
+            "transact" => Mode::Atomic(Atomic::default()),
+            "execute" => Mode::Atomic(options),
+            "guarded" => {
+                let listing = self.listing.clone().ok_or("nothing is listed")?;
+                Mode::Atomic(Atomic { listing: Some(Box::new(listing)), ..options })
             }
-            _ if name == "guarded" => {
-                let execute = Execute { data, control_index: 0, once, eviction };
-                Command::Guarded(Box::new(Guarded {
-                    execute,
-                    listing: self.listing.clone().ok_or("nothing is listed")?,
-                }))
-            }
-            _ if name == "pipeline" => {
-                Command::Pipeline(Box::new(Pipeline { data, control_index: at.unwrap_or_default(), eviction }))
-            }
-            _ if name == "transact" => {
-                Command::Transaction(Transaction { data, control_index: at.unwrap_or_default() })
-            }
-            Some(control_index) => Command::Admitted(Admitted { data, control_index }),
-            None => Command::Data(data),
-        })
+            "pipeline" => Mode::Independent(eviction),
+            _ => Mode::Plain,
+        };
+        self.apply(Command::Writes(Writes { scope, api_key, control_index, quota_bytes, writes: writes.into(), mode }))
     }
 
     /// Sets so many keys: numbers with leading zeros, of `digits` bytes.
@@ -225,10 +220,17 @@ impl<H: Host> Runner<H> {
         let put = |n: usize| {
             let number = n.to_string();
             let key = state::kv::Key::new("0".repeat(digits - number.len()) + &number, usize::MAX).unwrap();
-            Write::Put { key, value: state::kv::Value::new("", 0).unwrap(), condition: Condition::Always }
+            Write::put(key, state::kv::Value::new("", 0).unwrap(), Condition::Always)
         };
-        let writes = (0..count).map(put).collect();
-        self.apply(Command::Data(Data { scope, api_key: ApiKeyId::ROOT, request: None, quota_bytes: None, writes }))
+        let writes: Vec<_> = (0..count).map(put).collect();
+        self.apply(Command::Writes(Writes {
+            scope,
+            api_key: ApiKeyId::ROOT,
+            control_index: 0,
+            quota_bytes: None,
+            writes: writes.into(),
+            mode: Mode::Plain,
+        }))
     }
 
     /// Lists pages, each as `prefix,after,last`, or counts.
@@ -492,6 +494,7 @@ impl<H: Host> Runner<H> {
         let outcomes = applying.apply(position, payload)?;
         applying.commit()?;
         self.position = position;
-        Ok(outcomes.into_iter().map(show_outcome).collect())
+        let commands = if let Payload::Batch(batch) = payload { &*batch.commands } else { &[] };
+        Ok(commands.iter().zip(outcomes).map(|(command, outcome)| show_outcome(command, outcome)).collect())
     }
 }

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 use state::{
     apply::{Payload, StateMachine},
-    command::{Batch, Command, Condition, Data, Write},
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    command::{Batch, Command, Condition, Mode, Write, Writes},
+    ids::{Keyspace, ScopeId},
     kv::{Key, Page, PageStart, Value},
     snapshot::{Error, FRAME_BYTES},
 };
@@ -18,14 +18,16 @@ use crate::{
 /// A machine with `keys` values of `value_bytes` each.
 fn filled(keyspace: Keyspace, keys: u32, value_bytes: usize) -> StateMachine<PlainEngine> {
     let mut machine = PlainHost::new().open(keyspace);
-    let put = |n: u32| Write::Put {
-        key: Key::new(n.to_be_bytes(), 8).unwrap(),
-        value: Value::new(vec![n as u8; value_bytes], value_bytes).unwrap(),
-        condition: Condition::Always,
+    let put = |n: u32| {
+        Write::put(
+            Key::new(n.to_be_bytes(), 8).unwrap(),
+            Value::new(vec![n as u8; value_bytes], value_bytes).unwrap(),
+            Condition::Always,
+        )
     };
-    let writes = (0..keys).map(put).collect();
-    let data = Data { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, request: None, quota_bytes: None, writes };
-    let batch = Batch { time_unix_ms: 1, commands: vec![Command::Data(data)] };
+    let writes = (0..keys).map(put).collect::<Vec<_>>();
+    let data = Writes::of_root(writes, Mode::Plain);
+    let batch = Batch { time_unix_ms: 1, commands: vec![Command::Writes(data)] };
     let mut applying = machine.begin();
     applying.apply(position(0), Payload::Batch(&batch)).unwrap();
     applying.commit().unwrap();

@@ -5,50 +5,44 @@ use std::error::Error;
 use goldenscript::ArgumentConsumer;
 use state::{
     api_keys::{Entity, Limits, WhenFull},
-    command::{Admin, Command, Condition, Expiry, KeyRef, Write},
+    command::{Admin, Command, Condition, Counter, Expiry, KeyRef, Mode, Write},
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     kv::{Key, Value},
-    outcome::{Done, Executed, Outcome, PipelineOutcome, TransactionOutcome, TransactionRefusal, WriteOutcome},
+    outcome::{Accepted, Done, Outcome, Refusal, WriteOutcome, WritesOutcome},
     rights::Rights,
 };
 use uuid::Uuid;
 
-pub(crate) fn show_outcome(outcome: Outcome) -> String {
+pub(crate) fn show_outcome(command: &Command, outcome: Outcome) -> String {
     match outcome {
-        Outcome::Data(data) => {
-            let revision = data.revision;
-            match data.result {
-                Ok(None) => format!("ok revision={revision}"),
-                Ok(Some(sum)) => format!("{sum} revision={revision}"),
-                Err(rejection) => format!("refused {rejection:?} revision={revision}"),
-            }
-        }
+        Outcome::Writes(outcome) => show_writes(&command.writes().unwrap().mode, outcome),
         Outcome::Done(Done::KeyDeleted { scope }) => format!("KeyDeleted {}", name_of(scope.0)),
         Outcome::Done(Done::Repeated(seed)) => format!("Repeated from {}", seed.unix_ms),
         Outcome::Done(done) => format!("{done:?}"),
         Outcome::Refused(rejection) => format!("refused {rejection:?}"),
-        Outcome::Executed(Executed { revision, is_replay, was_absent, result }) => {
-            let said = show_outcome(Outcome::Transaction(TransactionOutcome { revision, result }));
+    }
+}
+
+fn show_writes(mode: &Mode, WritesOutcome { revision, result }: WritesOutcome) -> String {
+    match (mode, result) {
+        (Mode::Plain, Ok(Accepted { sum: None, .. })) => format!("ok revision={revision}"),
+        (Mode::Plain, Ok(Accepted { sum: Some(sum), .. })) => format!("{sum} revision={revision}"),
+        (Mode::Plain, Err(refusal)) => format!("refused {:?} revision={revision}", refusal.rejection),
+        (_, Ok(Accepted { results, was_absent, is_replay, .. })) => {
+            let show =
+                |result: Result<_, _>| result.map_or_else(|rejection| format!("refused {rejection:?}"), show_answer);
+            let results = results.into_iter().map(show).collect::<Vec<_>>().join(", ");
             let replay = if is_replay { "again: " } else { "" };
-            format!("{replay}{said}{}", if was_absent { " was absent" } else { "" })
+            let reports_absence = matches!(mode, Mode::Atomic(options) if options.reports_absence);
+            format!(
+                "{replay}{results} revision={revision}{}",
+                if was_absent && reports_absence { " was absent" } else { "" }
+            )
         }
-        Outcome::Pipeline(PipelineOutcome { revision, results }) => {
-            let results = results.into_iter().map(|result| match result {
-                Ok(answer) => show_answer(answer),
-                Err(rejection) => format!("refused {rejection:?}"),
-            });
-            format!("{} revision={revision}", results.collect::<Vec<_>>().join(", "))
+        (_, Err(Refusal { write, rejection })) => {
+            let write = write.map_or("all".to_owned(), |write| write.to_string());
+            format!("refused {write}: {rejection:?} revision={revision}")
         }
-        Outcome::Transaction(TransactionOutcome { revision, result }) => match result {
-            Ok(answers) => {
-                let answers = answers.into_iter().map(show_answer);
-                format!("{} revision={revision}", answers.collect::<Vec<_>>().join(", "))
-            }
-            Err(TransactionRefusal { write, rejection }) => {
-                let write = write.map_or("all".to_owned(), |write| write.to_string());
-                format!("refused {write}: {rejection:?} revision={revision}")
-            }
-        },
     }
 }
 
@@ -110,10 +104,10 @@ pub(crate) fn parse_write(text: &str) -> Result<Write, Box<dyn Error>> {
         ["setnx", key, value] => Ok(put(key, value, Condition::Absent)),
         ["delete", key] => Ok(Write::Delete { key: parse_key(key), condition: Condition::Always }),
         ["bump", key, delta] => bump(key, delta),
-        ["add", key, delta] => Ok(Write::Add { key: parse_key(key), delta: delta.parse()? }),
+        ["add", key, delta] => Ok(Write::Add { key: parse_key(key), delta: delta.parse()?, counter: Counter::Signed }),
         ["set", key, value, ttl_ms] => {
             let (key, value, expiry) = (parse_key(key), parse_value(value), Expiry::After(ttl_ms.parse()?));
-            Ok(Write::PutExpiring { key, value, condition: Condition::Always, expiry })
+            Ok(Write::Put { key, value, condition: Condition::Always, expiry: Some(expiry) })
         }
         ["check", key, revision] => {
             Ok(Write::Check { key: parse_key(key), condition: Condition::RevisionAmong(vec![revision.parse()?]) })
@@ -128,21 +122,18 @@ pub(crate) fn parse_write(text: &str) -> Result<Write, Box<dyn Error>> {
 }
 
 pub(crate) fn put(key: &str, value: &str, condition: Condition) -> Write {
-    Write::Put { key: parse_key(key), value: parse_value(value), condition }
+    Write::put(parse_key(key), parse_value(value), condition)
 }
 
 /// A set of `key=value`, with the expiry that is asked for.
 pub(crate) fn put_with(args: &mut ArgumentConsumer<'_>, condition: Condition) -> Result<Write, Box<dyn Error>> {
     let expiry = expiry(args)?;
     let (key, value) = args.next_key().ok_or("no key=value")?;
-    Ok(match expiry {
-        None => put(key, value, condition),
-        Some(expiry) => Write::PutExpiring { key: parse_key(key), value: parse_value(value), condition, expiry },
-    })
+    Ok(Write::Put { key: parse_key(key), value: parse_value(value), condition, expiry })
 }
 
 pub(crate) fn bump(key: &str, delta: &str) -> Result<Write, Box<dyn Error>> {
-    Ok(Write::Bump { key: parse_key(key), delta: delta.parse()? })
+    Ok(Write::bump(parse_key(key), delta.parse()?))
 }
 
 pub(crate) fn rights(args: &mut ArgumentConsumer<'_>) -> Rights {

@@ -7,8 +7,8 @@ use std::{path::PathBuf, time::Duration};
 use openraft::{async_runtime::watch::WatchReceiver as _, vote::leader_id_std::LeaderId};
 use state::{
     apply::StateMachine,
-    command::{Command, Condition, Data, Write},
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    command::{Command, Condition, Mode, Write, Writes},
+    ids::Keyspace,
     kv::{Key, Value},
 };
 use storage::memory::MemoryEngine;
@@ -61,18 +61,12 @@ impl Source {
         leader.found([(leader.member(), Peer::default())].into()).await.unwrap();
         leader.await_serving(WAIT_MAX).await.unwrap();
         for n in 0..values {
-            let put = Write::Put {
-                key: Key::new(format!("k{n}"), 100).unwrap(),
-                value: Value::new(vec![b'x'; 100_000], usize::MAX).unwrap(),
-                condition: Condition::Always,
-            };
-            let command = Command::Data(Data {
-                scope: ScopeId::ROOT,
-                api_key: ApiKeyId::ROOT,
-                request: None,
-                quota_bytes: None,
-                writes: vec![put],
-            });
+            let put = Write::put(
+                Key::new(format!("k{n}"), 100).unwrap(),
+                Value::new(vec![b'x'; 100_000], usize::MAX).unwrap(),
+                Condition::Always,
+            );
+            let command = Command::Writes(Writes::of_root([put], Mode::Plain));
             leader.submit(command, Instant::now() + WAIT_MAX).await.unwrap();
         }
         leader.checkpoint().await.unwrap();

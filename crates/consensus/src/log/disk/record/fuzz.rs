@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use state::{
-    command::{Command, Condition, Data, Write},
+    command::{Command, Condition, Mode, Write, Writes},
     fuzz::Target,
     ids::{ApiKeyId, ScopeId},
     kv::{Key, Value},
@@ -134,19 +134,20 @@ fn seeds() -> Vec<Vec<u8>> {
 }
 
 fn entries(position: Position) -> [Entry; 3] {
-    let write = Write::Put {
-        key: Key::new("key", 10).expect("it is short"),
-        value: Value::new("value", 10).expect("it is short"),
-        condition: Condition::RevisionIs(300),
-    };
-    let data = Data {
+    let write = Write::put(
+        Key::new("key", 10).expect("it is short"),
+        Value::new("value", 10).expect("it is short"),
+        Condition::RevisionIs(300),
+    );
+    let data = Writes {
         scope: ScopeId::ROOT,
         api_key: ApiKeyId::ROOT,
-        request: None,
+        control_index: 0,
         quota_bytes: Some(7),
-        writes: vec![write],
+        writes: [write].into(),
+        mode: Mode::Plain,
     };
-    let batch = Batch { time_unix_ms: 5, commands: vec![Command::Data(data)] };
+    let batch = Batch { time_unix_ms: 5, commands: vec![Command::Writes(data)] };
     let peers =
         BTreeMap::from([(MemberId::from(1), Peer { address: "db1:8082".to_owned() }), (2.into(), Peer::default())]);
     let configs = vec![BTreeSet::from([MemberId::from(1)])];

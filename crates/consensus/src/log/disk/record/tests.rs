@@ -7,7 +7,7 @@ use std::sync::Arc;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use proptest::prelude::*;
 use state::{
-    command::{Command, Condition, Data, Write},
+    command::{Command, Condition, Mode, Write, Writes},
     ids::{ApiKeyId, ScopeId},
     kv::{Key, Value},
 };
@@ -25,19 +25,20 @@ fn life(segment: u64) -> Life {
 }
 
 fn entry() -> Entry {
-    let write = Write::Put {
-        key: Key::new("key", 10).unwrap(),
-        value: Value::new("value", 10).unwrap(),
-        condition: Condition::ValueIs(Value::new("old", 10).unwrap()),
-    };
-    let data = Data {
+    let write = Write::put(
+        Key::new("key", 10).unwrap(),
+        Value::new("value", 10).unwrap(),
+        Condition::ValueIs(Value::new("old", 10).unwrap()),
+    );
+    let data = Writes {
         scope: ScopeId::ROOT,
         api_key: ApiKeyId::ROOT,
-        request: None,
+        control_index: 0,
         quota_bytes: Some(7),
-        writes: vec![write],
+        writes: [write].into(),
+        mode: Mode::Plain,
     };
-    let batch = Batch { time_unix_ms: 5, commands: vec![Command::Data(data)] };
+    let batch = Batch { time_unix_ms: 5, commands: vec![Command::Writes(data)] };
     let position = Position { term: 3, index: 9 };
     Entry { log_id: types::log_id(position), payload: EntryPayload::Normal(Proposal(Arc::new(batch))) }
 }

@@ -1,0 +1,155 @@
+//! The command for a tenant's writes to either store, and its options.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::Write;
+use crate::{
+    ids::{ApiKeyId, RequestId, ScopeId},
+    listing::Listing,
+};
+
+/// A tenant's writes. They are applied in order, and each sees the effect of those before it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Writes {
+    /// The scope that is written.
+    pub scope: ScopeId,
+    /// The API key of the caller: the scope's owner or one of its aliases.
+    pub api_key: ApiKeyId,
+    /// For the Cache: the index of the `values` log that the proposer had applied when it checked the caller. A
+    /// [`Fence`](super::Fence) with a higher index refuses the command. 0 for the Value Store, which looks up the API key itself.
+    pub control_index: u64,
+    /// For the Cache: the scope's quota in bytes, if it has one. The Value Store looks up its own quota and ignores this.
+    pub quota_bytes: Option<u64>,
+    /// The writes. They are shared, so that a proposer can keep the command for a retry without copying it.
+    pub writes: Arc<[Write]>,
+    /// How the writes depend on each other, with the options of that mode.
+    pub mode: Mode,
+}
+
+/// How the writes of a command depend on each other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// All writes are applied or none, and each must fit the quota. The outcome has no result for each write, which saves an
+    /// allocation. This is the mode for a single write without options.
+    Plain,
+    /// All writes are applied or none. Only their combined effect must fit the quota.
+    Atomic(Atomic),
+    /// Each write is applied or refused on its own, as in a Redis pipeline.
+    Independent(Eviction),
+}
+
+/// The options of [`Mode::Atomic`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Atomic {
+    /// The request's idempotency key. A repeated request gets the first outcome and writes nothing.
+    pub once: Option<Once>,
+    /// The keys that the proposer listed. The writes are refused if the same listing would now give other keys.
+    pub listing: Option<Box<Listing>>,
+    /// Which other keys are removed if the writes exceed the quota.
+    pub eviction: Eviction,
+    /// Whether the proposer needs [`Accepted::was_absent`](crate::outcome::Accepted::was_absent). It selects the encoding and has
+    /// no effect on the state.
+    pub reports_absence: bool,
+}
+
+/// Which keys are removed for a write that exceeds its scope's quota. Expired keys always go first, and the `values` group
+/// removes no others.
+///
+/// The order of the variants is the format of the log. The first two are encoded like `false` and `true`, which earlier releases
+/// write in this position. The others need feature level 6.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Eviction {
+    /// Only expired keys.
+    #[default]
+    Off,
+    /// Keys that were not used lately, however new they are.
+    ByUse,
+    /// Only expired keys. Unlike [`Eviction::Off`], it [keeps the order](Eviction::keeps_order) of independent writes.
+    ExpiredOnly,
+    /// Keys that were neither used nor created lately.
+    ByUseAndAge,
+}
+
+/// Identifies a request that is applied once, however often it is sent. The order of the fields is the format of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Once {
+    /// The hash of the idempotency key.
+    pub request: RequestId,
+    /// The hash of the request's content. A request with the same key and another fingerprint is refused.
+    pub fingerprint: [u8; 16],
+}
+
+impl Writes {
+    /// Writes of the root key to its own scope, which has no quota.
+    pub fn of_root(writes: impl Into<Arc<[Write]>>, mode: Mode) -> Self {
+        let (scope, api_key) = (ScopeId::ROOT, ApiKeyId::ROOT);
+        Self { scope, api_key, control_index: 0, quota_bytes: None, writes: writes.into(), mode }
+    }
+
+    /// Whether [`Reader::refusal`](crate::query::Reader::refusal) may be able to tell the outcome without the log.
+    pub fn is_conditional(&self) -> bool {
+        let mode_allows = match &self.mode {
+            Mode::Plain | Mode::Atomic(Atomic { once: None, listing: None, .. }) => self.writes.len() == 1,
+            // An idempotency record or a listing is checked before the conditions, and can give another outcome.
+            Mode::Atomic(_) => false,
+            Mode::Independent(_) => !self.writes.is_empty(),
+        };
+        mode_allows && self.writes.iter().all(|write| write.condition().is_some())
+    }
+
+    pub(super) fn weight_bytes(&self) -> usize {
+        let listing_bytes = match &self.mode {
+            Mode::Atomic(Atomic { listing: Some(listing), .. }) => listing.weight_bytes(),
+            Mode::Plain | Mode::Atomic(_) | Mode::Independent(_) => 0,
+        };
+        listing_bytes + self.writes.iter().map(Write::weight_bytes).sum::<usize>()
+    }
+}
+
+impl Mode {
+    /// Which keys are removed if the writes exceed the quota.
+    pub fn eviction(&self) -> Eviction {
+        match self {
+            Self::Plain => Eviction::Off,
+            Self::Atomic(Atomic { eviction, .. }) | Self::Independent(eviction) => *eviction,
+        }
+    }
+
+    /// Sets the eviction. [`Mode::Plain`] has no options, so it becomes [`Mode::Atomic`].
+    pub fn set_eviction(&mut self, new: Eviction) {
+        match self {
+            Self::Plain => *self = Self::Atomic(Atomic { eviction: new, ..Atomic::default() }),
+            Self::Atomic(Atomic { eviction, .. }) | Self::Independent(eviction) => *eviction = new,
+        }
+    }
+}
+
+impl Eviction {
+    /// Whether keys are removed that have not expired.
+    pub fn evicts(self) -> bool {
+        match self {
+            Self::Off | Self::ExpiredOnly => false,
+            Self::ByUse | Self::ByUseAndAge => true,
+        }
+    }
+
+    /// Whether [`Mode::Independent`] stops at a write that needs another step of removal. That write and all later ones are then
+    /// refused with [`RoomUnfinished`](crate::outcome::Rejection::RoomUnfinished), and can be proposed again in their order.
+    pub fn keeps_order(self) -> bool {
+        match self {
+            Self::Off | Self::ByUse => false,
+            Self::ExpiredOnly | Self::ByUseAndAge => true,
+        }
+    }
+}
+
+impl Once {
+    /// Identifies the request that has the idempotency key `name` and consists of `writes`.
+    pub fn new(name: &[u8], writes: &[Write]) -> Self {
+        let content = postcard::to_stdvec(writes).expect("writes hold nothing that postcard refuses, and a Vec grows");
+        Self { request: RequestId(xxh3_128(name).to_le_bytes()), fingerprint: xxh3_128(&content).to_le_bytes() }
+    }
+}

@@ -1,0 +1,365 @@
+//! The bytes of commands and outcomes, in the log and between nodes.
+//!
+//! The order of variants and fields in this file **is the format**: postcard numbers variants in order. A new variant goes to
+//! the end and needs a new feature level. Nothing is removed.
+//!
+//! In memory a tenant's writes are one command, [`Writes`], with one outcome. The format has one form for each feature level that
+//! added an option. A command is encoded in the oldest form that has all of its options, and [`Writes::feature_level`] tells
+//! the proposer which level the cluster needs for that form.
+//!
+//! | mode and options | command | outcome | level |
+//! | --- | --- | --- | --- |
+//! | plain | `Data` | `Data` | 1 |
+//! | plain, with a control index | `Admitted` | `Data` | 1 |
+//! | atomic | `Transaction` | `Transaction` | 2 |
+//! | atomic, with idempotency, eviction or `reports_absence` | `Execute` | `Executed` | 3 |
+//! | independent | `Pipeline` | `Pipeline` | 4 |
+//! | atomic, with a listing | `Guarded` | `Executed` | 5 |
+//!
+//! The leader applies a command as it was proposed, and the followers apply it as it was decoded. So the encoding must keep every
+//! option that affects the state.
+
+use std::{borrow::Cow, fmt, sync::Arc};
+
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{SeqAccess, Visitor},
+};
+
+use crate::{
+    applied::{
+        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
+        FEATURE_LEVEL_REDIS,
+    },
+    command::{
+        Admin, AdminOnce, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry, Fence, Flush,
+        LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Sighted, Write, Writes,
+    },
+    ids::{ApiKeyId, RequestId, ScopeId},
+    kv::{Key, Value},
+    listing::Listing,
+    outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
+};
+
+/// A [`Command`]. It borrows for encoding and owns after decoding. Each `u64` is a control index.
+#[derive(Serialize, Deserialize)]
+enum CommandForm<'a> {
+    Data(Data<'a>),
+    Admin(Cow<'a, Admin>),
+    Cleanup(Cow<'a, Cleanup>),
+    Registry(Cow<'a, Registry>),
+    Admitted(Data<'a>, u64),
+    Fence(Fence),
+    RaiseLevel(RaiseLevel),
+    Expire(Expire),
+    Transaction(Data<'a>, u64),
+    Execute(Data<'a>, u64, Option<Once>, Eviction),
+    Sighted(Cow<'a, Sighted>),
+    Evict(Cow<'a, Evict>),
+    Pipeline(Data<'a>, u64, Eviction),
+    Guarded(Data<'a>, u64, Option<Once>, Eviction, Cow<'a, Box<Listing>>),
+    NoteBackup(LastBackup),
+    AdminOnce(Cow<'a, Box<AdminOnce>>),
+    Reclaim(Cow<'a, Reclaim>),
+    Flush(Flush),
+}
+
+/// The fields that all forms of [`Writes`] begin with.
+#[derive(Serialize, Deserialize)]
+struct Data<'a> {
+    scope: ScopeId,
+    api_key: ApiKeyId,
+    /// No release sets or reads this field.
+    unused: Option<RequestId>,
+    quota_bytes: Option<u64>,
+    #[serde(deserialize_with = "decode_writes")]
+    writes: Cow<'a, Arc<[Write]>>,
+}
+
+/// A [`Write`]. Each `Option<u64>` is a time to live.
+#[derive(Serialize, Deserialize)]
+enum WriteForm<'a> {
+    Put(Cow<'a, Key>, Cow<'a, Value>, Cow<'a, Condition>),
+    Delete(Cow<'a, Key>, Cow<'a, Condition>),
+    Bump(Cow<'a, Key>, i64),
+    PutExpiring(Cow<'a, Key>, Cow<'a, Value>, Cow<'a, Condition>, Expiry),
+    BumpIf(Cow<'a, Key>, i64, Cow<'a, Condition>, Option<u64>),
+    Touch(Cow<'a, Key>, Cow<'a, Condition>, Option<u64>),
+    Check(Cow<'a, Key>, Cow<'a, Condition>),
+    DeleteUpTo(Cow<'a, Key>, u64),
+    Add(Cow<'a, Key>, i64),
+}
+
+/// An [`Outcome`].
+#[derive(Debug, Serialize, Deserialize)]
+enum OutcomeForm {
+    Data { revision: u64, sum: Result<Option<i64>, Rejection> },
+    Done(Done),
+    Refused(Rejection),
+    Transaction { revision: u64, results: Result<Vec<WriteOutcome>, Refusal> },
+    Executed { revision: u64, is_replay: bool, was_absent: bool, results: Result<Vec<WriteOutcome>, Refusal> },
+    Pipeline { revision: u64, results: Vec<Result<WriteOutcome, Rejection>> },
+}
+
+/// The form of a [`Writes`], which also decides the form of its outcome.
+#[derive(Clone, Copy)]
+enum Form {
+    /// `Data` or `Admitted`.
+    Data,
+    Transaction,
+    /// `Execute` or `Guarded`.
+    Execute,
+    Pipeline,
+}
+
+impl Form {
+    fn of(mode: &Mode) -> Self {
+        match mode {
+            Mode::Plain => Self::Data,
+            Mode::Atomic(Atomic { once: None, listing: None, eviction: Eviction::Off, reports_absence: false }) => {
+                Self::Transaction
+            }
+            Mode::Atomic(_) => Self::Execute,
+            Mode::Independent(_) => Self::Pipeline,
+        }
+    }
+}
+
+impl Writes {
+    /// The feature level that the cluster must have before this command is proposed.
+    pub fn feature_level(&self) -> u32 {
+        let listing = if let Mode::Atomic(atomic) = &self.mode { atomic.listing.as_deref() } else { None };
+        let mut level = match (Form::of(&self.mode), listing, self.mode.eviction()) {
+            (_, Some(Listing::BulkKeys { .. }), _) | (_, _, Eviction::ExpiredOnly | Eviction::ByUseAndAge) => {
+                FEATURE_LEVEL_BULK
+            }
+            (_, Some(Listing::Keys { .. } | Listing::Revision(_)), _) => FEATURE_LEVEL_ACCESS,
+            (Form::Pipeline, None, Eviction::Off | Eviction::ByUse) => FEATURE_LEVEL_REDIS,
+            (Form::Execute, None, Eviction::Off | Eviction::ByUse) => FEATURE_LEVEL_ONCE,
+            (Form::Transaction, None, _) => FEATURE_LEVEL_EXPIRY,
+            (Form::Data, None, _) => FEATURE_LEVEL_FIRST,
+        };
+        for write in &*self.writes {
+            level = level.max(write_level(write));
+        }
+        level
+    }
+}
+
+fn write_level(write: &Write) -> u32 {
+    let own = match write {
+        Write::Put { expiry: None, .. }
+        | Write::Delete { .. }
+        | Write::Add { counter: Counter::Clamped { condition: Condition::Always, ttl_ms: None }, .. } => {
+            FEATURE_LEVEL_FIRST
+        }
+        Write::Put { expiry: Some(_), .. }
+        | Write::Add { counter: Counter::Clamped { .. }, .. }
+        | Write::Touch { .. }
+        | Write::Check { .. }
+        | Write::DeleteUpTo { .. } => FEATURE_LEVEL_EXPIRY,
+        Write::Add { counter: Counter::Signed, .. } => FEATURE_LEVEL_REDIS,
+    };
+    match write.condition() {
+        None | Some(Condition::Always | Condition::Absent | Condition::ValueIs(_) | Condition::RevisionIs(_)) => own,
+        Some(Condition::RevisionAmong(_) | Condition::RevisionNotAmong(_)) => own.max(FEATURE_LEVEL_EXPIRY),
+        Some(Condition::Unchanged { .. }) => own.max(FEATURE_LEVEL_REDIS),
+    }
+}
+
+impl Serialize for Command {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        use Cow::Borrowed;
+        let form = match self {
+            Self::Writes(writes) => CommandForm::of(writes),
+            Self::Flush(flush) => CommandForm::Flush(*flush),
+            Self::Admin(admin) => CommandForm::Admin(Borrowed(admin)),
+            Self::AdminOnce(once) => CommandForm::AdminOnce(Borrowed(once)),
+            Self::Cleanup(cleanup) => CommandForm::Cleanup(Borrowed(cleanup)),
+            Self::Registry(change) => CommandForm::Registry(Borrowed(change)),
+            Self::Fence(fence) => CommandForm::Fence(*fence),
+            Self::RaiseLevel(raise) => CommandForm::RaiseLevel(*raise),
+            Self::Expire(step) => CommandForm::Expire(*step),
+            Self::Sighted(keys) => CommandForm::Sighted(Borrowed(keys)),
+            Self::Evict(step) => CommandForm::Evict(Borrowed(step)),
+            Self::Reclaim(step) => CommandForm::Reclaim(Borrowed(step)),
+            Self::NoteBackup(last) => CommandForm::NoteBackup(*last),
+        };
+        form.serialize(serializer)
+    }
+}
+
+impl<'a> CommandForm<'a> {
+    fn of(command: &'a Writes) -> Self {
+        let &Writes { scope, api_key, control_index, quota_bytes, ref writes, ref mode } = command;
+        let data = Data { scope, api_key, unused: None, quota_bytes, writes: Cow::Borrowed(writes) };
+        match mode {
+            Mode::Plain if control_index == 0 => Self::Data(data),
+            Mode::Plain => Self::Admitted(data, control_index),
+            Mode::Atomic(_) if matches!(Form::of(mode), Form::Transaction) => Self::Transaction(data, control_index),
+            Mode::Atomic(Atomic { once, listing, eviction, reports_absence: _ }) => match listing {
+                None => Self::Execute(data, control_index, *once, *eviction),
+                Some(listing) => Self::Guarded(data, control_index, *once, *eviction, Cow::Borrowed(listing)),
+            },
+            Mode::Independent(eviction) => Self::Pipeline(data, control_index, *eviction),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Command {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let writes = |Data { scope, api_key, unused: _, quota_bytes, writes }, control_index, mode| {
+            Self::Writes(Writes { scope, api_key, control_index, quota_bytes, writes: writes.into_owned(), mode })
+        };
+        let execute = |once, eviction, listing| Mode::Atomic(Atomic { once, listing, eviction, reports_absence: true });
+        Ok(match CommandForm::deserialize(deserializer)? {
+            CommandForm::Data(data) => writes(data, 0, Mode::Plain),
+            CommandForm::Admitted(data, index) => writes(data, index, Mode::Plain),
+            CommandForm::Transaction(data, index) => writes(data, index, Mode::Atomic(Atomic::default())),
+            CommandForm::Execute(data, index, once, eviction) => writes(data, index, execute(once, eviction, None)),
+            CommandForm::Guarded(data, index, once, eviction, listing) => {
+                writes(data, index, execute(once, eviction, Some(listing.into_owned())))
+            }
+            CommandForm::Pipeline(data, index, eviction) => writes(data, index, Mode::Independent(eviction)),
+            CommandForm::Flush(flush) => Self::Flush(flush),
+            CommandForm::Admin(admin) => Self::Admin(admin.into_owned()),
+            CommandForm::AdminOnce(once) => Self::AdminOnce(once.into_owned()),
+            CommandForm::Cleanup(cleanup) => Self::Cleanup(cleanup.into_owned()),
+            CommandForm::Registry(change) => Self::Registry(change.into_owned()),
+            CommandForm::Fence(fence) => Self::Fence(fence),
+            CommandForm::RaiseLevel(raise) => Self::RaiseLevel(raise),
+            CommandForm::Expire(step) => Self::Expire(step),
+            CommandForm::Sighted(keys) => Self::Sighted(keys.into_owned()),
+            CommandForm::Evict(step) => Self::Evict(step.into_owned()),
+            CommandForm::Reclaim(step) => Self::Reclaim(step.into_owned()),
+            CommandForm::NoteBackup(last) => Self::NoteBackup(last),
+        })
+    }
+}
+
+/// Decodes a single write with one allocation. Serde's own `Arc<[T]>` takes two.
+fn decode_writes<'de, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'a, Arc<[Write]>>, D::Error> {
+    struct WritesVisitor;
+
+    impl<'de> Visitor<'de> for WritesVisitor {
+        type Value = Arc<[Write]>;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("a sequence of writes")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Self::Value, A::Error> {
+            let Some(first) = sequence.next_element::<Write>()? else { return Ok(Arc::default()) };
+            let Some(second) = sequence.next_element()? else { return Ok(Arc::new([first])) };
+            let mut writes = vec![first, second];
+            while let Some(write) = sequence.next_element()? {
+                writes.push(write);
+            }
+            Ok(writes.into())
+        }
+    }
+
+    deserializer.deserialize_seq(WritesVisitor).map(Cow::Owned)
+}
+
+impl Serialize for Write {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        use Cow::Borrowed;
+        let key = Borrowed(self.key());
+        let form = match self {
+            Self::Put { value, condition, expiry, .. } => match expiry {
+                None => WriteForm::Put(key, Borrowed(value), Borrowed(condition)),
+                Some(expiry) => WriteForm::PutExpiring(key, Borrowed(value), Borrowed(condition), *expiry),
+            },
+            Self::Add { delta, counter, .. } => match counter {
+                Counter::Clamped { condition: Condition::Always, ttl_ms: None } => WriteForm::Bump(key, *delta),
+                Counter::Clamped { condition, ttl_ms } => WriteForm::BumpIf(key, *delta, Borrowed(condition), *ttl_ms),
+                Counter::Signed => WriteForm::Add(key, *delta),
+            },
+            Self::Delete { condition, .. } => WriteForm::Delete(key, Borrowed(condition)),
+            Self::Touch { condition, ttl_ms, .. } => WriteForm::Touch(key, Borrowed(condition), *ttl_ms),
+            Self::Check { condition, .. } => WriteForm::Check(key, Borrowed(condition)),
+            Self::DeleteUpTo { revision, .. } => WriteForm::DeleteUpTo(key, *revision),
+        };
+        form.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Write {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        fn own<T: Clone>(field: Cow<'_, T>) -> T {
+            field.into_owned()
+        }
+        Ok(match WriteForm::deserialize(deserializer)? {
+            WriteForm::Put(key, value, condition) => Self::put(own(key), own(value), own(condition)),
+            WriteForm::PutExpiring(key, value, condition, expiry) => {
+                Self::Put { key: own(key), value: own(value), condition: own(condition), expiry: Some(expiry) }
+            }
+            WriteForm::Bump(key, delta) => Self::bump(own(key), delta),
+            WriteForm::BumpIf(key, delta, condition, ttl_ms) => {
+                Self::Add { key: own(key), delta, counter: Counter::Clamped { condition: own(condition), ttl_ms } }
+            }
+            WriteForm::Add(key, delta) => Self::Add { key: own(key), delta, counter: Counter::Signed },
+            WriteForm::Delete(key, condition) => Self::Delete { key: own(key), condition: own(condition) },
+            WriteForm::Touch(key, condition, ttl_ms) => {
+                Self::Touch { key: own(key), condition: own(condition), ttl_ms }
+            }
+            WriteForm::Check(key, condition) => Self::Check { key: own(key), condition: own(condition) },
+            WriteForm::DeleteUpTo(key, revision) => Self::DeleteUpTo { key: own(key), revision },
+        })
+    }
+}
+
+/// An [`Outcome`] as the leader sends it to the node that forwarded the command.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct EncodedOutcome(OutcomeForm);
+
+impl Command {
+    /// Returns the function that encodes this command's outcome. A node of an earlier release accepts only the form that belongs
+    /// to the command it sent.
+    pub fn outcome_encoder(&self) -> impl FnOnce(Outcome) -> EncodedOutcome + use<> {
+        let form = self.writes().map_or(Form::Execute, |writes| Form::of(&writes.mode));
+        move |outcome| {
+            EncodedOutcome(match outcome {
+                Outcome::Writes(outcome) => OutcomeForm::of(form, outcome),
+                Outcome::Done(done) => OutcomeForm::Done(done),
+                Outcome::Refused(rejection) => OutcomeForm::Refused(rejection),
+            })
+        }
+    }
+}
+
+impl OutcomeForm {
+    fn of(form: Form, WritesOutcome { revision, result }: WritesOutcome) -> Self {
+        let each = |accepted: Accepted| accepted.applied().collect();
+        match (form, result) {
+            (Form::Data, Ok(accepted)) => Self::Data { revision, sum: Ok(accepted.sum) },
+            (Form::Data, Err(refusal)) => Self::Data { revision, sum: Err(refusal.rejection) },
+            (Form::Transaction, result) => Self::Transaction { revision, results: result.map(each) },
+            (Form::Execute, result) => {
+                let &Accepted { is_replay, was_absent, .. } = result.as_ref().unwrap_or(&Accepted::default());
+                Self::Executed { revision, is_replay, was_absent, results: result.map(each) }
+            }
+            (Form::Pipeline, Ok(accepted)) => Self::Pipeline { revision, results: accepted.results },
+            (Form::Pipeline, Err(refusal)) => Self::Refused(refusal.rejection),
+        }
+    }
+}
+
+impl From<EncodedOutcome> for Outcome {
+    fn from(EncodedOutcome(form): EncodedOutcome) -> Self {
+        let all = |results: Vec<WriteOutcome>| Accepted::of(results.into_iter().map(Ok).collect());
+        let (revision, result) = match form {
+            OutcomeForm::Done(done) => return Self::Done(done),
+            OutcomeForm::Refused(rejection) => return Self::Refused(rejection),
+            OutcomeForm::Data { revision, sum } => (revision, sum.map(Accepted::plain).map_err(Refusal::from)),
+            OutcomeForm::Transaction { revision, results } => (revision, results.map(all)),
+            OutcomeForm::Executed { revision, is_replay, was_absent, results } => {
+                (revision, results.map(|results| Accepted { is_replay, was_absent, ..all(results) }))
+            }
+            OutcomeForm::Pipeline { revision, results } => (revision, Ok(Accepted::of(results))),
+        };
+        Self::Writes(WritesOutcome { revision, result })
+    }
+}
