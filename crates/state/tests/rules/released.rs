@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use state::{
+    api_keys::Limits,
     apply::{Payload, StateMachine},
     command::{Batch, Command, Condition, Expire, Fence, Once},
     hash::StateHash,
@@ -20,7 +21,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::{
     host::{Host, MemoryHost},
-    words::{api_key, create_key, limits, parse_value, scope},
+    words::{api_key, create_key, parse_value, scope},
 };
 
 /// The root scope, the root key, no request id, and a quota of 20 bytes.
@@ -69,7 +70,7 @@ fn a_long_history_has_the_same_outcomes_and_states() {
     for case in cases.split(' ') {
         assert!(outcomes.contains(case), "the history has no {case}");
     }
-    assert_eq!((values.0, cache.0), (0, 0));
+    assert_eq!((values.0, cache.0), (9_182_388_574_498_829_274, 2_412_783_557_791_813_186));
 }
 
 /// The fingerprints are stored in idempotency records, and a request may be repeated after an upgrade.
@@ -86,7 +87,8 @@ fn the_fingerprint_of_writes_is_the_hash_of_their_bytes() {
 /// Applies 3,000 entries. Returns a hash of all outcomes and states, and the distinct outcomes as text.
 fn history(keyspace: Keyspace) -> (u64, String) {
     let mut machine = MemoryHost::new().open(keyspace);
-    apply(&mut machine, 0, &[encode(create_key("a", "a", limits(Some(30)), None))]);
+    let limits = Limits { bytes_in_memory: 262_144_000, bytes_on_disk: 30, rate_per_second_data_limit: 25 };
+    apply(&mut machine, 0, &[encode(create_key("a", "a", limits, None))]);
     let (mut dice, mut digest, mut seen, mut now_ms) = (Dice(0), Xxh3::new(), BTreeSet::new(), 0);
     for _ in 0..3_000 {
         now_ms += dice.below(4_000);
