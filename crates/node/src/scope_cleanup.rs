@@ -75,7 +75,7 @@ async fn step<E: Engine>(group: &Group<E>, step: Cleanup) -> anyhow::Result<Done
     match group.submit(Command::Cleanup(step), Instant::now() + timing::STEP_WAIT_MAX).await {
         Ok(Outcome::Done(done)) => Ok(done),
         Ok(Outcome::Refused(rejection)) => bail!("a step of a scope's removal was refused: {rejection}"),
-        Ok(Outcome::Data(_) | Outcome::Transaction(_) | Outcome::Executed(_) | Outcome::Pipeline(_)) => {
+        Ok(Outcome::Writes(_)) => {
             bail!("a step of a scope's removal was answered as a write")
         }
         Err(error) => Err(error.into()),

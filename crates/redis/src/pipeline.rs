@@ -24,7 +24,7 @@ use super::{
     patience::Patience,
     script,
     session::{Queue, Session, Watched},
-    store::{Target, is_unmet},
+    store::is_unmet,
     transaction::Transaction,
     views::{Stop, Views},
 };
@@ -33,6 +33,7 @@ mod attempt;
 mod delete;
 mod gather;
 mod handshake;
+mod submit;
 
 use self::attempt::Load;
 

@@ -7,7 +7,6 @@
 use std::{
     collections::{BTreeMap, btree_map},
     ops::Bound,
-    sync::Arc,
     time::Duration,
 };
 
@@ -46,7 +45,7 @@ pub(super) struct Entry {
 enum Content {
     /// The value in the view; none in a row, which does not keep it.
     Stored(Option<Stored>),
-    New(Arc<Value>),
+    New(Value),
 }
 
 impl Entry {
@@ -241,7 +240,7 @@ impl<'a> Transaction<'a> {
             return self.delete(&key).map(drop);
         }
         self.count_added(key.as_bytes().len() + value.as_bytes().len());
-        let entry = Some(Entry { content: Content::New(Arc::new(value)), expires_at_ms });
+        let entry = Some(Entry { content: Content::New(value), expires_at_ms });
         let row = self.rows().entry(key).or_default();
         row.entry = entry;
         row.is_changed = true;

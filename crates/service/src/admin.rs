@@ -100,9 +100,7 @@ impl Service {
                 | Done::Expired { .. }
                 | Done::RoomMade { .. }),
             ) => Err(unexpected(&done)),
-            Outcome::Data(_) | Outcome::Transaction(_) | Outcome::Executed(_) | Outcome::Pipeline(_) => {
-                Err(Error::Internal("an admin command was answered as a write".to_owned()))
-            }
+            Outcome::Writes(_) => Err(Error::Internal("an admin command was answered as a write".to_owned())),
         }
     }
 

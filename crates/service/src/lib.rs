@@ -43,7 +43,7 @@ pub use error::Error;
 pub use read::{AnyReader, BothStores, Consistency};
 pub(crate) use sightings::Sightings;
 pub use ttl::Place;
-pub use write::{Request, Store, Transacted, Written};
+pub use write::{WriteError, WriteRequest, Written};
 
 /// The way to the leader.
 struct ClusterSide {
@@ -129,9 +129,9 @@ impl Service {
         if votes { Ok(()) } else { Err(Error::NoLeader) }
     }
 
-    /// Up to which index of the `values` group's log this node knows of keys and limits. A check of a caller after this
-    /// call sees at least what was in force there.
-    pub fn control_index(&self) -> u64 {
+    /// The index of the `values` log that this node has applied. A later check of a caller sees all changes of API keys and
+    /// limits up to this index.
+    fn control_index(&self) -> u64 {
         self.values.status().applied_index
     }
 
@@ -148,15 +148,6 @@ impl Service {
     /// The running cache group.
     pub fn cache(&self) -> Option<Arc<Cache>> {
         self.cache.load_full()
-    }
-
-    /// Where a tenant's write goes. For the Cache that is the group of one generation, and the write succeeds there or
-    /// nowhere.
-    pub fn store(&self, keyspace: Keyspace) -> Result<Store<'_>, Error> {
-        match keyspace {
-            Keyspace::Values => Ok(Store::Values(self)),
-            Keyspace::Cache => Ok(Store::Cache(self, self.cache().ok_or(Error::NoLeader)?)),
-        }
     }
 }
 

@@ -14,7 +14,7 @@ use std::{
 use state::{
     api_keys::{Caller, WhenFull},
     applied::FEATURE_LEVEL_BULK,
-    command::{Command, Evict, Reclaim},
+    command::{Command, Evict, Reclaim, Writes},
     ids::ScopeId,
     outcome::{Done, Outcome, Rejection},
 };
@@ -58,20 +58,20 @@ impl Service {
         &self,
         cache: &Cache,
         caller: &Caller,
-        command: Command,
+        command: &Writes,
         deadline: Instant,
     ) -> Result<bool, Error> {
         let Reclaimer { turn, steps } = &self.reclaimer;
         let steps_before = steps.load(Ordering::Relaxed);
         let mut evicting = timeout_at(deadline, turn.lock()).await.map_err(|_| Error::Overloaded)?;
-        let need = cache.group.memory_need(&command)?;
+        let need = cache.group.memory_need(command)?;
         if need.missing_bytes == 0 && steps.load(Ordering::Relaxed) != steps_before {
             return Ok(true);
         }
         if quota_in_memory(caller).is_some_and(|quota_bytes| need.growth_bytes > quota_bytes) {
             return Ok(false);
         }
-        let writes = command.data().map_or(&[][..], |data| &data.writes);
+        let writes = &command.writes;
         let has_level = self.peer_service().has_level(FEATURE_LEVEL_BULK);
         // The index is read before the scopes, so that the fence of any later change refuses the eviction.
         let control_index = self.control_index();

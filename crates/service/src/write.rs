@@ -1,404 +1,273 @@
-//! Tenants' writes: which command each becomes, and what is told of its outcome.
+//! The one way from a tenant's request to the log, for both stores and both protocols.
+//!
+//! 1. The request is admitted: the store is taken, and the caller and its rights are checked.
+//! 2. The writes become one [`Writes`] command, with the quota and the eviction of the caller's scope.
+//! 3. The command is submitted, and submitted again while keys must be removed for it to fit.
+//! 4. Its outcome becomes a [`Written`] or a [`WriteError`].
 
 use std::{iter, slice, sync::Arc, time::Duration};
 
 use consensus::OnFollower;
-use futures_util::future::Either;
 use state::{
     api_keys::{Caller, WhenFull},
-    applied::{
-        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
-        FEATURE_LEVEL_REDIS,
-    },
-    command::{Admitted, Command, Data, Eviction, Execute, Flush, Guarded, Once, Pipeline, Transaction, Write},
+    applied::{FEATURE_LEVEL_BULK, FEATURE_LEVEL_FIRST},
+    command::{Command, Eviction, Flush, Mode, Write, Writes},
     ids::{Keyspace, ScopeId},
-    listing::Listing,
-    outcome::{
-        DataOutcome, Done, Executed, Outcome, PipelineOutcome, Rejection, TransactionOutcome, TransactionRefusal,
-        WriteOutcome,
-    },
+    outcome::{Accepted, Done, Outcome, Rejection, WriteOutcome, WritesOutcome},
 };
 use tokio::time::Instant;
 
-use super::{Cache, Error, Service, permit, unexpected};
+use super::{Cache, Error, Service, admission::callers::KnownCaller, permit};
 
 /// The longest time that one step of eviction is expected to take.
 const STEP_TIME_MAX: Duration = Duration::from_millis(50);
 
-/// An accepted write.
-#[derive(Clone, Copy, Debug)]
-pub struct Written {
-    /// The scope's counter of accepted writes to the store.
-    pub revision: u64,
-    /// bump: the new value.
-    pub sum: Option<i64>,
-    /// Whether it made its key. Known only where [`Request::asks_if_made`].
-    pub has_made_key: bool,
-    /// Whether this is the first answer, to a request that came again.
-    pub is_replay: bool,
-}
-
-/// Accepted writes.
-#[derive(Clone, Debug)]
-pub struct Transacted {
-    /// The scope's counter of accepted writes to the store.
-    pub revision: u64,
-    /// What came of each.
-    pub writes: Vec<WriteOutcome>,
-    /// As in [`Written`].
-    pub is_replay: bool,
-}
-
-/// Who writes, and how.
-#[derive(Clone, Copy)]
-pub struct Request<'a> {
-    /// Whose limits must be those in force at `control_index` or later: the Cache's quota is taken from them.
-    pub caller: &'a Caller,
-    /// See [`Service::control_index`].
-    pub control_index: u64,
-    /// What makes it one request, however often it is sent.
-    pub once: Option<Once>,
-    /// Whether the answer must say if the write made its key.
-    pub asks_if_made: bool,
-    /// Whether the client can be told to ask the leader itself, where that is the setting.
+/// The caller, the store and the deadline of a write.
+pub struct WriteRequest<'a> {
+    /// The caller. It is checked again, and replaced if its limits or rights have changed.
+    pub caller: &'a mut Arc<KnownCaller>,
+    /// The store.
+    pub keyspace: Keyspace,
+    /// When the store must have answered.
+    pub deadline: Instant,
+    /// Whether the client's protocol can redirect it to the leader.
     pub follows_redirects: bool,
 }
 
-/// Why writes were refused, with the place of the one that was, from 0; none when it was all together.
-type Refused = (Option<u32>, Error);
-
-/// One store, ready to take a write.
-pub enum Store<'a> {
-    /// The Value Store, whose state looks up the quota itself.
-    Values(&'a Service),
-    /// The Cache's running generation.
-    Cache(&'a Service, Arc<Cache>),
+/// The results of writes that were not refused as a whole.
+#[derive(Debug, Default)]
+pub struct Written {
+    /// The scope's revision after the writes; 0 if none of them reached the state.
+    pub revision: u64,
+    /// As [`Accepted::results`]. For [`Mode::Independent`] it may cover only the first writes, and at least one. The others were
+    /// not applied, and the caller submits them again. This happens if a write needs more than one step of eviction, or if not
+    /// all writes fit into the node's memory.
+    pub results: Vec<Result<WriteOutcome, Error>>,
+    /// As [`Accepted::sum`].
+    pub sum: Option<i64>,
+    /// As [`Accepted::was_absent`].
+    pub was_absent: bool,
+    /// As [`Accepted::is_replay`].
+    pub is_replay: bool,
 }
 
-impl Store<'_> {
-    /// One tenant's write.
-    pub async fn write(self, request: Request<'_>, write: Write, deadline: Instant) -> Result<Written, Error> {
-        permit(request.caller.rights.allows(&write))?;
-        if request.once.is_some() || request.asks_if_made || self.makes_room(request.caller) {
-            let done =
-                Box::pin(self.execute(request, vec![write], None, deadline)).await.map_err(|(_, error)| error)?;
-            let sum = done.writes.first().and_then(|write| write.sum);
-            let Execution { revision, has_made_key, is_replay, .. } = done;
-            return Ok(Written { revision, sum, has_made_key, is_replay });
-        }
-        let level = write.feature_level();
-        if level > FEATURE_LEVEL_FIRST {
-            self.service().await_level(level, deadline).await?;
-        }
-        let Request { caller, control_index, .. } = request;
-        let command = match &self {
-            Self::Values(_) => Command::Data(data(caller, vec![write], None)),
-            Self::Cache(..) => {
-                let data = data(caller, vec![write], quota_in_memory(caller));
-                Command::Admitted(Admitted { data, control_index })
-            }
-        };
-        match self.submit_plain(request, command, deadline).await? {
-            Outcome::Data(DataOutcome { revision, result: Ok(sum) }) => {
-                Ok(Written { revision, sum, has_made_key: false, is_replay: false })
-            }
-            Outcome::Data(DataOutcome { revision, result: Err(rejection) }) => Err(self.refused(rejection, revision)),
-            Outcome::Refused(rejection) => Err(Error::Refused { rejection, keyspace: self.keyspace(), revision: None }),
-            Outcome::Done(done) => Err(unexpected(&done)),
-            other @ (Outcome::Transaction(_) | Outcome::Executed(_) | Outcome::Pipeline(_)) => {
-                Err(Error::Internal(format!("a write was answered with {other:?}")))
-            }
-        }
-    }
+/// Why all writes of a request failed.
+#[derive(Debug)]
+pub struct WriteError {
+    /// The position of the write that caused it, from 0; `None` if no single write did.
+    pub write: Option<u32>,
+    /// The cause.
+    pub error: Error,
+}
 
-    /// Several writes of a tenant, all or none.
+impl From<Error> for WriteError {
+    fn from(error: Error) -> Self {
+        Self { write: None, error }
+    }
+}
+
+impl Service {
+    /// Applies a tenant's writes. The eviction in `mode` must be [`Eviction::Off`]: it is set here, from the scope's policy.
     ///
     /// # Errors
-    /// With the place of the write that was refused, from 0; none when it was all together.
-    pub async fn transact(
-        self,
-        request: Request<'_>,
-        writes: Vec<Write>,
-        deadline: Instant,
-    ) -> Result<Transacted, Refused> {
-        permit_all(request.caller, &writes)?;
-        if request.once.is_some() || self.makes_room(request.caller) {
-            let Execution { revision, writes, is_replay, .. } = self.execute(request, writes, None, deadline).await?;
-            return Ok(Transacted { revision, writes, is_replay });
+    /// Nothing was written, unless the error is [`Error::OutcomeUnknown`].
+    pub async fn write(
+        &self,
+        request: WriteRequest<'_>,
+        writes: Arc<[Write]>,
+        mode: Mode,
+    ) -> Result<Written, WriteError> {
+        let admitted = self.admit(request)?;
+        let command = admitted.command(writes, mode)?;
+        let level = command.feature_level();
+        if level > FEATURE_LEVEL_FIRST {
+            self.await_level(level, admitted.deadline).await?;
         }
-        let level = level_of(&writes).max(FEATURE_LEVEL_EXPIRY);
-        self.service().await_level(level, deadline).await.map_err(together)?;
-        let data = data(request.caller, writes, self.quota_bytes(request.caller));
-        let transaction = Transaction { data, control_index: request.control_index };
-        match self.submit_plain(request, Command::Transaction(transaction), deadline).await.map_err(together)? {
-            Outcome::Transaction(TransactionOutcome { revision, result: Ok(writes) }) => {
-                Ok(Transacted { revision, writes, is_replay: false })
-            }
-            Outcome::Transaction(TransactionOutcome { revision, result: Err(refusal) }) => {
-                Err((refusal.write, self.refused(refusal.rejection, revision)))
-            }
-            other => Err(together(Error::Internal(format!("a transaction was answered with {other:?}")))),
+        match admitted.submit_until_it_fits(&command).await {
+            Ok(outcome) => return admitted.written(outcome),
+            Err(Error::MemoryFull) if matches!(command.mode, Mode::Independent(_)) => {}
+            Err(error) => return Err(error.into()),
         }
-    }
-
-    /// As [`Store::transact`], if the scope still has the keys that the caller has listed.
-    pub async fn transact_guarded(
-        self,
-        request: Request<'_>,
-        writes: Vec<Write>,
-        listing: Listing,
-        deadline: Instant,
-    ) -> Result<(), Refused> {
-        permit_all(request.caller, &writes)?;
-        self.execute(request, writes, Some(listing), deadline).await.map(drop)
+        Box::pin(admitted.write_those_that_fit(&command)).await
     }
 
     /// Deletes all keys of the caller's scope. Returns false, with nothing done, if they are too many for one log entry.
-    pub async fn flush(self, request: Request<'_>, deadline: Instant) -> Result<bool, Error> {
-        let Request { caller, control_index, .. } = request;
+    ///
+    /// # Errors
+    /// Nothing was deleted, unless the error is [`Error::OutcomeUnknown`].
+    pub async fn flush(&self, request: WriteRequest<'_>) -> Result<bool, Error> {
+        let admitted = self.admit(request)?;
+        let Admitted { caller, control_index, deadline, .. } = admitted;
         permit(caller.rights.may_write(b""))?;
-        self.service().await_level(FEATURE_LEVEL_BULK, deadline).await?;
+        self.await_level(FEATURE_LEVEL_BULK, deadline).await?;
         let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index };
-        match self.submit(request, Command::Flush(flush), deadline).await? {
+        match admitted.submit(Command::Flush(flush)).await? {
             Outcome::Done(Done::Accepted) => Ok(true),
             Outcome::Refused(Rejection::NotReady) => Ok(false),
-            Outcome::Refused(rejection) => Err(self.refused(rejection, 0)),
+            Outcome::Refused(rejection) => Err(admitted.refused(rejection, 0)),
             other => Err(Error::Internal(format!("a flush was answered with {other:?}"))),
         }
     }
 
-    /// Writes of a tenant that have nothing to do with each other, in their order. Each sees what those before it did.
+    /// Takes the store, reads the control index, and checks the caller again. The order matters for the Cache, whose state has no
+    /// API keys. The Value Store looks the API key up when it applies the write.
     ///
-    /// Returns the results of the first writes, at least one. The others were not done, and the caller submits them again. That
-    /// happens when a write needs more than one step of eviction, or when not all writes fit into the node's memory.
+    /// The store comes first, because a new generation of the Cache does not know which scopes were deleted before it began. If
+    /// the API key's deletion is acknowledged before the check, the check fails. If it is acknowledged later, it closes the scope
+    /// in the generation that was taken here, unless that generation has ended. In each case nothing of the write remains.
     ///
-    /// # Errors
-    /// What happened to all of the writes.
-    pub async fn write_alone(
-        self,
-        request: Request<'_>,
-        writes: &[Write],
-        deadline: Instant,
-    ) -> Result<Vec<Result<WriteOutcome, Error>>, Error> {
-        permit_all(request.caller, writes).map_err(|(_, error)| error)?;
-        self.service().await_level(FEATURE_LEVEL_REDIS, deadline).await?;
-        let eviction = match self.eviction(request.caller) {
-            Eviction::Off if writes.len() > 1 && self.has_bulk_level() => Eviction::ExpiredOnly,
-            eviction => eviction,
-        };
-        let pipeline = |writes: &[Write]| {
-            let data = data(request.caller, writes.to_vec(), self.quota_bytes(request.caller));
-            Command::Pipeline(Box::new(Pipeline { data, control_index: request.control_index, eviction }))
-        };
-        let mut count = writes.len();
-        loop {
-            match (self.submit_until_it_fits(request, || pipeline(&writes[..count]), deadline).await, &self) {
-                (Ok(Outcome::Pipeline(PipelineOutcome { revision, mut results })), _) => {
-                    while results.pop_if(|result| *result == Err(Rejection::RoomUnfinished)).is_some() {}
-                    let told = |result: Result<_, _>| result.map_err(|rejection| self.refused(rejection, revision));
-                    return Ok(results.into_iter().map(told).collect());
-                }
-                (Ok(other), _) => return Err(Error::Internal(format!("a pipeline was answered with {other:?}"))),
-                // A delete or a small write must not be refused together with its neighbours.
-                (Err(Error::MemoryFull), Self::Cache(_, cache)) => {
-                    let missing_bytes = |write: &Write| {
-                        let need = cache.group.memory_need(&pipeline(slice::from_ref(write)));
-                        need.map_or(0, |need| need.missing_bytes)
-                    };
-                    if count == 1 {
-                        let refused_bytes = missing_bytes(&writes[0]).max(1);
-                        let alike = writes[1..].iter().take_while(|write| missing_bytes(write) >= refused_bytes);
-                        return Ok(iter::repeat_with(|| Err(Error::MemoryFull)).take(1 + alike.count()).collect());
-                    }
-                    count = writes[..count / 2].iter().take_while(|write| missing_bytes(write) == 0).count().max(1);
-                }
-                (Err(error), _) => return Err(error),
+    /// The index comes second, so that the check sees all changes up to that index. A later change of API keys or limits commits
+    /// a fence with a higher index before it is acknowledged, and the fence refuses the write.
+    fn admit<'a>(&'a self, request: WriteRequest<'a>) -> Result<Admitted<'a>, Error> {
+        let WriteRequest { caller, keyspace, deadline, follows_redirects } = request;
+        let (cache, control_index) = match keyspace {
+            Keyspace::Values => (None, 0),
+            Keyspace::Cache => {
+                let cache = self.cache().ok_or(Error::NoLeader)?;
+                (Some(cache), self.control_index())
             }
-        }
-    }
-
-    /// Writes with an idempotency key, with eviction, or with a listing as their condition.
-    async fn execute(
-        &self,
-        request: Request<'_>,
-        writes: Vec<Write>,
-        listing: Option<Listing>,
-        deadline: Instant,
-    ) -> Result<Execution, Refused> {
-        let level = level_of(&writes).max(if listing.is_some() { FEATURE_LEVEL_ACCESS } else { FEATURE_LEVEL_ONCE });
-        self.service().await_level(level, deadline).await.map_err(together)?;
-        let Request { caller, control_index, once, .. } = request;
-        let data = data(caller, writes, self.quota_bytes(caller));
-        let execute = Execute { data, control_index, once, eviction: self.eviction(caller) };
-        let command = || match listing.clone() {
-            Some(listing) => Command::Guarded(Box::new(Guarded { execute: execute.clone(), listing })),
-            None => Command::Execute(Box::new(execute.clone())),
         };
-        match self.submit_until_it_fits(request, command, deadline).await.map_err(together)? {
-            Outcome::Executed(Executed { revision, is_replay, was_absent, result }) => match result {
-                Ok(writes) => Ok(Execution { revision, writes, has_made_key: was_absent, is_replay }),
-                Err(TransactionRefusal { write, rejection }) => Err((write, self.refused(rejection, revision))),
-            },
-            other => Err(together(Error::Internal(format!("writes were answered with {other:?}")))),
-        }
+        self.callers.renew(caller)?;
+        let on_follower = if follows_redirects { self.cluster.on_follower } else { OnFollower::Forward };
+        Ok(Admitted { service: self, cache, control_index, caller: &caller.caller, deadline, on_follower })
     }
+}
 
-    /// Submits a command that evicts nothing itself. Only the Cache keeps a copy for another try, since only its memory can be
-    /// full.
-    fn submit_plain(
-        &self,
-        request: Request<'_>,
-        command: Command,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Outcome, Error>> {
-        // An `async fn` would hold the command twice, and every request would carry the larger future.
-        match self {
-            Self::Values(_) => Either::Left(self.submit(request, command, deadline)),
-            Self::Cache(..) => {
-                Either::Right(Box::pin(self.submit_until_it_fits(request, move || command.clone(), deadline)))
-            }
+/// A request whose caller has been checked. Only [`Service::admit`] creates it.
+struct Admitted<'a> {
+    service: &'a Service,
+    /// The generation of the Cache that gets the write; `None` for the Value Store.
+    cache: Option<Arc<Cache>>,
+    control_index: u64,
+    caller: &'a Caller,
+    deadline: Instant,
+    on_follower: OnFollower,
+}
+
+impl Admitted<'_> {
+    /// Checks the caller's rights and builds the command.
+    fn command(&self, writes: Arc<[Write]>, mut mode: Mode) -> Result<Writes, WriteError> {
+        let Self { caller, control_index, .. } = *self;
+        if let Some(at) = writes.iter().position(|write| !caller.rights.allows(write)) {
+            return Err(WriteError { write: at.try_into().ok(), error: Error::NotPermitted });
         }
+        let is_cache = self.cache.is_some();
+        let has_bulk_level = || self.service.peer_service().has_level(FEATURE_LEVEL_BULK);
+        if is_cache && caller.entity.cache_when_full == WhenFull::Evict {
+            mode.set_eviction(if has_bulk_level() { Eviction::ByUseAndAge } else { Eviction::ByUse });
+        } else if matches!(mode, Mode::Independent(_)) && writes.len() > 1 && has_bulk_level() {
+            mode.set_eviction(Eviction::ExpiredOnly);
+        }
+        let quota_bytes = if is_cache { quota_in_memory(caller) } else { None };
+        Ok(Writes { scope: caller.entity.scope, api_key: caller.id, control_index, quota_bytes, writes, mode })
     }
 
     /// Submits a command until enough keys are removed for it. One step of removal is bounded, so a large write or a lowered quota
-    /// takes several. A try that is refused has changed none of the command's keys.
+    /// takes several. A try that is refused has applied none of the command's writes.
     ///
     /// # Errors
-    /// [`Error::MemoryFull`] if the node is full and no keys may be evicted. [`Error::Overloaded`] if the time is over first.
-    async fn submit_until_it_fits(
-        &self,
-        request: Request<'_>,
-        command: impl Fn() -> Command,
-        deadline: Instant,
-    ) -> Result<Outcome, Error> {
+    /// [`Error::MemoryFull`] if the node is full and no keys may be evicted. [`Error::Overloaded`] if the deadline comes first.
+    async fn submit_until_it_fits(&self, command: &Writes) -> Result<WritesOutcome, Error> {
         loop {
             let began = Instant::now();
-            match (self.submit(request, command(), deadline).await, self) {
-                (Ok(outcome), _) if needs_another_step(&outcome) => {}
-                (Err(Error::MemoryFull), Self::Cache(service, cache)) => {
-                    if !Box::pin(service.reclaim(cache, request.caller, command(), deadline)).await? {
-                        return Err(Error::MemoryFull);
-                    }
-                }
-                (done, _) => return done,
+            let full_cache = match (self.submit(Command::Writes(command.clone())).await, &self.cache) {
+                (Ok(Outcome::Writes(outcome)), _) if needs_another_step(&outcome) => None,
+                (Ok(Outcome::Writes(outcome)), _) => return Ok(outcome),
+                (Ok(other), _) => return Err(Error::Internal(format!("writes were answered with {other:?}"))),
+                (Err(Error::MemoryFull), Some(cache)) => Some(cache),
+                (Err(error), _) => return Err(error),
+            };
+            if let Some(cache) = full_cache
+                && !Box::pin(self.service.reclaim(cache, self.caller, command, self.deadline)).await?
+            {
+                return Err(Error::MemoryFull);
             }
             // If the deadline cut the next try off, its outcome would be unknown.
-            if Instant::now() + 2 * began.elapsed().min(STEP_TIME_MAX) >= deadline {
+            if Instant::now() + 2 * began.elapsed().min(STEP_TIME_MAX) >= self.deadline {
                 return Err(Error::Overloaded);
             }
         }
     }
 
-    fn eviction(&self, caller: &Caller) -> Eviction {
-        match self.makes_room(caller) {
-            true if self.has_bulk_level() => Eviction::ByUseAndAge,
-            true => Eviction::ByUse,
-            false => Eviction::Off,
+    /// Submits the first of some independent writes that together exceed the node's memory. A delete or a small write must not be
+    /// refused because of its neighbours.
+    async fn write_those_that_fit(&self, all: &Writes) -> Result<Written, WriteError> {
+        let (Some(cache), [first, rest @ ..]) = (&self.cache, &*all.writes) else {
+            return Err(Error::MemoryFull.into());
+        };
+        let part = |writes: &[Write]| Writes { writes: writes.into(), ..all.clone() };
+        let missing_bytes =
+            |write: &Write| cache.group.memory_need(&part(slice::from_ref(write))).map_or(0, |need| need.missing_bytes);
+        let mut count = all.writes.len();
+        while count > 1 {
+            count = all.writes[..count / 2].iter().take_while(|write| missing_bytes(write) == 0).count().max(1);
+            match self.submit_until_it_fits(&part(&all.writes[..count])).await {
+                Err(Error::MemoryFull) => {}
+                outcome => return self.written(outcome?),
+            }
         }
+        // The first write was refused alone. The following writes that need as much memory would be refused too.
+        let refused_bytes = missing_bytes(first).max(1);
+        let refused = 1 + rest.iter().take_while(|write| missing_bytes(write) >= refused_bytes).count();
+        let results = iter::repeat_with(|| Err(Error::MemoryFull)).take(refused).collect();
+        Ok(Written { results, ..Written::default() })
     }
 
-    fn has_bulk_level(&self) -> bool {
-        self.service().peer_service().has_level(FEATURE_LEVEL_BULK)
-    }
-
-    fn makes_room(&self, caller: &Caller) -> bool {
-        matches!(self, Self::Cache(..)) && caller.entity.cache_when_full == WhenFull::Evict
-    }
-
-    fn quota_bytes(&self, caller: &Caller) -> Option<u64> {
-        match self {
-            Self::Values(_) => None,
-            Self::Cache(..) => quota_in_memory(caller),
-        }
-    }
-
-    fn service(&self) -> &Service {
-        let (Self::Values(service) | Self::Cache(service, _)) = self;
-        service
-    }
-
-    fn keyspace(&self) -> Keyspace {
-        match self {
-            Self::Values(_) => Keyspace::Values,
-            Self::Cache(..) => Keyspace::Cache,
-        }
-    }
-
-    async fn submit(&self, request: Request<'_>, command: Command, deadline: Instant) -> Result<Outcome, Error> {
-        let on_follower =
-            if request.follows_redirects { self.service().cluster.on_follower } else { OnFollower::Forward };
-        let outcome = match self {
-            Self::Values(service) => service.values.submit_as(command, deadline, on_follower).await,
-            Self::Cache(_, cache) => cache.group.submit_as(command, deadline, on_follower).await,
+    async fn submit(&self, command: Command) -> Result<Outcome, Error> {
+        let outcome = match &self.cache {
+            None => self.service.values.submit_as(command, self.deadline, self.on_follower).await,
+            Some(cache) => cache.group.submit_as(command, self.deadline, self.on_follower).await,
         };
         match outcome {
-            Err(consensus::Error::NotLeader(_)) => Err(self.service().elsewhere()),
+            Err(consensus::Error::NotLeader(_)) => {
+                let url = self.service.cluster.leader_url.load();
+                Err(if url.is_empty() { Error::NoLeader } else { Error::Redirect((**url).clone()) })
+            }
             other => Ok(other?),
         }
     }
 
-    /// What a tenant is told of a refused write.
+    fn written(&self, WritesOutcome { revision, result }: WritesOutcome) -> Result<Written, WriteError> {
+        let Accepted { results: mut all, sum, was_absent, is_replay } = match result {
+            Ok(accepted) => accepted,
+            Err(refusal) => {
+                return Err(WriteError { write: refusal.write, error: self.refused(refusal.rejection, revision) });
+            }
+        };
+        while all.pop_if(|result| is_unfinished(result)).is_some() {}
+        let mut results = Vec::with_capacity(all.len());
+        for result in all {
+            results.push(result.map_err(|rejection| self.refused(rejection, revision)));
+        }
+        Ok(Written { revision, results, sum, was_absent, is_replay })
+    }
+
+    /// The error for a write that the state machine has refused.
     fn refused(&self, rejection: Rejection, revision: u64) -> Error {
+        let keyspace = if self.cache.is_some() { Keyspace::Cache } else { Keyspace::Values };
         match rejection {
             Rejection::ScopeGone | Rejection::KeyGone => Error::ApiKeyGone,
             Rejection::Fenced => Error::Fenced,
-            // Each try removes some more.
+            // The client may retry, and each try removes more keys.
             Rejection::RoomUnfinished => Error::Overloaded,
-            rejection => Error::Refused { rejection, keyspace: self.keyspace(), revision: Some(revision) },
+            rejection => Error::Refused { rejection, keyspace, revision: Some(revision) },
         }
     }
 }
 
-/// What was executed.
-struct Execution {
-    revision: u64,
-    writes: Vec<WriteOutcome>,
-    has_made_key: bool,
-    is_replay: bool,
-}
-
-/// Whether no write was done because more keys must be removed first than one step takes.
-fn needs_another_step(outcome: &Outcome) -> bool {
-    let unfinished = Some(&Rejection::RoomUnfinished);
-    match outcome {
-        Outcome::Data(DataOutcome { result, .. }) => result.as_ref().err() == unfinished,
-        Outcome::Transaction(TransactionOutcome { result, .. }) | Outcome::Executed(Executed { result, .. }) => {
-            result.as_ref().err().map(|refusal| &refusal.rejection) == unfinished
-        }
-        Outcome::Pipeline(PipelineOutcome { results, .. }) => {
-            !results.is_empty() && results.iter().all(|result| result.as_ref().err() == unfinished)
-        }
-        Outcome::Done(_) | Outcome::Refused(_) => false,
+/// Whether no write was applied because more keys must be removed first than one step removes.
+fn needs_another_step(outcome: &WritesOutcome) -> bool {
+    match &outcome.result {
+        Ok(accepted) => !accepted.results.is_empty() && accepted.results.iter().all(is_unfinished),
+        Err(refusal) => refusal.rejection == Rejection::RoomUnfinished,
     }
 }
 
-/// The feature level that the cluster must have for all of them.
-fn level_of(writes: &[Write]) -> u32 {
-    writes.iter().map(Write::feature_level).max().unwrap_or(FEATURE_LEVEL_FIRST)
+fn is_unfinished(result: &Result<WriteOutcome, Rejection>) -> bool {
+    matches!(result, Err(Rejection::RoomUnfinished))
 }
 
-/// Refuses the first write that the caller's rights do not cover.
-fn permit_all(caller: &Caller, writes: &[Write]) -> Result<(), Refused> {
-    (0..).zip(writes).try_for_each(|(at, write)| permit(caller.rights.allows(write)).map_err(|error| (Some(at), error)))
-}
-
-fn together(error: Error) -> Refused {
-    (None, error)
-}
-
-fn data(caller: &Caller, writes: Vec<Write>, quota_bytes: Option<u64>) -> Data {
-    Data { scope: caller.entity.scope, api_key: caller.id, request: None, quota_bytes, writes }
-}
-
-/// The root key's scope has no quota.
+/// The caller's quota in the Cache. The root key's scope has none.
 pub(super) fn quota_in_memory(caller: &Caller) -> Option<u64> {
     (caller.entity.scope != ScopeId::ROOT).then_some(caller.entity.limits.bytes_in_memory)
-}
-
-impl Service {
-    /// What a refusal to write here means: where the leader is, when that is known.
-    fn elsewhere(&self) -> Error {
-        let url = self.cluster.leader_url.load();
-        if url.is_empty() { Error::NoLeader } else { Error::Redirect((**url).clone()) }
-    }
 }

@@ -35,7 +35,7 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
         return Ok(json(&Cleared::new(0, true, revision)));
     }
     let done = write_many(&mut call, keyspace, doomed.writes, false).await?;
-    let deleted = done.writes.iter().filter(|write| write.changed).count();
+    let deleted = done.results.iter().flatten().filter(|write| write.changed).count();
     let mut response = json(&Cleared::new(deleted as u64, doomed.is_last, revision));
     add_revision(&mut response, done.revision);
     add_replay(response.headers_mut(), done.is_replay);

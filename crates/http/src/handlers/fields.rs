@@ -8,7 +8,7 @@ use base64::{
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
 use state::{
-    command::{Condition, Expiry, Write},
+    command::{Condition, Counter, Expiry, Write},
     ids::Keyspace,
     kv::{Key, Value},
 };
@@ -48,7 +48,7 @@ pub(super) fn parse(
         Op::Set => {
             let value = required("value", bytes("value", fields.value, fields.value_base64)?)?;
             let (key, value) = (call.key(key)?, call.value(value)?);
-            Ok(put(key, value, conditions.of(call)?, expiry(ttl_ms, keep_ttl)?))
+            Ok(Write::Put { key, value, condition: conditions.of(call)?, expiry: expiry(ttl_ms, keep_ttl)? })
         }
         Op::SetNx => {
             let value = required("value", bytes("value", fields.value, fields.value_base64)?)?;
@@ -57,14 +57,14 @@ pub(super) fn parse(
             if keep_ttl.is_some() {
                 return Err(Error::invalid("Field `keep_ttl` is for a key that exists: setnx makes one"));
             }
-            Ok(put(key, value, Condition::Absent, expiry(ttl_ms, None)?))
+            Ok(Write::Put { key, value, condition: Condition::Absent, expiry: expiry(ttl_ms, None)? })
         }
         Op::Cas => {
             let old = required("old_value", bytes("old_value", fields.old_value, fields.old_value_base64)?)?;
             let new = required("new_value", bytes("new_value", fields.new_value, fields.new_value_base64)?)?;
             let (key, old, new) = (call.key(key)?, call.value(old)?, call.value(new)?);
             conditions.refuse("cas")?;
-            Ok(put(key, new, Condition::ValueIs(old), expiry(ttl_ms, keep_ttl)?))
+            Ok(Write::Put { key, value: new, condition: Condition::ValueIs(old), expiry: expiry(ttl_ms, keep_ttl)? })
         }
         Op::Delete => Ok(Write::Delete { key: call.key(key)?, condition: conditions.of(call)? }),
         Op::Bump if keyspace == Keyspace::Cache => Err(Error::invalid("bump is for the Value Store alone")),
@@ -72,7 +72,8 @@ pub(super) fn parse(
             let value = required("value", fields.value)?;
             let key = call.key(key)?;
             let delta = i64::from_str(&value).map_err(|_| service::Error::NotAnInteger)?;
-            Ok(add(key, delta, conditions.of(call)?, ttl_ms.map(checked_ttl_ms).transpose()?))
+            let (condition, ttl_ms) = (conditions.of(call)?, ttl_ms.map(checked_ttl_ms).transpose()?);
+            Ok(Write::Add { key, delta, counter: Counter::Clamped { condition, ttl_ms } })
         }
         Op::Touch => {
             let (key, condition) = (call.key(key)?, conditions.of(call)?);
@@ -157,20 +158,6 @@ impl Conditions {
             Some((_, name)) => Err(Error::invalid(format!("{write} takes no {name}: it has a condition of its own"))),
             None => Ok(()),
         }
-    }
-}
-
-pub(super) fn put(key: Key, value: Value, condition: Condition, expiry: Option<Expiry>) -> Write {
-    match expiry {
-        None => Write::Put { key, value, condition },
-        Some(expiry) => Write::PutExpiring { key, value, condition, expiry },
-    }
-}
-
-fn add(key: Key, delta: i64, condition: Condition, ttl_ms: Option<u64>) -> Write {
-    match (&condition, ttl_ms) {
-        (Condition::Always, None) => Write::Bump { key, delta },
-        _ => Write::BumpIf { key, delta, condition, ttl_ms },
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) async fn batch(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
         return Err(kv::Invalid::ValueTooLarge.into());
     }
     let done = write_many(&mut call, keyspace, writes, true).await?;
-    let results = is_check.into_iter().zip(&done.writes).map(|(is_check, write)| {
+    let results = is_check.into_iter().zip(done.results.iter().flatten()).map(|(is_check, write)| {
         WriteResult::new(write.sum.map(|sum| sum.to_string()), (!is_check).then_some(write.revision))
     });
     let mut response = json(&Written::new(done.revision, results.collect()));

@@ -1,5 +1,7 @@
 //! Writes of single keys. Both stores have the same handlers, with the [`Keyspace`] as a parameter.
 
+use std::sync::Arc;
+
 use api::{
     header,
     write::{BatchWrite, Bump, CompareAndSwap, Delete, Op, Set, Touch},
@@ -13,15 +15,15 @@ use axum::{
     response::Response,
 };
 use serde::de::DeserializeOwned;
-use service::{Request, Transacted, Written};
+use service::{WriteError, WriteRequest, Written};
 use state::{
-    command::{Condition, Write},
+    command::{Atomic, Condition, Mode, Write},
     ids::Keyspace,
     outcome::Rejection,
 };
 
 use super::{
-    fields::{self, expiry, put},
+    fields::{self, expiry},
     kv::{add_revision, missing_key},
 };
 use crate::{
@@ -103,11 +105,12 @@ pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
     let precondition = Precondition::parse(call.call.headers)?.map(Precondition::into_condition);
     let bounds = BodyBounds { bytes_max: call.call.app.service.bounds.value_bytes_max, ..call.call.app.body_bounds };
     let body = call.call.payload.read_bytes(bounds).await?;
-    let write = put(key, call.call.value(body)?, precondition.clone().unwrap_or(Condition::Always), expiry);
+    let condition = precondition.clone().unwrap_or(Condition::Always);
+    let write = Write::Put { key, value: call.call.value(body)?, condition, expiry };
     let written = write_one(&mut call, keyspace, write, true).await;
     let written = written.map_err(|error| of_precondition(error, precondition.is_some()))?;
     let mut response = done(&written);
-    *response.status_mut() = if written.has_made_key { StatusCode::CREATED } else { StatusCode::NO_CONTENT };
+    *response.status_mut() = if written.was_absent { StatusCode::CREATED } else { StatusCode::NO_CONTENT };
     response.headers_mut().insert(ETAG, entity_tag(written.revision));
     Ok(response)
 }
@@ -151,55 +154,44 @@ fn ignore_preconditions(call: &mut Call<'_>) {
     }
 }
 
-/// Every write goes into the log in this order: take the store, check the caller again, write.
-///
-/// The state of the cache group knows no API keys. While the body arrived, the key may have been deleted and its data
-/// removed, and a new generation may have begun that has never heard of the scope. So the group is taken first. A
-/// deletion that is acknowledged before the second check is answered with 401 here. One that is acknowledged after it
-/// goes on to close the scope in this very group, unless the group has ended. Either way nothing of the write stays.
-///
-/// The write also says up to which index this node knew of keys and limits before the check. If a change is
-/// acknowledged while the write is on its way, the group refuses the write. The Value Store's state knows the keys
-/// itself, and refuses those that are gone.
+/// Applies one write. With `reports_absence`, the result says whether the write created its key.
 async fn write_one(
     call: &mut KnownCall<'_>,
     keyspace: Keyspace,
     write: Write,
-    asks_if_made: bool,
+    reports_absence: bool,
 ) -> Result<Written, Error> {
-    let once = idempotency::once(call.call.headers, std::slice::from_ref(&write))?;
+    let writes: Arc<[Write]> = Arc::new([write]);
+    let mode = match idempotency::once(call.call.headers, &writes)? {
+        None if !reports_absence => Mode::Plain,
+        once => Mode::Atomic(Atomic { once, reports_absence, ..Atomic::default() }),
+    };
     let service = &call.call.app.service;
-    let store = service.store(keyspace)?;
-    let control_index = service.control_index();
-    call.renew_caller()?;
-    let request = Request { caller: &call.known.caller, control_index, once, asks_if_made, follows_redirects: true };
-    Ok(store.write(request, write, call.call.deadline()).await?)
+    service.write(request(call, keyspace), writes, mode).await.map_err(|failed| failed.error.into())
 }
 
-/// As [`write_one`], for several writes, of which all are done or none. A request that [may come again](idempotency) is one
-/// only where `may_come_again`.
+/// Applies several writes atomically. The header `Idempotency-Key` is used only with `is_idempotent`.
 pub(super) async fn write_many(
     call: &mut KnownCall<'_>,
     keyspace: Keyspace,
     writes: Vec<Write>,
-    may_come_again: bool,
-) -> Result<Transacted, Error> {
+    is_idempotent: bool,
+) -> Result<Written, Error> {
     ignore_preconditions(&mut call.call);
-    let once = if may_come_again { idempotency::once(call.call.headers, &writes)? } else { None };
-    let service = &call.call.app.service;
-    let store = service.store(keyspace)?;
-    let control_index = service.control_index();
-    call.renew_caller()?;
-    let request =
-        Request { caller: &call.known.caller, control_index, once, asks_if_made: false, follows_redirects: true };
-    let done = store.transact(request, writes, call.call.deadline()).await;
-    done.map_err(|(at, error)| match at {
+    let once = if is_idempotent { idempotency::once(call.call.headers, &writes)? } else { None };
+    let (service, mode) = (&call.call.app.service, Mode::Atomic(Atomic { once, ..Atomic::default() }));
+    let written = service.write(request(call, keyspace), writes.into(), mode).await;
+    written.map_err(|WriteError { write, error }| match write {
         Some(at) => Error::from(error).of_write(at),
         None => error.into(),
     })
 }
 
-/// The answer to a write that was named by its operation.
+fn request<'a>(call: &'a mut KnownCall<'_>, keyspace: Keyspace) -> WriteRequest<'a> {
+    WriteRequest { deadline: call.call.deadline(), caller: &mut call.known, keyspace, follows_redirects: true }
+}
+
+/// Builds the response to a write of the JSON routes.
 fn respond(
     call: &KnownCall<'_>,
     op: Op,
@@ -217,7 +209,7 @@ fn respond(
     Ok(response)
 }
 
-/// Who asks by a header is answered as HTTP says.
+/// A condition from `If-Match` or `If-None-Match` fails with 412 instead of 409.
 fn of_precondition(error: Error, has_precondition: bool) -> Error {
     match error {
         Error::Service(service::Error::Refused { rejection: Rejection::RevisionDiffers, .. }) if has_precondition => {
@@ -227,7 +219,7 @@ fn of_precondition(error: Error, has_precondition: bool) -> Error {
     }
 }
 
-/// The answer to a write that has nothing to say but that it was done.
+/// A response without a body, for an accepted write.
 fn done(written: &Written) -> Response {
     let mut response = Response::new(Body::empty());
     add_revision(&mut response, written.revision);
@@ -235,7 +227,7 @@ fn done(written: &Written) -> Response {
     response
 }
 
-/// Says that the answer is the first one, to a request that came again.
+/// Marks the response to a repeated request, whose result comes from its idempotency record.
 pub(super) fn add_replay(headers: &mut HeaderMap, is_replay: bool) {
     if is_replay {
         headers.insert(IDEMPOTENT_REPLAYED.clone(), HeaderValue::from_static("true"));

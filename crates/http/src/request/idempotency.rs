@@ -49,7 +49,7 @@ mod tests {
         for name in names {
             headers.append(&IDEMPOTENCY_KEY, HeaderValue::from_bytes(name).unwrap());
         }
-        let write = Write::Bump { key: Key::new("k", 8).unwrap(), delta };
+        let write = Write::bump(Key::new("k", 8).unwrap(), delta);
         once(&headers, &[write]).map_err(|error| error.describe().text.into_owned())
     }
 

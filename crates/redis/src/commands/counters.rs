@@ -1,6 +1,6 @@
 //! Numbers that go up and down.
 
-use state::command::Write;
+use state::command::{Counter, Write};
 
 use super::{Answer, Args, Call, Plain, key};
 use crate::{decimal::Decimal, errors::Error, integer, views::Stop};
@@ -32,7 +32,7 @@ fn down(args: Args<'_>) -> Result<i64, Error> {
 }
 
 fn add_as_write(name: &[u8], delta: i64, value_bytes_max: usize) -> Result<Option<Plain>, Error> {
-    let write = Write::Add { key: key(name, value_bytes_max)?, delta };
+    let write = Write::Add { key: key(name, value_bytes_max)?, delta, counter: Counter::Signed };
     Ok(Some(Plain { write, answer: Answer::Sum }))
 }
 

@@ -51,16 +51,16 @@ pub(super) fn set_as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Opt
         Condition::Equals(expected) => command::Condition::ValueIs(Value::new(expected, usize::MAX)?),
         Condition::Differs(_) => return Ok(None),
     };
-    let write = match options.expiry {
+    let expiry = match options.expiry {
         _ if options.returns_old => return Ok(None),
-        Expiry::Unsaid | Expiry::Removed => Write::Put { key, value, condition },
-        Expiry::Kept => Write::PutExpiring { key, value, condition, expiry: command::Expiry::Kept },
+        Expiry::Unsaid | Expiry::Removed => None,
+        Expiry::Kept => Some(command::Expiry::Kept),
         Expiry::At(unit, time) => match time_to_live_ms(unit, time, "set")? {
-            Some(ttl_ms) => Write::PutExpiring { key, value, condition, expiry: command::Expiry::After(ttl_ms) },
+            Some(ttl_ms) => Some(command::Expiry::After(ttl_ms)),
             None => return Ok(None),
         },
     };
-    Ok(Some(Plain { write, answer: Answer::OkOrNull }))
+    Ok(Some(Plain { write: Write::Put { key, value, condition, expiry }, answer: Answer::OkOrNull }))
 }
 
 /// How long a key lives, unless that depends on the clock.
@@ -82,7 +82,7 @@ pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), S
 
 pub(super) fn set_if_absent_as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Option<Plain>, Error> {
     let (key, value) = (key(args[1], value_bytes_max)?, Value::new(args[2], value_bytes_max)?);
-    let write = Write::Put { key, value, condition: command::Condition::Absent };
+    let write = Write::put(key, value, command::Condition::Absent);
     Ok(Some(Plain { write, answer: Answer::OneOrZero }))
 }
 
@@ -99,8 +99,8 @@ pub(super) fn set_expiring_as_write(args: Args<'_>, value_bytes_max: usize) -> R
     let (unit, name) = unit_of_set(args);
     let Some(ttl_ms) = time_to_live_ms(unit, args[2], name)? else { return Ok(None) };
     let (key, value) = (key(args[1], value_bytes_max)?, Value::new(args[3], value_bytes_max)?);
-    let expiry = command::Expiry::After(ttl_ms);
-    let write = Write::PutExpiring { key, value, condition: command::Condition::Always, expiry };
+    let expiry = Some(command::Expiry::After(ttl_ms));
+    let write = Write::Put { key, value, condition: command::Condition::Always, expiry };
     Ok(Some(Plain { write, answer: Answer::OkOrNull }))
 }
 

@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{Call, Error, PAUSE, Pipeline, Stop, Target, Transaction, is_unmet};
+use super::{Call, Error, PAUSE, Pipeline, Stop, Transaction, is_unmet};
 
 /// A reply below this size, in bytes, counts as part of its connection's own cost.
 const SMALL_REPLY_BYTES: usize = 64 * 1024;
@@ -134,9 +134,8 @@ impl Pipeline<'_> {
         let deadline = if commit.is_some() { self.patience.extend(call.transaction.extra_time()) } else { deadline };
         drop(call);
         let reserved = self.reserve_reply(start)?;
-        if let Some(Commit { keyspace, writes, listing }) = commit {
-            let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
-            Target { service, caller, keyspace, deadline }.commit(writes, listing).await?;
+        if let Some(Commit { keyspace, writes, mode }) = commit {
+            self.write(keyspace, writes, mode, deadline).await?;
             self.views.clear();
         }
         self.unread.extend(reserved);

@@ -10,6 +10,7 @@ use service::{AnyReader, Consistency};
 use state::{
     applied::FEATURE_LEVEL_BULK,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
+    command::{Atomic, Condition, Mode, Write},
     kv::{Key, Page, PageStart},
 };
 use tokio::{
@@ -17,7 +18,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Args, Error, PAUSE, Pipeline, Target};
+use super::{Args, Error, PAUSE, Pipeline};
 use crate::{
     commands::{delete::check_flush, key},
     patience::delete_time,
@@ -74,7 +75,8 @@ impl Pipeline<'_> {
         let keys = self.redis.service.local_usage(self.session.database, self.scope()?)?.keys;
         let deadline = self.patience.extend(delete_time(usize::try_from(keys).unwrap_or(usize::MAX)));
         loop {
-            match self.target(deadline)?.flush().await {
+            let service = &self.redis.service;
+            match service.flush(self.request(self.session.database, deadline)?).await.map_err(Error::from) {
                 Err(error) if error.may_pass() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
                 done => return done,
             }
@@ -117,17 +119,9 @@ impl Pipeline<'_> {
 
     /// Deletes the keys atomically, and returns how many existed.
     async fn delete_keys(&mut self, keys: &[Key], deadline: Instant) -> Result<usize, Error> {
-        loop {
-            match self.target(deadline)?.delete(keys).await {
-                Err(error) if error.may_pass() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
-                done => return done,
-            }
-        }
-    }
-
-    fn target(&mut self, deadline: Instant) -> Result<Target<'_>, Error> {
-        let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
-        Ok(Target { service: &self.redis.service, caller, keyspace: self.session.database, deadline })
+        let writes = keys.iter().map(|key| Write::Delete { key: key.clone(), condition: Condition::Always }).collect();
+        let written = self.write_retrying(writes, Mode::Atomic(Atomic::default()), deadline).await?;
+        Ok(written.results.iter().flatten().filter(|write| write.changed).count())
     }
 }
 

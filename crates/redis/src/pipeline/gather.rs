@@ -1,10 +1,15 @@
 //! Commands that are single writes: they wait for each other, and go to the store together.
 
-use resp::reply::Writer;
-use state::{command::Write, outcome::WriteOutcome};
-use tokio::time::{Instant, sleep};
+use std::sync::Arc;
 
-use super::{Answer, Error, PAUSE, Pipeline, Plain, Target, is_unmet};
+use resp::reply::Writer;
+use state::{
+    command::{Eviction, Mode, Write},
+    outcome::WriteOutcome,
+};
+use tokio::time::Instant;
+
+use super::{Answer, Error, PAUSE, Pipeline, Plain, is_unmet};
 
 /// Single writes that are gathered, and their bytes.
 const GATHERED_MAX: usize = 512;
@@ -38,44 +43,40 @@ impl Pipeline<'_> {
 
     async fn write_gathered(&mut self) {
         let Gathered { writes, answers, .. } = std::mem::take(&mut self.gathered);
-        let mut answered = 0;
-        while answered < writes.len() {
-            // Writes that are submitted too late would have an unknown outcome.
-            let is_late = answered > 0 && Instant::now() + PAUSE >= self.patience.deadline();
-            let written = if is_late {
-                Err(service::Error::Overloaded.into())
-            } else {
-                self.write_each(&writes[answered..]).await
+        let total = writes.len();
+        let (mut writes, mut answers): (Arc<[Write]>, _) = (writes.into(), answers.into_iter());
+        loop {
+            let results = match self.write_independent(writes.clone(), answers.len() < total).await {
+                Ok(results) => results,
+                Err(error) => break answers.for_each(|_| self.refuse(&error)),
             };
-            match written {
-                Ok(outcomes) => {
-                    for outcome in outcomes {
-                        self.answer(answers[answered], outcome);
-                        answered += 1;
-                    }
-                }
-                Err(error) => {
-                    answers[answered..].iter().for_each(|_| self.refuse(&error));
-                    break;
-                }
+            let done = results.len();
+            for (result, answer) in results.into_iter().zip(&mut answers) {
+                self.answer(answer, result);
             }
+            if done >= writes.len() {
+                break;
+            }
+            writes = writes[done..].into();
         }
         self.views.clear();
     }
 
-    async fn write_each(&mut self, writes: &[Write]) -> Result<Vec<Result<WriteOutcome, service::Error>>, Error> {
-        loop {
-            if self.patience.refuses_rest() {
-                return Err(Error::Skipped);
-            }
-            let deadline = self.patience.deadline();
-            let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
-            let mut target = Target { service: &self.redis.service, caller, keyspace: self.session.database, deadline };
-            match target.write_each(writes).await {
-                Err(error) if error.may_pass() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
-                done => return done,
-            }
+    /// Returns the results of the first writes: see [`service::Written::results`].
+    async fn write_independent(
+        &mut self,
+        writes: Arc<[Write]>,
+        is_rest: bool,
+    ) -> Result<Vec<Result<WriteOutcome, service::Error>>, Error> {
+        let deadline = self.patience.deadline();
+        // Writes that are submitted too late would have an unknown outcome.
+        if is_rest && Instant::now() + PAUSE >= deadline {
+            return Err(service::Error::Overloaded.into());
         }
+        if self.patience.refuses_rest() {
+            return Err(Error::Skipped);
+        }
+        Ok(self.write_retrying(writes, Mode::Independent(Eviction::Off), deadline).await?.results)
     }
 
     fn answer(&mut self, answer: Answer, outcome: Result<WriteOutcome, service::Error>) {

@@ -4,10 +4,10 @@ use std::{mem, sync::Arc};
 
 use state::{
     applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK},
-    command::{Condition, Write},
+    command::{Atomic, Condition, Mode, Write},
     ids::Keyspace,
     kv::Key,
-    listing::{Budget, Listing},
+    listing::Budget,
 };
 
 use super::{Content, Entry, Row, Rows, Transaction};
@@ -23,8 +23,8 @@ const BULK_KEYS_MIN: usize = 1_000;
 /// What a transaction asks of its store.
 pub(crate) struct Commit {
     pub(crate) keyspace: Keyspace,
-    pub(crate) writes: Vec<Write>,
-    pub(crate) listing: Option<Listing>,
+    pub(crate) writes: Arc<[Write]>,
+    pub(crate) mode: Mode,
 }
 
 impl Transaction<'_> {
@@ -65,7 +65,11 @@ impl Transaction<'_> {
             Some(_) | None => None,
         };
         let listing = budget.map(|budget| self.views.listing(database, self.scope, listed, budget)).transpose()?;
-        Ok(Some(Commit { keyspace: database, writes, listing }))
+        let mode = match listing {
+            None if writes.len() == 1 => Mode::Plain,
+            listing => Mode::Atomic(Atomic { listing: listing.map(Box::new), ..Atomic::default() }),
+        };
+        Ok(Some(Commit { keyspace: database, writes: writes.into(), mode }))
     }
 }
 
@@ -89,7 +93,7 @@ impl Row {
                 store::touch(key, condition, expires_at_ms, now_ms)
             }
             Some(Entry { content: Content::New(value), expires_at_ms }) => {
-                store::put(key, Arc::unwrap_or_clone(value), condition, expires_at_ms, now_ms)
+                store::put(key, value, condition, expires_at_ms, now_ms)
             }
         }
     }

@@ -168,6 +168,33 @@ fn usage_and_pages_follow_and_a_quota_refuses_nobody_for_what_has_expired() {
     }
 }
 
+#[test]
+fn a_write_succeeds_when_more_keys_have_expired_than_one_step_removes() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let (key, uuid) = server.create_key_with_id("tenant");
+    let limits = json!({"bytes_on_disk": 30_000, "bytes_in_memory": 30_000, "rate_per_second_data_limit": 1_000_000});
+    let answer = server.admin("POST", "/admin/limits/set", &json!({"key_uuid": uuid, "limits": limits}).to_string());
+    assert_eq!(answer.status, 200);
+    let mut client = server.client(&key);
+    let large = "x".repeat(29_990);
+    for store in ["/vs", "/cache"] {
+        let batch = format!("{store}/batch");
+        let set = json!({"op": "set", "key": "large", "value": large});
+        for (path, body) in [(store, json!({"key": "large", "value": large})), (&batch, json!({"writes": [set]}))] {
+            for first in [0, 1_000, 2_000] {
+                let set = |number| json!({"op": "set", "key": format!("{number:06}"), "value": "vvvv", "ttl_ms": 1});
+                let writes: Vec<_> = (first..first + 1_000).map(set).collect();
+                assert_eq!(client.post(&batch, json!({"writes": writes})).status, 200);
+            }
+            wait_for("the keys to expire", || (client.get(&format!("{store}?key=002999")).status == 404).then_some(()));
+            let answer = client.post(path, body);
+            assert_eq!(answer.status, 200, "{path}: {}", answer.text());
+            assert_eq!(client.request("DELETE", &format!("{store}?key=large"), "").status, 200);
+        }
+    }
+}
+
 /// While the only node is down, the wall clock counts.
 #[test]
 fn time_goes_on_while_the_node_is_down() {

@@ -5,7 +5,10 @@ use std::thread;
 use serde_json::json;
 use tempfile::tempdir;
 
-use crate::{client::Redis, harness::Server};
+use crate::{
+    client::Redis,
+    harness::{Server, wait_for},
+};
 
 #[test]
 fn both_interfaces_show_the_same_keys() {
@@ -22,6 +25,45 @@ fn both_interfaces_show_the_same_keys() {
         assert_eq!(http.post(store, json!({"key": "k", "value": "http"})).status, 200);
         assert_eq!(redis.ask(&["GET", "k"]), "http");
         assert_eq!(redis.ask(&["TTL", "k"]), "-1");
+    }
+}
+
+#[test]
+fn refused_conditional_writes_add_nothing_to_the_log() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let (evicting, uuid) = server.create_key_with_id("evicting");
+    let policy = json!({"key_uuid": uuid, "limits": {"cache_when_full": "evict"}});
+    assert_eq!(server.admin("POST", "/admin/limits/set", &policy.to_string()).status, 200);
+    let plain = server.create_key("plain");
+    for (key, database, store, group) in
+        [(&plain, "0", "/vs", "values"), (&plain, "1", "/cache", "cache"), (&evicting, "1", "/cache", "cache")]
+    {
+        let last_index = || {
+            let status = server.admin("GET", "/admin/cluster/status", "").json();
+            status["nodes"][0][group]["last_index"].as_u64().unwrap()
+        };
+        let (mut redis, mut http) = (Redis::login(&server, key), server.client(key));
+        redis.ask(&["SELECT", database]);
+        let empty = last_index();
+        assert_eq!(redis.ask(&["SET", "lock", "mine", "NX"]), "OK");
+        wait_for("the accepted write to show in the log index", || (last_index() > empty).then_some(()));
+        let (null, refused) = (redis.ask(&["GET", "absent"]), ["SETNX lock other", "SET absent 1 XX"]);
+        // The node adds entries of its own now and then, so one round without a new entry is the proof.
+        wait_for("a round of refusals without a log entry", || {
+            let before = last_index();
+            for _ in 0..5 {
+                assert_eq!(redis.ask(&["SET", "lock", "other", "NX", "PX", "60000"]), null);
+                assert_eq!(redis.pipeline(&refused), ["0", &null]);
+                assert_eq!(http.post(&format!("{store}/setnx"), json!({"key": "lock", "value": "other"})).status, 409);
+            }
+            (last_index() == before).then_some(())
+        });
+        // The state before a pipeline does not decide for writes that follow a change.
+        let replies =
+            redis.pipeline(&["SETNX lock other", "DEL lock", "SETNX lock next", "SETNX lock other", "GET lock"]);
+        assert_eq!(replies, ["0", "1", "1", "0", "next"]);
+        assert_eq!(redis.pipeline(&["SET new 1 NX", "SET new 2 XX", "GET new"]), ["OK", "OK", "2"]);
     }
 }
 

@@ -1,0 +1,47 @@
+//! Passes a connection's writes to the service.
+
+use std::sync::Arc;
+
+use service::{WriteRequest, Written};
+use state::{
+    command::{Mode, Write},
+    ids::Keyspace,
+};
+use tokio::time::{Instant, sleep};
+
+use super::{Error, PAUSE, Pipeline};
+
+impl Pipeline<'_> {
+    /// Submits writes once.
+    pub(super) async fn write(
+        &mut self,
+        keyspace: Keyspace,
+        writes: Arc<[Write]>,
+        mode: Mode,
+        deadline: Instant,
+    ) -> Result<Written, Error> {
+        let service = &self.redis.service;
+        service.write(self.request(keyspace, deadline)?, writes, mode).await.map_err(|failed| failed.error.into())
+    }
+
+    /// Submits writes to the selected database, and retries after transient errors until the deadline. The writes must not depend
+    /// on an earlier read.
+    pub(super) async fn write_retrying(
+        &mut self,
+        writes: Arc<[Write]>,
+        mode: Mode,
+        deadline: Instant,
+    ) -> Result<Written, Error> {
+        loop {
+            match self.write(self.session.database, writes.clone(), mode.clone(), deadline).await {
+                Err(error) if error.may_pass() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
+                done => return done,
+            }
+        }
+    }
+
+    pub(super) fn request(&mut self, keyspace: Keyspace, deadline: Instant) -> Result<WriteRequest<'_>, Error> {
+        let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
+        Ok(WriteRequest { caller, keyspace, deadline, follows_redirects: false })
+    }
+}
