@@ -14,7 +14,7 @@ use state::{
 
 use tokio::time::Instant;
 
-use super::{Redis, errors::Error, session::Session, transaction::Transaction, views::Stop};
+use super::{Redis, errors::Error, session::Session, transaction::Transaction, views::Abort};
 
 mod client;
 mod counters;
@@ -36,7 +36,7 @@ pub(super) use self::client::client_name;
 /// A command's arguments, its name first.
 pub(super) type Args<'a> = &'a [&'a [u8]];
 
-/// What a command's function works with.
+/// The context of a command's function.
 pub(super) struct Call<'a> {
     pub(super) redis: &'a Redis,
     pub(super) session: &'a mut Session,
@@ -52,17 +52,17 @@ impl Call<'_> {
         Writer::new(self.out, self.session.version)
     }
 
-    fn ok(&mut self) -> Result<(), Stop> {
+    fn ok(&mut self) -> Result<(), Abort> {
         self.reply().simple("OK");
         Ok(())
     }
 
-    fn integer(&mut self, value: impl TryInto<i64>) -> Result<(), Stop> {
+    fn integer(&mut self, value: impl TryInto<i64>) -> Result<(), Abort> {
         self.reply().integer(value.try_into().unwrap_or(i64::MAX));
         Ok(())
     }
 
-    fn bytes_or_null(&mut self, bytes: Option<&[u8]>) -> Result<(), Stop> {
+    fn bytes_or_null(&mut self, bytes: Option<&[u8]>) -> Result<(), Abort> {
         match bytes {
             Some(bytes) => self.reply().bytes(bytes),
             None => self.reply().null(),
@@ -105,19 +105,19 @@ pub(super) fn key(bytes: &[u8], bytes_max: usize) -> Result<Key, Error> {
 }
 
 /// Carries out a command.
-pub(super) type Run = fn(&mut Call<'_>, Args<'_>) -> Result<(), Stop>;
+pub(super) type CommandFn = fn(&mut Call<'_>, Args<'_>) -> Result<(), Abort>;
 
 /// Says which single write a command is, if it is one: see [`Plain`].
 pub(super) type AsWrite = fn(Args<'_>, usize) -> Result<Option<Plain>, Error>;
 
-/// A command that is one write of the store, and needs no look at the key before. Such commands of a pipeline go into the log
+/// A command that is one write of the store, and need not read the key first. Such commands of a pipeline go into the log
 /// together.
 pub(super) struct Plain {
     pub(super) write: Write,
     pub(super) answer: Answer,
 }
 
-/// What the outcome of a single write is answered with.
+/// How the result of a single write becomes a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     /// `OK`, or null if its condition did not hold.
@@ -134,24 +134,24 @@ pub(super) enum Answer {
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
     /// By a function.
-    Run(Run),
+    Run(CommandFn),
     /// By a function; alone it may be a single write.
-    Write(AsWrite, Run),
-    /// By a function that may look at all keys, which takes long.
-    Scan(Run),
+    Write(AsWrite, CommandFn),
+    /// By a function that may scan all keys, which takes long.
+    Scan(CommandFn),
     /// By a script, which may take long, and takes turns with others on the same keys.
-    Script(Run),
+    Script(CommandFn),
     /// By a function inside a transaction; alone, by `Pipeline::delete`.
-    Delete(Run),
+    Delete(CommandFn),
     /// By a function inside a transaction; alone, by `Pipeline::flush`.
-    Flush(Run),
+    Flush(CommandFn),
     /// By a function that reads this node's replicas. Alone, it gives them a moment to catch up first.
-    Local(Run),
+    Local(CommandFn),
     /// By the connection, since it needs more than a transaction.
     Connection(Special),
 }
 
-/// What the connection does by itself.
+/// The commands that the connection handles itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Special {
     Auth,
@@ -171,7 +171,7 @@ enum Access {
     Writes,
 }
 
-/// One row.
+/// One row of the command table.
 pub(super) struct Command {
     /// In lower case; a subcommand's with that of its command, as in `client|id`.
     pub(super) name: &'static str,
@@ -207,8 +207,9 @@ impl Command {
         self.access == Access::Writes
     }
 
-    /// Refuses it, before any of it is done, unless the rights cover the keys that it names. The transaction checks which
-    /// keys are listed or counted.
+    /// Refuses the command unless the rights cover the keys that it names. Redis reports `NOPERM` for each command, when it is queued
+    /// or called, even if it would write nothing. The rights of the resulting writes are enforced by [`service::Service::write`],
+    /// and those of reads by the transaction.
     pub(super) fn check_rights(&self, args: Args<'_>, rights: &Rights) -> Result<(), Error> {
         let is_allowed = match (rights, self.keys) {
             (Rights::All, _) => true,
@@ -224,7 +225,7 @@ impl Command {
     }
 
     /// Carries it out as one of several commands of a transaction.
-    pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
         call.transaction.check_size(2 * call.reply_bytes_max())?;
         self.check_rights(args, call.transaction.rights())?;
         call.transaction.counts_lookups = self.is_readonly();

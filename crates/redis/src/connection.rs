@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Redis, commands::Command, errors::Error, patience::PIPELINE_GAP, pipeline::Pipeline, session::Session};
+use super::{Redis, commands::Command, errors::Error, pipeline::Pipeline, session::Session, time_budget::PIPELINE_GAP};
 
 /// What is read at a time, at first and at most, in bytes.
 const READ_BYTES_MIN: usize = 1_024;
@@ -103,7 +103,7 @@ impl<S: Stream> Serving<'_, S> {
             if !has_read_ahead && !self.receive().await? {
                 return Ok(());
             }
-            self.pipeline.patience.received(silent_since.elapsed());
+            self.pipeline.budget.received(silent_since.elapsed());
             // In a box, so that an idle connection is small.
             let answered = AssertUnwindSafe(Box::pin(self.answer())).catch_unwind().await;
             let missing_bytes = answered.unwrap_or_else(|_| {
@@ -112,7 +112,7 @@ impl<S: Stream> Serving<'_, S> {
                 self.pipeline.is_over = true;
                 Ok(0)
             })?;
-            has_read_ahead = self.pipeline.patience.refuses_rest() && Box::pin(self.read_ahead()).await?;
+            has_read_ahead = self.pipeline.budget.skips_rest() && Box::pin(self.read_ahead()).await?;
             self.send().await?;
             if self.pipeline.is_over || *self.shutdown.borrow() {
                 return Ok(());
@@ -136,7 +136,7 @@ impl<S: Stream> Serving<'_, S> {
         let count = timeout(PIPELINE_GAP, self.stream.read_buf(&mut self.input)).await.unwrap_or(Ok(0))?;
         self.pipeline.session.meter.pending.input_bytes += count as u64;
         if count == 0 {
-            self.pipeline.patience.end_pipeline();
+            self.pipeline.budget.end_pipeline();
         }
         Ok(count > 0)
     }
@@ -172,8 +172,7 @@ impl<S: Stream> Serving<'_, S> {
                 break 0;
             }
             // The last replies are left to the caller, which may have to read ahead first.
-            if !received.is_empty()
-                && (self.pipeline.out.len() >= REPLIES_BYTES || self.pipeline.patience.is_reply_old())
+            if !received.is_empty() && (self.pipeline.out.len() >= REPLIES_BYTES || self.pipeline.budget.is_reply_old())
             {
                 self.pipeline.settle().await;
                 send(&mut self.stream, &mut self.pipeline, self.times.write_stall_max).await?;

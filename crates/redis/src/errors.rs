@@ -105,7 +105,7 @@ impl Error {
 
     /// The answer to an `EXEC` that had watched keys. It never invites the client to send the same transaction again.
     pub(super) fn after_watch(self) -> Self {
-        let invites_retry = self.may_pass()
+        let invites_retry = self.is_transient()
             || matches!(
                 self,
                 Self::Skipped

@@ -4,12 +4,12 @@
 //! 2. [`pipeline`] carries them out in order. It checks the caller, takes a token of the rate limit, and says how long
 //!    anything may wait.
 //! 3. [`commands`] has a row for each command: its name, its arguments, and the function that carries it out.
-//! 4. Such a function sees one consistent [view](views), and what it writes is gathered in a
+//! 4. Such a function sees one consistent [view](views), and its writes are buffered in a
 //!    [transaction](transaction). So a command on its own, all commands of an `EXEC` and a script are done alike.
-//! 5. [`store`] commits what was gathered as one batch, under the condition that what was read is still so. If it is
-//!    not, the functions run again on a new view.
+//! 5. The writes are committed as one batch, under the condition that the keys that were read are unchanged. Otherwise the
+//!    functions run again on a new view.
 //!
-//! What lasts as long as the connection is its [`session`]. [`errors`] has the words for what goes wrong.
+//! [`session`] holds the state of a connection, and [`errors`] has the error replies.
 
 use std::sync::{
     Arc,
@@ -27,12 +27,12 @@ mod errors;
 mod glob;
 mod integer;
 mod key_locks;
-mod patience;
 mod pipeline;
 mod script;
 mod session;
 mod statistics;
 mod store;
+mod time_budget;
 mod transaction;
 mod views;
 

@@ -1,8 +1,8 @@
 //! Carries out the commands that a client sends, in order.
 //!
 //! 1. A command is looked up, and its caller is checked. After `MULTI` it is queued.
-//! 2. A command of keys takes a token of the rate limit. For a moment it waits for one.
-//! 3. Commands that are single writes are gathered, and go to the store together once something else comes.
+//! 2. A command that uses keys takes a token of the rate limit, and waits briefly if there is none.
+//! 3. Commands that are single writes are gathered, and go to the store together before the next other command.
 //! 4. Deletes of several keys go to the store without a read: see [`delete`].
 //! 5. Any other command runs on a view of the store: see [`Pipeline::attempt`].
 
@@ -19,14 +19,14 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     Redis,
-    commands::{self, Answer, Args, AsWrite, Call, Command, Handler, Plain, Run, Special, transactions},
+    commands::{self, Answer, Args, AsWrite, Call, Command, CommandFn, Handler, Plain, Special, transactions},
     errors::Error,
-    patience::Patience,
     script,
     session::{Queue, Session, Watched},
-    store::is_unmet,
+    store::is_failed_condition,
+    time_budget::TimeBudget,
     transaction::Transaction,
-    views::{Stop, Views},
+    views::{Abort, Views},
 };
 
 mod attempt;
@@ -37,15 +37,15 @@ mod submit;
 
 use self::attempt::Load;
 
-/// How long a command waits before it asks again for a token, a place or a leader.
+/// How long a command waits before it retries for a rate token, an in-flight slot or a leader.
 const PAUSE: Duration = Duration::from_millis(5);
-/// What is left of a script's time to begin when it has waited for others on the same keys.
+/// A script stops waiting for other scripts on the same keys this long before its latest start.
 const TURN_TIME_MIN: Duration = Duration::from_millis(100);
 /// How long `INFO` waits for this node's replicas to catch up.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_millis(100);
 /// A transaction that deletes more keys takes too long to run on the thread of its connection.
 const LIGHT_DELETES_MAX: usize = 1_000;
-/// How much room for replies a busy connection keeps.
+/// The capacity that the reply buffer keeps between pipelines.
 const REPLIES_BYTES_KEPT: usize = 64 * 1024;
 
 /// The commands of one connection, and what they share.
@@ -56,12 +56,12 @@ pub(super) struct Pipeline<'a> {
     views: Views,
     /// Replies that have not been sent.
     pub(super) out: Vec<u8>,
-    /// What the large ones among them take of the node's room for answers.
+    /// The memory reserved for the large replies among them.
     unread: Vec<Reservation>,
     gathered: gather::Gathered,
-    pub(super) patience: Patience,
-    place: Option<Reservation>,
-    /// Whether the client has said goodbye.
+    pub(super) budget: TimeBudget,
+    slot: Option<Reservation>,
+    /// Whether the client has sent `QUIT`.
     pub(super) is_over: bool,
     pub(super) commands: u64,
     pub(super) errors: u64,
@@ -78,8 +78,8 @@ impl<'a> Pipeline<'a> {
             out: Vec::new(),
             unread: Vec::new(),
             gathered: gather::Gathered::default(),
-            patience: Patience::new(),
-            place: None,
+            budget: TimeBudget::new(),
+            slot: None,
             is_over: false,
             commands: 0,
             errors: 0,
@@ -103,7 +103,7 @@ impl<'a> Pipeline<'a> {
             self.settle().await;
             self.refuse(&error);
         }
-        self.patience.end_command();
+        self.budget.end_command();
     }
 
     /// Answers with an error.
@@ -112,7 +112,7 @@ impl<'a> Pipeline<'a> {
         self.session.meter.pending.errors += 1;
         self.redis.service.metrics.observe_redis_error(self.class(), matches!(error.cause(), Error::RateLimited));
         if error.ends_pipeline() {
-            self.patience.refuse_rest();
+            self.budget.skip_rest();
         }
         error.write(&mut Writer::new(&mut self.out, self.session.version));
     }
@@ -165,7 +165,7 @@ impl<'a> Pipeline<'a> {
             return Ok(());
         }
         self.settle().await;
-        if self.patience.refuses_rest() && command.is_of_data() {
+        if self.budget.skips_rest() && command.is_of_data() {
             return Err(Error::Skipped);
         }
         match command.handler {
@@ -185,7 +185,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    async fn run_local(&mut self, run: Run, args: Args<'_>) -> Result<(), Error> {
+    async fn run_local(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Error> {
         // The replicas may be ahead of the views, and the next read must not be older.
         self.views.clear();
         let deadline = Instant::now() + CATCH_UP_TIME_MAX;
@@ -196,12 +196,12 @@ impl<'a> Pipeline<'a> {
         self.attempt(false, Load::Light, &|call: &mut Call<'_>| run(call, args)).await
     }
 
-    async fn run_script(&mut self, run: Run, args: Args<'_>) -> Result<(), Error> {
+    async fn run_script(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Error> {
         let scripts = &self.redis.scripts;
         let scope = self.session.caller.as_ref().ok_or(Error::NoAuth)?.scope();
         let turn = scripts.key_locks.lock(scope, self.session.database, script::split(args)?.0);
-        // Whoever waits in vain goes on without: it may be that there is no leader, and then the store says so.
-        let wait_until = Load::Script.latest_begin(self.patience.deadline()) - TURN_TIME_MIN;
+        // After a timeout the script runs without the key locks. If the cause is a missing leader, the store reports that.
+        let wait_until = Load::Script.latest_begin(self.budget.deadline()) - TURN_TIME_MIN;
         let turn = timeout_at(wait_until, turn).await.ok();
         let run = |call: &mut Call<'_>| run(call, args);
         let done = self.attempt(true, Load::Script, &run).await;
@@ -271,18 +271,18 @@ impl<'a> Pipeline<'a> {
     fn check_caller(&mut self) -> Result<(), Error> {
         let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
         match self.redis.service.callers.renew(caller).map_err(Error::from) {
-            // Without a lease nothing is known of it. What reads or writes keys asks again.
+            // Without a lease the API key cannot be checked. Commands that use keys check it again.
             Ok(()) | Err(Error::Service(service::Error::NoLeader)) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// Takes a place among the requests in flight, and a token of the rate limit. Waits for them for a moment.
+    /// Takes a slot among the requests in flight and a token of the rate limit. Waits briefly for them.
     async fn admit(&mut self) -> Result<(), Error> {
-        if self.patience.refuses_rest() {
+        if self.budget.skips_rest() {
             return Err(Error::Skipped);
         }
-        if self.place.is_none() {
+        if self.slot.is_none() {
             // Once for the commands that came together: a reload may have changed the permitted networks.
             self.check_address()?;
         }
@@ -290,7 +290,7 @@ impl<'a> Pipeline<'a> {
         if admitted.is_err() {
             self.settle().await;
         }
-        while admitted.is_err() && self.patience.admits(PAUSE) {
+        while admitted.is_err() && self.budget.admits(PAUSE) {
             sleep(PAUSE).await;
             admitted = self.try_admit();
         }
@@ -300,10 +300,10 @@ impl<'a> Pipeline<'a> {
     fn try_admit(&mut self) -> Result<(), Error> {
         let service = &self.redis.service;
         let caller = self.session.caller.as_ref().ok_or(Error::NoAuth)?;
-        if self.place.is_none() {
-            let mut place = Reservation::new(&service.in_flight.slots, caller.scope_in_flight().cloned());
-            place.add(1)?;
-            self.place = Some(place);
+        if self.slot.is_none() {
+            let mut slot = Reservation::new(&service.in_flight.slots, caller.scope_in_flight().cloned());
+            slot.add(1)?;
+            self.slot = Some(slot);
         }
         service.addresses.take(self.client, self.class())?;
         Ok(caller.take_token(boottime_ns(&*service.env))?)
@@ -323,12 +323,12 @@ impl<'a> Pipeline<'a> {
         self.out.clear();
         self.out.shrink_to(REPLIES_BYTES_KEPT);
         self.unread.clear();
-        self.patience.sent();
+        self.budget.sent();
     }
 
-    /// All that has come is answered. What the commands shared is given back.
+    /// Releases the views and the in-flight slot, once all received commands are answered.
     pub(super) fn end(&mut self) {
         self.views.clear();
-        self.place = None;
+        self.slot = None;
     }
 }

@@ -21,7 +21,7 @@ use super::{
     errors::Error,
     integer,
     key_locks::{Held, KeyLocks},
-    views::Stop,
+    views::Abort,
 };
 
 mod cache;
@@ -62,7 +62,7 @@ impl Scripts {
 }
 
 /// `EVAL` and `EVAL_RO`
-pub(super) fn eval(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn eval(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (keys, rest) = split(args)?;
     let (scope, digest) = (call.transaction.scope(), Digest::of(args[1]));
     run(call, args, digest, args[1], (keys, rest))?;
@@ -71,7 +71,7 @@ pub(super) fn eval(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
 }
 
 /// `EVALSHA` and `EVALSHA_RO`
-pub(super) fn eval_remembered(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn eval_remembered(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (keys, rest) = split(args)?;
     let found = Digest::parse(args[1]).and_then(|digest| Some((digest, find(call, digest)?)));
     let (digest, text) = found.ok_or(Error::NO_SCRIPT)?;
@@ -83,7 +83,7 @@ fn find(call: &Call<'_>, digest: Digest) -> Option<Arc<[u8]>> {
 }
 
 /// `SCRIPT LOAD`
-pub(super) fn load(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn load(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (code, _) = first_line(args[2])?;
     let digest = Digest::of(args[2]);
     let compiled =
@@ -95,7 +95,7 @@ pub(super) fn load(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
 }
 
 /// `SCRIPT EXISTS`
-pub(super) fn exist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn exist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let known = |text: &&[u8]| Digest::parse(text).is_some_and(|digest| find(call, digest).is_some());
     let known: Vec<bool> = args[2..].iter().map(known).collect();
     let mut reply = call.reply();
@@ -105,7 +105,7 @@ pub(super) fn exist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
 }
 
 /// `SCRIPT FLUSH`
-pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let is_known = |how: &[u8]| how.eq_ignore_ascii_case(b"SYNC") || how.eq_ignore_ascii_case(b"ASYNC");
     if !matches!(&args[2..], []) && !matches!(&args[2..], [how] if is_known(how)) {
         return Err(Error::invalid("SCRIPT FLUSH only support SYNC|ASYNC option".to_owned()).into());
@@ -132,7 +132,7 @@ fn run(
     digest: Digest,
     text: &[u8],
     (keys, args): (Args<'_>, Args<'_>),
-) -> Result<(), Stop> {
+) -> Result<(), Abort> {
     // Gets the view before the work begins.
     call.transaction.now_ms()?;
     let (code, is_readonly) = first_line(text)?;

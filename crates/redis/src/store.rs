@@ -7,7 +7,7 @@ use state::{
     query::Stored,
 };
 
-/// What a key was when it was read: enough to notice any change.
+/// The version of a key when it was read. Any change of the key changes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
     /// The revision at which it was last written; 0 if it did not exist.
@@ -24,7 +24,7 @@ impl Seen {
         self.revision > 0
     }
 
-    /// What holds as long as the key was not changed.
+    /// The condition that the key still has this version.
     pub(super) fn unchanged(self) -> Condition {
         Condition::Unchanged { revision: self.revision, expires_at_ms: self.expires_at_ms }
     }
@@ -32,7 +32,7 @@ impl Seen {
 
 /// When the key expires, in milliseconds of its store's time.
 pub(super) fn expires_at_ms(stored: &Stored) -> Option<u64> {
-    // What it would have left at the beginning of time.
+    // The time to live at time 0 is the time of expiry.
     stored.ttl_ms(0)
 }
 
@@ -51,13 +51,13 @@ pub(super) fn touch(key: Key, condition: Condition, expires_at_ms: Option<u64>, 
     Write::Touch { key, condition, ttl_ms: expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms).max(1)) }
 }
 
-/// The key exists.
+/// The condition that the key exists.
 pub(super) fn exists() -> Condition {
     Condition::RevisionNotAmong(vec![0])
 }
 
 /// Whether a write was refused because its condition does not hold.
-pub(super) fn is_unmet(error: &service::Error) -> bool {
+pub(super) fn is_failed_condition(error: &service::Error) -> bool {
     let service::Error::Refused { rejection, .. } = error else { return false };
     matches!(
         rejection,

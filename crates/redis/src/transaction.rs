@@ -1,8 +1,7 @@
-//! What commands read and write, until it is committed as one batch.
+//! Buffers the reads and writes of commands until they are committed as one batch.
 //!
-//! A command's function reads from one [view](super::views) and from what was written before it in the same transaction.
-//! Everything that it read becomes a condition of the batch. So a batch that is accepted was carried out as if nobody else
-//! had been there.
+//! A command's function reads from one [view](super::views) and from the earlier writes of its transaction. Every read becomes
+//! a condition of the batch, so accepted transactions are serializable.
 
 use std::{
     collections::{BTreeMap, btree_map},
@@ -23,9 +22,9 @@ use state::{
 
 use super::{
     errors::Error,
-    patience::delete_time,
     store::{self, Seen},
-    views::{KeyPage, Stop, Views},
+    time_budget::delete_time,
+    views::{Abort, KeyPage, Views},
 };
 
 mod commit;
@@ -65,13 +64,13 @@ impl Entry {
 /// A key that the transaction has read or written.
 #[derive(Default)]
 struct Row {
-    /// What the view has there; none if nobody looked.
+    /// The key's version in the view; `None` if the view was not read.
     seen: Option<Seen>,
-    /// What the transaction sees there.
+    /// The key's current entry in the transaction.
     entry: Option<Entry>,
-    /// Whether that is another thing than the view has.
+    /// Whether the transaction has written the key.
     is_changed: bool,
-    /// Whether a command has read what the view has there. Otherwise only its existence matters.
+    /// Whether a command has read the key's entry in the view. Otherwise only its existence matters.
     was_read: bool,
     /// Whether a command has deleted the key, or found it absent when it tried to.
     was_deleted: bool,
@@ -79,22 +78,22 @@ struct Row {
 
 type Rows = BTreeMap<Key, Row>;
 
-/// What commands have read and written.
+/// The reads and writes of one or more commands.
 pub(super) struct Transaction<'a> {
     views: &'a Views,
     scope: ScopeId,
     rights: &'a Rights,
     /// The store that commands read and write now.
     pub(super) database: Keyspace,
-    /// Whether reads are remembered. A command that only reads commits nothing, so it needs no conditions.
-    remembers: bool,
-    /// Who wants to know which keys of the Cache were read, where it makes room.
-    sightings: Option<&'a Service>,
-    /// The stores that have keys which must be unchanged for anything to be written.
+    /// Whether reads become conditions. A command that only reads commits nothing, so it needs no conditions.
+    tracks_reads: bool,
+    /// Records reads of the Cache, if the scope allows eviction.
+    access_recorder: Option<&'a Service>,
+    /// The stores of the watched keys.
     watched: Vec<Keyspace>,
-    /// When the script that runs now is stopped.
+    /// The deadline of the running script.
     pub(super) script_deadline: Option<tokio::time::Instant>,
-    /// What was added to the rows since they were last measured.
+    /// The bytes added to the rows since they were last measured.
     added_bytes: usize,
     values: Rows,
     cache: Rows,
@@ -111,14 +110,14 @@ pub(super) struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    pub(super) fn new(views: &'a Views, caller: &'a Caller, database: Keyspace, remembers: bool) -> Self {
+    pub(super) fn new(views: &'a Views, caller: &'a Caller, database: Keyspace, tracks_reads: bool) -> Self {
         Self {
             views,
             scope: caller.entity.scope,
             rights: &caller.rights,
             database,
-            remembers,
-            sightings: None,
+            tracks_reads,
+            access_recorder: None,
             watched: Vec::new(),
             script_deadline: None,
             added_bytes: 0,
@@ -129,19 +128,19 @@ impl<'a> Transaction<'a> {
             deleted_keys: 0,
             deleted_bytes: 0,
             has_read_newer: false,
-            counts_lookups: !remembers,
+            counts_lookups: !tracks_reads,
             hits: 0,
             misses: 0,
         }
     }
 
-    /// Notes which keys of the Cache are read.
-    pub(super) fn noting_sightings(mut self, service: Option<&'a Service>) -> Self {
-        self.sightings = service;
+    /// Records reads of the Cache with `service`, for eviction.
+    pub(super) fn recording_accesses(mut self, service: Option<&'a Service>) -> Self {
+        self.access_recorder = service;
         self
     }
 
-    /// Whose keys these are.
+    /// The caller's scope.
     pub(super) fn scope(&self) -> ScopeId {
         self.scope
     }
@@ -164,13 +163,13 @@ impl<'a> Transaction<'a> {
     }
 
     /// Stops a read that could show an older state than an earlier read did. Without a key, it is a read of the whole scope.
-    fn check_order(&mut self, key: Option<&Key>) -> Result<(), Stop> {
+    fn check_order(&mut self, key: Option<&Key>) -> Result<(), Abort> {
         let Some(older) = self.views.older() else { return Ok(()) };
         if self.views.is_aligned() {
             return self.views.check_alignment(self.database, self.scope, key);
         }
         self.has_read_newer |= self.database != older;
-        if self.has_read_newer && self.database == older { Err(Stop::NeedsAlignment(older)) } else { Ok(()) }
+        if self.has_read_newer && self.database == older { Err(Abort::NeedsAlignment(older)) } else { Ok(()) }
     }
 
     fn count_lookup(&mut self, is_hit: bool) {
@@ -186,13 +185,13 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// What time it is, in milliseconds.
-    pub(super) fn now_ms(&self) -> Result<u64, Stop> {
+    /// The selected store's time, in milliseconds.
+    pub(super) fn now_ms(&self) -> Result<u64, Abort> {
         self.views.now_ms(self.database)
     }
 
-    /// What is at the key.
-    pub(super) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Stop> {
+    /// Reads a key.
+    pub(super) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
         if let Some(row) = self.rows().get(key) {
@@ -206,13 +205,13 @@ impl<'a> Transaction<'a> {
         let stored = self.views.get(self.database, self.scope, key)?;
         let seen = Seen::of(stored.as_ref());
         let entry = stored.map(Entry::of);
-        if let Some(service) = self.sightings
+        if let Some(service) = self.access_recorder
             && self.database == Keyspace::Cache
             && entry.is_some()
         {
-            service.note_sighting(self.scope, key);
+            service.record_access(self.scope, key);
         }
-        if self.remembers {
+        if self.tracks_reads {
             self.count_added(key.as_bytes().len());
             let entry = entry.as_ref().map(Entry::without_stored_value);
             self.rows().insert(key.clone(), Row { seen: Some(seen), entry, was_read: true, ..Row::default() });
@@ -221,21 +220,21 @@ impl<'a> Transaction<'a> {
         Ok(entry)
     }
 
-    /// What the view has at the key, for a watch.
-    pub(super) fn see(&self, key: &Key) -> Result<Seen, Stop> {
+    /// The key's version in the view, for `WATCH`.
+    pub(super) fn see(&self, key: &Key) -> Result<Seen, Abort> {
         self.permit_read(key.as_bytes())?;
         Ok(Seen::of(self.views.get(self.database, self.scope, key)?.as_ref()))
     }
 
-    /// Whether the key is as it was seen. If so, that becomes a condition of the batch.
-    pub(super) fn is_unchanged(&mut self, key: &Key, seen: Seen) -> Result<bool, Stop> {
+    /// Whether the key still has this version. If so, that becomes a condition of the batch.
+    pub(super) fn is_unchanged(&mut self, key: &Key, seen: Seen) -> Result<bool, Abort> {
         self.get(key)?;
         self.watched.push(self.database);
         Ok(self.see(key)? == seen)
     }
 
-    /// Sets the key, whatever it was before. With a time that has passed, it is gone.
-    pub(super) fn put(&mut self, key: Key, value: Value, expires_at_ms: Option<u64>) -> Result<(), Stop> {
+    /// Sets the key without reading it. An expiry in the past deletes the key.
+    pub(super) fn put(&mut self, key: Key, value: Value, expires_at_ms: Option<u64>) -> Result<(), Abort> {
         if self.has_passed(expires_at_ms)? {
             return self.delete(&key).map(drop);
         }
@@ -247,8 +246,8 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    /// Gives the key another expiry, or none, if it exists. With a time that has passed, it is gone.
-    pub(super) fn expire(&mut self, key: &Key, expires_at_ms: Option<u64>) -> Result<(), Stop> {
+    /// Gives the key another expiry, or none, if it exists. An expiry in the past deletes the key.
+    pub(super) fn expire(&mut self, key: &Key, expires_at_ms: Option<u64>) -> Result<(), Abort> {
         if self.has_passed(expires_at_ms)? {
             return self.delete(key).map(drop);
         }
@@ -263,7 +262,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Deletes the key, and returns whether it existed. The batch then depends on that, but not on the key's value.
-    pub(super) fn delete(&mut self, key: &Key) -> Result<bool, Stop> {
+    pub(super) fn delete(&mut self, key: &Key) -> Result<bool, Abort> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
         let (views, database, scope) = (self.views, self.database, self.scope);
@@ -283,8 +282,8 @@ impl<'a> Transaction<'a> {
         Ok(existed)
     }
 
-    /// Deletes the key, whatever it is by then.
-    pub(super) fn remove(&mut self, key: Key) -> Result<(), Stop> {
+    /// Deletes the key without reading it.
+    pub(super) fn remove(&mut self, key: Key) -> Result<(), Abort> {
         let key_bytes = key.as_bytes().len();
         let row = self.rows().entry(key).or_default();
         row.entry = None;
@@ -307,7 +306,7 @@ impl<'a> Transaction<'a> {
         delete_time(self.deleted_keys)
     }
 
-    fn has_passed(&self, expires_at_ms: Option<u64>) -> Result<bool, Stop> {
+    fn has_passed(&self, expires_at_ms: Option<u64>) -> Result<bool, Abort> {
         match expires_at_ms {
             Some(at_ms) => Ok(at_ms <= self.now_ms()?),
             None => Ok(false),
@@ -315,7 +314,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// How many keys there are.
-    pub(super) fn count(&mut self) -> Result<u64, Stop> {
+    pub(super) fn count(&mut self) -> Result<u64, Abort> {
         self.permit_read(b"")?;
         self.check_order(None)?;
         self.listed().note_count();
@@ -335,8 +334,8 @@ impl<'a> Transaction<'a> {
         changed.map(|(key, _)| key.clone()).collect()
     }
 
-    /// The keys with this prefix behind `start`, after a look at no more than `keys_max`.
-    pub(super) fn keys(&mut self, prefix: &[u8], start: PageStart, keys_max: u32) -> Result<KeyPage, Stop> {
+    /// Lists the keys with this prefix after `start`. Scans at most `keys_max` keys.
+    pub(super) fn keys(&mut self, prefix: &[u8], start: PageStart, keys_max: u32) -> Result<KeyPage, Abort> {
         self.permit_read(prefix)?;
         self.check_order(None)?;
         let after = if let PageStart::After(after) = &start { after.clone() } else { Vec::new() };

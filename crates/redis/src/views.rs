@@ -1,4 +1,4 @@
-//! One consistent view of each store, which the commands that follow each other read.
+//! One consistent view of each store, shared by consecutive commands.
 //!
 //! The two views are taken at different moments, and a later read must not show an older state than an earlier one:
 //!
@@ -21,38 +21,38 @@ use super::{errors::Error, store::Seen};
 /// A page of keys ends early when it has read this many bytes. A key's expiry is stored with its value, so the value is read too.
 const PAGE_BYTES_MAX: usize = 4 << 20;
 
-/// Why a command's function cannot go on.
+/// Why a command's function was aborted. Except after an error, the command runs again once it has what it needs.
 #[derive(Debug)]
-pub(super) enum Stop {
-    /// The command is answered with this.
+pub(super) enum Abort {
+    /// The command fails with this error.
     Error(Error),
     /// It needs a view of this store first.
     NeedsView(Keyspace),
     /// It needs both views to show one moment. The next try relies on this store being unchanged for that moment.
     NeedsAlignment(Keyspace),
-    /// It has come upon a key whose time has passed, and the log does not know yet how late it is.
+    /// It has read a key that has expired by the leader's clock, but not yet by the time in the log.
     HasExpired(Keyspace, Slot),
 }
 
-impl From<Error> for Stop {
+impl From<Error> for Abort {
     fn from(error: Error) -> Self {
         Self::Error(error)
     }
 }
 
-impl From<service::Error> for Stop {
+impl From<service::Error> for Abort {
     fn from(error: service::Error) -> Self {
         Self::Error(error.into())
     }
 }
 
-impl From<Fault> for Stop {
+impl From<Fault> for Abort {
     fn from(fault: Fault) -> Self {
         Self::Error(fault.into())
     }
 }
 
-impl From<Invalid> for Stop {
+impl From<Invalid> for Abort {
     fn from(error: Invalid) -> Self {
         Self::Error(error.into())
     }
@@ -61,11 +61,11 @@ impl From<Invalid> for Stop {
 /// A view of one store.
 struct View {
     reader: AnyReader,
-    /// What time it is for its keys.
+    /// The time by which its keys expire.
     now_ms: u64,
 }
 
-/// Keys in order, and the one behind which the next page begins, unless this was the last.
+/// Keys in order, and the key after which the next page begins, if there is a next page.
 pub(super) type KeyPage = (Vec<Vec<u8>>, Option<Vec<u8>>);
 
 /// At most one view of each store.
@@ -109,7 +109,7 @@ impl Views {
     }
 
     /// Checks that a key, or without one the whole scope, did not change while the views were aligned.
-    pub(super) fn check_alignment(&self, keyspace: Keyspace, scope: ScopeId, key: Option<&Key>) -> Result<(), Stop> {
+    pub(super) fn check_alignment(&self, keyspace: Keyspace, scope: ScopeId, key: Option<&Key>) -> Result<(), Abort> {
         let Some(witness) = self.witness.as_ref().filter(|_| self.older != Some(keyspace)) else { return Ok(()) };
         let reader = &self.view(keyspace)?.reader;
         let is_unchanged = match key {
@@ -117,13 +117,12 @@ impl Views {
             None => witness.usage(scope)? == reader.usage(scope)?,
         };
         // The other store may be the quieter one.
-        if is_unchanged { Ok(()) } else { Err(Stop::NeedsAlignment(other(keyspace))) }
+        if is_unchanged { Ok(()) } else { Err(Abort::NeedsAlignment(other(keyspace))) }
     }
 
     /// Takes a new view after a key has expired.
     ///
-    /// The time passes on the leader first. Another leader may be a little behind, and would show the key again. So the
-    /// log learns of the time before anybody is told that the key has expired.
+    /// The current time is committed first: see [`Service::unless_expired`].
     pub(super) async fn pass_time(
         &mut self,
         service: &Service,
@@ -137,7 +136,7 @@ impl Views {
         Ok(())
     }
 
-    /// Forgets the views: what comes next must see more.
+    /// Drops the views, so that the next command reads a newer state.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
@@ -168,21 +167,21 @@ impl Views {
         }
     }
 
-    fn view(&self, keyspace: Keyspace) -> Result<&View, Stop> {
+    fn view(&self, keyspace: Keyspace) -> Result<&View, Abort> {
         let view = match keyspace {
             Keyspace::Values => &self.values,
             Keyspace::Cache => &self.cache,
         };
-        view.as_ref().ok_or(Stop::NeedsView(keyspace))
+        view.as_ref().ok_or(Abort::NeedsView(keyspace))
     }
 
-    /// What time it is in the store, in milliseconds.
-    pub(super) fn now_ms(&self, keyspace: Keyspace) -> Result<u64, Stop> {
+    /// The store's time, in milliseconds.
+    pub(super) fn now_ms(&self, keyspace: Keyspace) -> Result<u64, Abort> {
         Ok(self.view(keyspace)?.now_ms)
     }
 
-    /// What is at the key, unless its time has passed.
-    pub(super) fn get(&self, keyspace: Keyspace, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Stop> {
+    /// The key's value, unless it has expired.
+    pub(super) fn get(&self, keyspace: Keyspace, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Abort> {
         let View { reader, now_ms } = self.view(keyspace)?;
         let Some(stored) = reader.get(scope, key)? else { return Ok(None) };
         match stored.slot() {
@@ -190,7 +189,7 @@ impl Views {
                 if stored.has_expired(reader.time_ms()?) {
                     Ok(None)
                 } else {
-                    Err(Stop::HasExpired(keyspace, slot))
+                    Err(Abort::HasExpired(keyspace, slot))
                 }
             }
             _ => Ok(Some(stored)),
@@ -198,18 +197,18 @@ impl Views {
     }
 
     /// How many keys the scope has. Some that have just expired may be among them, as in Redis.
-    pub(super) fn count(&self, keyspace: Keyspace, scope: ScopeId) -> Result<u64, Stop> {
+    pub(super) fn count(&self, keyspace: Keyspace, scope: ScopeId) -> Result<u64, Abort> {
         Ok(self.view(keyspace)?.reader.usage(scope)?.keys)
     }
 
-    /// What holds as long as the same keys would be listed.
+    /// The condition that the same keys would be listed again.
     pub(super) fn listing(
         &self,
         keyspace: Keyspace,
         scope: ScopeId,
         listed: Listed,
         budget: Budget,
-    ) -> Result<Listing, Stop> {
+    ) -> Result<Listing, Abort> {
         let View { reader, now_ms } = self.view(keyspace)?;
         Ok(match reader {
             AnyReader::Values(reader) => reader.listing(scope, listed, *now_ms, budget)?,
@@ -217,8 +216,8 @@ impl Views {
         })
     }
 
-    /// The keys of a page that have not expired, and the last one that was looked at if there may be more.
-    pub(super) fn keys(&self, keyspace: Keyspace, scope: ScopeId, page: &Page) -> Result<KeyPage, Stop> {
+    /// The keys of a page that have not expired, and the last key that was scanned if there may be more.
+    pub(super) fn keys(&self, keyspace: Keyspace, scope: ScopeId, page: &Page) -> Result<KeyPage, Abort> {
         let View { reader, now_ms } = self.view(keyspace)?;
         let (mut keys, mut count, mut bytes, mut last) = (Vec::new(), 0, 0, None);
         reader.visit_entries(scope, page, |key, stored| {

@@ -132,7 +132,7 @@ impl Embedded {
         let app: Arc<App> = Arc::new(server::options::app(&config, &node, &secret, env, metrics, reloader));
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
-        let telling = Task(tokio::spawn(async move { app.service.tell_sightings().await }).abort_handle());
+        let telling = Task(tokio::spawn(async move { app.service.report_accesses().await }).abort_handle());
         Ok(Self { node, public, private, _telling: telling })
     }
 

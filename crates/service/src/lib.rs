@@ -25,6 +25,7 @@ use self::{
     metrics::Metrics,
 };
 
+mod access_counts;
 mod admin;
 pub mod admission;
 pub mod backups;
@@ -34,14 +35,13 @@ mod error;
 pub mod metrics;
 mod read;
 mod reclaim;
-mod sightings;
 mod ttl;
 mod write;
 
+pub(crate) use access_counts::AccessedKeys;
 pub use class::Class;
 pub use error::Error;
 pub use read::{AnyReader, BothStores, Consistency};
-pub(crate) use sightings::Sightings;
 pub use ttl::Place;
 pub use write::{WriteError, WriteRequest, Written};
 
@@ -98,7 +98,7 @@ pub struct Service {
     /// Empty while no generation runs; the node swaps it when a new one begins.
     cache: Arc<ArcSwapOption<Cache>>,
     cluster: ClusterSide,
-    sightings: Sightings,
+    accessed: AccessedKeys,
     reclaimer: reclaim::Reclaimer,
 }
 
@@ -116,7 +116,7 @@ impl Service {
             values: node.values().clone(),
             cache: node.cache(),
             cluster: ClusterSide { peer_service: node.peer_service(), leader_url: node.leader_url(), on_follower },
-            sightings: Sightings::default(),
+            accessed: AccessedKeys::default(),
             reclaimer: reclaim::Reclaimer::default(),
         }
     }

@@ -20,9 +20,9 @@ type MemoryView = <storage::memory::MemoryEngine as storage::Engine>::View;
 /// Which state a read wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// One that holds everything acknowledged before the read began.
+    /// A state with all writes that were acknowledged before the read began.
     Linearizable,
-    /// What this node has applied.
+    /// The state that this node has applied.
     Stale,
 }
 
@@ -43,7 +43,7 @@ impl AnyReader {
         }
     }
 
-    /// What the scope uses.
+    /// The scope's usage.
     pub fn usage(&self, scope: ScopeId) -> Result<Usage, Error> {
         match self {
             Self::Values(reader) => Ok(reader.usage(scope)?),
@@ -60,7 +60,7 @@ impl AnyReader {
         Ok(applied.time_unix_ms)
     }
 
-    /// Calls `visit` with each key of the page, in order, until it answers false. Blocks while the disk reads.
+    /// Calls `visit` with each key of the page, in order, until it returns false. Blocks while the disk reads.
     pub fn visit_keys(&self, scope: ScopeId, page: &Page, visit: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
         match self {
             Self::Values(reader) => visit_keys(reader, scope, page, visit),
@@ -134,12 +134,12 @@ impl Service {
         }
     }
 
-    /// What the scope uses in this node's replica.
+    /// The scope's usage in this node's replica.
     pub fn local_usage(&self, keyspace: Keyspace, scope: ScopeId) -> Result<Usage, Error> {
         self.local_reader(keyspace).map_or(Ok(Usage::default()), |reader| reader.usage(scope))
     }
 
-    /// How old what this node has of the store may be, for a stale read.
+    /// An upper bound on the age of this node's replica, for a stale read.
     pub fn staleness(&self, keyspace: Keyspace) -> Result<Duration, Error> {
         let staleness = match keyspace {
             Keyspace::Values => self.values().staleness(),
@@ -167,7 +167,7 @@ impl Service {
     }
 }
 
-/// Readers of both stores: for what an API key has, and for what it uses.
+/// Readers of both stores, for an API key's limits and usage.
 pub struct BothStores {
     values: Reader<DiskView>,
     cache: Reader<MemoryView>,

@@ -1,4 +1,4 @@
-//! What a reader is told of a key that expires, and what the cluster must know before any key does.
+//! Reads of keys that expire, the stores' clocks, and waiting for a feature level.
 
 use futures_util::future::BoxFuture;
 use node::timing::LOOK;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{AnyReader, Consistency, Error, Service};
 
-/// Where a key was looked for.
+/// A key with its scope and store.
 pub struct Place<'a> {
     /// The store.
     pub keyspace: Keyspace,
@@ -24,11 +24,10 @@ pub struct Place<'a> {
 }
 
 impl Service {
-    /// What was found under a key that expires in `slot`, with how long it has left in milliseconds, unless its time has
-    /// passed.
+    /// Returns a stored value with its remaining time to live in milliseconds, or [`Error::KeyNotFound`] if it has expired.
     ///
-    /// The time passes on the leader first. Another leader may be a little behind, and would show the key again. So the log
-    /// learns of the time before anybody is told that the key has expired.
+    /// A key expires by the leader's clock first. The clock of the next leader may be slightly behind, and would show the key
+    /// again. So the current time is committed to the log before a client is told that the key has expired.
     pub fn unless_expired<'a>(
         &'a self,
         place: Place<'a>,
@@ -65,7 +64,7 @@ impl Service {
         Ok((stored, ttl_ms))
     }
 
-    /// What time it is for a store's group, in milliseconds.
+    /// The current time of a store's group, in milliseconds.
     pub fn now_ms(&self, keyspace: Keyspace) -> Result<u64, Error> {
         match keyspace {
             Keyspace::Values => Ok(self.values().now_ms()),
@@ -73,7 +72,7 @@ impl Service {
         }
     }
 
-    /// What to add to a store's time to get the time of day on this node, in milliseconds. Valid after a linearizable read.
+    /// The offset from a store's time to this node's time of day, in milliseconds. Valid after a linearizable read.
     pub fn unix_offset_ms(&self, keyspace: Keyspace) -> Result<i64, Error> {
         match keyspace {
             Keyspace::Values => Ok(self.values().unix_offset_ms()),
@@ -81,7 +80,7 @@ impl Service {
         }
     }
 
-    /// Lets the log know how late it is, and removes what has expired in a slot of a scope.
+    /// Commits the current time to the log, with one step of the removal of the scope's expired keys.
     pub async fn log_time(
         &self,
         keyspace: Keyspace,
@@ -96,20 +95,20 @@ impl Service {
         };
         match done {
             Ok(_) => Ok(()),
-            // It is a read that waits for this: nothing of it was done.
+            // The client's request is a read, so its outcome is never unknown.
             Err(consensus::Error::OutcomeUnknown) => Err(Error::NoQuorum),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Returns when every node knows what came with a feature level.
+    /// Waits until the cluster has a feature level.
     ///
     /// # Errors
-    /// [`Error::UpgradeUnfinished`] when one does not.
+    /// [`Error::UpgradeUnfinished`] if a node does not support the level.
     pub async fn await_level(&self, level: u32, deadline: Instant) -> Result<(), Error> {
         let peer_service = self.peer_service();
         while !peer_service.has_level(level) {
-            // Who has just started, or was just upgraded, waits for a moment.
+            // Just after a start or an upgrade, all nodes support the level but it is not committed yet.
             peer_service.find_laggard(level).await.map_err(Error::UpgradeUnfinished)?;
             if Instant::now() >= deadline {
                 return Err(Error::NoLeader);

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{KnownCall, error::Error, request::query::agree, response::json::json};
 
-/// One step. Who asks again with the revision that it answers deletes what was there at the first step, and nothing newer.
+/// Runs one step. The client passes the returned revision to the next steps, so that keys written since the first step stay.
 pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let body: Clear = call.call.json().await?;
     let prefix = required("prefix", body.prefix)?;
@@ -29,14 +29,14 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     let now = reader.revision(scope)?;
     let revision = up_to_revision.map_or(now, |revision| revision.min(now));
     let permit = app.service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
-    let doomed = env::blocking(&*app.service.env, move || reader.doomed(scope, prefix, revision)).await?;
+    let step = env::blocking(&*app.service.env, move || reader.clear_step(scope, prefix, revision)).await?;
     drop(permit);
-    if doomed.writes.is_empty() {
+    if step.writes.is_empty() {
         return Ok(json(&Cleared::new(0, true, revision)));
     }
-    let done = write_many(&mut call, keyspace, doomed.writes, false).await?;
+    let done = write_many(&mut call, keyspace, step.writes, false).await?;
     let deleted = done.results.iter().flatten().filter(|write| write.changed).count();
-    let mut response = json(&Cleared::new(deleted as u64, doomed.is_last, revision));
+    let mut response = json(&Cleared::new(deleted as u64, step.is_last, revision));
     add_revision(&mut response, done.revision);
     add_replay(response.headers_mut(), done.is_replay);
     Ok(response)

@@ -40,7 +40,7 @@ pub(crate) async fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<R
         (call.call.key(query.text("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
     };
     let found = find(&mut call, keyspace, consistency, &key).await?;
-    match not_new(&call, &found)? {
+    match if_not_modified(&call, &found)? {
         Some(response) => Ok(response),
         None => respond(call.call.app, call.scope_in_flight(), found).await,
     }
@@ -62,8 +62,8 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> 
             let key = agree("key", in_query, body.key)?.ok_or_else(missing)?;
             let key = call.call.key(key)?;
             let found = find(&mut call, keyspace, consistency, &key).await?;
-            let not_new = if is_in_url { not_new(&call, &found)? } else { None };
-            match not_new {
+            let if_not_modified = if is_in_url { if_not_modified(&call, &found)? } else { None };
+            match if_not_modified {
                 Some(response) => Ok(response),
                 None => respond(call.call.app, call.scope_in_flight(), found).await,
             }
@@ -76,11 +76,11 @@ pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
     let query = call.call.query()?;
     let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
     let found = find(&mut call, keyspace, consistency(&query)?, &key).await?;
-    // Afterwards, so that nothing has to be kept meanwhile.
+    // Parsed after the read, so that the future need not hold it.
     let precondition = Precondition::parse(call.call.headers)?;
-    let has_it =
+    let is_current =
         precondition.map(|precondition| precondition.allows(found.stored.revision())).transpose()? == Some(false);
-    let mut response = if has_it {
+    let mut response = if is_current {
         not_modified(&found)
     } else {
         let bytes = found.stored.value().to_vec();
@@ -100,7 +100,7 @@ pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
     Ok(response)
 }
 
-/// What a read has found.
+/// The result of a read.
 struct Found {
     stored: Stored,
     /// How long the key has left, if it expires.
@@ -126,8 +126,7 @@ async fn find(
 ) -> Result<Found, Error> {
     let staleness = staleness(call, keyspace, consistency)?;
     let reader = call.call.app.service.reader(keyspace, consistency, call.call.deadline()).await?;
-    // After the view was taken. So a caller that is still valid sees nothing that was written after it had become
-    // invalid.
+    // The caller is checked after the view was taken, so it cannot see anything that was written after its API key was deleted.
     call.renew_caller()?;
     call.permit_read(key.as_bytes())?;
     let scope = call.known.scope();
@@ -142,13 +141,13 @@ async fn find(
         call.permit_read(key.as_bytes())?;
     }
     if keyspace == Keyspace::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
-        call.call.app.service.note_sighting(scope, key);
+        call.call.app.service.record_access(scope, key);
     }
     Ok(Found { stored, ttl_ms, staleness })
 }
 
-/// The answer where the headers say that the client has it already.
-fn not_new(call: &KnownCall<'_>, found: &Found) -> Result<Option<Response>, Error> {
+/// Returns 304 if the conditional headers show that the client has the current revision.
+fn if_not_modified(call: &KnownCall<'_>, found: &Found) -> Result<Option<Response>, Error> {
     match Precondition::parse(call.call.headers)? {
         Some(precondition) if !precondition.allows(found.stored.revision())? => Ok(Some(not_modified(found))),
         _ => Ok(None),
@@ -167,7 +166,7 @@ async fn respond(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, found: 
     Ok(response)
 }
 
-/// The client has what there is.
+/// A 304 response.
 fn not_modified(found: &Found) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::NOT_MODIFIED;
@@ -185,7 +184,7 @@ struct KeyOrKeys {
     keys: Option<Vec<String>>,
 }
 
-/// 400 for a key that is nowhere.
+/// The 400 for a request without a key.
 pub(super) fn missing_key() -> Error {
     Error::invalid("Parameter `key` is missing")
 }

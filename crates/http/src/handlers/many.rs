@@ -111,7 +111,7 @@ pub(super) async fn get(
     }
     if keyspace == Keyspace::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
         let read = keys.iter().zip(&found.stored).filter(|(_, stored)| stored.is_some());
-        read.for_each(|(key, _)| app.service.note_sighting(call.known.scope(), key));
+        read.for_each(|(key, _)| app.service.record_access(call.known.scope(), key));
     }
     let bytes = found.bytes;
     let write = move || {
@@ -128,7 +128,7 @@ pub(super) async fn get(
     Ok(response)
 }
 
-/// What one view has of some keys.
+/// The values of some keys in one view.
 struct Found {
     stored: Vec<Option<Stored>>,
     bytes: usize,

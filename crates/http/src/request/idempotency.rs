@@ -11,7 +11,7 @@ static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static(header::IDEMPOTENCY
 /// The most characters of a name.
 const LENGTH_MAX: usize = 64;
 
-/// What makes these writes one request however often they are sent, if the client wants that.
+/// Identifies the request for its idempotency record, if it has an idempotency key.
 ///
 /// # Errors
 /// 400 when the header is there twice, or holds no name.

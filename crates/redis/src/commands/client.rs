@@ -4,11 +4,11 @@ use super::{Args, Call, database, is};
 use crate::{
     errors::Error,
     session::{Session, database_number},
-    views::Stop,
+    views::Abort,
 };
 
 /// `PING`
-pub(super) fn ping(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn ping(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     match args {
         [_] => call.reply().simple("PONG"),
         [_, text] => call.reply().bytes(text),
@@ -17,12 +17,12 @@ pub(super) fn ping(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-pub(super) fn echo(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn echo(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     call.reply().bytes(args[1]);
     Ok(())
 }
 
-pub(super) fn select(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn select(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let database = database(args[1])?;
     call.transaction.database = database;
     call.session.database = database;
@@ -30,26 +30,26 @@ pub(super) fn select(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
 }
 
 /// `READONLY` and `READWRITE` change nothing, because every node takes every command.
-pub(super) fn read_mode(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn read_mode(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     call.ok()
 }
 
 /// Commands that do nothing without a subcommand. Their number of arguments is checked before.
-pub(super) fn no_subcommand(_: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn no_subcommand(_: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     Err(Error::SYNTAX.into())
 }
 
-pub(super) fn id(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn id(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     let id = call.session.id;
     call.integer(id)
 }
 
-pub(super) fn get_name(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get_name(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     let name = call.session.name.clone();
     call.bytes_or_null(Some(name.as_bytes()).filter(|name| !name.is_empty()))
 }
 
-pub(super) fn set_name(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set_name(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     call.session.name = client_name(args[2])?;
     call.ok()
 }
@@ -59,7 +59,7 @@ pub(crate) fn client_name(name: &[u8]) -> Result<String, Error> {
     plain_text(name, "Client names")
 }
 
-pub(super) fn set_info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set_info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     if is(args[2], "LIB-NAME") {
         call.session.library.name = plain_text(args[3], "LIB-NAME")?;
     } else if is(args[2], "LIB-VER") {
@@ -82,7 +82,7 @@ fn plain_text(text: &[u8], what: &str) -> Result<String, Error> {
     Ok(String::from_utf8_lossy(text).into_owned())
 }
 
-pub(super) fn info(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn info(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     let Session { id, peer, began, name, library, database, watched, version, .. } = &*call.session;
     let age_s = began.elapsed().as_secs();
     let resp = match version {

@@ -3,10 +3,10 @@
 use state::command::{Counter, Write};
 
 use super::{Answer, Args, Call, Plain, key};
-use crate::{decimal::Decimal, errors::Error, integer, views::Stop};
+use crate::{decimal::Decimal, errors::Error, integer, views::Abort};
 
 /// `INCR` and `INCRBY`.
-pub(super) fn increment(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn increment(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     add(call, args[1], up(args)?)
 }
 
@@ -15,7 +15,7 @@ pub(super) fn increment_as_write(args: Args<'_>, value_bytes_max: usize) -> Resu
 }
 
 /// `DECR` and `DECRBY`.
-pub(super) fn decrement(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn decrement(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     add(call, args[1], down(args)?)
 }
 
@@ -36,7 +36,7 @@ fn add_as_write(name: &[u8], delta: i64, value_bytes_max: usize) -> Result<Optio
     Ok(Some(Plain { write, answer: Answer::Sum }))
 }
 
-fn add(call: &mut Call<'_>, key: &[u8], delta: i64) -> Result<(), Stop> {
+fn add(call: &mut Call<'_>, key: &[u8], delta: i64) -> Result<(), Abort> {
     let key = call.key(key)?;
     let old = call.transaction.get(&key)?;
     let value = old.as_ref().map_or(Ok(0), |old| integer::argument(old.value()))?;
@@ -46,7 +46,7 @@ fn add(call: &mut Call<'_>, key: &[u8], delta: i64) -> Result<(), Stop> {
     call.integer(sum)
 }
 
-pub(super) fn increment_by_fraction(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn increment_by_fraction(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, delta) = (call.key(args[1])?, Decimal::parse(args[2]).ok_or(Error::NOT_A_FLOAT)?);
     let old = call.transaction.get(&key)?;
     let value = old.as_ref().map_or(&b"0"[..], |old| old.value());

@@ -6,13 +6,13 @@ use state::{
 };
 
 use super::{Answer, Args, Call, Plain, is, key};
-use crate::{errors::Error, views::Stop};
+use crate::{errors::Error, views::Abort};
 
 /// Keys that `FLUSHDB` lists at a time.
 const PAGE_KEYS: u32 = 1_000;
 
 /// `DEL` and `UNLINK`.
-pub(super) fn delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     // A command with an invalid key deletes none.
     let keys = args[1..].iter().map(|key| call.key(key)).collect::<Result<Vec<_>, _>>()?;
     let mut count = 0;
@@ -30,7 +30,7 @@ pub(crate) fn as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Option<
 }
 
 /// `FLUSHDB`
-pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     check_flush(args)?;
     let mut start = Some(PageStart::Offset(0));
     while let Some(from) = start {

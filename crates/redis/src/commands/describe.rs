@@ -3,32 +3,32 @@
 use resp::reply::Writer;
 
 use super::{Access, Args, Call, Command, lookup::lookup, table::COMMANDS};
-use crate::views::Stop;
+use crate::views::Abort;
 
 /// The commands without their subcommands.
 fn commands() -> impl Iterator<Item = &'static Command> + Clone {
     COMMANDS.iter().filter(|command| !command.name.contains('|'))
 }
 
-pub(super) fn all(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn all(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     let mut reply = call.reply();
     reply.array(commands().count());
     commands().for_each(|command| describe(&mut reply, command));
     Ok(())
 }
 
-pub(super) fn count(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn count(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     call.integer(commands().count())
 }
 
-pub(super) fn list(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn list(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     let mut reply = call.reply();
     reply.array(commands().count());
     commands().for_each(|command| reply.bytes(command.name.as_bytes()));
     Ok(())
 }
 
-pub(super) fn info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let [_, _, names @ ..] = args else { return Ok(()) };
     if names.is_empty() {
         return all(call, args);
@@ -45,7 +45,7 @@ pub(super) fn info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
 }
 
 /// `HELP` of a command with subcommands: lists them.
-pub(super) fn help(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn help(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let name = String::from_utf8_lossy(args[0]).to_lowercase();
     let subcommands = COMMANDS.iter().filter_map(|command| command.name.strip_prefix(&name)?.strip_prefix('|'));
     let mut reply = call.reply();
@@ -56,7 +56,7 @@ pub(super) fn help(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
 }
 
 /// The texts that `redis-cli` shows while one types. There are none, so it shows the names alone.
-pub(super) fn docs(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn docs(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let named: Vec<&Command> = match args {
         [_, _] => commands().collect(),
         _ => args[2..].iter().filter_map(|name| lookup(name)).collect(),

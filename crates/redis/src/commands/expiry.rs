@@ -1,11 +1,11 @@
 //! When keys expire.
 
 use super::{Args, Call, is, options::Unit};
-use crate::{errors::Error, views::Stop};
+use crate::{errors::Error, views::Abort};
 
 impl Call<'_> {
     /// The store's time from which a unit counts: now, or the Unix epoch by this node's wall clock.
-    pub(super) fn origin_ms(&self, unit: Unit) -> Result<i64, Stop> {
+    pub(super) fn origin_ms(&self, unit: Unit) -> Result<i64, Abort> {
         // This asks for a view, and the node knows the store's time only once it has one.
         let now_ms = self.transaction.now_ms()?;
         if unit.is_absolute {
@@ -17,7 +17,7 @@ impl Call<'_> {
 }
 
 /// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`. A time that has passed deletes the key, and counts as set.
-pub(super) fn expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let only = Only::parse(&args[3..])?;
     let units = [("expire", false, false), ("pexpire", true, false), ("expireat", false, true)];
     let found = units.into_iter().find(|(name, ..)| is(args[0], name));
@@ -89,24 +89,24 @@ const ABSENT: i64 = -2;
 const NEVER: i64 = -1;
 
 /// `TTL` and `PTTL`.
-pub(super) fn time_left(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn time_left(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     tell_time(call, args, Unit { in_ms: is(args[0], "PTTL"), is_absolute: false })
 }
 
 /// `EXPIRETIME` and `PEXPIRETIME`.
-pub(super) fn expires_at(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn expires_at(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     tell_time(call, args, Unit { in_ms: is(args[0], "PEXPIRETIME"), is_absolute: true })
 }
 
 /// Seconds are rounded to the nearest one.
-fn tell_time(call: &mut Call<'_>, args: Args<'_>, unit: Unit) -> Result<(), Stop> {
+fn tell_time(call: &mut Call<'_>, args: Args<'_>, unit: Unit) -> Result<(), Abort> {
     let Some(entry) = call.transaction.get(&call.key(args[1])?)? else { return call.integer(ABSENT) };
     let Some(at_ms) = entry.expires_at_ms else { return call.integer(NEVER) };
     let time_ms = at_ms.saturating_add_signed(call.origin_ms(unit)?.saturating_neg());
     call.integer(if unit.in_ms { time_ms } else { time_ms.saturating_add(500) / 1_000 })
 }
 
-pub(super) fn persist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn persist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let expires = call.transaction.get(&key)?.is_some_and(|entry| entry.expires_at_ms.is_some());
     if expires {

@@ -6,7 +6,7 @@ use state::{
 };
 
 use super::{Args, Call, database, is};
-use crate::{errors::Error, integer, transaction::Entry, views::Stop};
+use crate::{errors::Error, integer, transaction::Entry, views::Abort};
 
 /// How far `RANDOMKEY` goes into the keys: the way costs as much as reading them.
 const RANDOM_OFFSET_MAX: u64 = 10_000;
@@ -14,19 +14,19 @@ const RANDOM_OFFSET_MAX: u64 = 10_000;
 const RANDOM_PAGE_KEYS_MAX: u32 = 1_024;
 
 /// `TYPE`: there are only strings.
-pub(super) fn kind(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn kind(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let exists = call.transaction.get(&call.key(args[1])?)?.is_some();
     call.reply().simple(if exists { "string" } else { "none" });
     Ok(())
 }
 
 /// `DBSIZE`
-pub(super) fn count(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn count(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     let count = call.transaction.count()?;
     call.integer(count)
 }
 
-pub(super) fn rename(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn rename(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (from, to) = (call.key(args[1])?, call.key(args[2])?);
     let entry = call.transaction.get(&from)?.ok_or(Error::NO_SUCH_KEY)?;
     if from != to {
@@ -35,7 +35,7 @@ pub(super) fn rename(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.ok()
 }
 
-pub(super) fn rename_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn rename_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (from, to) = (call.key(args[1])?, call.key(args[2])?);
     let entry = call.transaction.get(&from)?.ok_or(Error::NO_SUCH_KEY)?;
     if call.transaction.get(&to)?.is_some() {
@@ -45,14 +45,14 @@ pub(super) fn rename_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<()
     call.integer(1)
 }
 
-fn move_entry(call: &mut Call<'_>, from: &Key, to: Key, entry: &Entry) -> Result<(), Stop> {
+fn move_entry(call: &mut Call<'_>, from: &Key, to: Key, entry: &Entry) -> Result<(), Abort> {
     let value = call.value(entry.value())?;
     call.transaction.put(to, value, entry.expires_at_ms)?;
     call.transaction.delete(from)?;
     Ok(())
 }
 
-pub(super) fn copy(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn copy(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (from, to) = (call.key(args[1])?, call.key(args[2])?);
     let home = call.transaction.database;
     let (target, replaces) = copy_options(&args[3..], home)?;
@@ -86,7 +86,7 @@ fn copy_options(options: Args<'_>, home: Keyspace) -> Result<(Keyspace, bool), E
     Ok((target, replaces))
 }
 
-pub(super) fn random(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn random(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     let count = call.transaction.count()?.min(RANDOM_OFFSET_MAX);
     let offset = call.redis.service.env.random_u64() % count.max(1);
     let mut key = first_live_key(call, offset)?;
@@ -97,7 +97,7 @@ pub(super) fn random(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
 }
 
 /// The first key that has not expired, after `offset` keys of any kind.
-fn first_live_key(call: &mut Call<'_>, offset: u64) -> Result<Option<Vec<u8>>, Stop> {
+fn first_live_key(call: &mut Call<'_>, offset: u64) -> Result<Option<Vec<u8>>, Abort> {
     let (mut start, mut page_keys) = (Some(PageStart::Offset(offset)), 1);
     while let Some(from) = start {
         let (keys, last) = call.transaction.keys(b"", from, page_keys)?;
@@ -110,7 +110,7 @@ fn first_live_key(call: &mut Call<'_>, offset: u64) -> Result<Option<Vec<u8>>, S
 }
 
 /// `MEMORY USAGE`: the bytes that count against the quota.
-pub(super) fn memory_usage(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn memory_usage(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     match &args[3..] {
         [] => {}
         [samples, count] if is(samples, "SAMPLES") => {

@@ -1,9 +1,9 @@
 //! Commands on several keys.
 
 use super::{Args, Call};
-use crate::{errors::Error, views::Stop};
+use crate::{errors::Error, views::Abort};
 
-pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let start = call.out.len();
     call.reply().array(args.len() - 1);
     for key in &args[1..] {
@@ -14,12 +14,12 @@ pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     put_all(call, args, "mset")?;
     call.ok()
 }
 
-fn put_all(call: &mut Call<'_>, args: Args<'_>, name: &str) -> Result<(), Stop> {
+fn put_all(call: &mut Call<'_>, args: Args<'_>, name: &str) -> Result<(), Abort> {
     let pairs = pairs(args, name)?.map(|pair| Ok((call.key(pair[0])?, call.value(pair[1])?)));
     // All of them are looked at before the first is set.
     for (key, value) in pairs.collect::<Result<Vec<_>, Error>>()? {
@@ -28,7 +28,7 @@ fn put_all(call: &mut Call<'_>, args: Args<'_>, name: &str) -> Result<(), Stop> 
     Ok(())
 }
 
-pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     for pair in pairs(args, "msetnx")? {
         if call.transaction.get(&call.key(pair[0])?)?.is_some() {
             return call.integer(0);
@@ -43,7 +43,7 @@ fn pairs<'a>(args: Args<'a>, name: &str) -> Result<std::slice::Chunks<'a, &'a [u
 }
 
 /// `EXISTS` and `TOUCH`, which count a key as often as it is given.
-pub(super) fn exist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn exist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let mut count = 0;
     for key in &args[1..] {
         count += i64::from(call.transaction.get(&call.key(key)?)?.is_some());

@@ -5,7 +5,7 @@ use crate::{
     errors::Error,
     glob, integer,
     script::last_moment,
-    views::Stop,
+    views::Abort,
 };
 use state::kv::PageStart;
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ const LOOKS_MAX: usize = 10_000;
 /// Pages that one `SCAN` searches for a cursor of another node.
 const SEARCH_PAGES_MAX: usize = 50;
 
-pub(super) fn keys(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn keys(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let pattern = args[1];
     let prefix = glob::literal_prefix(pattern);
     let (mut found, mut bytes, mut start) = (Vec::new(), 0, Some(PageStart::Offset(0)));
@@ -45,7 +45,7 @@ impl Call<'_> {
         keys.iter().for_each(|key| reply.bytes(key));
     }
 
-    fn write_page(&mut self, cursor: u64, keys: &[Vec<u8>]) -> Result<(), Stop> {
+    fn write_page(&mut self, cursor: u64, keys: &[Vec<u8>]) -> Result<(), Abort> {
         self.reply().array(2);
         self.reply().bytes(cursor.to_string().as_bytes());
         self.write_keys(keys);
@@ -88,7 +88,7 @@ impl<'a> Scan<'a> {
 
 /// Returns about as many keys as it is asked for. It looks at more where few match, so that a scan for rare keys takes few
 /// steps. Its work is bounded, also among expired keys, so it may return no keys although more follow.
-pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let cursor = cursor(args[1])?;
     let Scan { pattern, count, has_type } = Scan::parse(&args[2..])?;
     let prefix = glob::literal_prefix(pattern);
@@ -116,7 +116,7 @@ fn cursor(text: &[u8]) -> Result<u64, Error> {
 }
 
 /// The cursor that continues after `last`; 0 if nothing follows.
-fn cursor_behind(call: &mut Call<'_>, prefix: &[u8], last: Vec<u8>) -> Result<u64, Stop> {
+fn cursor_behind(call: &mut Call<'_>, prefix: &[u8], last: Vec<u8>) -> Result<u64, Abort> {
     // Another node finds the cursor only by a live key. Where none is near, an expired key has to do.
     let (mut keys, mut end) = call.transaction.keys(prefix, PageStart::After(last.clone()), 1)?;
     if keys.is_empty() && end.is_some() {
@@ -133,7 +133,7 @@ fn place(call: &Call<'_>, cursor: u64) -> cursors::Place {
 }
 
 /// Where a scan continues: see [`cursors`]. None if the search for the cursor needs another call.
-fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<PageStart>, Stop> {
+fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<PageStart>, Abort> {
     if cursor == 0 {
         return Ok(Some(PageStart::Offset(0)));
     }

@@ -16,10 +16,10 @@ use crate::{
     glob,
     session::database_number,
     statistics::{Expiring, Traffic},
-    views::Stop,
+    views::Abort,
 };
 
-pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let Quotas { memory_bytes, policy, .. } = Quotas::of(call)?;
     let memory_bytes = memory_bytes.to_string();
     let mut settings = vec![
@@ -61,7 +61,7 @@ impl Quotas {
 }
 
 /// Seconds and microseconds.
-pub(super) fn time(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn time(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     let now_ms = call.redis.service.env.unix_ms();
     let mut reply = call.reply();
     reply.array(2);
@@ -85,7 +85,7 @@ const SECTIONS: [(&str, Section); 8] = [
 ];
 
 /// `INFO`. Clients ask for it when they connect, so it reads this node's replicas and needs no leader.
-pub(super) fn info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let is_wanted = |name: &str| {
         let everything = ["all", "everything", "default"];
         args.len() == 1 || args[1..].iter().any(|arg| is(arg, name) || everything.iter().any(|all| is(arg, all)))

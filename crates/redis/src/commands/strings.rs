@@ -9,17 +9,17 @@ use super::{
     Answer, Args, Call, Plain, is, key,
     options::{Condition, Expiry, Options, Unit},
 };
-use crate::{errors::Error, integer, store, views::Stop};
+use crate::{errors::Error, integer, store, views::Abort};
 
 /// The largest string that Redis makes with `SETRANGE`, in bytes.
 const STRING_BYTES_MAX: i64 = 512 << 20;
 
-pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let entry = call.transaction.get(&call.key(args[1])?)?;
     call.bytes_or_null(entry.as_ref().map(|entry| entry.value()))
 }
 
-pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, value) = (call.key(args[1])?, call.value(args[2])?);
     let options = Options::of_set(&args[3..])?;
     let needs_old = options.returns_old || options.condition != Condition::Always || options.expiry == Expiry::Kept;
@@ -71,7 +71,7 @@ fn time_to_live_ms(unit: Unit, time: &[u8], command: &str) -> Result<Option<u64>
     Ok((!unit.is_absolute).then(|| ttl_ms - LATEST_MS.cast_unsigned()))
 }
 
-pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, value) = (call.key(args[1])?, call.value(args[2])?);
     let is_absent = call.transaction.get(&key)?.is_none();
     if is_absent {
@@ -87,7 +87,7 @@ pub(super) fn set_if_absent_as_write(args: Args<'_>, value_bytes_max: usize) -> 
 }
 
 /// `SETEX` and `PSETEX`.
-pub(super) fn set_expiring(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set_expiring(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (unit, name) = unit_of_set(args);
     let at_ms = unit.positive(args[2], call.origin_ms(unit)?, name)?;
     let (key, value) = (call.key(args[1])?, call.value(args[3])?);
@@ -109,14 +109,14 @@ fn unit_of_set(args: Args<'_>) -> (Unit, &'static str) {
     (Unit { in_ms, is_absolute: false }, if in_ms { "psetex" } else { "setex" })
 }
 
-pub(super) fn get_and_set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get_and_set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, value) = (call.key(args[1])?, call.value(args[2])?);
     let old = call.transaction.get(&key)?;
     call.transaction.put(key, value, None)?;
     call.bytes_or_null(old.as_ref().map(|old| old.value()))
 }
 
-pub(super) fn get_and_delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get_and_delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let old = call.transaction.get(&key)?;
     call.transaction.delete(&key)?;
@@ -124,7 +124,7 @@ pub(super) fn get_and_delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), 
 }
 
 /// `GETEX`: the value, and another expiry.
-pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let options = Options::of_getex(&args[2..])?;
     let Some(entry) = call.transaction.get(&key)? else { return call.bytes_or_null(None) };
@@ -140,7 +140,7 @@ pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), 
     call.bytes_or_null(Some(entry.value()))
 }
 
-pub(super) fn append(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn append(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let old = call.transaction.get(&key)?;
     let (value, expires_at_ms) = old.as_ref().map_or((&b""[..], None), |old| (old.value(), old.expires_at_ms));
@@ -150,12 +150,12 @@ pub(super) fn append(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.integer(length)
 }
 
-pub(super) fn length(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn length(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let entry = call.transaction.get(&call.key(args[1])?)?;
     call.integer(entry.map_or(0, |entry| entry.value().len()))
 }
 
-pub(super) fn get_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (start, end) = (integer::argument(args[2])?, integer::argument(args[3])?);
     let entry = call.transaction.get(&call.key(args[1])?)?;
     let value = entry.as_ref().map_or(&b""[..], |entry| entry.value());
@@ -174,7 +174,7 @@ fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
     if start > end { &[] } else { &value[start.unsigned_abs() as usize..=end.unsigned_abs() as usize] }
 }
 
-pub(super) fn set_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, offset, part) = (call.key(args[1])?, integer::argument(args[2])?, args[3]);
     if offset < 0 {
         return Err(Error::invalid("offset is out of range".to_owned()).into());
@@ -203,7 +203,7 @@ pub(super) fn set_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop>
 }
 
 /// `DELEX`: deletes the key if it has this value, or another one.
-pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let condition = match args {
         [_, _] => None,
@@ -224,7 +224,7 @@ pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop>
     call.integer(i64::from(holds))
 }
 
-pub(super) fn delete_if_equal(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn delete_if_equal(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let is_equal = call.transaction.get(&key)?.is_some_and(|entry| entry.value() == args[2]);
     if is_equal {

@@ -2,9 +2,9 @@
 
 use super::{
     Access::{self, Nothing, Reads, Writes},
-    AsWrite, Command,
+    AsWrite, Command, CommandFn,
     Handler::{self, Connection, Scan},
-    Run, Special, client, counters, delete, describe, expiry, keys, many, scan, server, strings, transactions,
+    Special, client, counters, delete, describe, expiry, keys, many, scan, server, strings, transactions,
 };
 use crate::script;
 
@@ -17,11 +17,11 @@ const TWO: (i8, i8, i8) = (1, 2, 1);
 const ALL: (i8, i8, i8) = (1, -1, 1);
 const PAIRS: (i8, i8, i8) = (1, -1, 2);
 
-const fn run(function: Run) -> Handler {
+const fn run(function: CommandFn) -> Handler {
     Handler::Run(function)
 }
 
-const fn write(as_write: AsWrite, function: Run) -> Handler {
+const fn write(as_write: AsWrite, function: CommandFn) -> Handler {
     Handler::Write(as_write, function)
 }
 

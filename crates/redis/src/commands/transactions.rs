@@ -7,7 +7,7 @@ use super::{Args, Call, Handler};
 use crate::{
     errors::Error,
     session::{Queue, Queued, Session, Size, Watched},
-    views::Stop,
+    views::Abort,
 };
 
 /// Commands other than deletes that may wait for one `EXEC`, and keys that may be watched.
@@ -23,7 +23,7 @@ pub(super) fn wrong_exec() -> Error {
     Error::Invalid("EXECABORT", text.into())
 }
 
-pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     if call.session.watched.len() + args.len() > QUEUED_MAX {
         return Err(Error::invalid(format!("too many keys: a connection watches fewer than {QUEUED_MAX}")).into());
     }
@@ -42,7 +42,7 @@ pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
 }
 
 /// In a transaction it comes too late, and does nothing.
-pub(super) fn unwatch(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn unwatch(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     call.session.watched.clear();
     call.ok()
 }
@@ -92,7 +92,7 @@ fn count_delete(queue: &mut Queue, keys: Args<'_>, reserve: impl FnOnce() -> Res
 }
 
 /// Does all commands that have waited, if the watched keys are as they were.
-pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watched]) -> Result<(), Stop> {
+pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watched]) -> Result<(), Abort> {
     let home = call.transaction.database;
     for Watched { database, key, seen } in watched {
         call.transaction.database = *database;
@@ -113,10 +113,10 @@ pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watch
 }
 
 /// One of several commands. Its error is its reply, and the others go on.
-fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<(), Stop> {
+fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<(), Abort> {
     let start = call.out.len();
     match command.run_with_others(call, args) {
-        Err(Stop::Error(error @ Error::Invalid(..))) => {
+        Err(Abort::Error(error @ Error::Invalid(..))) => {
             call.out.truncate(start);
             error.write(&mut call.reply());
             Ok(())

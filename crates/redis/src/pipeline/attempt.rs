@@ -1,4 +1,4 @@
-//! The one place where commands read, decide and write.
+//! Runs commands as optimistic transactions: read a view, then commit if the reads are still valid.
 
 use std::time::Duration;
 
@@ -14,32 +14,32 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{Call, Error, PAUSE, Pipeline, Stop, Transaction, is_unmet};
+use super::{Abort, Call, Error, PAUSE, Pipeline, Transaction, is_failed_condition};
 
 /// A reply below this size, in bytes, counts as part of its connection's own cost.
 const SMALL_REPLY_BYTES: usize = 64 * 1024;
 
-/// What a command does on a view.
-type Run<'r> = &'r (dyn Fn(&mut Call<'_>) -> Result<(), Stop> + Send + Sync);
+/// The body of a transaction. It may run several times.
+type TransactionFn<'r> = &'r (dyn Fn(&mut Call<'_>) -> Result<(), Abort> + Send + Sync);
 
-/// How long a command may take before it has what to write.
+/// How long the body of a transaction may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Load {
-    /// Not long.
+    /// Briefly.
     Light,
-    /// As long as it takes to look at all keys.
+    /// As long as a scan of all keys takes.
     Scan,
     /// As long as a script may take.
     Script,
 }
 
-/// What is left at least of a script's time when it has what it needs: for its turn, and to run.
+/// The time that a script must have left once it has its views, to wait for an interpreter and to run.
 const SCRIPT_TIME_MIN: Duration = Duration::from_millis(100);
-/// What is left of that when it begins. After a failover many scripts have waited, and take turns.
+/// The time that a script must have left when it starts. After a failover, many scripts queue for the interpreters.
 const RUN_TIME_MIN: Duration = Duration::from_millis(20);
 
 impl Load {
-    /// When it has to begin, so that the command is answered by `deadline`.
+    /// The latest time to start, so that the command is answered by `deadline`.
     pub(super) fn latest_begin(self, deadline: Instant) -> Instant {
         match self {
             Self::Light => deadline,
@@ -52,32 +52,37 @@ impl Load {
 impl Pipeline<'_> {
     /// Runs a command, or several, as one transaction.
     ///
-    /// 1. `run` reads one view, and what it writes is gathered.
-    /// 2. That is committed as one batch, under the condition that what was read is unchanged.
-    /// 3. If somebody else was faster, nothing was done, and `run` starts again on a new view.
+    /// 1. `run` reads one view, and its writes are buffered.
+    /// 2. The writes are committed as one batch, under the condition that what was read is unchanged.
+    /// 3. After a conflicting write, nothing is applied, and `run` starts again on a new view.
     ///
-    /// Without `remembers` it is a single command that only reads, and step 2 is left out.
+    /// Without `tracks_reads` it is a single command that only reads, and step 2 is left out.
     ///
-    /// What may take long waits for its turn, and the connections of this thread do not wait for it.
+    /// Scans and scripts wait for a permit, and then run without blocking the other connections of this thread.
     ///
     /// # Errors
     /// Nothing was done, unless the error says that the outcome is unknown.
-    pub(super) async fn attempt(&mut self, remembers: bool, load: Load, run: Run<'_>) -> Result<(), Error> {
+    pub(super) async fn attempt(
+        &mut self,
+        tracks_reads: bool,
+        load: Load,
+        run: TransactionFn<'_>,
+    ) -> Result<(), Error> {
         let (start, home) = (self.out.len(), self.session.database);
         self.views.keep_newer();
         loop {
-            let Err(stop) = self.run_once(remembers, load, run).await else { return Ok(()) };
+            let Err(abort) = self.run_once(tracks_reads, load, run).await else { return Ok(()) };
             self.out.truncate(start);
             self.session.database = home;
-            let begin_by = load.latest_begin(self.patience.deadline());
-            let Err(error) = self.resolve(stop, begin_by).await else { continue };
+            let begin_by = load.latest_begin(self.budget.deadline());
+            let Err(error) = self.resolve(abort, begin_by).await else { continue };
             self.views.clear();
-            let was_overtaken = matches!(&error, Error::Service(error) if is_unmet(error));
+            let has_conflict = matches!(&error, Error::Service(error) if is_failed_condition(error));
             let is_late = Instant::now() + PAUSE >= begin_by;
             match error {
-                _ if was_overtaken && is_late => return Err(Error::Contended),
-                _ if was_overtaken => {}
-                error if is_late || !error.may_pass() => return Err(error),
+                _ if has_conflict && is_late => return Err(Error::Contended),
+                _ if has_conflict => {}
+                error if is_late || !error.is_transient() => return Err(error),
                 _ => sleep(PAUSE).await,
             }
         }
@@ -95,14 +100,14 @@ impl Pipeline<'_> {
         Ok(Some(reserved))
     }
 
-    async fn run_once(&mut self, remembers: bool, load: Load, run: Run<'_>) -> Result<(), Stop> {
+    async fn run_once(&mut self, tracks_reads: bool, load: Load, run: TransactionFn<'_>) -> Result<(), Abort> {
         let service = &self.redis.service;
         let known = self.session.caller.clone().ok_or(Error::NoAuth)?;
         let (scope, start) = (known.scope(), self.out.len());
-        let makes_room = known.caller.entity.cache_when_full == WhenFull::Evict;
-        let transaction = Transaction::new(&self.views, &known.caller, self.session.database, remembers)
-            .noting_sightings(makes_room.then_some(service));
-        let (session, out, deadline) = (&mut self.session, &mut self.out, self.patience.deadline());
+        let evicts = known.caller.entity.cache_when_full == WhenFull::Evict;
+        let transaction = Transaction::new(&self.views, &known.caller, self.session.database, tracks_reads)
+            .recording_accesses(evicts.then_some(service));
+        let (session, out, deadline) = (&mut self.session, &mut self.out, self.budget.deadline());
         let mut call = Call { redis: self.redis, session, transaction, out, deadline };
         // Below the level that guards listings, EXEC goes on without that condition, and a script waits for the level.
         let level_min = if load == Load::Script { FEATURE_LEVEL_ACCESS } else { FEATURE_LEVEL_FIRST };
@@ -110,10 +115,10 @@ impl Pipeline<'_> {
         let mut commit = None;
         let mut work = || {
             run(&mut call)?;
-            if remembers {
+            if tracks_reads {
                 commit = call.transaction.commit(3 * service.bounds.value_bytes_max, level)?;
             }
-            Ok::<_, Stop>(())
+            Ok::<_, Abort>(())
         };
         let late = |_| service::Error::Overloaded;
         match load {
@@ -121,7 +126,7 @@ impl Pipeline<'_> {
             Load::Scan => {
                 let place =
                     timeout_at(load.latest_begin(deadline), service.in_flight.scans.acquire()).await.map_err(late)?;
-                let _place = place.expect("the semaphore is never closed");
+                let _permit = permit.expect("the semaphore is never closed");
                 block_in_place(work)?;
             }
             Load::Script => {
@@ -131,7 +136,7 @@ impl Pipeline<'_> {
             }
         }
         let (hits, misses) = (call.transaction.hits, call.transaction.misses);
-        let deadline = if commit.is_some() { self.patience.extend(call.transaction.extra_time()) } else { deadline };
+        let deadline = if commit.is_some() { self.budget.extend(call.transaction.extra_time()) } else { deadline };
         drop(call);
         let reserved = self.reserve_reply(start)?;
         if let Some(Commit { keyspace, writes, mode }) = commit {
@@ -144,21 +149,20 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    /// Gets what `run` lacked.
-    async fn resolve(&mut self, stop: Stop, deadline: Instant) -> Result<(), Error> {
+    /// Takes the views that an aborted transaction needs for its next try.
+    async fn resolve(&mut self, abort: Abort, deadline: Instant) -> Result<(), Error> {
         let service = &self.redis.service;
-        match stop {
-            Stop::Error(error) => return Err(error),
-            Stop::NeedsView(keyspace) => self.views.take(service, keyspace, deadline).await?,
-            Stop::NeedsAlignment(_) if Instant::now() >= deadline => return Err(Error::Contended),
-            Stop::NeedsAlignment(keyspace) => Box::pin(self.views.align(service, keyspace, deadline)).await?,
-            Stop::HasExpired(keyspace, slot) => {
+        match abort {
+            Abort::Error(error) => return Err(error),
+            Abort::NeedsView(keyspace) => self.views.take(service, keyspace, deadline).await?,
+            Abort::NeedsAlignment(_) if Instant::now() >= deadline => return Err(Error::Contended),
+            Abort::NeedsAlignment(keyspace) => Box::pin(self.views.align(service, keyspace, deadline)).await?,
+            Abort::HasExpired(keyspace, slot) => {
                 let place = (keyspace, self.scope()?, slot);
                 self.views.pass_time(service, place, deadline).await?;
             }
         }
-        // After the view was taken. So a caller that is still valid sees nothing that was written after it had become
-        // invalid.
+        // The caller is checked after the view was taken, so it cannot see anything that was written after its API key was deleted.
         let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
         Ok(self.redis.service.callers.renew(caller)?)
     }
@@ -169,8 +173,8 @@ impl Pipeline<'_> {
 }
 
 impl Error {
-    /// Whether nothing was done, and the same may succeed in a moment.
-    pub(crate) fn may_pass(&self) -> bool {
+    /// Whether nothing was done and an immediate retry may succeed.
+    pub(crate) fn is_transient(&self) -> bool {
         let Self::Service(error) = self else { return false };
         matches!(
             error,

@@ -21,7 +21,7 @@ use tokio::{
 use super::{Args, Error, PAUSE, Pipeline};
 use crate::{
     commands::{delete::check_flush, key},
-    patience::delete_time,
+    time_budget::delete_time,
 };
 
 /// The most keys of one step.
@@ -41,7 +41,7 @@ impl Pipeline<'_> {
         let bytes: usize = names.iter().map(|name| name.len()).sum();
         let count = if names.len() <= DELETE_KEYS_MAX && bytes <= DELETE_KEY_BYTES_MAX {
             let keys = keys.collect::<Result<Vec<_>, _>>()?;
-            let deadline = self.patience.extend(delete_time(keys.len()));
+            let deadline = self.budget.extend(delete_time(keys.len()));
             self.delete_keys(&keys, deadline).await?
         } else {
             // A command with an invalid key deletes none.
@@ -61,7 +61,7 @@ impl Pipeline<'_> {
     pub(super) async fn flush(&mut self, args: Args<'_>) -> Result<(), Error> {
         check_flush(args)?;
         self.views.clear();
-        match self.redis.service.await_level(FEATURE_LEVEL_BULK, self.patience.deadline()).await {
+        match self.redis.service.await_level(FEATURE_LEVEL_BULK, self.budget.deadline()).await {
             Ok(()) if self.flush_at_once().await.map_err(|error| unfinished(error, false))? => {}
             Ok(()) | Err(service::Error::UpgradeUnfinished(_)) => self.flush_in_steps().await?,
             Err(error) => return Err(error.into()),
@@ -73,11 +73,11 @@ impl Pipeline<'_> {
     /// Deletes all keys atomically. Returns false, with nothing done, if they are too many.
     async fn flush_at_once(&mut self) -> Result<bool, Error> {
         let keys = self.redis.service.local_usage(self.session.database, self.scope()?)?.keys;
-        let deadline = self.patience.extend(delete_time(usize::try_from(keys).unwrap_or(usize::MAX)));
+        let deadline = self.budget.extend(delete_time(usize::try_from(keys).unwrap_or(usize::MAX)));
         loop {
             let service = &self.redis.service;
             match service.flush(self.request(self.session.database, deadline)?).await.map_err(Error::from) {
-                Err(error) if error.may_pass() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
+                Err(error) if error.is_transient() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
                 done => return done,
             }
         }
@@ -85,7 +85,7 @@ impl Pipeline<'_> {
 
     /// Deletes the keys that exist now. They come from one view, so this ends however fast others write.
     async fn flush_in_steps(&mut self) -> Result<(), Error> {
-        let (service, deadline) = (&self.redis.service, self.patience.extend(delete_time(STEP_KEYS_MAX)));
+        let (service, deadline) = (&self.redis.service, self.budget.extend(delete_time(STEP_KEYS_MAX)));
         let reader = service.reader(self.session.database, Consistency::Linearizable, deadline).await?;
         let mut last: Option<Key> = None;
         loop {

@@ -1,4 +1,4 @@
-//! Commands that are single writes: they wait for each other, and go to the store together.
+//! Collects consecutive commands that are single writes, and submits them as one command of independent writes.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use state::{
 };
 use tokio::time::Instant;
 
-use super::{Answer, Error, PAUSE, Pipeline, Plain, is_unmet};
+use super::{Answer, Error, PAUSE, Pipeline, Plain, is_failed_condition};
 
-/// Single writes that are gathered, and their bytes.
+/// The most writes, and the most bytes, that are submitted together.
 const GATHERED_MAX: usize = 512;
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
 
@@ -68,12 +68,12 @@ impl Pipeline<'_> {
         writes: Arc<[Write]>,
         is_rest: bool,
     ) -> Result<Vec<Result<WriteOutcome, service::Error>>, Error> {
-        let deadline = self.patience.deadline();
+        let deadline = self.budget.deadline();
         // Writes that are submitted too late would have an unknown outcome.
         if is_rest && Instant::now() + PAUSE >= deadline {
             return Err(service::Error::Overloaded.into());
         }
-        if self.patience.refuses_rest() {
+        if self.budget.skips_rest() {
             return Err(Error::Skipped);
         }
         Ok(self.write_retrying(writes, Mode::Independent(Eviction::Off), deadline).await?.results)
@@ -82,7 +82,7 @@ impl Pipeline<'_> {
     fn answer(&mut self, answer: Answer, outcome: Result<WriteOutcome, service::Error>) {
         let (is_done, sum) = match outcome {
             Ok(outcome) => (outcome.changed || answer != Answer::Changed, outcome.sum),
-            Err(error) if is_unmet(&error) => (false, None),
+            Err(error) if is_failed_condition(&error) => (false, None),
             Err(error) => return self.refuse(&error.into()),
         };
         let mut reply = Writer::new(&mut self.out, self.session.version);

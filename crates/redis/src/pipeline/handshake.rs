@@ -90,7 +90,7 @@ impl Pipeline<'_> {
         let service = &self.redis.service;
         service.addresses.take(self.client, Class::System)?;
         let key = std::str::from_utf8(key).map_err(|_| Error::WrongPass)?;
-        let deadline = self.patience.deadline();
+        let deadline = self.budget.deadline();
         loop {
             match service.callers.authenticate(key) {
                 Ok(caller) if matches!(caller.kind, Kind::Operator(_)) => return Err(Error::WrongPass),

@@ -34,7 +34,7 @@ impl Pipeline<'_> {
     ) -> Result<Written, Error> {
         loop {
             match self.write(self.session.database, writes.clone(), mode.clone(), deadline).await {
-                Err(error) if error.may_pass() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
+                Err(error) if error.is_transient() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
                 done => return done,
             }
         }

@@ -8,14 +8,14 @@ use resp::reply::Version;
 use crate::{
     commands::{Args, Call, Command},
     errors::Error,
-    views::Stop,
+    views::Abort,
 };
 
 /// The commands of one script.
 pub(super) struct Commands<'c, 'a> {
     call: &'c mut Call<'a>,
     is_readonly: bool,
-    abort_reason: Option<Stop>,
+    abort_reason: Option<Abort>,
 }
 
 impl<'c, 'a> Commands<'c, 'a> {
@@ -24,11 +24,11 @@ impl<'c, 'a> Commands<'c, 'a> {
     }
 
     /// Why a command has aborted the script, if one has.
-    pub(super) fn into_abort_reason(self) -> Option<Stop> {
+    pub(super) fn into_abort_reason(self) -> Option<Abort> {
         self.abort_reason
     }
 
-    fn execute(&mut self, args: Args<'_>, version: Version) -> Result<Vec<u8>, Stop> {
+    fn execute(&mut self, args: Args<'_>, version: Version) -> Result<Vec<u8>, Abort> {
         let command = Command::find_for_script(args)?;
         if command.writes() && self.is_readonly {
             return Err(Error::READONLY_SCRIPT.into());
@@ -45,7 +45,7 @@ impl<'c, 'a> Commands<'c, 'a> {
 impl lua::Commands for Commands<'_, '_> {
     fn call(&mut self, words: &[&[u8]], version: Version) -> Result<Vec<u8>, CallError> {
         self.execute(words, version).map_err(|stop| match stop {
-            Stop::Error(error @ Error::Invalid(..)) => CallError::Reply(error.to_text()),
+            Abort::Error(error @ Error::Invalid(..)) => CallError::Reply(error.to_text()),
             stop => {
                 self.abort_reason.get_or_insert(stop);
                 CallError::Abort

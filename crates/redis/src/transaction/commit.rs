@@ -11,16 +11,16 @@ use state::{
 };
 
 use super::{Content, Entry, Row, Rows, Transaction};
-use crate::{errors::Error, store, views::Stop};
+use crate::{errors::Error, store, views::Abort};
 
 /// The most keys that a transaction reads and writes, beside those that it deletes.
 const KEYS_MAX: usize = 10_000;
-/// What a write takes in the log beside its key, its value and its condition, rounded up.
+/// The bytes of a write in the log beside its key, its value and its condition, rounded up.
 const WRITE_OVERHEAD_BYTES: usize = 64;
 /// From so many deleted keys on, listing them again costs the state machine no more than the deletes do.
 const BULK_KEYS_MIN: usize = 1_000;
 
-/// What a transaction asks of its store.
+/// The writes that commit a transaction.
 pub(crate) struct Commit {
     pub(crate) keyspace: Keyspace,
     pub(crate) writes: Arc<[Write]>,
@@ -32,7 +32,7 @@ impl Transaction<'_> {
     /// nothing was written. A transaction may read both stores, but they are two Raft groups, so it writes to one of them only.
     ///
     /// `level` returns the feature level that the batch may use.
-    pub(crate) fn commit(&mut self, bytes_max: usize, level: impl FnOnce() -> u32) -> Result<Option<Commit>, Stop> {
+    pub(crate) fn commit(&mut self, bytes_max: usize, level: impl FnOnce() -> u32) -> Result<Option<Commit>, Abort> {
         let database = match (is_changed(&self.values), is_changed(&self.cache)) {
             (false, false) => return Ok(None),
             (true, true) => return Err(Error::TWO_DATABASES.into()),
@@ -78,7 +78,7 @@ fn is_changed(rows: &Rows) -> bool {
 }
 
 impl Row {
-    /// What the row asks of the store. Of a key that was made and deleted again, only the condition is left.
+    /// The write for this row. A key that was created and deleted again needs only a check.
     fn into_write(self, key: Key, now_ms: u64) -> Write {
         let condition = match self.seen {
             None => Condition::Always,

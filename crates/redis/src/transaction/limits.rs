@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::{Content, Entry, Row, Transaction};
-use crate::{errors::Error, glob, views::Stop};
+use crate::{errors::Error, glob, views::Abort};
 
 /// The memory of a row beside its key and its value.
 const ROW_OVERHEAD_BYTES: usize = 128;
@@ -40,7 +40,7 @@ impl Transaction<'_> {
     }
 
     /// The keys that match a pattern. For a long key and a long pattern that takes minutes, so it obeys a script's deadline.
-    pub(crate) fn matching(&self, pattern: &[u8], mut keys: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, Stop> {
+    pub(crate) fn matching(&self, pattern: &[u8], mut keys: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, Abort> {
         let (mut bytes, mut result) = (0, Ok(()));
         let mut may_continue = || {
             bytes += pattern.len();

@@ -11,7 +11,7 @@ const SWEEP_TICKS: u64 = 60;
 /// Tells the log what was read of the Cache, samples the metrics, and forgets callers and addresses that have not come for a while. Runs for as long as the task
 /// lives.
 pub(crate) async fn keep_house(service: Arc<Service>) {
-    tokio::join!(service.tell_sightings(), tidy(&service));
+    tokio::join!(service.report_accesses(), tidy(&service));
 }
 
 async fn tidy(service: &Service) {

@@ -1,20 +1,20 @@
 //! How long the commands of a pipeline may wait, and for how long they are skipped after a failure.
 //!
-//! Some clients give up after a second and send again. So every answer is there sooner, and what waits for a leader or for a
-//! token of the rate has to share that time with everything before it. Only deletes of many keys get more time.
+//! Some clients give up after a second and send again. So every reply is sent within a second. A command that waits for a
+//! leader or for the rate limit shares that time with all earlier commands whose replies are unsent. Only deletes of many keys get more time.
 
 use std::time::Duration;
 
 use state::bounds::DELETE_KEYS_MAX;
 use tokio::time::Instant;
 
-/// From the oldest reply that waits to the answer of the store.
+/// The time from the arrival of the oldest unanswered command to the store's answer.
 const STORE_TIME_MAX: Duration = Duration::from_millis(750);
 /// The extra time for each key that a command deletes.
 const DELETE_TIME_PER_KEY: Duration = Duration::from_micros(50);
-/// What the commands of a pipeline may wait for tokens and places, all together.
+/// The total time that the commands of a pipeline may wait for rate tokens and in-flight slots.
 const ADMISSION_TIME_MAX: Duration = Duration::from_millis(300);
-/// After this time replies are sent, whatever follows.
+/// Buffered replies are sent after this time, even if more commands are waiting.
 const REPLY_AGE_MAX: Duration = Duration::from_millis(50);
 /// A client that has sent nothing for so long has sent its whole pipeline.
 pub(super) const PIPELINE_GAP: Duration = Duration::from_millis(5);
@@ -28,28 +28,28 @@ pub(super) fn delete_time(keys: usize) -> Duration {
 
 /// The time that is left for the commands of a pipeline.
 #[derive(Debug)]
-pub(super) struct Patience {
+pub(super) struct TimeBudget {
     /// When the first command came whose reply has not been sent.
     since: Instant,
     /// The time budget of the current command, counted from `since`.
     time_max: Duration,
     waited_for_admission: Duration,
     /// When the first command of this pipeline failed in a way that lets the client send it again.
-    refused_at: Option<Instant>,
+    failed_at: Option<Instant>,
 }
 
-impl Patience {
+impl TimeBudget {
     pub(super) fn new() -> Self {
-        Self { since: Instant::now(), time_max: STORE_TIME_MAX, waited_for_admission: Duration::ZERO, refused_at: None }
+        Self { since: Instant::now(), time_max: STORE_TIME_MAX, waited_for_admission: Duration::ZERO, failed_at: None }
     }
 
-    /// More has come from the client, `silence` after it was waited for.
+    /// Starts a new budget when input arrives. `silence` is how long the connection waited for it.
     pub(super) fn received(&mut self, silence: Duration) {
-        let refused_at = self.refused_at.filter(|at| silence < PIPELINE_GAP && at.elapsed() < REFUSAL_TIME_MAX);
-        *self = Self { refused_at, ..Self::new() };
+        let failed_at = self.failed_at.filter(|at| silence < PIPELINE_GAP && at.elapsed() < REFUSAL_TIME_MAX);
+        *self = Self { failed_at, ..Self::new() };
     }
 
-    /// All replies have been sent.
+    /// Restarts the budget after all replies were sent.
     pub(super) fn sent(&mut self) {
         self.since = Instant::now();
     }
@@ -76,25 +76,25 @@ impl Patience {
         self.time_max = STORE_TIME_MAX;
     }
 
-    /// Whether a command may wait for `pause` to be admitted, which then counts.
+    /// Charges `pause` to the time for admission. Returns whether the command may wait that long.
     pub(super) fn admits(&mut self, pause: Duration) -> bool {
         self.waited_for_admission += pause;
         self.waited_for_admission <= ADMISSION_TIME_MAX
     }
 
-    /// A command has failed, and the client may send it again with all that followed it. So the rest of the pipeline is skipped.
-    pub(super) fn refuse_rest(&mut self) {
-        self.refused_at.get_or_insert_with(Instant::now);
+    /// Skips the rest of the pipeline, after an error that lets the client resend the failed command and all later ones.
+    pub(super) fn skip_rest(&mut self) {
+        self.failed_at.get_or_insert_with(Instant::now);
     }
 
     /// Whether the rest of the pipeline is skipped.
-    pub(super) fn refuses_rest(&self) -> bool {
-        self.refused_at.is_some()
+    pub(super) fn skips_rest(&self) -> bool {
+        self.failed_at.is_some()
     }
 
     /// The client has sent its whole pipeline. Its next command is served.
     pub(super) fn end_pipeline(&mut self) {
-        self.refused_at = None;
+        self.failed_at = None;
     }
 }
 
@@ -104,10 +104,10 @@ mod tests {
 
     #[test]
     fn skipped_commands_do_not_prolong_the_refusal() {
-        let mut patience = Patience { refused_at: Some(Instant::now() - REFUSAL_TIME_MAX), ..Patience::new() };
-        patience.refuse_rest();
-        assert!(patience.refuses_rest());
-        patience.received(Duration::ZERO);
-        assert!(!patience.refuses_rest());
+        let mut budget = TimeBudget { failed_at: Some(Instant::now() - REFUSAL_TIME_MAX), ..TimeBudget::new() };
+        budget.skip_rest();
+        assert!(budget.skips_rest());
+        budget.received(Duration::ZERO);
+        assert!(!budget.skips_rest());
     }
 }

@@ -1,7 +1,7 @@
-//! Which keys of the Cache were read, of scopes that make room.
+//! Reports reads of the Cache to the log, for scopes that allow eviction.
 //!
-//! Every node answers reads by itself, and the log does not see them. But all replicas must remove the same keys. So each node
-//! notes the keys that it has read, and now and then tells the log those that count.
+//! Reads do not go through the log, but all replicas must evict the same keys. So each node collects the keys that it has read, and
+//! periodically submits them in a command that raises their access counts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,28 +22,28 @@ use tokio::{
 
 use super::Service;
 
-/// How long sightings are gathered before the log is told.
+/// How long reads are collected for one report.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Keys of a scope that are noted between two times. Which ones does not matter: those that are read often come again.
+/// The most keys of one scope in a report. Further keys are dropped: a popular key is read again soon.
 const KEYS_MAX: usize = 4_096;
-/// Scopes that are noted between two times.
+/// The most scopes in a report.
 const SCOPES_MAX: usize = 1_024;
-/// Bytes of a key above which it is not noted, so that few long keys do not fill the log.
+/// Longer keys are not reported, so that a few long keys cannot fill the log.
 const KEY_BYTES_MAX: usize = 1_024;
-/// How long the log may take to be told.
+/// The timeout of one command.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Keys that were read since the log was last told.
+/// The keys that were read since the last report.
 #[derive(Default)]
-pub(crate) struct Sightings {
+pub(crate) struct AccessedKeys {
     scopes: Mutex<BTreeMap<ScopeId, BTreeSet<Key>>>,
-    /// There are some.
-    come: Notify,
+    /// Wakes the reporting task.
+    added: Notify,
 }
 
-impl Sightings {
-    /// Notes that a key was read.
-    pub(crate) fn note(&self, scope: ScopeId, key: &Key) {
+impl AccessedKeys {
+    /// Adds a key to the next report.
+    pub(crate) fn add(&self, scope: ScopeId, key: &Key) {
         if key.as_bytes().len() > KEY_BYTES_MAX {
             return;
         }
@@ -54,7 +54,7 @@ impl Sightings {
         let keys = scopes.entry(scope).or_default();
         if keys.len() < KEYS_MAX && !keys.contains(key) {
             keys.insert(key.clone());
-            self.come.notify_one();
+            self.added.notify_one();
         }
     }
 
@@ -64,25 +64,25 @@ impl Sightings {
 }
 
 impl Service {
-    /// Notes that a key of the Cache was read, whose scope makes room.
-    pub fn note_sighting(&self, scope: ScopeId, key: &Key) {
-        self.sightings.note(scope, key);
+    /// Records a read of a key in the Cache. Call it only for scopes that allow eviction.
+    pub fn record_access(&self, scope: ScopeId, key: &Key) {
+        self.accessed.add(scope, key);
     }
 
-    /// Tells the log of the keys that were read, for as long as the task lives.
-    pub async fn tell_sightings(&self) {
+    /// Reports the recorded reads to the log. Never returns.
+    pub async fn report_accesses(&self) {
         loop {
-            self.sightings.come.notified().await;
+            self.accessed.added.notified().await;
             sleep(PAUSE).await;
             let Some(cache) = self.cache() else { continue };
             let reader = cache.group.local();
-            for (scope, keys) in self.sightings.take() {
-                // A key that has as many sightings as count needs no more.
+            for (scope, keys) in self.accessed.take() {
+                // Skip keys that are gone or have the highest access count already.
                 let counts = |key: &Key| reader.counts_sighting(scope, key).unwrap_or(false);
                 let keys: Vec<Key> = keys.into_iter().filter(counts).collect();
                 if !keys.is_empty() {
                     let sighted = Command::Sighted(Sighted { scope, keys });
-                    // What is lost is seen again.
+                    // A lost report is harmless: a popular key is read and reported again.
                     drop(cache.group.submit(sighted, Instant::now() + WAIT_MAX).await);
                 }
             }
