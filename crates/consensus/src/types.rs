@@ -100,7 +100,7 @@ impl fmt::Display for Proposal {
 }
 
 /// What applying one entry answers: one outcome a command, in order; none for blank and membership entries.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reply(pub Vec<Outcome>);
 
 impl fmt::Display for Reply {

@@ -25,7 +25,7 @@ use openraft::{
     vote::leader_id_std::CommittedLeaderId,
 };
 use state::{
-    command::{Batch, Command, Condition, Counter, Mode, Write, Writes},
+    command::{Batch, Command, Condition, Mode, Write, Writes},
     kv::{Key, Value},
 };
 use storage::fs::{Disk, faulty::FaultyDisk};

@@ -10,7 +10,6 @@ use base64::{
 use state::{
     command::{Condition, Counter, Expiry, Write},
     ids::Keyspace,
-    kv::{Key, Value},
 };
 
 use crate::{

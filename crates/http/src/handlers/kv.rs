@@ -62,8 +62,8 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> 
             let key = agree("key", in_query, body.key)?.ok_or_else(missing)?;
             let key = call.call.key(key)?;
             let found = find(&mut call, keyspace, consistency, &key).await?;
-            let if_not_modified = if is_in_url { if_not_modified(&call, &found)? } else { None };
-            match if_not_modified {
+            let unmodified = if is_in_url { if_not_modified(&call, &found)? } else { None };
+            match unmodified {
                 Some(response) => Ok(response),
                 None => respond(call.call.app, call.scope_in_flight(), found).await,
             }
