@@ -124,7 +124,7 @@ impl Pipeline<'_> {
         match load {
             Load::Light => work()?,
             Load::Scan => {
-                let place =
+                let permit =
                     timeout_at(load.latest_begin(deadline), service.in_flight.scans.acquire()).await.map_err(late)?;
                 let _permit = permit.expect("the semaphore is never closed");
                 block_in_place(work)?;
