@@ -14,7 +14,7 @@ use state::{
 
 use tokio::time::Instant;
 
-use super::{Redis, errors::Error, session::Session, transaction::Transaction, views::Stop};
+use super::{Redis, errors::Error, session::Session, transaction::Transaction, views::Abort};
 
 mod client;
 mod counters;
@@ -52,17 +52,17 @@ impl Call<'_> {
         Writer::new(self.out, self.session.version)
     }
 
-    fn ok(&mut self) -> Result<(), Stop> {
+    fn ok(&mut self) -> Result<(), Abort> {
         self.reply().simple("OK");
         Ok(())
     }
 
-    fn integer(&mut self, value: impl TryInto<i64>) -> Result<(), Stop> {
+    fn integer(&mut self, value: impl TryInto<i64>) -> Result<(), Abort> {
         self.reply().integer(value.try_into().unwrap_or(i64::MAX));
         Ok(())
     }
 
-    fn bytes_or_null(&mut self, bytes: Option<&[u8]>) -> Result<(), Stop> {
+    fn bytes_or_null(&mut self, bytes: Option<&[u8]>) -> Result<(), Abort> {
         match bytes {
             Some(bytes) => self.reply().bytes(bytes),
             None => self.reply().null(),
@@ -105,7 +105,7 @@ pub(super) fn key(bytes: &[u8], bytes_max: usize) -> Result<Key, Error> {
 }
 
 /// A handler that executes a command.
-pub(super) type Run = fn(&mut Call<'_>, Args<'_>) -> Result<(), Stop>;
+pub(super) type CommandFn = fn(&mut Call<'_>, Args<'_>) -> Result<(), Abort>;
 
 /// Translates a command into a single write, or returns `None` if that is not possible. See [`Plain`].
 pub(super) type AsWrite = fn(Args<'_>, usize) -> Result<Option<Plain>, Error>;
@@ -134,20 +134,20 @@ pub(super) enum Answer {
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
     /// Runs a handler on a transaction.
-    Run(Run),
+    Run(CommandFn),
     /// Becomes a [`Plain`] write where possible. Otherwise, and inside `EXEC` or a script, runs the handler.
-    Write(AsWrite, Run),
+    Write(AsWrite, CommandFn),
     /// Runs a handler that may scan all keys, and so may be slow.
-    Scan(Run),
+    Scan(CommandFn),
     /// Runs or compiles a Lua script. This may be slow, and scripts on the same keys wait for each other.
-    Script(Run),
+    Script(CommandFn),
     /// Runs the handler inside `EXEC` or a script. A standalone command uses `Pipeline::delete`, or a [`Plain`] write
     /// if it has one key.
-    Delete(Run),
+    Delete(CommandFn),
     /// Runs the handler inside `EXEC` or a script. A standalone command uses `Pipeline::flush`.
-    Flush(Run),
+    Flush(CommandFn),
     /// Runs a handler that reads this node's replicas. A standalone command first waits briefly for them to catch up.
-    Local(Run),
+    Local(CommandFn),
     /// Is executed by the connection itself, because it controls the session instead of running in a transaction.
     Connection(Special),
 }
@@ -227,7 +227,7 @@ impl Command {
     }
 
     /// Executes the command as part of a larger transaction: an `EXEC` or a script.
-    pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+    pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
         call.transaction.check_size(2 * call.reply_bytes_max())?;
         self.check_rights(args, call.transaction.rights())?;
         call.transaction.counts_lookups = self.is_readonly();

@@ -28,12 +28,12 @@ mod errors;
 mod glob;
 mod integer;
 mod key_locks;
-mod patience;
 mod pipeline;
 mod script;
 mod session;
 mod statistics;
 mod store;
+mod time_budget;
 mod transaction;
 mod views;
 

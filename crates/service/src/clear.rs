@@ -14,7 +14,7 @@ const STEP_KEYS_MAX: usize = 1_000;
 const STEP_BYTES_MAX: usize = 1 << 20;
 
 /// One batch of keys to delete.
-pub struct Doomed {
+pub struct ClearStep {
     /// One conditional delete per key. It leaves the key alone if the key was written after the `clear` began.
     pub writes: Vec<Write>,
     /// Whether no keys remain to be deleted after this batch.
@@ -29,22 +29,22 @@ impl AnyReader {
 
     /// Returns the next batch of keys under `prefix` that were last written at or before `revision`. Blocks on disk
     /// reads.
-    pub fn doomed(&self, scope: ScopeId, prefix: String, revision: u64) -> Result<Doomed, Error> {
-        let mut doomed = Doomed { writes: Vec::new(), is_last: true };
+    pub fn clear_step(&self, scope: ScopeId, prefix: String, revision: u64) -> Result<ClearStep, Error> {
+        let mut step = ClearStep { writes: Vec::new(), is_last: true };
         let mut bytes = 0;
         self.visit_entries(scope, &Page::unbounded(prefix, PageStart::Offset(0), u32::MAX), |key, stored| {
             if stored.revision() > revision {
                 return Ok::<_, Error>(true);
             }
-            if doomed.writes.len() >= STEP_KEYS_MAX || bytes >= STEP_BYTES_MAX {
-                doomed.is_last = false;
+            if step.writes.len() >= STEP_KEYS_MAX || bytes >= STEP_BYTES_MAX {
+                step.is_last = false;
                 return Ok(false);
             }
             bytes += key.len();
             let key = Key::new(key, usize::MAX).map_err(|error| Error::Internal(error.to_string()))?;
-            doomed.writes.push(Write::DeleteUpTo { key, revision });
+            step.writes.push(Write::DeleteUpTo { key, revision });
             Ok(true)
         })?;
-        Ok(doomed)
+        Ok(step)
     }
 }

@@ -25,6 +25,7 @@ use self::{
     metrics::Metrics,
 };
 
+mod access_counts;
 mod admin;
 pub mod admission;
 pub mod backups;
@@ -34,16 +35,15 @@ mod error;
 pub mod metrics;
 mod read;
 mod reclaim;
-mod sightings;
 mod ttl;
 mod write;
 
+pub(crate) use access_counts::AccessedKeys;
 pub use class::Class;
 pub use error::Error;
 pub use read::{AnyReader, BothStores, Consistency};
-pub(crate) use sightings::Sightings;
 pub use ttl::Place;
-pub use write::{Request, Store, Transacted, Written};
+pub use write::{WriteError, WriteRequest, Written};
 
 /// The way to the leader.
 struct ClusterSide {
@@ -98,7 +98,7 @@ pub struct Service {
     /// Empty while no generation runs; the node swaps it when a new one begins.
     cache: Arc<ArcSwapOption<Cache>>,
     cluster: ClusterSide,
-    sightings: Sightings,
+    accessed: AccessedKeys,
     reclaimer: reclaim::Reclaimer,
 }
 
@@ -116,7 +116,7 @@ impl Service {
             values: node.values().clone(),
             cache: node.cache(),
             cluster: ClusterSide { peer_service: node.peer_service(), leader_url: node.leader_url(), on_follower },
-            sightings: Sightings::default(),
+            accessed: AccessedKeys::default(),
             reclaimer: reclaim::Reclaimer::default(),
         }
     }
@@ -129,9 +129,9 @@ impl Service {
         if votes { Ok(()) } else { Err(Error::NoLeader) }
     }
 
-    /// Up to which index of the `values` group's log this node knows of keys and limits. A check of a caller after this
-    /// call sees at least what was in force there.
-    pub fn control_index(&self) -> u64 {
+    /// The index of the `values` log that this node has applied. A later check of a caller sees all changes of API keys and
+    /// limits up to this index.
+    fn control_index(&self) -> u64 {
         self.values.status().applied_index
     }
 
@@ -148,15 +148,6 @@ impl Service {
     /// The running cache group.
     pub fn cache(&self) -> Option<Arc<Cache>> {
         self.cache.load_full()
-    }
-
-    /// Where a tenant's write goes. For the Cache that is the group of one generation, and the write succeeds there or
-    /// nowhere.
-    pub fn store(&self, keyspace: Keyspace) -> Result<Store<'_>, Error> {
-        match keyspace {
-            Keyspace::Values => Ok(Store::Values(self)),
-            Keyspace::Cache => Ok(Store::Cache(self, self.cache().ok_or(Error::NoLeader)?)),
-        }
     }
 }
 

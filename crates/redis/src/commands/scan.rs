@@ -5,7 +5,7 @@ use crate::{
     errors::Error,
     glob, integer,
     script::last_moment,
-    views::Stop,
+    views::Abort,
 };
 use state::kv::PageStart;
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ const LOOKS_MAX: usize = 10_000;
 /// The number of pages that one `SCAN` call searches for a cursor that this node has not cached.
 const SEARCH_PAGES_MAX: usize = 50;
 
-pub(super) fn keys(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn keys(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let pattern = args[1];
     let prefix = glob::literal_prefix(pattern);
     let (mut found, mut bytes, mut start) = (Vec::new(), 0, Some(PageStart::Offset(0)));
@@ -45,7 +45,7 @@ impl Call<'_> {
         keys.iter().for_each(|key| reply.bytes(key));
     }
 
-    fn write_page(&mut self, cursor: u64, keys: &[Vec<u8>]) -> Result<(), Stop> {
+    fn write_page(&mut self, cursor: u64, keys: &[Vec<u8>]) -> Result<(), Abort> {
         self.reply().array(2);
         self.reply().bytes(cursor.to_string().as_bytes());
         self.write_keys(keys);
@@ -89,7 +89,7 @@ impl<'a> Scan<'a> {
 /// `SCAN`. Returns about `COUNT` keys. If few keys match, it examines more than `COUNT`, so that a scan for rare keys
 /// needs few calls. The work per call is bounded, and expired keys count towards it. So a reply may be empty although
 /// more keys follow.
-pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let cursor = cursor(args[1])?;
     let Scan { pattern, count, has_type } = Scan::parse(&args[2..])?;
     let prefix = glob::literal_prefix(pattern);
@@ -117,7 +117,7 @@ fn cursor(text: &[u8]) -> Result<u64, Error> {
 }
 
 /// Creates the cursor that continues after the key `last`. Returns 0 if no key follows.
-fn cursor_behind(call: &mut Call<'_>, prefix: &[u8], last: Vec<u8>) -> Result<u64, Stop> {
+fn cursor_behind(call: &mut Call<'_>, prefix: &[u8], last: Vec<u8>) -> Result<u64, Abort> {
     // Prefer a live key, because other nodes search only live keys for the cursor's hash. Fall back to an expired key
     // if the next page has no live one.
     let (mut keys, mut end) = call.transaction.keys(prefix, PageStart::After(last.clone()), 1)?;
@@ -136,7 +136,7 @@ fn place(call: &Call<'_>, cursor: u64) -> cursors::Place {
 
 /// Finds the position at which a scan continues: see [`cursors`]. Returns `None` if the search for the cursor needs
 /// another `SCAN` call.
-fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<PageStart>, Stop> {
+fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<PageStart>, Abort> {
     if cursor == 0 {
         return Ok(Some(PageStart::Offset(0)));
     }

@@ -9,17 +9,17 @@ use super::{
     Answer, Args, Call, Plain, is, key,
     options::{Condition, Expiry, Options, Unit},
 };
-use crate::{errors::Error, integer, store, views::Stop};
+use crate::{errors::Error, integer, store, views::Abort};
 
 /// Redis's limit on the string that `SETRANGE` produces, in bytes.
 const STRING_BYTES_MAX: i64 = 512 << 20;
 
-pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let entry = call.transaction.get(&call.key(args[1])?)?;
     call.bytes_or_null(entry.as_ref().map(|entry| entry.value()))
 }
 
-pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, value) = (call.key(args[1])?, call.value(args[2])?);
     let options = Options::of_set(&args[3..])?;
     let needs_old = options.returns_old || options.condition != Condition::Always || options.expiry == Expiry::Kept;
@@ -52,16 +52,16 @@ pub(super) fn set_as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Opt
         Condition::Equals(expected) => command::Condition::ValueIs(Value::new(expected, usize::MAX)?),
         Condition::Differs(_) => return Ok(None),
     };
-    let write = match options.expiry {
+    let expiry = match options.expiry {
         _ if options.returns_old => return Ok(None),
-        Expiry::Unsaid | Expiry::Removed => Write::Put { key, value, condition },
-        Expiry::Kept => Write::PutExpiring { key, value, condition, expiry: command::Expiry::Kept },
+        Expiry::Unsaid | Expiry::Removed => None,
+        Expiry::Kept => Some(command::Expiry::Kept),
         Expiry::At(unit, time) => match time_to_live_ms(unit, time, "set")? {
-            Some(ttl_ms) => Write::PutExpiring { key, value, condition, expiry: command::Expiry::After(ttl_ms) },
+            Some(ttl_ms) => Some(command::Expiry::After(ttl_ms)),
             None => return Ok(None),
         },
     };
-    Ok(Some(Plain { write, answer: Answer::OkOrNull }))
+    Ok(Some(Plain { write: Write::Put { key, value, condition, expiry }, answer: Answer::OkOrNull }))
 }
 
 /// Parses an expiry argument into a TTL in milliseconds. Returns `None` for an absolute time, whose TTL depends on the
@@ -73,7 +73,7 @@ fn time_to_live_ms(unit: Unit, time: &[u8], command: &str) -> Result<Option<u64>
     Ok((!unit.is_absolute).then(|| ttl_ms - LATEST_MS.cast_unsigned()))
 }
 
-pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, value) = (call.key(args[1])?, call.value(args[2])?);
     let is_absent = call.transaction.get(&key)?.is_none();
     if is_absent {
@@ -84,12 +84,12 @@ pub(super) fn set_if_absent(call: &mut Call<'_>, args: Args<'_>) -> Result<(), S
 
 pub(super) fn set_if_absent_as_write(args: Args<'_>, value_bytes_max: usize) -> Result<Option<Plain>, Error> {
     let (key, value) = (key(args[1], value_bytes_max)?, Value::new(args[2], value_bytes_max)?);
-    let write = Write::Put { key, value, condition: command::Condition::Absent };
+    let write = Write::put(key, value, command::Condition::Absent);
     Ok(Some(Plain { write, answer: Answer::OneOrZero }))
 }
 
 /// `SETEX` and `PSETEX`.
-pub(super) fn set_expiring(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set_expiring(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (unit, name) = unit_of_set(args);
     let at_ms = unit.positive(args[2], call.origin_ms(unit)?, name)?;
     let (key, value) = (call.key(args[1])?, call.value(args[3])?);
@@ -101,8 +101,8 @@ pub(super) fn set_expiring_as_write(args: Args<'_>, value_bytes_max: usize) -> R
     let (unit, name) = unit_of_set(args);
     let Some(ttl_ms) = time_to_live_ms(unit, args[2], name)? else { return Ok(None) };
     let (key, value) = (key(args[1], value_bytes_max)?, Value::new(args[3], value_bytes_max)?);
-    let expiry = command::Expiry::After(ttl_ms);
-    let write = Write::PutExpiring { key, value, condition: command::Condition::Always, expiry };
+    let expiry = Some(command::Expiry::After(ttl_ms));
+    let write = Write::Put { key, value, condition: command::Condition::Always, expiry };
     Ok(Some(Plain { write, answer: Answer::OkOrNull }))
 }
 
@@ -111,14 +111,14 @@ fn unit_of_set(args: Args<'_>) -> (Unit, &'static str) {
     (Unit { in_ms, is_absolute: false }, if in_ms { "psetex" } else { "setex" })
 }
 
-pub(super) fn get_and_set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get_and_set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, value) = (call.key(args[1])?, call.value(args[2])?);
     let old = call.transaction.get(&key)?;
     call.transaction.put(key, value, None)?;
     call.bytes_or_null(old.as_ref().map(|old| old.value()))
 }
 
-pub(super) fn get_and_delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get_and_delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let old = call.transaction.get(&key)?;
     call.transaction.delete(&key)?;
@@ -126,7 +126,7 @@ pub(super) fn get_and_delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), 
 }
 
 /// `GETEX`: returns the value, and optionally changes the key's expiry.
-pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let options = Options::of_getex(&args[2..])?;
     let Some(entry) = call.transaction.get(&key)? else { return call.bytes_or_null(None) };
@@ -142,7 +142,7 @@ pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), 
     call.bytes_or_null(Some(entry.value()))
 }
 
-pub(super) fn append(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn append(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let old = call.transaction.get(&key)?;
     let (value, expires_at_ms) = old.as_ref().map_or((&b""[..], None), |old| (old.value(), old.expires_at_ms));
@@ -152,12 +152,12 @@ pub(super) fn append(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
     call.integer(length)
 }
 
-pub(super) fn length(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn length(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let entry = call.transaction.get(&call.key(args[1])?)?;
     call.integer(entry.map_or(0, |entry| entry.value().len()))
 }
 
-pub(super) fn get_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn get_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (start, end) = (integer::argument(args[2])?, integer::argument(args[3])?);
     let entry = call.transaction.get(&call.key(args[1])?)?;
     let value = entry.as_ref().map_or(&b""[..], |entry| entry.value());
@@ -176,7 +176,7 @@ fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
     if start > end { &[] } else { &value[start.unsigned_abs() as usize..=end.unsigned_abs() as usize] }
 }
 
-pub(super) fn set_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn set_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, offset, part) = (call.key(args[1])?, integer::argument(args[2])?, args[3]);
     if offset < 0 {
         return Err(Error::invalid("offset is out of range".to_owned()).into());
@@ -205,7 +205,7 @@ pub(super) fn set_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop>
 }
 
 /// `DELEX`: deletes the key, optionally only if its value equals (`IFEQ`) or differs from (`IFNE`) the argument.
-pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let condition = match args {
         [_, _] => None,
@@ -226,7 +226,7 @@ pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop>
     call.integer(i64::from(holds))
 }
 
-pub(super) fn delete_if_equal(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn delete_if_equal(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let is_equal = call.transaction.get(&key)?.is_some_and(|entry| entry.value() == args[2]);
     if is_equal {

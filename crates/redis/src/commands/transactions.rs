@@ -7,7 +7,7 @@ use super::{Args, Call, Handler};
 use crate::{
     errors::Error,
     session::{Queue, Queued, Session, Size, Watched},
-    views::Stop,
+    views::Abort,
 };
 
 /// The maximum number of commands, other than deletes, in one transaction. It also bounds the number of watched keys.
@@ -24,7 +24,7 @@ pub(super) fn wrong_exec() -> Error {
     Error::Invalid("EXECABORT", text.into())
 }
 
-pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
+pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     if call.session.watched.len() + args.len() > QUEUED_MAX {
         return Err(Error::invalid(format!("too many keys: a connection watches fewer than {QUEUED_MAX}")).into());
     }
@@ -43,7 +43,7 @@ pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Stop> {
 }
 
 /// `UNWATCH`. Inside `MULTI` it has no effect, because `EXEC` checks the watched keys before it runs any command.
-pub(super) fn unwatch(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Stop> {
+pub(super) fn unwatch(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
     call.session.watched.clear();
     call.ok()
 }
@@ -94,7 +94,7 @@ fn count_delete(queue: &mut Queue, keys: Args<'_>, reserve: impl FnOnce() -> Res
 }
 
 /// Runs the queued commands for `EXEC`. If a watched key has changed, replies with a null array instead.
-pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watched]) -> Result<(), Stop> {
+pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watched]) -> Result<(), Abort> {
     let home = call.transaction.database;
     for Watched { database, key, seen } in watched {
         call.transaction.database = *database;
@@ -116,10 +116,10 @@ pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watch
 
 /// Runs one queued command. An [`Error::Invalid`] becomes that command's reply, and the remaining commands still run.
 /// Any other error stops the whole transaction.
-fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<(), Stop> {
+fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<(), Abort> {
     let start = call.out.len();
     match command.run_with_others(call, args) {
-        Err(Stop::Error(error @ Error::Invalid(..))) => {
+        Err(Abort::Error(error @ Error::Invalid(..))) => {
             call.out.truncate(start);
             error.write(&mut call.reply());
             Ok(())
