@@ -29,17 +29,17 @@ impl Default for Limits {
     }
 }
 
-/// What becomes of a write to the Cache that finds the quota used up.
+/// The policy for a write to the Cache that would exceed the quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WhenFull {
-    /// It is refused.
+    /// The write is refused.
     #[default]
     Refuse,
-    /// Other keys of the scope are removed, those first that nobody has read for long.
+    /// Other keys of the scope are evicted, starting with those that were not accessed recently.
     Evict,
 }
 
-/// New limits; what is absent stays as it is.
+/// A change of limits. An absent field keeps its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitsPatch {
     /// See [`Limits::bytes_on_disk`].
@@ -51,7 +51,7 @@ pub struct LimitsPatch {
 }
 
 impl LimitsPatch {
-    /// `limits` with what the patch names replaced.
+    /// Returns `limits` with the patch's fields replaced.
     pub fn apply(self, limits: Limits) -> Limits {
         Limits {
             bytes_on_disk: self.bytes_on_disk.unwrap_or(limits.bytes_on_disk),
@@ -61,7 +61,7 @@ impl LimitsPatch {
     }
 }
 
-/// An entity key, as stored and as shown to operators: nothing in it is secret.
+/// An entity key as shown to operators. It contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entity {
     /// Its public id.
@@ -72,19 +72,19 @@ pub struct Entity {
     pub name: String,
     /// Its limits.
     pub limits: Limits,
-    /// What becomes of its writes to the Cache when its quota there is used up.
+    /// The policy for writes that would exceed its quota in the Cache.
     pub cache_when_full: WhenFull,
-    /// When it stops being valid, in milliseconds since the Unix epoch.
+    /// When the API key expires, in milliseconds since the Unix epoch.
     pub expires_at_unix_ms: Option<u64>,
-    /// When it was made, by the leader's clock, in milliseconds since the Unix epoch.
+    /// When the API key was created, by the leader's clock, in milliseconds since the Unix epoch.
     pub created_at_unix_ms: u64,
     /// The public ids of its aliases, oldest first; at most [`crate::bounds::ALIASES_MAX`].
     pub aliases: Vec<ApiKeyId>,
-    /// What it may do.
+    /// The data keys that it may read and write.
     pub rights: Rights,
 }
 
-/// Who a presented API key is: the answer of [`crate::query::Reader::caller`].
+/// The identity behind a presented API key, as [`crate::query::Reader::caller`] returns it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The presented key's own id: the entity's or the alias's.
@@ -93,38 +93,39 @@ pub struct Caller {
     pub is_alias: bool,
     /// The entity that owns the scope, the limits and the rate budget.
     pub entity: Entity,
-    /// What it may do. An alias may do no more than its entity.
+    /// The effective rights. An alias never has more rights than its entity.
     pub rights: Rights,
-    /// If a rotation has replaced the presented secret: when it ends, in milliseconds since the Unix epoch.
+    /// If a rotation has replaced the presented secret, the end of its grace period in milliseconds since the Unix
+    /// epoch.
     pub grace_until_unix_ms: Option<u64>,
 }
 
 impl Caller {
-    /// Whether the key, or the presented secret, has ended at this time.
+    /// Whether the API key has expired, or the grace period of the presented secret has ended.
     pub fn has_expired(&self, now_unix_ms: impl Fn() -> u64) -> bool {
         let has_come = |at_unix_ms: u64| at_unix_ms <= now_unix_ms();
         self.entity.expires_at_unix_ms.is_some_and(has_come) || self.grace_until_unix_ms.is_some_and(has_come)
     }
 }
 
-/// A person or a program that runs the cluster, with a key of its own. It has no data.
+/// A person or program that administers the cluster. An operator has its own API key and no data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operator {
     /// Its public id.
     pub id: ApiKeyId,
-    /// Its name, which no other operator has.
+    /// Its name, unique among operators.
     pub name: String,
-    /// What it may do.
+    /// Its role, which determines its permissions.
     pub role: Role,
-    /// When its key stops being valid, in milliseconds since the Unix epoch.
+    /// When its API key expires, in milliseconds since the Unix epoch.
     pub expires_at_unix_ms: Option<u64>,
 }
 
-/// What an operator may do. Each role includes those before it.
+/// An operator's permissions. Each role includes the ones listed before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
-    /// Looks at the cluster, its API keys and their usage.
+    /// May view the cluster, its API keys and their usage.
     Observer,
-    /// Changes them too, and takes backups.
+    /// May also change the cluster and its API keys, and take backups.
     Admin,
 }

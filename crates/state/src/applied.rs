@@ -1,4 +1,4 @@
-//! How far the state machine has come: the one row that every transaction writes.
+//! The applied row: the state machine's log position and metadata, which every transaction writes.
 
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -7,36 +7,37 @@ use crate::{
     ids::{Keyspace, Position},
 };
 
-/// The feature level of a new state: what the first release knows.
+/// The feature level of a new state: the commands of the first release.
 pub const FEATURE_LEVEL_FIRST: u32 = 1;
-/// Expiry, transactions, and the conditions and writes that came with them.
+/// Adds expiry, transactions, and the conditions and writes that came with them.
 pub const FEATURE_LEVEL_EXPIRY: u32 = 2;
-/// Writes that are done once however often they are sent, and scopes of the Cache that make room.
+/// Adds idempotent writes, and eviction in the Cache.
 pub const FEATURE_LEVEL_ONCE: u32 = 3;
-/// What the commands of Redis need: writes on their own in one command, sums below zero, and conditions on an expiry.
+/// Adds what the Redis commands need: independent writes in one command, negative counters, and conditions on an
+/// expiry.
 pub const FEATURE_LEVEL_REDIS: u32 = 4;
-/// Rights, rotated keys, operators, notes of backups, and writes that depend on which keys there are.
+/// Adds rights, key rotation, operators, records of backups, and writes guarded by a listing of keys.
 pub const FEATURE_LEVEL_ACCESS: u32 = 5;
-/// Deletes of many keys in one step, eviction by age, and changes of an API key's expiry.
+/// Adds atomic deletes of many keys, eviction by age, and changes of an API key's expiry.
 pub const FEATURE_LEVEL_BULK: u32 = 6;
-/// What this release knows.
+/// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_BULK;
 
-/// How far a state machine has come, kept in the engine beside the data and changed with it.
+/// A state machine's log position and metadata. It is stored in the engine and committed together with the data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
-    /// Which store this is: an engine's files are not taken for the other one's.
+    /// The store that this state belongs to, so that one store's files are not opened as the other's.
     pub keyspace: Keyspace,
-    /// The last entry that was applied; none in a new state.
+    /// The last applied entry, or `None` in a new state.
     pub position: Option<Position>,
     /// The last membership that was applied.
     pub membership: Option<Membership>,
-    /// Which commands the log may hold, in the `values` group, which decides it for both.
+    /// The feature level, which limits the commands in the log. The `values` group's level applies to both groups.
     pub feature_level: u32,
-    /// The latest stamp of a batch, in milliseconds; 0 before the first. It is elapsed time: it starts at the Unix time of
-    /// the group's first leader, and is not the time of day.
+    /// The latest timestamp of an applied batch in milliseconds, or 0 before the first. This is the group's elapsed
+    /// time, not the time of day. It starts at the Unix time of the group's first leader.
     pub time_unix_ms: u64,
-    /// The hash of all rows but this one.
+    /// The hash of all rows except this one.
     pub state_hash: StateHash,
     /// Sums over all scopes.
     pub totals: Totals,
@@ -52,12 +53,13 @@ pub struct Membership {
     pub bytes: storage::Bytes,
 }
 
-/// All bytes in one step, where serde takes them one by one: every transaction writes them. What is written is the same.
+/// Serializes the bytes in one call instead of one by one, because every transaction writes them. The encoding is the
+/// same.
 fn at_once<S: Serializer>(bytes: &storage::Bytes, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
 }
 
-/// Sums over all scopes of one keyspace, kept as the rows change, so that reading them costs one row.
+/// Sums over all scopes of one keyspace. They are updated with every change, so reading them costs one row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
     /// The sum of the sizes of the live keys and values, in bytes.
@@ -88,7 +90,7 @@ impl Applied {
 mod tests {
     use super::*;
 
-    /// States of before have it so.
+    /// Earlier releases stored the membership in this encoding.
     #[test]
     fn a_membership_is_written_as_its_bytes_one_by_one() {
         let position = Position { term: 3, index: 500 };

@@ -1,4 +1,4 @@
-//! The books, checked against the rows: for tests, and for an operator in doubt.
+//! Checks the stored usage, totals and indexes against the rows. Used by tests and by operators who suspect corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,18 +14,22 @@ use crate::{
     usage::{Account, Usage, size_bytes},
 };
 
-/// What a walk over all rows found.
+/// The result of scanning all rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recount {
-    /// The hash of all rows but the applied row; equals [`Applied::state_hash`](crate::applied::Applied::state_hash).
+    /// The hash of all rows except the applied row. It should equal
+    /// [`Applied::state_hash`](crate::applied::Applied::state_hash).
     pub state_hash: StateHash,
-    /// The sums; equal [`Applied::totals`](crate::applied::Applied::totals).
+    /// The sums over all rows. They should equal [`Applied::totals`](crate::applied::Applied::totals).
     pub totals: Totals,
 }
 
 impl<V: View> Reader<V> {
-    /// Walks over all rows, and answers the hash and the sums that they really have. Fails with [`Fault::Unbalanced`]
-    /// when a scope's account or its deadlines differ from its rows. Takes memory for every scope, and as long as reading everything.
+    /// Scans all rows, and returns their actual hash and totals. This reads the whole state, and uses memory for every
+    /// scope.
+    ///
+    /// # Errors
+    /// [`Fault::Unbalanced`] if a scope's account or indexes disagree with its rows.
     pub fn recount(&self) -> Result<Recount, Fault> {
         let usage = self.recount_usage()?;
         let totals = Totals {
@@ -49,7 +53,7 @@ impl<V: View> Reader<V> {
         Ok(hash)
     }
 
-    /// What each scope's rows add up to; as revision, the latest one found.
+    /// Sums the usage of each scope from its rows, and checks their deadlines. The revision is the highest one found.
     fn recount_usage(&self) -> Result<BTreeMap<ScopeId, Usage>, Fault> {
         let mut usage: BTreeMap<ScopeId, Usage> = BTreeMap::new();
         let deadlines = self.view().scan(KeyRange::prefix(&layout::DEADLINE_PREFIX)).map(|row| Ok(row?.0));
@@ -76,7 +80,8 @@ impl<V: View> Reader<V> {
         }
     }
 
-    /// Every answer that is kept must be listed, and every sighting must be of a key that exists.
+    /// Checks that every idempotency record is listed under its log index, and that every access count belongs to an
+    /// existing key.
     fn check_memory(&self) -> Result<(), Fault> {
         for row in self.view().scan(KeyRange::prefix(&layout::REMEMBERED_PREFIX)) {
             let (row_key, row) = row?;
@@ -97,7 +102,7 @@ impl<V: View> Reader<V> {
         Ok(())
     }
 
-    /// Every account must say what its rows add up to, and every row must have an account.
+    /// Checks that every account matches its rows, and that every scope with rows has an account.
     fn check_accounts(&self, mut recounted: BTreeMap<ScopeId, Usage>) -> Result<(), Fault> {
         for row in self.view().scan(KeyRange::prefix(&layout::ACCOUNT_PREFIX)) {
             let (key, value) = row?;

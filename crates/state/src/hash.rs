@@ -1,12 +1,12 @@
-//! The state's hash: two nodes that applied the same entries hold the same one.
+//! The state's hash. Two nodes that applied the same entries have the same hash.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
-/// A hash of a set of rows, whatever the order in which they came: the sum, modulo 2^128, of a hash of each row. So a
-/// changed row costs its own hashing and no more. It finds bugs and damage; it is no defence against an attacker.
+/// An order-independent hash of a set of rows: the sum of the rows' hashes, modulo 2^128. Changing a row requires
+/// hashing only that row. The hash detects bugs and corruption, but is not cryptographic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateHash(u128);
 

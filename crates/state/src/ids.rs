@@ -1,11 +1,11 @@
-//! Identities, as types that cannot be mistaken for one another.
+//! Identifier types that cannot be mistaken for one another.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// A data scope: one tenant's part of both stores. Never used again after its key's deletion.
+/// A data scope: one tenant's part of both stores. An id is never reused after its API key is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ScopeId(pub Uuid);
 
@@ -35,7 +35,7 @@ impl fmt::Display for ApiKeyId {
     }
 }
 
-/// The SHA-256 of an API key's text: all that is ever stored of it. Its `Debug` shows nothing.
+/// The SHA-256 of an API key's secret, which is the only form in which it is stored. `Debug` does not print it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ApiKeyHash(pub [u8; 32]);
 
@@ -45,11 +45,11 @@ impl fmt::Debug for ApiKeyHash {
     }
 }
 
-/// A client's own name of a request, hashed.
+/// The hash of the idempotency key that a client sent with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub [u8; 16]);
 
-/// A node of the cluster, minted at random with its data directory.
+/// Identifies a node of the cluster. It is generated at random when the data directory is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
@@ -59,7 +59,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Which of the two stores.
+/// One of the two stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Keyspace {
     /// The durable Value Store.
@@ -68,16 +68,17 @@ pub enum Keyspace {
     Cache,
 }
 
-/// A stretch of time, by its number. Each scope has a row for every slot in which one of its keys expires, so that one need
-/// not look at all scopes to find those in which something is due.
+/// A numbered interval of time. A scope has an index row for every slot in which one of its keys expires, so that
+/// expired keys can be found without scanning all scopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Slot(pub(crate) u64);
 
 impl Slot {
-    /// Some sixteen seconds. Shorter ones would make more rows, in longer ones scopes are looked at more often in vain.
+    /// A slot lasts 2^14 ms, about sixteen seconds. Shorter slots need more rows. With longer ones, scopes are checked
+    /// more often before anything has expired.
     const BITS: u32 = 14;
 
-    /// The first one.
+    /// The earliest slot.
     pub const FIRST: Self = Self(0);
 
     /// The slot of a time in milliseconds.
@@ -85,13 +86,13 @@ impl Slot {
         Self(time_ms >> Self::BITS)
     }
 
-    /// The last millisecond of it.
+    /// Returns the slot's last millisecond.
     pub(crate) fn last_ms(self) -> u64 {
         (self.0 << Self::BITS) | ((1 << Self::BITS) - 1)
     }
 }
 
-/// A place in the log. Raft elects one leader a term, so term and index name one entry.
+/// A position in the log. Raft elects at most one leader per term, so term and index identify one entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     /// The entry's term.

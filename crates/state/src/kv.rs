@@ -1,26 +1,26 @@
-//! Keys and values: parsed once at the edge into types that are their own proof.
+//! Keys and values, validated once at the edge. The types guarantee that the bounds were checked.
 
 use serde::{Deserialize, Serialize};
 
-/// A tenant's key: not empty, within the bound that was in force when it was parsed. Bytes inside; text only at
-/// the HTTP edge. Its `Debug` shows its length alone, so that no log can hold it.
+/// A tenant's key: not empty, and within the size bound in force when it was parsed. Any bytes are allowed here, and
+/// only HTTP requires text. `Debug` prints only the length, so that keys do not reach logs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Key(#[serde(with = "serde_bytes")] Vec<u8>);
 
-/// A stored value: any bytes within the bound, the empty string included. Its `Debug` shows its length alone.
+/// A stored value: any bytes within the size bound, possibly none. `Debug` prints only the length.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Value(#[serde(with = "serde_bytes")] Vec<u8>);
 
-/// Why bytes are no key, value or prefix.
+/// The reason why a key, value or prefix is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// A key must have at least one byte.
     #[error("Key is empty")]
     EmptyKey,
-    /// The key is over the bound.
+    /// The key exceeds the size bound.
     #[error("Key is too large")]
     KeyTooLarge,
-    /// The value is over the bound.
+    /// The value exceeds the size bound.
     #[error("Value is too large")]
     ValueTooLarge,
 }
@@ -67,7 +67,7 @@ impl std::fmt::Debug for Value {
     }
 }
 
-/// One page of iterate: which keys, from where, how many. Holding one proves it valid.
+/// A validated request for one page of keys: their prefix, the start and the limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
     prefix: Vec<u8>,
@@ -75,38 +75,38 @@ pub struct Page {
     limit: u32,
 }
 
-/// Where a page begins among the keys of its prefix.
+/// The start of a page among the keys with its prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PageStart {
-    /// Behind this many keys; costs as much as reading them.
+    /// After this many keys. The cost grows with the offset.
     Offset(u64),
-    /// Behind this key, whether it exists or not; costs the same at any depth.
+    /// After this key, which need not exist. The cost is the same at any depth.
     After(Vec<u8>),
 }
 
 impl Page {
-    /// A page of `1..=`[`PAGE_KEYS_MAX`](crate::bounds::PAGE_KEYS_MAX) keys; none when `limit` is outside of that.
-    /// An empty prefix means all keys of the scope: whether the caller may ask that is the caller's rule.
+    /// Creates a page of `1..=`[`PAGE_KEYS_MAX`](crate::bounds::PAGE_KEYS_MAX) keys, or returns `None` if `limit` is
+    /// out of range. An empty prefix selects all keys of the scope, and the caller decides whether to allow that.
     pub fn new(prefix: impl Into<Vec<u8>>, start: PageStart, limit: u32) -> Option<Self> {
         (1..=crate::bounds::PAGE_KEYS_MAX).contains(&limit).then(|| Self { prefix: prefix.into(), start, limit })
     }
 
-    /// A page without a bound on its keys. Whoever reads it bounds what it takes of them.
+    /// Creates a page without checking `limit`. The caller must bound how much it reads.
     pub fn unbounded(prefix: impl Into<Vec<u8>>, start: PageStart, limit: u32) -> Self {
         Self { prefix: prefix.into(), start, limit }
     }
 
-    /// What the keys begin with.
+    /// The prefix of the page's keys.
     pub fn prefix(&self) -> &[u8] {
         &self.prefix
     }
 
-    /// Where the page begins.
+    /// The start of the page.
     pub fn start(&self) -> &PageStart {
         &self.start
     }
 
-    /// The most keys it holds.
+    /// The most keys in the page.
     pub fn limit(&self) -> u32 {
         self.limit
     }

@@ -1,6 +1,6 @@
-//! What rows look like: the only place that builds and parses their keys and values.
+//! The encoding of rows. Only this module builds and parses their keys and values.
 //!
-//! A row's key begins with a tag of one byte, which says what the row is:
+//! A row's key begins with a one-byte tag, which identifies the kind of row:
 //!
 //! | tag | rest of the key | value |
 //! | --- | --- | --- |
@@ -12,18 +12,18 @@
 //! | `05` | scope | [`Deletion`] |
 //! | `06` | | [`RegistryState`](crate::registry::RegistryState) |
 //! | `07` | scope | [`FenceRow`] |
-//! | `08` | scope, time (8 bytes, big-endian), client's key | nothing: the key expires then |
-//! | `09` | [`Slot`] (8 bytes, big-endian), scope | nothing: a key of the scope expires, or did, in that slot |
+//! | `08` | scope, time (8 bytes, big-endian), client's key | empty; the key expires at that time |
+//! | `09` | [`Slot`] (8 bytes, big-endian), scope | empty; a key of the scope expires in that slot |
 //! | `0a` | | [`CacheStart`] |
 //! | `0b` | scope | [`ExpiryCursor`] |
-//! | `0c` | scope, client's key | how often the key was read or written since the eviction last came by (1 byte) |
+//! | `0c` | scope, client's key | the key's access count, for eviction (1 byte) |
 //! | `0d` | scope | [`EvictionCursor`] |
 //! | `0e` | scope, request's id (16 bytes) | [`Remembered`] |
 //! | `0f` | scope, log index (8 bytes, big-endian) | [`RememberedIds`] |
 //! | `10`, `11` | scope, client's key | a value of the Value Store, of the Cache |
 //! | `12` | scope | [`RequestCursor`] |
 //! | `13` | entity key's id | [`CachePolicy`] |
-//! | `14` | entity key's or alias's id | [`Rights`](crate::rights::Rights), unless it has all |
+//! | `14` | entity key's or alias's id | [`Rights`](crate::rights::Rights), if they are restricted |
 //! | `15` | entity key's id | [`FormerSecret`] |
 //! | `16` | SHA-256 of an operator's key | [`Operator`] |
 //! | `17` | | [`LastBackup`](crate::command::LastBackup) |
@@ -31,7 +31,7 @@
 //! | `20` | period (8 bytes, big-endian), request's id (16 bytes) | [`AdminRecord`] |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The value
-//! of a record is a version byte, then postcard. The value of a client's value is described at [`encode_value`].
+//! of a record is a version byte, then postcard. [`encode_value`] describes the encoding of a client's value.
 
 use storage::{Bytes, KeyRange, Read};
 
@@ -76,40 +76,40 @@ pub(crate) type IdKey = [u8; 17];
 
 const SCOPE_PREFIX_BYTES: usize = 17;
 
-/// The applied row: the least key there is, so that a snapshot can put it first.
+/// The key of the applied row. It sorts before all other keys, so that a snapshot can put it first.
 pub(crate) const APPLIED_KEY: [u8; 1] = [TAG_APPLIED];
 /// The registry's row.
 pub(crate) const REGISTRY_KEY: [u8; 1] = [TAG_REGISTRY];
-/// The row about the start of the Cache's generation.
+/// The key of the [`CacheStart`] row.
 pub(crate) const CACHE_START_KEY: [u8; 1] = [TAG_CACHE_START];
-/// The row about the last scheduled backup.
+/// The key of the row that records the last scheduled backup.
 pub(crate) const LAST_BACKUP_KEY: [u8; 1] = [TAG_LAST_BACKUP];
 /// The [`EvictedKeys`] of all scopes together, deleted ones included.
 pub(crate) const EVICTED_TOTAL_KEY: [u8; 1] = [TAG_EVICTED];
 /// The prefix of the keys of all [`CachePolicy`] rows.
 pub(crate) const CACHE_POLICY_PREFIX: [u8; 1] = [TAG_CACHE_POLICY];
-/// What the keys of all operators begin with.
+/// The key prefix of all operators.
 const OPERATOR_PREFIX: [u8; 1] = [TAG_OPERATOR];
-/// What the keys of all accounts begin with.
+/// The key prefix of all accounts.
 pub(crate) const ACCOUNT_PREFIX: [u8; 1] = [TAG_ACCOUNT];
-/// What the keys of all entities begin with.
+/// The key prefix of all entities.
 pub(crate) const ENTITY_PREFIX: [u8; 1] = [TAG_ENTITY];
-/// What the keys of all deletions begin with.
+/// The key prefix of all deletion records.
 pub(crate) const DELETION_PREFIX: [u8; 1] = [TAG_DELETION];
 
-/// What the keys of the index of deadlines begin with.
+/// The key prefix of the deadline index.
 pub(crate) const DEADLINE_PREFIX: [u8; 1] = [TAG_DEADLINE];
-/// What the keys of the index of slots begin with, the earliest first.
+/// The key prefix of the slot index, which is ordered by time.
 pub(crate) const SLOT_PREFIX: [u8; 1] = [TAG_SLOT];
 
-/// What the keys of all sightings begin with.
+/// The key prefix of all access counts.
 pub(crate) const SIGHTINGS_PREFIX: [u8; 1] = [TAG_SIGHTINGS];
-/// What the keys of all answers that are kept begin with.
+/// The key prefix of all [`RequestRecord`] rows.
 pub(crate) const REMEMBERED_PREFIX: [u8; 1] = [TAG_REMEMBERED];
-/// What the keys of all [`RememberedIds`] begin with.
+/// The key prefix of all [`RequestList`] rows.
 pub(crate) const REMEMBERED_IDS_PREFIX: [u8; 1] = [TAG_REMEMBERED_IDS];
 
-/// What the keys of all of a keyspace's values begin with.
+/// The key prefix of all values of a keyspace.
 pub(crate) fn values_prefix(keyspace: Keyspace) -> [u8; 1] {
     match keyspace {
         Keyspace::Values => [TAG_VALUES],
@@ -164,13 +164,13 @@ fn hash_key(tag: u8, hash: &ApiKeyHash) -> [u8; 33] {
     key
 }
 
-/// What the keys of a scope's values begin with.
+/// The key prefix of a scope's values.
 pub(crate) fn scope_prefix(keyspace: Keyspace, scope: ScopeId) -> IdKey {
     let [tag] = values_prefix(keyspace);
     id_key(tag, scope.0.as_bytes())
 }
 
-/// The key of a client's value; `key` may also be the beginning of one, to scan from.
+/// The row key of a client's value. `key` may also be a prefix, to start a scan.
 pub(crate) fn value_key(keyspace: Keyspace, scope: ScopeId, key: &[u8]) -> Vec<u8> {
     let mut row_key = Vec::with_capacity(SCOPE_PREFIX_BYTES + key.len());
     row_key.extend_from_slice(&scope_prefix(keyspace, scope));
@@ -178,18 +178,18 @@ pub(crate) fn value_key(keyspace: Keyspace, scope: ScopeId, key: &[u8]) -> Vec<u
     row_key
 }
 
-/// The client's key inside a row's key that [`value_key`] built.
+/// Extracts the client's key from a row key that [`value_key`] built.
 pub(crate) fn client_key(row_key: &[u8]) -> Result<&[u8], Fault> {
     row_key.get(SCOPE_PREFIX_BYTES..).ok_or_else(|| damaged("a value's key", "it is too short"))
 }
 
-/// The id inside a row's key that consists of a tag and a 16-byte id, or that begins with them.
+/// Extracts the 16-byte id that follows the tag of a row key.
 pub(crate) fn row_id(row_key: &[u8]) -> Result<uuid::Uuid, Fault> {
     let id = row_key.get(1..SCOPE_PREFIX_BYTES).ok_or_else(|| damaged("a row's key", "it is too short"))?;
     uuid::Uuid::from_slice(id).map_err(|error| damaged("a row's key", error))
 }
 
-/// What the keys of a scope's deadlines begin with, the earliest first.
+/// The key prefix of a scope's deadlines, which are ordered by time.
 pub(crate) fn deadlines_prefix(scope: ScopeId) -> IdKey {
     id_key(TAG_DEADLINE, scope.0.as_bytes())
 }
@@ -199,7 +199,7 @@ pub(crate) fn expiry_cursor_key(scope: ScopeId) -> IdKey {
     id_key(TAG_EXPIRY_CURSOR, scope.0.as_bytes())
 }
 
-/// A scope's deadlines, from the first that may be left.
+/// Returns the range of a scope's deadlines, starting at its [`ExpiryCursor`].
 pub(crate) fn deadlines_left(read: &impl Read, scope: ScopeId) -> Result<KeyRange, Fault> {
     let prefix = deadlines_prefix(scope);
     let mut range = KeyRange::prefix(&prefix);
@@ -209,13 +209,13 @@ pub(crate) fn deadlines_left(read: &impl Read, scope: ScopeId) -> Result<KeyRang
     Ok(range)
 }
 
-/// The key of the index row that says when a client's key expires.
+/// The key of a row in the deadline index.
 pub(crate) fn deadline_key(deadline: Deadline<'_>) -> Vec<u8> {
     let Deadline { scope, at_ms, key } = deadline;
     [&deadlines_prefix(scope)[..], &at_ms.to_be_bytes(), key].concat()
 }
 
-/// What the key of such a row says.
+/// Parses the key of a row in the deadline index.
 pub(crate) fn deadline_of(row_key: &[u8]) -> Result<Deadline<'_>, Fault> {
     let scope = ScopeId(row_id(row_key)?);
     let rest = row_key[SCOPE_PREFIX_BYTES..].split_first_chunk::<8>();
@@ -223,12 +223,12 @@ pub(crate) fn deadline_of(row_key: &[u8]) -> Result<Deadline<'_>, Fault> {
     Ok(Deadline { scope, at_ms: u64::from_be_bytes(*at_ms), key })
 }
 
-/// The key of the index row that says that a scope has keys which expire in a slot.
+/// The key of the index row that records that `scope` has keys which expire in `slot`.
 pub(crate) fn slot_key(slot: Slot, scope: ScopeId) -> Vec<u8> {
     [&SLOT_PREFIX, &slot.0.to_be_bytes()[..], scope.0.as_bytes()].concat()
 }
 
-/// What the key of such a row says.
+/// Parses the key of a row in the slot index.
 pub(crate) fn slot_of(row_key: &[u8]) -> Result<(Slot, ScopeId), Fault> {
     let parts = || {
         let (slot, scope) = row_key.strip_prefix(&SLOT_PREFIX)?.split_first_chunk::<8>()?;
@@ -237,12 +237,12 @@ pub(crate) fn slot_of(row_key: &[u8]) -> Result<(Slot, ScopeId), Fault> {
     parts().ok_or_else(|| damaged("a slot's key", "it has another length"))
 }
 
-/// The key of the row that says how often a key was read or written lately.
+/// The key of the row that holds a client key's access count.
 pub(crate) fn sightings_key(scope: ScopeId, key: &[u8]) -> Vec<u8> {
     [&id_key(TAG_SIGHTINGS, scope.0.as_bytes()), key].concat()
 }
 
-/// How often a key was read or written lately, from its row.
+/// Decodes an access count. A missing row counts as 0.
 pub(crate) fn sightings_of(row: Option<&[u8]>) -> Result<u8, Fault> {
     match row {
         None => Ok(0),
@@ -261,7 +261,7 @@ pub(crate) fn evicted_key(scope: ScopeId) -> IdKey {
     id_key(TAG_EVICTED, scope.0.as_bytes())
 }
 
-/// The key of the answer to a request.
+/// The key of a [`RequestRecord`].
 pub(crate) fn remembered_key(scope: ScopeId, request: RequestId) -> [u8; 33] {
     let mut key = [0; 33];
     key[..17].copy_from_slice(&id_key(TAG_REMEMBERED, scope.0.as_bytes()));
@@ -269,19 +269,19 @@ pub(crate) fn remembered_key(scope: ScopeId, request: RequestId) -> [u8; 33] {
     key
 }
 
-/// What the key of such a row says.
+/// Parses the key of a [`RequestRecord`].
 pub(crate) fn remembered_of(row_key: &[u8]) -> Result<(ScopeId, RequestId), Fault> {
     let request = row_key.get(SCOPE_PREFIX_BYTES..).and_then(|request| request.try_into().ok());
     let request = request.ok_or_else(|| damaged("the key of an answer", "it has another length"))?;
     Ok((ScopeId(row_id(row_key)?), RequestId(request)))
 }
 
-/// What the keys of a scope's [`RememberedIds`] begin with, the earliest first.
+/// The key prefix of a scope's [`RequestList`] rows, which are ordered by log index.
 pub(crate) fn remembered_ids_prefix(scope: ScopeId) -> IdKey {
     id_key(TAG_REMEMBERED_IDS, scope.0.as_bytes())
 }
 
-/// The key of the requests that an entry of the log has answered.
+/// The key of a scope's [`RequestList`] for the log entry at `index`.
 pub(crate) fn remembered_ids_key(scope: ScopeId, index: u64) -> [u8; 25] {
     let mut key = [0; 25];
     key[..17].copy_from_slice(&remembered_ids_prefix(scope));
@@ -289,7 +289,7 @@ pub(crate) fn remembered_ids_key(scope: ScopeId, index: u64) -> [u8; 25] {
     key
 }
 
-/// The entry's index in such a key.
+/// Extracts the log index from the key of a [`RequestList`].
 pub(crate) fn remembered_ids_index(row_key: &[u8]) -> Result<u64, Fault> {
     let index = row_key.get(SCOPE_PREFIX_BYTES..).and_then(|index| index.try_into().ok());
     index.map(u64::from_be_bytes).ok_or_else(|| damaged("the key of an entry's requests", "it has another length"))
@@ -320,7 +320,7 @@ pub(crate) fn admin_record_key(period: u64, request: RequestId) -> Vec<u8> {
     [&[TAG_ADMIN_RECORD][..], &period.to_be_bytes(), &request.0].concat()
 }
 
-/// The [`AdminRecord`]s of all periods before this one.
+/// The key range of the [`AdminRecord`]s of all periods before `period`.
 pub(crate) fn admin_records_before(period: u64) -> KeyRange {
     KeyRange { end: Some(admin_record_key(period, RequestId([0; 16])).into()), ..KeyRange::prefix(&[TAG_ADMIN_RECORD]) }
 }
@@ -331,17 +331,17 @@ fn id_key(tag: u8, id: &[u8; 16]) -> IdKey {
     key
 }
 
-/// When a client's key expires.
+/// The time at which a client's key expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Deadline<'a> {
     pub(crate) scope: ScopeId,
-    /// In the time of the state: see [`Applied::time_unix_ms`](crate::applied::Applied::time_unix_ms).
+    /// In the state machine's time. See [`Applied::time_unix_ms`](crate::applied::Applied::time_unix_ms).
     pub(crate) at_ms: u64,
     pub(crate) key: &'a [u8],
 }
 
-/// Whether a key has expired. Times count whole milliseconds, so that a key must outlive the one in which it is due: none
-/// ends early.
+/// Whether a deadline has passed. Times are truncated to milliseconds, so a key lives through the millisecond of its
+/// deadline and never expires early.
 pub(crate) fn has_passed(at_ms: u64, now_ms: u64) -> bool {
     at_ms < now_ms
 }
@@ -349,27 +349,27 @@ pub(crate) fn has_passed(at_ms: u64, now_ms: u64) -> bool {
 const VALUE_VERSION: u8 = 1;
 /// The key never expires.
 const NO_FLAGS: u8 = 0;
-/// Behind the revision stands when the key expires. The other flags are reserved: a program that does not know one refuses
-/// the row rather than misread it.
+/// The key's deadline follows the revision. All other flags are reserved, and a row with an unknown flag is refused
+/// rather than misread.
 const EXPIRES: u8 = 1;
 
-/// Bytes before the value of a key that never expires.
+/// The size of the header of a value that never expires.
 pub(crate) const VALUE_HEADER_BYTES: usize = 10;
-/// Bytes of the time at which a key expires.
+/// The size of the deadline in a value's header.
 const EXPIRY_BYTES: usize = 8;
 
-/// A client's value, as its row has it.
+/// A client's value with its metadata, decoded from its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoredValue<'a> {
     /// The scope's revision at which the key was last written.
     pub(crate) revision: u64,
-    /// When the key expires, if it does: see [`Deadline`].
+    /// The key's deadline, if it has one. See [`Deadline`].
     pub(crate) expires_at_ms: Option<u64>,
     pub(crate) value: &'a [u8],
 }
 
-/// A client's value as it is stored: version (1 byte), flags (1), revision (8, little-endian), with [`EXPIRES`] the time
-/// (8, little-endian), then its bytes.
+/// Encodes a client's value: version (1 byte), flags (1), revision (8, little-endian), the deadline if [`EXPIRES`] is
+/// set (8, little-endian), then the value's bytes.
 pub(crate) fn encode_value(stored: StoredValue<'_>) -> Vec<u8> {
     let StoredValue { revision, expires_at_ms, value } = stored;
     let mut row = Vec::with_capacity(VALUE_HEADER_BYTES + EXPIRY_BYTES + value.len());
@@ -382,7 +382,7 @@ pub(crate) fn encode_value(stored: StoredValue<'_>) -> Vec<u8> {
     row
 }
 
-/// What a row of [`encode_value`] says.
+/// Decodes a row that [`encode_value`] wrote.
 pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let cut_short = || damaged("a value", "its header is cut short");
     let (expires, rest) = match row {
@@ -404,7 +404,7 @@ pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     Ok(StoredValue { revision: u64::from_le_bytes(*revision), expires_at_ms, value })
 }
 
-/// A fault of decoding.
+/// Builds the fault for a row that cannot be decoded.
 pub(crate) fn damaged(what: &'static str, detail: impl ToString) -> Fault {
     Fault::Decode { what, detail: detail.to_string() }
 }

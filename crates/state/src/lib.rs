@@ -1,14 +1,15 @@
-//! The rules: what every command does to the state, and nothing else.
+//! The deterministic state machine: it defines what every command does to the state.
 //!
-//! 1. An entry of the log reaches [`apply::Applying::apply`], which takes its commands one after another.
-//! 2. Each command has one function that decides: `apply/data.rs` for tenants' writes, `apply/admin.rs` for keys and
-//!    limits, `apply/cleanup.rs` for the removal of deleted scopes, `apply/registry.rs` for the cache group.
-//! 3. They change rows through `rows.rs`, which keeps the state's hash; `layout.rs` alone knows what rows look like.
-//! 4. [`apply::Applying::commit`] makes it all visible at once, the applied position included.
-//! 5. [`query::Reader`] answers from one consistent view; [`snapshot`] carries a view to another node.
+//! 1. A log entry reaches [`apply::Applying::apply`], which applies its commands in order.
+//! 2. One function decides each command: in `apply/data.rs` for tenants' writes, `apply/admin.rs` for API keys and
+//!    limits, `apply/cleanup.rs` for the removal of deleted scopes, and `apply/registry.rs` for the cache group.
+//! 3. These functions change rows through `rows.rs`, which maintains the state's hash. Only `layout.rs` knows how rows
+//!    are encoded.
+//! 4. [`apply::Applying::commit`] publishes all changes atomically, together with the applied position.
+//! 5. [`query::Reader`] reads from one consistent view, and [`snapshot`] transfers a view to another node.
 //!
-//! Everything here is deterministic: no clock, randomness, async, logging, sockets or Raft. Time arrives inside
-//! the log entry, stamped by the leader; ids and secrets' hashes arrive inside the command.
+//! This crate uses no clock, randomness, async, logging, sockets or Raft. The leader stamps the time into the log
+//! entry, and ids and hashes of secrets arrive inside the command.
 
 pub mod api_keys;
 pub mod applied;

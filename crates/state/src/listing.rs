@@ -1,10 +1,11 @@
-//! Writes that depend on which keys there are: a condition on a key cannot say that no other key was added.
+//! Guards writes that depend on which keys exist. A condition on a single key cannot detect that another key was added.
 //!
-//! 1. The proposer notes in [`Listed`] which ranges it has listed, and whether it has counted the keys.
-//! 2. [`Reader::listing`] hashes the names in those ranges, in the same view.
-//! 3. The state hashes them again before the writes, and refuses the writes if the hash differs.
+//! 1. The proposer records in [`Listed`] which ranges it has listed, and whether it has counted the keys.
+//! 2. [`Reader::listing`] hashes the keys in those ranges, in the same view.
+//! 3. The state machine hashes them again before the writes, and refuses the writes if the hash differs.
 //!
-//! The work of step 3 is bounded. Past the bounds, the condition is that nothing at all was written to the scope.
+//! The work of step 3 is bounded. For a larger listing, the condition is instead that the scope's revision is
+//! unchanged.
 
 use serde::{Deserialize, Serialize};
 use storage::{KeyRange, Read, View};
@@ -19,12 +20,12 @@ use crate::{
     usage::Usage,
 };
 
-/// What the ranges of one command may take in the log.
+/// The maximum size of one command's ranges in the log.
 const RANGES_BYTES_MAX: usize = 16 * 1024;
-/// What a range counts beside its keys, so that there are never many.
+/// The size charged for each range in addition to its keys. It bounds the number of ranges.
 const RANGE_OVERHEAD_BYTES: usize = 64;
 
-/// How many rows the state may list again.
+/// The limit on the rows that the state machine scans to verify a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Budget {
     /// [`LISTING_ROWS_MAX`] and [`LISTING_BYTES_MAX`].
@@ -34,14 +35,14 @@ pub enum Budget {
     Bulk,
 }
 
-/// Keys that follow each other.
+/// A range of consecutive keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Range {
-    /// What they begin with.
+    /// The common prefix of the keys.
     pub prefix: Vec<u8>,
-    /// They are greater than this.
+    /// The lower bound, exclusive.
     pub after: Vec<u8>,
-    /// The greatest of them; none if they reach to the end of the prefix.
+    /// The upper bound, inclusive. `None` extends the range to the end of the prefix.
     pub last: Option<Vec<u8>>,
 }
 
@@ -55,7 +56,7 @@ impl Range {
     }
 }
 
-/// What a proposer has looked at, beside single keys.
+/// The listings and key counts that a proposer has read, as opposed to single keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listed {
     ranges: Vec<Range>,
@@ -64,7 +65,7 @@ pub struct Listed {
 }
 
 impl Listed {
-    /// Notes a page of keys. Pages that follow each other become one range.
+    /// Records a listed page. Consecutive pages are merged into one range.
     pub fn note_page(&mut self, page: Range) {
         match self.ranges.last_mut() {
             _ if self.is_too_much => return,
@@ -76,44 +77,44 @@ impl Listed {
         self.is_too_much = self.ranges.iter().map(Range::weight_bytes).sum::<usize>() > RANGES_BYTES_MAX;
     }
 
-    /// Notes that the scope's keys were counted.
+    /// Records that the scope's keys were counted.
     pub fn note_count(&mut self) {
         self.has_counted = true;
     }
 
-    /// Whether nothing was noted.
+    /// Whether nothing was listed or counted.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// What must hold of a scope's keys. The order of variants and fields is the format of the log.
+/// A condition on the set of a scope's keys. The order of variants and fields is part of the log format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Listing {
-    /// The same keys are there, whatever their values.
+    /// The same keys exist in the given ranges, whatever their values.
     Keys {
-        /// Where.
+        /// The ranges that were listed.
         ranges: Vec<Range>,
-        /// The hash of the keys in them that have not expired.
+        /// The hash of the unexpired keys in the ranges.
         hash: StateHash,
-        /// How many keys the scope has, if that matters.
+        /// The scope's number of keys, if the proposer counted them.
         count: Option<u64>,
     },
     /// The scope is still at this revision.
     Revision(u64),
     /// As [`Listing::Keys`], within [`Budget::Bulk`].
     BulkKeys {
-        /// Where.
+        /// The ranges that were listed.
         ranges: Vec<Range>,
-        /// The hash of the keys in them that have not expired.
+        /// The hash of the unexpired keys in the ranges.
         hash: StateHash,
-        /// How many keys the scope has, if that matters.
+        /// The scope's number of keys, if the proposer counted them.
         count: Option<u64>,
     },
 }
 
 impl Listing {
-    /// Whether it holds for a scope with this usage.
+    /// Whether the condition holds for `scope`, whose current usage is `usage`.
     pub(crate) fn holds(
         &self,
         read: &impl Read,
@@ -140,7 +141,7 @@ impl Listing {
 }
 
 impl<V: View> Reader<V> {
-    /// The condition that holds while the same keys would be listed as in this view at `now_ms`.
+    /// Builds a condition that holds as long as `listed` would return the same keys as in this view at `now_ms`.
     pub fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault> {
         let Listed { ranges, has_counted, is_too_much } = listed;
         let usage = self.usage(scope)?;
@@ -157,7 +158,7 @@ impl<V: View> Reader<V> {
     }
 }
 
-/// The hash of the live keys in the ranges; none if that takes more than the bounds allow.
+/// Hashes the unexpired keys in `ranges`. Returns `None` if the scan exceeds `budget`.
 fn hash_keys(
     read: &impl Read,
     keyspace: Keyspace,

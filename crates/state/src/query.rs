@@ -1,7 +1,7 @@
-//! Reading the state: pure functions over one consistent view.
+//! Reads the state, through pure functions over one consistent view.
 //!
-//! A reader never waits for the writer and never changes. Whether what it shows is fresh enough is the caller's matter,
-//! and so is whether an API key or a stored key has expired: the caller has the clock.
+//! A reader is immutable and never waits for the writer. The caller must make sure that the view is fresh enough. It
+//! also has the clock, so it must check whether an API key or a data key has expired.
 
 use std::collections::VecDeque;
 
@@ -23,7 +23,7 @@ use crate::{
 
 mod api_keys;
 
-/// A stored value as a get answers it. Holds the stored row itself: no copy is made.
+/// A stored value with its metadata. It shares the stored row without copying it.
 #[derive(Clone, Debug)]
 pub struct Stored(Bytes);
 
@@ -47,32 +47,32 @@ impl Stored {
         self.parts().revision
     }
 
-    /// The slot in which the key expires, if it does some time.
+    /// The slot in which the key expires, if it has a deadline.
     pub fn slot(&self) -> Option<Slot> {
         self.parts().expires_at_ms.map(Slot::of)
     }
 
-    /// Whether the key has expired, when it is `now_ms` by the time of its group.
+    /// Whether the key has expired at `now_ms`, in its group's time.
     pub fn has_expired(&self, now_ms: u64) -> bool {
         self.parts().expires_at_ms.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms))
     }
 
-    /// How long the key has left at `now_ms`, in milliseconds; none when it never expires.
+    /// The key's remaining time to live at `now_ms`, or `None` if it never expires.
     pub fn ttl_ms(&self, now_ms: u64) -> Option<u64> {
         self.parts().expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms).max(1))
     }
 }
 
-/// What [`Reader::expiries_due`] finds.
+/// The result of [`Reader::expiries_due`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiriesDue {
-    /// Scopes of which keys have expired, each with the slot in which they did; at most [`EXPIRIES_PAGE_MAX`].
+    /// The scopes that have expired keys, each with the slot of those keys. At most [`EXPIRIES_PAGE_MAX`].
     pub scopes: Vec<(ScopeId, Slot)>,
-    /// The first slot in which a key expires; none when no key does.
+    /// The earliest slot in the index, or `None` if there is none.
     pub from: Option<Slot>,
 }
 
-/// A key as iterate answers it, without its scope. Holds the stored row's key itself: no copy is made.
+/// A key in a page of iterate. It shares the stored row's key without copying it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredKey {
     row_key: Bytes,
@@ -86,8 +86,8 @@ impl StoredKey {
     }
 }
 
-/// A reader of one consistent view of one keyspace's state. Methods on keys, aliases, deletions of keys and the
-/// registry find nothing in the `cache` keyspace, which holds none.
+/// Reads one consistent view of one keyspace. The `cache` keyspace has no API keys, aliases or registry, so the methods
+/// for those find nothing there.
 #[derive(Clone)]
 pub struct Reader<V: View> {
     view: V,
@@ -103,7 +103,7 @@ impl<V: View> Reader<V> {
         &self.view
     }
 
-    /// Which store this reads.
+    /// The store that this reader belongs to.
     pub fn keyspace(&self) -> Keyspace {
         self.keyspace
     }
@@ -116,17 +116,17 @@ impl<V: View> Reader<V> {
         Stored::of(row).map(Some)
     }
 
-    /// Whether another sighting of a key of the Cache would count: see `apply/evict.rs`.
+    /// Whether another read would raise the key's access count, which saturates. See `apply/evict.rs`.
     pub fn counts_sighting(&self, scope: ScopeId, key: &Key) -> Result<bool, Fault> {
         let row = self.view.get(&layout::sightings_key(scope, key.as_bytes()))?;
         Ok(layout::sightings_of(row.as_deref())? < apply::SIGHTINGS_MAX)
     }
 
-    /// Calls `visit` with each key of the page and what it holds, in byte order, until it answers false. What has expired may be
-    /// among them.
+    /// Calls `visit` with each key and value of the page, in byte order, until it returns false. Expired keys may be
+    /// included.
     ///
     /// # Errors
-    /// Those of `visit`, and faults.
+    /// The errors of `visit`, and faults.
     pub fn visit_entries<E: From<Fault>>(
         &self,
         scope: ScopeId,
@@ -135,7 +135,7 @@ impl<V: View> Reader<V> {
     ) -> Result<(), E> {
         let (mut range, skip) = self.range_of(scope, page);
         if skip > 0 {
-            // Keys are skipped faster than rows.
+            // Skipping keys is faster than skipping whole rows.
             match self.view.keys(range.clone(), skip).next() {
                 Some(first) => range.start = first.map_err(Fault::from)?,
                 None => return Ok(()),
@@ -150,7 +150,7 @@ impl<V: View> Reader<V> {
         Ok(())
     }
 
-    /// Where a page begins, and how many keys to skip there.
+    /// Returns the key range of a page, and the number of keys to skip at its start.
     fn range_of(&self, scope: ScopeId, page: &Page) -> (KeyRange, u64) {
         let prefix = layout::value_key(self.keyspace, scope, page.prefix());
         match page.start() {
@@ -161,7 +161,8 @@ impl<V: View> Reader<V> {
         }
     }
 
-    /// What has expired at `now_ms`. Looks from the slot `from` on, below which nothing is left.
+    /// Finds the scopes with keys that have expired at `now_ms`. The scan starts at the slot `from`, and no earlier
+    /// slot may have rows.
     pub fn expiries_due(&self, from: Slot, now_ms: u64) -> Result<ExpiriesDue, Fault> {
         let mut found = ExpiriesDue { scopes: Vec::new(), from: None };
         let mut range = KeyRange::prefix(&layout::SLOT_PREFIX);
@@ -172,7 +173,7 @@ impl<V: View> Reader<V> {
             if slot > Slot::of(now_ms) || found.scopes.len() >= EXPIRIES_PAGE_MAX {
                 break;
             }
-            // A slot that is over has to be forgotten, also where nothing is left of it.
+            // The row of a slot that has passed must be removed, even if none of its keys is left.
             if layout::has_passed(slot.last_ms(), now_ms) || self.is_due(scope, now_ms)? {
                 found.scopes.push((scope, slot));
             }
@@ -187,27 +188,27 @@ impl<V: View> Reader<V> {
         }
     }
 
-    /// When the scope's keys expire, the earliest first, in milliseconds of the state's time.
+    /// Returns the deadlines of the scope's keys in the state machine's time, earliest first.
     pub fn deadlines(&self, scope: ScopeId) -> Result<impl Iterator<Item = Result<u64, Fault>>, Fault> {
         let row_keys = self.view.keys(layout::deadlines_left(&self.view, scope)?, 0);
         Ok(row_keys.map(|row_key| Ok(layout::deadline_of(&row_key?)?.at_ms)))
     }
 
-    /// The outcome of a command that this view's state refuses for its condition, and nothing else: it changes nothing
-    /// wherever in the log it stands behind this view. None for every other one. `now_ms` is asked for the time where the
-    /// key expires some time: from then on the condition may hold.
+    /// Returns the outcome of `command` if this view refuses it only because its condition fails, and `None` otherwise.
+    /// Such a refusal changes nothing, so it need not go through the log. `now_ms` is called only if the key has a
+    /// deadline, after which the condition might hold.
     pub fn refusal(&self, command: &Command, now_ms: impl FnOnce() -> u64) -> Result<Option<Outcome>, Fault> {
         apply::refusal(&self.view, self.keyspace, command, now_ms)
     }
 
-    /// The keys of one page, in byte order. Lazy: it reads a little at a time, so that a page of great keys is never held
-    /// whole. Owns what it needs, so that it can be moved into an answer's body. It ends after an error.
+    /// Returns the keys of one page in byte order. The iterator reads lazily, so a page of large keys is never in
+    /// memory at once. It owns its view, so it can be moved into a response body. It ends after an error.
     pub fn keys(&self, scope: ScopeId, page: &Page) -> Keys<V> {
         let (range, skip) = self.range_of(scope, page);
         Keys { view: self.view.clone(), range, skip, left: page.limit() as usize, read: VecDeque::new() }
     }
 
-    /// What a scope uses; nothing when it does not exist.
+    /// Returns a scope's usage, which is zero if the scope does not exist.
     pub fn usage(&self, scope: ScopeId) -> Result<Usage, Fault> {
         Ok(self.account(scope)?.map_or_else(Usage::default, |account| account.usage))
     }
@@ -217,7 +218,7 @@ impl<V: View> Reader<V> {
         Ok(self.load::<EvictedKeys>(&layout::evicted_key(scope))?.unwrap_or_default().0)
     }
 
-    /// As [`Reader::evicted_keys`], for all scopes together. It does not fall when a scope is deleted.
+    /// Like [`Reader::evicted_keys`], for all scopes together. The count does not decrease when a scope is deleted.
     pub fn evicted_keys_total(&self) -> Result<u64, Fault> {
         Ok(self.load::<EvictedKeys>(&layout::EVICTED_TOTAL_KEY)?.unwrap_or_default().0)
     }
@@ -239,13 +240,14 @@ impl<V: View> Reader<V> {
         Ok(self.load(&layout::REGISTRY_KEY)?.unwrap_or_default())
     }
 
-    /// Where scopes begin to count their writes in this generation of the Cache. The `values` group knows it.
+    /// Returns the revision at which scopes start in this generation of the Cache. Only the `values` keyspace stores
+    /// it.
     pub fn first_revision(&self, generation: u64) -> Result<u64, Fault> {
         let start: Option<CacheStart> = self.load(&layout::CACHE_START_KEY)?;
         Ok(start.filter(|start| start.generation == generation).map_or(0, |start| start.revision))
     }
 
-    /// How far this view has come.
+    /// Returns the applied row of this view.
     pub fn applied(&self) -> Result<Applied, Fault> {
         Ok(self.load(&layout::APPLIED_KEY)?.unwrap_or_else(|| Applied::new(self.keyspace)))
     }
@@ -266,7 +268,7 @@ impl<V: View> Reader<V> {
 
 /// The most keys that [`Keys`] reads ahead.
 const READ_AHEAD_KEYS: usize = 128;
-/// The bytes of keys after which [`Keys`] reads no further ahead.
+/// [`Keys`] stops reading ahead once it has buffered this many bytes.
 const READ_AHEAD_BYTES: usize = 262_144;
 
 /// The keys of one page; see [`Reader::keys`].
@@ -274,7 +276,7 @@ pub struct Keys<V: View> {
     view: V,
     range: KeyRange,
     skip: u64,
-    /// How many keys the page still takes, those read ahead included.
+    /// The number of keys still to yield, including those that were read ahead.
     left: usize,
     read: VecDeque<StoredKey>,
 }

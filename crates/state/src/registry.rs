@@ -1,31 +1,31 @@
-//! The registry of the cache group, kept in the `values` group: which generation runs, on which nodes, and which
-//! process of each node belongs to it. `ARCHITECTURE.md`, the volatile group, has the rules; their numbers are used
-//! here.
+//! The registry of the cache group, stored in the `values` group. It records the running generation, its node set, and
+//! which process of each node belongs to it. The rule numbers refer to "The volatile group" in `ARCHITECTURE.md`.
 //!
 //! # Why no quorum of a generation outlives its reset
 //!
-//! A node counts as out only after its member has ended (rule 1). No member comes back (rule 2), and none takes part
-//! before its process has joined (rule 3). Voters and node set differ by one node at most (rule 5). So when a majority
-//! of the set is out, the generation has no quorum left.
+//! A node counts as out only after its member has stopped (rule 1). A stopped member never returns (rule 2), and no
+//! member takes part before its process has joined (rule 3). The voters and the node set differ by at most one node
+//! (rule 5). So when a majority of the set is out, the generation has no quorum left.
 //!
-//! Its leader may still answer from its lease. The last quorum answered it before the reset, and the next leader begins
-//! its wait after the reset (rule 4). So the old lease has ended before the next leader answers. A process that is
-//! paused between the look at its lease and the answer answers late, but what it answers was asked before.
+//! The old leader may still serve reads under its lease. Its last quorum acknowledged it before the reset, and the next
+//! leader starts waiting after the reset (rule 4). So the old lease expires before the next leader serves anything. A
+//! process that is paused between checking its lease and replying replies late, but to a request that began while the
+//! lease was valid.
 //!
 //! So losing a minority loses nothing, and losing a majority loses the cache visibly, under a new generation.
 //!
 //! # Why voters and node set stay close
 //!
-//! The report of rule 5 is true whenever it is committed, even late, and even if its leader was replaced meanwhile:
+//! The leader's report in rule 5 is true whenever it is committed, even late, and even if that leader was replaced
+//! meanwhile:
 //!
-//! - A quorum confirmed that leader after the change was in the registry. Whoever is elected later reads the registry
-//!   later, knows of the change, and keeps the voters equal to the node set until the next change.
-//! - The next change has another number, so that the report is refused.
-//! - The first entry of the confirmed leader's own term is committed, so no membership of an older leader can come
-//!   back.
+//! - A quorum confirmed that leader after the change was in the registry. Any later leader reads the registry later,
+//!   sees the change, and keeps the voters equal to the node set until the next change.
+//! - The next change has another number, so a stale report is refused.
+//! - The first entry of the confirmed leader's own term is committed, so no membership of an older leader can return.
 //!
-//! Waiting for some time instead would not be safe. A leader that was replaced and does not know it sees the former
-//! voters, and could settle a removal that its successor has yet to carry out.
+//! Waiting for a fixed time instead would not be safe. A leader that was replaced without knowing it still sees the
+//! former voters, and could report a removal as settled that its successor has not carried out yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,12 +37,12 @@ use crate::{
     outcome::{Done, Rejection},
 };
 
-/// One node's standing.
+/// A node's status in the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Standing {
-    /// In the node set, but never registered: it counts in the set, and not as out.
+    /// The node is in the node set but has never registered. It counts towards the set's size, but not as out.
     Unregistered,
-    /// Registered, and no member of the running generation: its former member has ended.
+    /// The node has registered and is not a member of the running generation. Its former member has stopped.
     Out {
         /// The process's incarnation.
         incarnation: u64,
@@ -57,7 +57,7 @@ pub enum Standing {
 }
 
 impl Standing {
-    /// The incarnation that the node's process last took; none for one that never registered.
+    /// Returns the node's latest incarnation, or `None` if it never registered.
     pub fn incarnation(self) -> Option<u64> {
         match self {
             Self::Unregistered => None,
@@ -69,7 +69,7 @@ impl Standing {
 /// A change of the node set that is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum NodeChange {
-    /// The node came into the set.
+    /// The node was added to the set.
     Added(NodeId),
     /// The node left the set.
     Removed(NodeId),
@@ -80,28 +80,32 @@ pub enum NodeChange {
 pub struct RegistryState {
     /// The running generation; 0 before the first.
     pub generation: u64,
-    /// The last incarnation given out. Incarnations never repeat, over all nodes.
+    /// The last incarnation assigned. Incarnations are unique across all nodes.
     pub last_incarnation: u64,
-    /// The node set S with each node's standing.
+    /// The node set, with each node's status.
     pub nodes: BTreeMap<NodeId, Standing>,
-    /// The running generation's first voters, with their incarnations: each founds its group with all of them.
+    /// The initial voters of the running generation, with their incarnations. Each of them initializes its Raft group
+    /// with this list.
     pub first_voters: Vec<(NodeId, u64)>,
-    /// Whether a member of an older generation may have been alive when the running one began: its leader then serves
-    /// nothing until one Raft lease and a margin have passed.
+    /// Whether a member of an older generation may have been alive when the running one began. If so, the new leader
+    /// serves nothing until one Raft lease and a margin have passed.
     pub former_may_serve: bool,
-    /// Counts the changes of the node set; names the one under way in a report that it is settled.
+    /// The number of changes to the node set so far. A report that a change is settled identifies the change by this
+    /// number.
     pub change: u64,
-    /// The change of the node set that the running generation's voters have not caught up with; the next waits for it.
+    /// The change to the node set that the voters of the running generation do not reflect yet. The next change must
+    /// wait for it.
     pub unsettled: Option<NodeChange>,
-    /// Nodes that were removed for good: they are never taken in again.
+    /// Nodes that were removed permanently. They can never be added again.
     pub removed: BTreeSet<NodeId>,
 }
 
 impl RegistryState {
-    /// Applies one change: the whole of the rules. Pure, so that a model checks the very code that runs.
+    /// Applies one change. This function holds all the rules, and is pure so that the model checker runs the production
+    /// code.
     ///
     /// # Errors
-    /// When the change does not fit the registry as it stands; nothing is changed then.
+    /// A rejection if the change conflicts with the current registry, which is then unchanged.
     pub fn apply(&mut self, change: &Registry) -> Result<Done, Rejection> {
         match *change {
             Registry::Register { node, previous, nonce } => self.register(node, previous, nonce),
@@ -113,20 +117,21 @@ impl RegistryState {
         }
     }
 
-    /// The registry of another cluster, which begins with `node` alone and this one's data. Generations and incarnations go on
-    /// from here: whoever knows this cluster's generation sees that the Cache was lost.
+    /// Returns the registry for a new cluster that starts from this cluster's data, with `node` as its only member.
+    /// Generation and incarnation numbers continue, so a client that knows the old generation sees that the Cache was
+    /// lost.
     pub fn successor(&self, node: NodeId) -> Self {
         let Self { generation, last_incarnation, .. } = *self;
         Self { generation, last_incarnation, nodes: [(node, Standing::Unregistered)].into(), ..Self::default() }
     }
 
-    /// Whether a majority of the node set has ended its members: the running generation can acknowledge nothing more.
+    /// Whether a majority of the node set is out, so that the running generation can acknowledge no more writes.
     pub fn is_lost(&self) -> bool {
         2 * self.count_out() > self.nodes.len()
     }
 
-    /// Rule 1. The first node founds the node set; another one must be in it, since a set that grew by itself could
-    /// outvote a living quorum (rule 5).
+    /// Rule 1. The first node to register creates the node set. Any other node must already be in the set, because
+    /// nodes that added themselves could outvote a live quorum (rule 5).
     fn register(&mut self, node: NodeId, previous: Option<u64>, nonce: u64) -> Result<Done, Rejection> {
         let held = match self.nodes.get(&node) {
             Some(standing) => standing.incarnation(),
@@ -142,7 +147,7 @@ impl RegistryState {
         Ok(Done::Registered { node, incarnation, nonce })
     }
 
-    /// Rule 3. From here on the node's member may become a voter, so that it does not count as out any more.
+    /// Rule 3. After joining, the node's member may become a voter, so the node no longer counts as out.
     fn join(&mut self, node: NodeId, incarnation: u64, generation: u64) -> Result<Done, Rejection> {
         if generation != self.generation || self.nodes.get(&node) != Some(&Standing::Out { incarnation }) {
             return Err(Rejection::RegistryConflict);
@@ -151,13 +156,14 @@ impl RegistryState {
         Ok(Done::RegistryChanged)
     }
 
-    /// Rule 4. Only when a majority of the node set has ended its members is it known that the generation can
-    /// acknowledge nothing any more. Its leader may still answer from its lease, unless no member is left at all: every
-    /// node of the set is out, no node outside of it is a voter, and that was so before, since a node that was outside of
-    /// the set when a generation ended was told of no end.
+    /// Rule 4. A generation is known to acknowledge no more writes only when a majority of the node set is out.
     ///
-    /// The new generation's nodes are the registered ones, in the set and as first voters. So the set is settled; a node
-    /// that had not registered yet is added anew.
+    /// Its leader may still serve reads under its lease, unless no member is left at all. That requires that every node
+    /// of the set is out and that no node outside the set is a voter. It must also have held at every earlier reset,
+    /// because a node outside the set was never told that its generation ended.
+    ///
+    /// The registered nodes become the new generation's node set and its initial voters, so the set is settled. A node
+    /// that had not registered yet must be added again.
     fn reset(&mut self, generation: u64) -> Result<Done, Rejection> {
         if generation != self.generation + 1 || !self.is_lost() {
             return Err(Rejection::RegistryConflict);
@@ -185,8 +191,8 @@ impl RegistryState {
         Ok(Done::RegistryChanged)
     }
 
-    /// Rule 5. A node that was just added and never becomes a voter, since it is dead, may be taken out again before the
-    /// addition is settled: the set is then the voters' again, or differs from them by that node alone.
+    /// Rule 5. A newly added node may be removed before its addition is settled, in case it is dead and never becomes a
+    /// voter. The set then equals the voters again, or differs from them by only that node.
     fn remove_node(&mut self, node: NodeId) -> Result<Done, Rejection> {
         if self.nodes.len() < 2 || !self.nodes.contains_key(&node) {
             return Err(Rejection::RegistryConflict);
@@ -201,7 +207,8 @@ impl RegistryState {
     }
 
     fn change_nodes(&mut self, change: NodeChange) -> Result<(), Rejection> {
-        // Before the first generation there are no voters that could lag behind.
+        // Only one change may be unsettled. Before the first generation there are no voters, so changes settle
+        // immediately.
         if self.unsettled.is_some() {
             return Err(Rejection::NotReady);
         }
@@ -277,7 +284,7 @@ mod tests {
         let mut unsettled = state(&[OUT, OUT, OUT]);
         unsettled.unsettled = Some(NodeChange::Removed(NodeId(9)));
         assert!(unsettled.reset(5).is_ok() && unsettled.former_may_serve && unsettled.unsettled.is_none());
-        // The node that was removed may lead generation 4 still, however many begin meanwhile.
+        // The removed node may still lead generation 4, however many generations begin meanwhile.
         for node in [0, 1, 2] {
             assert!(unsettled.register(NodeId(node), Some(8), 1).is_ok());
         }
@@ -331,7 +338,7 @@ mod tests {
         assert_eq!(state.settle(3, 1), Err(Rejection::RegistryConflict));
         assert_eq!(state.settle(4, 1), Ok(Done::RegistryChanged));
         assert_eq!(state.add_node(other), Ok(Done::RegistryChanged));
-        // It turns out to be dead.
+        // The added node turns out to be dead.
         assert_eq!(state.remove_node(other), Ok(Done::RegistryChanged));
         assert_eq!(state.unsettled, Some(NodeChange::Removed(other)));
         assert_eq!(state.settle(4, 3), Ok(Done::RegistryChanged));

@@ -1,4 +1,4 @@
-//! The rows under change: an engine's transaction with the state's hash and totals, which every row passes through.
+//! Wraps an engine's transaction, and keeps the state's hash and totals up to date with every changed row.
 
 mod deadlines;
 
@@ -14,16 +14,16 @@ use crate::{
     usage::Usage,
 };
 
-/// Why a command went no further.
+/// The reason why a command was aborted.
 pub(crate) enum Stop {
-    /// It is refused, and changed nothing.
+    /// The command was refused and changed nothing.
     Refused(Rejection),
-    /// It could not be decided.
+    /// A fault prevented a decision, and the node must stop.
     Failed(Fault),
 }
 
 impl Stop {
-    /// The refusal, if it is one.
+    /// Returns the rejection of a refused command, or the fault as the error.
     pub(crate) fn refusal(self) -> Result<Rejection, Fault> {
         match self {
             Self::Refused(rejection) => Ok(rejection),
@@ -50,7 +50,7 @@ impl From<storage::Error> for Stop {
     }
 }
 
-/// One transaction's rows.
+/// The rows of the state inside one transaction.
 pub(crate) struct Rows<T: Transaction> {
     transaction: T,
     hash: StateHash,
@@ -58,7 +58,7 @@ pub(crate) struct Rows<T: Transaction> {
     deadlines: Deadlines,
 }
 
-/// A point to come back to.
+/// A state of the transaction that [`Rows::rollback`] can restore.
 pub(crate) struct Savepoint<T: Transaction> {
     transaction: T::Savepoint,
     hash: StateHash,
@@ -79,7 +79,8 @@ impl<T: Transaction> Rows<T> {
         self.totals
     }
 
-    /// The rows as they are now, to look at. For the index of deadlines there is [`Rows::deadlines`].
+    /// Gives read access to the transaction. Use [`Rows::deadlines`] for the deadline index, whose changes are
+    /// buffered.
     pub(crate) fn read(&self) -> &T {
         &self.transaction
     }
@@ -104,7 +105,7 @@ impl<T: Transaction> Rows<T> {
         self.transaction.scan(range)
     }
 
-    /// Sets a row whose present value, `old`, the caller has read.
+    /// Sets a row. `old` must be its current value, which the hash needs.
     pub(crate) fn replace(&mut self, key: &[u8], old: Option<&[u8]>, new: &[u8]) {
         if let Some(old) = old {
             self.hash.remove(key, old);
@@ -113,19 +114,19 @@ impl<T: Transaction> Rows<T> {
         self.transaction.put(key, new);
     }
 
-    /// Removes a row whose present value, `old`, the caller has read.
+    /// Removes a row. `old` must be its current value, which the hash needs.
     pub(crate) fn remove(&mut self, key: &[u8], old: &[u8]) {
         self.hash.remove(key, old);
         self.transaction.delete(key);
     }
 
-    /// Removes rows in the order of their keys, whose present values, `old`, the caller has read.
+    /// Removes the rows at the ascending `keys`. `old` must yield their current values.
     pub(crate) fn remove_run<'a, K: AsRef<[u8]>>(&mut self, keys: &[K], old: impl Iterator<Item = &'a [u8]>) {
         keys.iter().zip(old).for_each(|(key, old)| self.hash.remove(key.as_ref(), old));
         self.transaction.delete_run(keys);
     }
 
-    /// Sets a record, whether it exists or not.
+    /// Inserts or overwrites a record.
     pub(crate) fn store<R: Record>(&mut self, key: &[u8], record: &R) -> Result<(), Fault> {
         let old = self.get(key)?;
         self.replace(key, old.as_deref(), &layout::encode(record));
@@ -140,7 +141,7 @@ impl<T: Transaction> Rows<T> {
         Ok(())
     }
 
-    /// Brings a scope's change of usage into the totals.
+    /// Applies a change of one scope's usage to the totals.
     pub(crate) fn count(&mut self, scope: ScopeId, before: Usage, after: Usage) -> Result<(), Fault> {
         let moved = |total: u64, before: u64, after: u64| {
             let rest = total.checked_sub(before).and_then(|rest| rest.checked_add(after));
@@ -151,12 +152,12 @@ impl<T: Transaction> Rows<T> {
         Ok(())
     }
 
-    /// One more entity key.
+    /// Counts a new entity key in the totals.
     pub(crate) fn count_entity_made(&mut self) {
         self.totals.entities += 1;
     }
 
-    /// One entity key less, whose scope is `scope`.
+    /// Subtracts the deleted entity key of `scope` from the totals.
     pub(crate) fn count_entity_ended(&mut self, scope: ScopeId) -> Result<(), Fault> {
         self.totals.entities = self.totals.entities.checked_sub(1).ok_or(Fault::Unbalanced { scope })?;
         Ok(())
@@ -174,7 +175,7 @@ impl<T: Transaction> Rows<T> {
         self.deadlines.rollback(savepoint.deadlines);
     }
 
-    /// Writes the applied row, which the hash leaves out, and commits.
+    /// Writes the applied row, which the hash does not cover, and commits.
     pub(crate) fn commit(mut self, applied: &[u8]) -> Result<(), Fault> {
         self.deadlines.flush(&mut self.transaction);
         self.transaction.put(&layout::APPLIED_KEY, applied);

@@ -1,14 +1,14 @@
-//! A whole state on its way to another node: versioned, checksummed, as a stream of bytes.
+//! Snapshots: a whole state as a versioned, checksummed stream of bytes, for transfer to another node.
 //!
-//! 1. [`Reader::export`](crate::query::Reader::export) walks over one view and yields frames of about [`FRAME_BYTES`]: a header (format version,
-//!    applied row), then rows in ascending order of their keys, then a trailer (the number of rows).
-//! 2. They travel as bytes: who carries them may cut and join them anywhere.
-//! 3. [`StateMachine::install`](crate::apply::StateMachine::install) feeds them to the engine, which replaces its whole
-//!    content atomically, checking each frame before any of its rows is used, and in the end that all rows are there and
-//!    hash to what the header says. After any error the engine is as before.
+//! 1. [`Reader::export`](crate::query::Reader::export) scans one view and yields frames of about [`FRAME_BYTES`]: a
+//!    header (format version, applied row), then rows in ascending key order, then a trailer (the number of rows).
+//! 2. The transport may split and join the bytes anywhere.
+//! 3. [`StateMachine::install`](crate::apply::StateMachine::install) replaces the engine's whole content atomically. It
+//!    verifies each frame before using its rows, and finally checks the number of rows and the state's hash. After any
+//!    error the engine is unchanged.
 //!
-//! A frame is its body's length (u32, little-endian), its kind (1 byte), its body, and the XXH3 of all of that, seeded
-//! with the frame's number, so that a frame missing or in a wrong place is noticed where it happens.
+//! A frame consists of its body's length (u32, little-endian), its kind (1 byte), its body, and the XXH3 of these. The
+//! hash is seeded with the frame's number, so a missing or reordered frame is detected immediately.
 
 mod contents;
 mod entries;
@@ -33,9 +33,9 @@ use crate::{
     outcome::Fault,
 };
 
-/// A frame takes no further row once its body holds this many bytes.
+/// A frame accepts no more rows once its body has reached this size.
 pub const FRAME_BYTES: usize = 262_144;
-/// The longest body that an import believes: [`FRAME_BYTES`] and one row of the greatest key and value there can be.
+/// The longest frame body that an import accepts: [`FRAME_BYTES`] plus one row with the largest possible key and value.
 const FRAME_BYTES_MAX: usize = FRAME_BYTES + 2 * crate::bounds::VALUE_BYTES_MAX_LIMIT + 1_024;
 
 const MAGIC: [u8; 8] = *b"INSISNAP";
@@ -44,7 +44,7 @@ const LENGTH_BYTES: usize = 4;
 const KIND_BYTES: usize = 1;
 const CHECKSUM_BYTES: usize = 8;
 
-/// What a frame holds.
+/// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// Magic, format version, applied row.
@@ -61,19 +61,19 @@ impl Kind {
     }
 }
 
-/// Why a snapshot was not installed. The state is as it was before.
+/// The reason why a snapshot was not installed. The state is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The bytes could not be had. Trying again may help.
+    /// Reading the snapshot's bytes failed. A retry may succeed.
     #[error("cannot read the snapshot: {0}")]
     Source(#[from] std::io::Error),
-    /// The bytes are no snapshot that this program can use. Another transfer of it may be better.
+    /// The bytes are not a valid snapshot for this program. Transferring it again may help.
     #[error("the snapshot cannot be used: {detail}")]
     Invalid {
-        /// What was found.
+        /// A description of the problem.
         detail: String,
     },
-    /// The engine could not take it.
+    /// The engine failed to store the snapshot.
     #[error(transparent)]
     Storage(#[from] storage::Error),
 }
@@ -95,7 +95,7 @@ fn checksum(frame_number: u64, frame: &[u8]) -> [u8; CHECKSUM_BYTES] {
     xxh3_64_with_seed(frame, frame_number).to_le_bytes()
 }
 
-/// Replaces the engine's content by the snapshot's, and answers how far that had come.
+/// Replaces the engine's content with the snapshot, and returns the snapshot's applied row.
 pub(crate) fn install<E: Engine>(
     engine: &E,
     keyspace: Keyspace,
@@ -110,10 +110,10 @@ pub(crate) fn install<E: Engine>(
     Ok(applied)
 }
 
-/// Reads a whole snapshot of the keyspace, and checks all of it, without a thing being done. Returns how far it had come.
+/// Reads and verifies a whole snapshot of `keyspace` without installing it, and returns its applied row.
 ///
 /// # Errors
-/// As an installation's, but for the engine's.
+/// [`Error::Source`] or [`Error::Invalid`], as for an installation.
 pub fn check(keyspace: Keyspace, pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Result<Applied, Error> {
     let (applied, mut import) = Import::open(pieces)?;
     if applied.keyspace != keyspace {

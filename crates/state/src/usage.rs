@@ -1,4 +1,4 @@
-//! Who uses how much: one account a scope, changed in the same transaction as the rows that it counts.
+//! Usage accounting: one account for each scope, updated in the same transaction as the rows that it counts.
 
 use serde::{Deserialize, Serialize};
 use storage::{Bytes, Transaction};
@@ -11,29 +11,30 @@ use crate::{
     rows::{Rows, Stop},
 };
 
-/// A scope's books in one keyspace.
+/// A scope's usage in one keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// The sum of the sizes of the live keys and values, in bytes.
     pub bytes: u64,
     /// The number of live keys.
     pub keys: u64,
-    /// The counter of accepted writes.
+    /// The scope's revision, which counts its accepted writes.
     pub revision: u64,
 }
 
-/// All that a write needs to know of its scope, in one row.
+/// A scope's usage, limits and status, in one row so that a write needs only one read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Account {
     pub(crate) usage: Usage,
-    /// The entity's limits; none for the root scope and in the cache, whose commands carry their quota.
+    /// The entity's limits. `None` for the root scope, and in the Cache, where each command carries its quota.
     pub(crate) limits: Option<Limits>,
-    /// Whether the scope is being removed, and takes no writes.
+    /// Whether the scope is being removed and refuses writes.
     pub(crate) closed: bool,
 }
 
 impl Account {
-    /// The quota for a keyspace's writes, in bytes; `stamped` is the one that the command carries.
+    /// Returns the quota for writes to `keyspace`. `stamped` is the quota that the command carries, which the Cache
+    /// uses.
     pub(crate) fn quota_bytes(&self, keyspace: Keyspace, stamped: Option<u64>) -> Option<u64> {
         match keyspace {
             Keyspace::Values => self.limits.map(|limits| limits.bytes_on_disk),
@@ -48,8 +49,8 @@ pub(crate) fn size_bytes(key: &[u8], value: &[u8]) -> u64 {
 }
 
 impl Usage {
-    /// Replaces what a key takes, `old_bytes` (none: it did not exist), by `new_bytes` (none: it is removed). Refused
-    /// when it grows the usage past the quota: a scope already over it may still shrink.
+    /// Accounts for a key whose size changes from `old_bytes` to `new_bytes`, where `None` means that the key does not
+    /// exist. Refused if the usage grows and then exceeds the quota. A scope over its quota may still shrink.
     pub(crate) fn replace(
         &mut self,
         scope: ScopeId,
@@ -70,12 +71,12 @@ impl Usage {
     }
 }
 
-/// An account with the row that it was read from, so that storing it need not read again.
+/// An account together with its stored row, so that writing it back needs no second read.
 pub(crate) struct Opened {
     pub(crate) account: Account,
     scope: ScopeId,
     read: Option<Bytes>,
-    /// As it was read, or made.
+    /// The usage when the account was read or created.
     before: Usage,
 }
 
@@ -87,19 +88,19 @@ impl Opened {
         Ok(Some(Self { account, scope, read: Some(row), before: account.usage }))
     }
 
-    /// An account for a scope that has none; it exists once it is stored.
+    /// Creates an account for a scope that has none. It is saved by [`Opened::store`].
     pub(crate) fn new(scope: ScopeId, account: Account) -> Self {
         Self { account, scope, read: None, before: account.usage }
     }
 
-    /// Writes the account back, and what changed into the totals.
+    /// Writes the account back, and applies its change of usage to the totals.
     pub(crate) fn store<T: Transaction>(self, rows: &mut Rows<T>) -> Result<(), Fault> {
         rows.count(self.scope, self.before, self.account.usage)?;
         rows.replace(&layout::account_key(self.scope), self.read.as_deref(), &layout::encode(&self.account));
         Ok(())
     }
 
-    /// As [`Opened::store`], where anything is used or counted that was not.
+    /// Like [`Opened::store`], but only if the usage or the revision has changed.
     pub(crate) fn store_changed<T: Transaction>(self, rows: &mut Rows<T>) -> Result<(), Fault> {
         if self.account.usage == self.before { Ok(()) } else { self.store(rows) }
     }

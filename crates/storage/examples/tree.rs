@@ -1,10 +1,9 @@
-//! What the map in memory costs: memory an entry, and the time of a look-up, an overwrite and a scan.
+//! Measures the in-memory map: the memory per entry, and the time of a lookup, an overwrite and a scan.
 //!
-//! `cargo run --release -p insidb-storage --example tree` fills a [`MemoryEngine`] in random order and prints a line
-//! for each size. Keys are as `state` makes them: 17 bytes of a tenant and a scope, then 20 of the entry; values have
-//! 110 bytes, which is an entry of 64 bytes with its header. The memory is what the process has more than before, so
-//! one size is measured before the next is begun, the smaller first. A scan takes all rows; a load scans all and makes
-//! another map of them, as when a snapshot is installed.
+//! `cargo run --release -p insidb-storage --example tree` fills a [`MemoryEngine`] in random order and prints one line
+//! for each size. Keys resemble those of `state`: a 17-byte scope prefix, then 20 bytes. Values have 110 bytes. Memory
+//! is measured as the growth of the process, so the sizes run one after the other, smallest first. A scan reads all
+//! rows. A load scans all rows into a second map, as the installation of a snapshot does.
 #![expect(clippy::print_stdout, reason = "the figures are what it is for")]
 
 use std::{
@@ -15,7 +14,7 @@ use std::{
 use storage::{Bytes, Engine, KeyRange, MemoryEngine, Read, Result, Transaction};
 
 const VALUE_BYTES: usize = 110;
-/// Writes that are published together.
+/// The number of writes in one transaction.
 const WRITES: u64 = 20;
 const OPERATIONS: u64 = 200_000;
 
@@ -53,7 +52,7 @@ fn measure(rows: u64) -> Result<()> {
     Ok(())
 }
 
-/// Sets `count` rows in transactions of [`WRITES`]; `choose` says which row is the next.
+/// Sets `count` rows in transactions of [`WRITES`]. `choose` maps each write's number to a row number.
 fn write(engine: &MemoryEngine, count: u64, choose: impl Fn(u64) -> u64) -> Result<()> {
     for first in (0..count).step_by(WRITES as usize) {
         let mut transaction = engine.begin();
@@ -65,12 +64,12 @@ fn write(engine: &MemoryEngine, count: u64, choose: impl Fn(u64) -> u64) -> Resu
     Ok(())
 }
 
-/// The key of a row. Rows that follow each other in number lie anywhere in the map.
+/// Returns the key of a row. Consecutive numbers are scattered over the map.
 fn key(number: u64) -> Bytes {
     format!("e:tenant:scope-1:{:020}", scatter(number)).into_bytes().into()
 }
 
-/// SplitMix64: every number becomes another one, without order.
+/// SplitMix64: a pseudo-random permutation of the numbers.
 fn scatter(number: u64) -> u64 {
     let mut bits = number.wrapping_add(1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -78,7 +77,8 @@ fn scatter(number: u64) -> u64 {
     bits ^ (bits >> 31)
 }
 
-/// Nanoseconds of one of `count`. Making the keys and values is in it.
+/// Times `run`, and returns the nanoseconds for each of its `count` operations. This includes building the keys and
+/// values.
 fn each(count: u64, run: impl FnOnce() -> Result<()>) -> Result<u128> {
     let begun = Instant::now();
     run()?;

@@ -1,11 +1,12 @@
-//! What every engine promises: an ordered map of byte strings that changes in whole transactions.
+//! The interface of a storage engine: an ordered map of byte strings that changes in atomic transactions.
 //!
 //! 1. One writer at a time calls [`Engine::begin`], reads and writes through the [`Transaction`], and
-//!    [commits](Transaction::commit): from then on every new [`View`] shows all of it, none before.
-//! 2. Any number of readers call [`Engine::view`]: a view is a consistent picture that never changes, costs
-//!    no lock, and never makes the writer wait.
-//! 3. What a commit means for durability is the engine's own: nothing for [`crate::memory`], the next
-//!    checkpoint for [`crate::disk`], since the Raft log is the write-ahead log.
+//!    [commits](Transaction::commit). Views taken after the commit show all of its changes, and earlier views show
+//!    none.
+//! 2. Any number of readers call [`Engine::view`]. A view is an immutable, consistent snapshot. It takes no lock and
+//!    never blocks the writer.
+//! 3. Durability depends on the engine. A commit is never durable in [`crate::memory`]. In [`crate::disk`] it becomes
+//!    durable with the next checkpoint, and until then the Raft log is its write-ahead log.
 
 use std::{sync::Arc, task::Poll};
 
@@ -14,24 +15,23 @@ use crate::prefetch::Prefetched;
 /// A row's key or value: immutable and shared, so that a view costs no copies.
 pub type Bytes = Arc<[u8]>;
 
-/// A row as scans yield it.
+/// A key and its value, as a scan yields them.
 pub type Row = (Bytes, Bytes);
 
-/// Errors of an engine. But for [`Error::DiskFull`] and [`Error::GivenUp`] they are faults: the node must stop rather than go
-/// on with them.
+/// An engine error. All except [`Error::DiskFull`] and [`Error::Cancelled`] are faults, after which the node must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The operating system failed a file operation.
     #[error("{what} {path}: {source}")]
     Io {
-        /// What was being done, as a phrase that reads before the path: `read`, `write to`.
+        /// The failed operation, as a phrase that precedes the path: `read`, `write to`.
         what: &'static str,
-        /// The file it was done to.
+        /// The path of the file.
         path: String,
         /// The operating system's own error.
         source: std::io::Error,
     },
-    /// There is no room on the disk. Nothing was changed, and trying again later is safe.
+    /// The disk is full. Nothing was changed, and a later retry is safe.
     #[error("no space left on the disk for {path}")]
     DiskFull {
         /// The file that could not grow.
@@ -42,10 +42,10 @@ pub enum Error {
     Corrupt {
         /// The damaged file.
         path: String,
-        /// What was found, and where.
+        /// A description of the damage and its position.
         detail: String,
     },
-    /// A [`Pause`] has ended the work. Nothing was changed.
+    /// A [`Pause`] callback cancelled the checkpoint or compaction. Nothing was changed.
     #[error("the work was given up")]
     GivenUp,
 }
@@ -56,9 +56,9 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// The rows with `start <= key < end`; an absent `end` is the end of the map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
-    /// The first key that may be part of the range.
+    /// The lower bound, inclusive.
     pub start: Bytes,
-    /// The first key behind the range.
+    /// The upper bound, exclusive.
     pub end: Option<Bytes>,
 }
 
@@ -82,7 +82,7 @@ impl KeyRange {
     }
 }
 
-/// The least key greater than every key that begins with `prefix`; none when there is no such key.
+/// Returns the smallest key greater than every key that begins with `prefix`, if there is one.
 fn successor(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte != u8::MAX)?;
     let mut end = prefix[..=last].to_vec();
@@ -90,14 +90,14 @@ fn successor(prefix: &[u8]) -> Option<Vec<u8>> {
     Some(end)
 }
 
-/// What an engine holds that no checkpoint has made durable, in bytes of keys and values.
+/// The committed changes that no checkpoint has made durable yet, in bytes of keys and values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// What was changed since the last checkpoint began: for the next one.
+    /// Changes since the last checkpoint began. The next checkpoint will write them.
     pub active_bytes: u64,
-    /// What a checkpoint is writing, and what the memory holds until that ends.
+    /// Changes that the running checkpoint is writing. They stay in memory until it ends.
     pub frozen_bytes: u64,
-    /// Of [`Backlog::frozen_bytes`], what is written by now.
+    /// The part of [`Backlog::frozen_bytes`] that is already written.
     pub written_bytes: u64,
 }
 
@@ -106,38 +106,40 @@ pub trait Read {
     /// The value at `key`.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// The rows of `range`, in ascending byte order of the key. Lazy: a row costs when it is taken.
+    /// Returns the rows of `range` in ascending byte order of their keys. Rows are read lazily.
     fn scan(&self, range: KeyRange) -> impl Iterator<Item = Result<Row>> + Send + '_;
 }
 
-/// A consistent picture of the whole map, at the commit that was the last when it was taken.
+/// A consistent snapshot of the whole map, as of the last commit before the view was taken.
 pub trait View: Read + Clone + Send + Sync + 'static {
-    /// As [`Read::get`], but where that would wait for the disk, this only begins to read. So the disk can work on many
-    /// keys at once. A later [`Read::get`] finds the value.
+    /// A non-blocking [`Read::get`]. If the value is not in memory, this starts the disk read and returns `Pending`, so
+    /// that the disk can work on many keys at once. A later [`Read::get`] returns the value.
     fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
         self.get(key).map(Poll::Ready)
     }
 
-    /// The keys of `range` in ascending order, without the first `offset`, which cost less than those that are taken. An error
-    /// among them is not passed over. Long values are not read, but for those that earlier versions wrote.
+    /// Returns the keys of `range` in ascending order, after skipping the first `offset`. Skipping a key is cheaper
+    /// than returning it, and an error met while skipping is still reported. Long values are not read, except from the
+    /// legacy redb file.
     fn keys(&self, range: KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + Send + '_;
 }
 
-/// The one writer's changes, not yet seen by any view. Dropping it discards them.
+/// The writer's uncommitted changes, invisible to all views. Dropping the transaction discards them.
 pub trait Transaction: Read + Send {
-    /// A point to come back to with [`Transaction::rollback`].
+    /// A state of the transaction that [`Transaction::rollback`] can restore.
     type Savepoint;
 
-    /// Tells of keys that are going to be read. An engine may look them up together, and keep up to `bytes_max` of them.
+    /// Announces keys that the transaction is about to read. The engine may read them together, and keep up to
+    /// `bytes_max` of the results.
     fn prefetch(&mut self, keys: impl Iterator<Item = Vec<u8>>, bytes_max: usize) -> Result<()> {
         let _ = (keys, bytes_max);
         Ok(())
     }
 
-    /// Sets `key` to `value`. Both are copied to where they belong, as a rule into memory that is there already.
+    /// Sets `key` to `value`. Both are copied, usually into memory that is already allocated.
     fn put(&mut self, key: &[u8], value: &[u8]);
 
-    /// Sets `keys`, which ascend, to the empty value, as the rows of an index have it. Costs little where they lie side by side.
+    /// Sets each of the ascending `keys` to the empty value, as in the rows of an index. Fast for adjacent keys.
     fn put_empty_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
         keys.iter().for_each(|key| self.put(key.as_ref(), &[]));
     }
@@ -145,12 +147,12 @@ pub trait Transaction: Read + Send {
     /// Removes `key`; no change when it is absent.
     fn delete(&mut self, key: &[u8]);
 
-    /// Removes `keys`, which ascend. Costs little where they lie side by side.
+    /// Removes each of the ascending `keys`. Fast for adjacent keys.
     fn delete_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
         keys.iter().for_each(|key| self.delete(key.as_ref()));
     }
 
-    /// Remembers the transaction as it is now. Cheap, whatever its size.
+    /// Captures the current state of the transaction. The cost does not depend on the transaction's size.
     fn savepoint(&self) -> Self::Savepoint;
 
     /// Undoes all that was done since `savepoint`.
@@ -160,79 +162,81 @@ pub trait Transaction: Read + Send {
     fn commit(self) -> Result<()>;
 }
 
-/// Whether work may take its time.
+/// Whether background work may be throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// It may.
+    /// The work may be slowed down in favour of requests.
     Low,
-    /// It is late, or somebody waits for its end.
+    /// The work has fallen behind, or another thread is waiting for it.
     High,
 }
 
-/// What long work calls between its pieces, when neither the writer nor a reader waits for it. It may block for a while, to
-/// let others go first. Once it answers false, the work is given up, and changes nothing.
+/// A callback that checkpoints and compaction call between steps, at points where neither the writer nor a reader waits
+/// for them. It may block to throttle the work. If it returns false, the work is cancelled and changes nothing.
 pub type Pause<'a> = &'a mut dyn FnMut(Urgency) -> bool;
 
 /// An ordered map with one writer and any number of readers.
 pub trait Engine: Send + Sync + 'static {
-    /// What a reader holds.
+    /// A reader's snapshot.
     type View: View;
-    /// What the writer holds.
+    /// The writer's transaction.
     type Transaction<'a>: Transaction
     where
         Self: 'a;
 
-    /// A picture of the map as the last commit left it.
+    /// Returns a snapshot of the map as of the last commit.
     fn view(&self) -> Self::View;
 
-    /// Begins the one transaction. Waits while another is open.
+    /// Begins a transaction. Blocks while another one is open.
     fn begin(&self) -> Self::Transaction<'_>;
 
-    /// As [`Engine::begin`], with rows that were looked up ahead. Stale ones are ignored. So are all by an engine in
-    /// which nothing takes long to look up.
+    /// Like [`Engine::begin`], with prefetched rows. Stale rows are ignored. An engine with fast lookups ignores all of
+    /// them.
     fn begin_with(&self, ahead: Prefetched<Self::View>) -> Self::Transaction<'_> {
         drop(ahead);
         self.begin()
     }
 
-    /// Replaces the whole map, atomically: after an error the map is as before. A durable engine returns when
-    /// the new content is durable. `rows` come in ascending order of their keys; its error type is the caller's.
+    /// Replaces the whole map atomically with `rows`, which must be in ascending key order. After an error the map is
+    /// unchanged. A durable engine returns once the new content is durable.
     fn replace<E: From<Error>>(
         &self,
         rows: impl Iterator<Item = std::result::Result<Row, E>>,
     ) -> std::result::Result<(), E>;
 
-    /// Makes durable what is committed now, and returns a view of exactly that. Blocks for as long as the disk
-    /// needs; the writer and the readers go on meanwhile. One runs at a time; a second caller waits for the first.
-    /// After [`Error::DiskFull`] the engine goes on as before and it may be tried again. An engine without a disk
-    /// answers its newest view.
+    /// Makes everything committed so far durable, and returns a view of exactly that state.
+    ///
+    /// Blocks until the disk has finished, while the writer and the readers continue. Only one checkpoint runs at a
+    /// time, so a second caller waits. After [`Error::DiskFull`] the engine keeps working, and the call may be retried.
+    /// An engine without a disk returns its newest view.
     fn checkpoint(&self) -> Result<Self::View> {
         self.checkpoint_when(|_| Ok(()), &mut |_| true)
     }
 
-    /// As [`Engine::checkpoint`], with pauses. First it shows `ready` what is going to be durable, when anything is, and waits
-    /// for it. After an error of `ready` nothing is durable that was not, and the engine goes on as before.
+    /// Like [`Engine::checkpoint`], throttled by `pause`. If there is anything to write, it first calls `ready` with
+    /// the state that is about to become durable. If `ready` fails, nothing is written and the engine keeps working.
     fn checkpoint_when(&self, ready: impl FnOnce(&Self::View) -> Result<()>, pause: Pause<'_>) -> Result<Self::View>;
 
-    /// What the last checkpoint made durable: what a restart would find. Does not block.
+    /// Returns a view of the last checkpoint, which is the state that a restart would find. Does not block.
     fn checkpointed(&self) -> Self::View;
 
-    /// Does one step of what keeps the durable rows small and quick to read, if any is due. Answers whether it did. Readers,
-    /// the writer and checkpoints go on meanwhile. After [`Error::DiskFull`] it may be tried again.
+    /// Runs one compaction step if any is due, and returns whether it did. Readers, the writer and checkpoints continue
+    /// meanwhile. The call may be retried after [`Error::DiskFull`].
     fn compact(&self, pause: Pause<'_>) -> Result<bool> {
         let _ = pause;
         Ok(false)
     }
 
-    /// Whether compaction has replaced files that still take room. [`Engine::compact`] frees them once no view needs them.
+    /// Whether files that compaction has replaced still use disk space. [`Engine::compact`] frees them once no view
+    /// needs them.
     fn has_replaced_files(&self) -> bool {
         false
     }
 
-    /// What waits for the disk: nothing, for an engine without one.
+    /// Returns the changes that wait for a checkpoint. An engine without a disk has none.
     fn backlog(&self) -> Backlog;
 
-    /// How much that is.
+    /// Returns the total size of the [`Backlog`].
     fn dirty_bytes(&self) -> u64 {
         let Backlog { active_bytes, frozen_bytes, written_bytes: _ } = self.backlog();
         active_bytes + frozen_bytes

@@ -1,5 +1,5 @@
-//! The disk, as the layers above see it. Everything that reaches a file goes through [`Disk`], so that tests and
-//! the simulator can lose, tear, delay and fail what they like.
+//! The file system interface. All file access goes through [`Disk`], so that tests and the simulator can lose, tear,
+//! delay and fail operations.
 
 #[cfg(any(test, feature = "testing"))]
 pub mod faulty;
@@ -9,20 +9,21 @@ use std::{io, path::Path, sync::Arc, task::Poll};
 
 pub use os::OsDisk;
 
-/// How many bytes whoever writes much puts into a file before syncing it, in bytes. A disk makes durable at once all that it
-/// was given, whoever waits: a log's next sync would take as long as a whole checkpoint's pages.
+/// A bulk writer syncs its file after this many bytes. A device flushes all pending writes together, so without this
+/// limit one sync of the Raft log could take as long as a whole checkpoint.
 pub const UNSYNCED_BYTES_MAX: u64 = 128 << 10;
 
-/// Whether `error` says that the disk, or the quota of its user, has no room left.
+/// Whether `error` means that the disk is full or the user's disk quota is exhausted.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Makes durable what another process has left in `file`, or reads it as the disk holds it.
+/// Syncs a file that an earlier process wrote. If the sync fails, drops the file's cached pages, so that reads return
+/// what is really on the disk.
 ///
-/// The operating system keeps what it could not write, and takes it for clean: whoever opens the file later reads it, syncs
-/// without an error, and loses it when the power fails ("Can Applications Recover from fsync Failures?", USENIX ATC 2020).
-/// A failure that nobody was told of is reported to the next who syncs the file, and to nobody after that.
+/// After a failed writeback the kernel marks the pages as clean. A later process can read them and sync without an
+/// error, and still lose them when the power fails ("Can Applications Recover from fsync Failures?", USENIX ATC 2020).
+/// An unreported failure is reported only to the next sync of the file.
 pub fn sync_found(file: &dyn File) -> io::Result<()> {
     if file.sync_data().is_err() {
         file.sync_data()?;
@@ -47,7 +48,7 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// How much room there is for more in `dir`, in bytes. A quota may leave less.
+    /// Returns the free space of the file system that holds `dir`. A disk quota may allow less.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 }
 
@@ -56,24 +57,25 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
 pub trait File: Send + Sync + std::fmt::Debug + 'static {
     /// The file's length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Whether any directory has the file. After [`Disk::remove`] that is a hard link of somebody else's.
+    /// Whether the file still has a directory entry. After [`Disk::remove`], true means that another hard link exists.
     fn has_name(&self) -> io::Result<bool>;
     /// Fills `out` from `offset`, or fails with `UnexpectedEof`.
     fn read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<()>;
-    /// As [`File::read_exact_at`], if that takes no waiting for the device. Otherwise the device begins to read, and the answer
-    /// is [`Poll::Pending`]. A file that cannot tell the difference waits.
+    /// A non-blocking [`File::read_exact_at`]. If the data is not in the page cache, this starts the read and returns
+    /// [`Poll::Pending`]. An implementation without non-blocking reads blocks.
     fn poll_read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<Poll<()>> {
         self.read_exact_at(out, offset).map(Poll::Ready)
     }
     /// Writes all of `data` at `offset`.
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()>;
-    /// Cuts or extends the file; new bytes read as zero, with no space behind them.
+    /// Truncates or extends the file. New bytes read as zero, and have no disk space allocated.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Reserves space so that writes below `len` cannot fail with `StorageFull`. Keeps the content; the file's length becomes at least `len`.
+    /// Allocates disk space so that writes below `len` cannot fail with `StorageFull`. Keeps the content, and extends
+    /// the file to at least `len`.
     fn allocate(&self, len: u64) -> io::Result<()>;
-    /// Returns when all that was written is durable (fdatasync). After an error what was written since the last sync may
-    /// read as it was written, and the next sync succeed, though the disk does not hold it: write it again first.
+    /// Makes all written data durable (fdatasync). After an error, the data written since the last sync may still be
+    /// readable and a later sync may succeed, although the data is not on the disk. It must be written again.
     fn sync_data(&self) -> io::Result<()>;
-    /// Takes what is synced out of the operating system's memory, so that it is read from the disk again.
+    /// Evicts the file's clean pages from the page cache, so that the next read goes to the disk.
     fn drop_cache(&self) -> io::Result<()>;
 }

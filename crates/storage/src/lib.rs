@@ -1,6 +1,6 @@
-//! Bytes: an ordered map with atomic transactions, in memory ([`memory`]) and durable ([`disk`]).
+//! Storage engines: ordered byte maps with atomic transactions, in memory ([`memory`]) and durable ([`disk`]).
 //!
-//! This crate knows nothing of keys, tenants, quotas or Raft. `state` says what the rows mean.
+//! This crate knows nothing of tenants, quotas or Raft. The `state` crate defines what the rows mean.
 
 pub mod disk;
 pub mod engine;

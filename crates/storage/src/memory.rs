@@ -1,8 +1,8 @@
-//! The engine of the cache group: the map lives in memory and nowhere else.
+//! The engine of the cache group, which keeps the map in memory only.
 //!
-//! 1. The published map is a persistent tree (`tree.rs`): a clone shares all its nodes.
-//! 2. A transaction changes its own clone, copying only the nodes on its way, and publishes it whole at commit.
-//! 3. A view is a reference to the map that was published when it was taken.
+//! 1. The published map is a copy-on-write tree (`tree.rs`), whose clones share all nodes.
+//! 2. A transaction changes its own clone, copying only the nodes on the path to a change, and publishes it at commit.
+//! 3. A view is a reference to the map that was published when the view was taken.
 
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ pub struct MemoryTransaction<'a> {
     _turn: MovableGuard<'a>,
 }
 
-/// A point of a [`MemoryTransaction`] to come back to.
+/// A savepoint of a [`MemoryTransaction`].
 #[derive(Debug)]
 pub struct MemorySavepoint(Tree);
 

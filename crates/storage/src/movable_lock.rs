@@ -1,5 +1,7 @@
-//! Whose turn it is: a lock whose guard may move to another thread, as a transaction may, and which a panic of its holder
-//! releases rather than poisons, since an unfinished transaction changes nothing. Whoever has it can learn whether others wait.
+//! A mutex whose guard is `Send`, so that a transaction can move between threads.
+//!
+//! A panic releases the lock instead of poisoning it, because an unfinished transaction changes nothing. The holder can
+//! check whether other threads are waiting.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
@@ -16,7 +18,7 @@ struct Queue {
 }
 
 impl MovableLock {
-    /// Waits until nobody has the turn, and takes it until the guard is dropped.
+    /// Blocks until the lock is free, and holds it until the guard is dropped.
     pub(crate) fn take(&self) -> MovableGuard<'_> {
         let mut queue = self.lock();
         queue.waiting += 1;
@@ -28,7 +30,7 @@ impl MovableLock {
         MovableGuard { turn: self }
     }
 
-    /// Whether somebody waits for whoever has the turn.
+    /// Whether another thread is waiting for the lock.
     pub(crate) fn is_awaited(&self) -> bool {
         self.lock().waiting > 0
     }
@@ -38,7 +40,7 @@ impl MovableLock {
     }
 }
 
-/// The turn, until it is dropped.
+/// Releases the lock when dropped.
 #[derive(Debug)]
 pub(crate) struct MovableGuard<'a> {
     turn: &'a MovableLock,

@@ -1,4 +1,4 @@
-//! Rows that are looked up ahead of the transaction that asks for them: together, or on another thread.
+//! Reads rows before the transaction that needs them, in one batch or on another thread.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -8,21 +8,21 @@ use std::{
 
 use crate::engine::{Bytes, Result, View};
 
-/// About as many as a transaction has under load.
+/// The typical number of rows that a transaction reads under load.
 const ROWS_EXPECTED: usize = 28;
 
-/// What a [checkpoint](crate::Engine::checkpointed) holds at some keys, for [`crate::Engine::begin_with`].
+/// The values of some keys in a [checkpoint](crate::Engine::checkpointed), for [`crate::Engine::begin_with`].
 pub struct Prefetched<V> {
     durable: V,
     rows: HashMap<Vec<u8>, Option<Bytes>>,
 }
 
 impl<V: View> Prefetched<V> {
-    /// Looks `keys` up in `durable`, as long as keys and values have `bytes_max` bytes together at most. The rest is left to
-    /// the transaction. The disk is asked for all rows before any is waited for.
+    /// Looks up `keys` in `durable` until the keys and values exceed `bytes_max`. The transaction reads the rest
+    /// itself. All disk reads are started before any is awaited.
     ///
     /// # Errors
-    /// What looking them up fails with.
+    /// The error of the first lookup that fails.
     pub fn look_up(durable: V, keys: impl Iterator<Item = Vec<u8>>, bytes_max: usize) -> Result<Self> {
         let (mut rows, mut pending, mut bytes) = (HashMap::with_capacity(ROWS_EXPECTED), Vec::new(), 0);
         let mut has_room = |key: &[u8], value: &Option<Bytes>| {
@@ -48,12 +48,12 @@ impl<V: View> Prefetched<V> {
         Ok(Self { durable, rows })
     }
 
-    /// Where they were looked up.
+    /// The view in which the rows were looked up.
     pub(crate) fn durable(&self) -> &V {
         &self.durable
     }
 
-    /// The value at `key`; None when it was not looked up.
+    /// Returns the result of looking up `key`, or `None` if it was not prefetched.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Option<Bytes>> {
         self.rows.get(key)
     }
@@ -66,14 +66,14 @@ impl<V: View> Prefetched<V> {
 
 #[cfg(test)]
 impl<V> Prefetched<V> {
-    /// The same rows, as if they had been looked up elsewhere.
+    /// Returns the same rows, as if they had been looked up in `durable`.
     pub(crate) fn seen_in<W>(self, durable: W) -> Prefetched<W> {
         Prefetched { durable, rows: self.rows }
     }
 }
 
 impl<V> fmt::Debug for Prefetched<V> {
-    /// Tells how many rows there are: they are nobody's but their owner's.
+    /// Prints only the row count, because tenants' data must not reach a log.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Prefetched").field("count", &self.rows.len()).finish_non_exhaustive()
     }

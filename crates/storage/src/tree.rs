@@ -1,21 +1,21 @@
-//! A persistent B+tree: the ordered map in memory under both engines.
+//! A copy-on-write B+tree: the in-memory ordered map that both engines use.
 //!
-//! 1. A look-up goes down from the root: in each *branch* a search among the *separators* says which child is next.
-//! 2. In the *leaf*, the keys and values of some twenty rows lie in one buffer, its *page* ([`cells`]). What a look-up
-//!    touches lies close together, and a row costs little more memory than its bytes.
-//! 3. A clone shares the root. A change copies what it meets on its way that is shared, and changes the rest where it is:
-//!    whoever holds a clone never sees it. A copied leaf is a copied buffer, not a count to raise for each row.
-//! 4. A leaf that has outgrown its bound is *split*, and its parent takes up a separator and the new leaf; which may
-//!    split the parent, up to the root, above which a new root grows.
-//! 5. A leaf that has shrunk is *joined* with a neighbour once both have room in one; an empty one is dropped. A root with
-//!    one child gives way to it.
-//! 6. Runs of rows are removed or marked [leaf by leaf](run).
-//! 7. A range remembers the way to its leaf, and goes from leaf to leaf.
-//! 8. A tree whose rows are changes to what lies below it can note where nothing lives any more ([`cleared`]), by whole leaves
-//!    and branches.
+//! 1. A lookup descends from the root. In each *branch*, a search among the *separators* selects the next child.
+//! 2. A *leaf* stores the keys and values of about twenty rows in one buffer, its *page* ([`cells`]). So a lookup
+//!    touches few cache lines, and a row costs little more memory than its bytes.
+//! 3. A clone shares the root. A change copies the shared nodes on its path and modifies unshared ones in place, so
+//!    clones never see it. Copying a leaf copies one buffer, without a reference count for each row.
+//! 4. A leaf that exceeds its bound is *split*, and its parent gains a separator and the new leaf. That may split the
+//!    parent, and so on up to a new root.
+//! 5. A leaf that has shrunk is *joined* with a neighbour once both fit into one, and an empty leaf is dropped. A root
+//!    with one child is replaced by that child.
+//! 6. Sorted batches of keys are removed or marked [leaf by leaf](batch).
+//! 7. A range iterator keeps the path to its leaf, and moves from leaf to leaf.
+//! 8. A tree that shadows lower layers can mark leaves and branches that contain no live row ([`cleared`]), so that
+//!    scans skip them.
 //!
-//! All leaves are equally deep. No leaf is empty but the root. What a change may cost is bounded by the sizes of the
-//! nodes ([`Bounds`]), whatever the order in which rows come and go.
+//! All leaves are at the same depth, and only the root may be an empty leaf. The node sizes ([`Bounds`]) bound the cost
+//! of a change, whatever the order of insertions and removals.
 
 mod branch;
 mod cells;
@@ -39,31 +39,31 @@ use self::{
 pub(crate) use self::{part::Part, range::Range, run::Mark};
 use crate::engine::{Bytes, KeyRange};
 
-/// What a row holds: a value, or the knowledge that there is none.
+/// The content of a row: a value, or `None` for a tombstone.
 pub(crate) type Change = Option<Bytes>;
 
-/// How large the nodes of a tree may become.
+/// The maximum sizes of a tree's nodes.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
-    /// Bytes of a leaf's keys and values. A leaf of one row may have more.
+    /// The maximum size of a leaf's keys and values. A leaf with one row may exceed it.
     leaf_bytes: usize,
-    /// Bytes of a value that a leaf stores inline. Copies of the leaf share longer ones.
+    /// The longest value that a leaf stores inline. Longer values are shared between copies of the leaf.
     inline_bytes: usize,
-    /// Children of a branch.
+    /// The most children of a branch.
     branch_children: usize,
-    /// Bytes of a branch's separators. A branch of few children may have more.
+    /// The maximum size of a branch's separators. A branch with few children may exceed it.
     branch_bytes: usize,
 }
 
 impl Bounds {
-    /// Measured by `examples/tree.rs` with a million rows of 147 bytes, which take 143 bytes each, prefixes being stored
-    /// once. With smaller leaves it would be 149 (2048) or 159 (1024), and a scan would take a fifth, or twice the time;
-    /// larger ones gain little. With 32 or 64 children a look-up gets quicker by a tenth and an overwrite slower by a
-    /// tenth or a third: who copies a branch counts one more reference to each child, where that child lies.
+    /// Chosen with `examples/tree.rs`, for a million rows of 147 bytes. Each row takes 143 bytes, because prefixes are
+    /// stored once. Leaves of 2048 or 1024 bytes raise that to 149 or 159 bytes, and make a scan a fifth slower or
+    /// twice as slow. Larger leaves gain little. With 32 or 64 children, a lookup is a tenth faster, but an overwrite
+    /// is a tenth or a third slower, because copying a branch increments every child's reference count.
     const STANDARD: Self = Self { leaf_bytes: 4096, inline_bytes: 512, branch_children: 16, branch_bytes: 4096 };
 }
 
-/// Where a node that is too large is cut in two.
+/// The position at which an oversized node is split.
 #[derive(Clone, Copy)]
 enum Cut {
     Middle,
@@ -71,7 +71,7 @@ enum Cut {
     BeforeLast,
 }
 
-/// An ordered map of byte strings to what is known of them. A clone costs as little as a reference.
+/// An ordered map from byte strings to values or tombstones. Cloning it copies only a reference.
 #[derive(Clone)]
 pub(crate) struct Tree {
     root: Node,
@@ -87,7 +87,7 @@ impl Tree {
         self.root.is_empty()
     }
 
-    /// What is known of `key`: None is nothing, not even that it was removed.
+    /// Returns the value or tombstone at `key`, or `None` if the tree has no row for it.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Change> {
         let mut node = &self.root;
         loop {
@@ -108,7 +108,8 @@ impl Tree {
         }
     }
 
-    /// Sets what is known of `key`. Answers the length of the value that was there: 0 for a removal, None for nothing.
+    /// Stores a value or tombstone at `key`. Returns the length of the previous value, which is 0 for a tombstone, or
+    /// `None` if there was no row.
     pub(crate) fn insert(&mut self, key: &[u8], change: Option<&[u8]>) -> Option<usize> {
         let edges = Edges { first: true, last: true };
         let inserted = self.root.insert(key, change, edges, self.bounds);
@@ -116,7 +117,7 @@ impl Tree {
         inserted.former_bytes
     }
 
-    /// Puts new roots above what has split off from the old one.
+    /// Adds root levels above the old root and the `siblings` that split off from it.
     fn grow(&mut self, mut siblings: Vec<Sibling>) {
         while !siblings.is_empty() {
             let root = Branch::new(self.root.clone(), siblings);
@@ -124,7 +125,7 @@ impl Tree {
         }
     }
 
-    /// Forgets what is known of `key`.
+    /// Removes the row of `key`, without leaving a tombstone.
     pub(crate) fn remove(&mut self, key: &[u8]) {
         if !self.contains(key) {
             return; // else all nodes on the way would be copied for nothing
@@ -133,7 +134,7 @@ impl Tree {
         self.lower();
     }
 
-    /// Takes away roots that are of no use any more.
+    /// Removes root levels that are empty or have only one child.
     fn lower(&mut self) {
         if self.root.is_empty() {
             *self = Self::with_bounds(self.bounds);
@@ -145,8 +146,8 @@ impl Tree {
         }
     }
 
-    /// Gives its memory back leaf by leaf, with a `rest` behind each: what the allocator does for a million rows at once keeps
-    /// every other thread from its memory. What a clone still shares is the clone's to free.
+    /// Frees the tree leaf by leaf, and calls `pause` after each. Freeing a million rows at once would block other
+    /// threads in the allocator. Nodes that a clone still shares are not freed.
     pub(crate) fn free(self, rest: &mut impl FnMut()) {
         self.root.free(rest);
     }
@@ -169,7 +170,7 @@ impl Default for Tree {
 }
 
 impl fmt::Debug for Tree {
-    /// Names the type only: rows are nobody's but their owner's.
+    /// Prints only the type's name, because tenants' data must not reach a log.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Tree").finish_non_exhaustive()
     }

@@ -1,8 +1,9 @@
-//! Keys, aliases and limits (`docs/api.md` sections 3 and 7). They live in the `values` group alone.
+//! Applies changes to API keys, aliases and limits (`docs/api.md` sections 3 and 7). Only the `values` group stores
+//! them.
 //!
-//! Where a command names a key, it means an entity key: an alias's hash or id is as unknown there as any other. Who
-//! holds only an alias asks [`Reader::entity_by_alias`](crate::query::Reader::entity_by_alias) first; so nobody ends or
-//! changes a tenant who meant one of its aliases.
+//! A command that names an API key means an entity key, and does not accept an alias's hash or id. A caller that has
+//! only an alias resolves it with [`Reader::entity_by_alias`](crate::query::Reader::entity_by_alias) first. This
+//! prevents deleting or changing a whole tenant when one of its aliases was meant.
 
 use storage::Transaction;
 
@@ -96,7 +97,7 @@ fn id_in_use<T: Transaction>(rows: &Rows<T>, id: ApiKeyId, hash: &ApiKeyHash) ->
         || rows.contains(&layout::credential_key(hash))?)
 }
 
-/// Ends the key and its aliases at once; its data goes in later steps, which `cleanup.rs` takes.
+/// Revokes an API key and its aliases immediately. `cleanup.rs` removes the tenant's data in later steps.
 fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, Stop> {
     let (id, entity) = find_entity(rows, key)?;
     for alias in &entity.aliases {
@@ -212,7 +213,7 @@ fn delete_alias<T: Transaction>(rows: &mut Rows<T>, owner: ApiKeyId, alias: &Key
     Ok(Done::KeyDeleted { scope: entity.scope })
 }
 
-/// Removes an alias's rows; its owner's list is the caller's.
+/// Removes an alias's rows. The caller must also remove the alias from its owner's list.
 fn forget_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), Fault> {
     if let Some(alias) = rows.load::<AliasRow>(&layout::alias_key(id))? {
         rows.discard(&layout::credential_key(&alias.hash))?;
@@ -235,7 +236,7 @@ fn credential<T: Transaction>(rows: &Rows<T>, hash: &ApiKeyHash) -> Result<Crede
     Ok(rows.load(&layout::credential_key(hash))?.ok_or(Rejection::NoSuchKey)?)
 }
 
-/// The account of an entity's scope, which exists as long as the entity does.
+/// Loads the account of an entity's scope. The account exists as long as the entity does, so its absence is a fault.
 fn account_of<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Opened, Fault> {
     Opened::find(rows, scope)?.ok_or(Fault::Unbalanced { scope })
 }

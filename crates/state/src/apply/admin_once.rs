@@ -1,7 +1,7 @@
-//! Idempotency records of the changes that issue a secret.
+//! Idempotency records for the admin commands that issue a secret.
 //!
-//! Records are stored by period, each [`REQUEST_KEPT_MS`] long. A record that is still valid lies in the current period or
-//! in the one before, so a lookup reads two rows. Each new record deletes a few records of earlier periods.
+//! Records are stored by time period, each [`REQUEST_KEPT_MS`] long. A valid record is in the current or the previous
+//! period, so a lookup reads two rows. Each new record deletes a few records of earlier periods.
 
 use storage::Transaction;
 
@@ -15,7 +15,8 @@ use crate::{
     rows::{Rows, Stop},
 };
 
-/// How many outdated records a new record deletes. More than one, so that a burst is cleared away.
+/// How many outdated records a new record deletes. It is more than one so that the records of a burst disappear
+/// eventually.
 const DELETED_MAX: usize = 16;
 
 pub(super) fn apply<T: Transaction>(

@@ -1,9 +1,10 @@
-//! The removal of a deleted scope's data, in bounded steps, so that it holds nobody up.
+//! Removes the data of a deleted scope in bounded steps, so that other commands are not delayed.
 //!
-//! In the Value Store the scope was closed when its key was deleted; in the Cache, which knows no keys, `CloseScope`
-//! closes it. From then on no write can refill it. Each `Purge` removes some rows and gives their bytes back; the one
-//! that finds none left removes the account. At last `Finish` forgets the scope in the Value Store; in the Cache one
-//! small row a closed scope stays until the generation ends, against a write that was on its way when it was closed.
+//! 1. The scope is closed, and accepts no more writes. In the Value Store, deleting the API key closes it. The Cache
+//!    stores no API keys, so `CloseScope` closes it there.
+//! 2. Each `Purge` removes some rows and subtracts their size from the usage. The last one also removes the account.
+//! 3. `Finish` removes the scope's deletion record from the Value Store. The Cache keeps this small row until its
+//!    generation ends, to refuse writes that were in flight when the scope was closed.
 
 use storage::{Bytes, KeyRange, Transaction};
 
@@ -31,7 +32,7 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, clea
     }
 }
 
-/// Closes a scope. One that is closed already stays as it is. The root scope cannot be closed.
+/// Closes a scope. Closing it again has no effect. The root scope cannot be closed.
 fn close<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Stop> {
     if scope == ScopeId::ROOT {
         return Err(Rejection::NotReady.into());
@@ -87,7 +88,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
     Ok(Done::Purged { rows: removed, done })
 }
 
-/// The rows that one step removes, and whether they are the last.
+/// The rows that one purge step removes, and whether they are the scope's last.
 struct Step {
     taken: Vec<(Bytes, Bytes)>,
     done: bool,

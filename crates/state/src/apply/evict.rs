@@ -1,15 +1,18 @@
-//! Eviction in the Cache, for a scope that prefers losing keys to having a write refused (`cache_when_full`).
+//! Evicts keys from the Cache, for a scope that prefers losing keys to having a write refused (`cache_when_full`).
 //!
-//! This is the CLOCK algorithm over the scope's keys in their byte order, so it needs no index of its own.
+//! This is the CLOCK algorithm over the scope's keys in byte order, so it needs no index of its own.
 //!
 //! 1. A cursor moves through the keys and wraps around at the end.
-//! 2. A key that was read or overwritten has sightings, at most [`SIGHTINGS_MAX`]. It loses one and stays. Only the nodes know
-//!    what was read, so they report it to the log, and all replicas evict the same keys.
-//! 3. A *young* key stays too: one that was written within three revisions for every four keys of the scope. Without this
-//!    rule the cursor follows ascending keys such as ids and times, and evicts each before its first read.
-//! 4. The first other key is evicted. If [`EVICT_CANDIDATES_MAX`] keys in a row would stay, the least valuable of them is evicted.
+//! 2. A key that was read or overwritten has an access count of at most [`ACCESS_COUNT_MAX`]. The cursor decrements the
+//!    count and keeps the key. Reads bypass the log, so nodes report them in a log command, and all replicas evict the
+//!    same keys.
+//! 3. A *young* key is kept too. A key is young if its age in revisions is below three quarters of the scope's number
+//!    of keys. Without this rule the cursor would follow ascending keys such as ids and timestamps, and evict each
+//!    before its first read.
+//! 4. The first key that is neither accessed nor young is evicted. If [`EVICT_CANDIDATES_MAX`] keys in a row would be
+//!    kept, the least valuable of them is evicted.
 //!
-//! [`Eviction::ByUse`], which clusters below feature level 6 write, has only rules 1 and 2, and does not count evicted keys.
+//! Clusters below feature level 6 use [`Eviction::ByUse`], which ignores age and does not count evicted keys.
 
 use std::{collections::BTreeSet, mem};
 
@@ -30,29 +33,29 @@ use crate::{
     usage::{Opened, size_bytes},
 };
 
-/// The most sightings that count of a key.
+/// The value at which a key's access count saturates.
 pub(crate) const SIGHTINGS_MAX: u8 = 3;
-/// Keys that are read at once: usually one of the first few goes.
+/// The number of keys that one scan reads ahead. It is small because one of the first few is usually evicted.
 const READ_KEYS: usize = 8;
 
-/// What came of making room.
+/// The result of one eviction step.
 pub(super) enum Room {
-    /// There is as much as was asked for.
+    /// The requested number of bytes was freed.
     Made,
-    /// Some was made, and there is more to be had.
+    /// The step reached its work limit first. Another step can free more.
     Begun,
-    /// Removing everything would not be enough, and nothing was removed.
+    /// Evicting every key would not free enough, so nothing was evicted.
     Impossible,
 }
 
 /// How much a key is worth keeping. The lowest rank is evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// The key is old and was not used lately.
+    /// The key is old and was not accessed recently.
     Unused,
-    /// The key is old and was used lately.
+    /// The key is old and was accessed recently.
     Used { sightings: u8, revision: u64 },
-    /// The key was written lately.
+    /// The key was written recently.
     Young { revision: u64 },
 }
 
@@ -64,7 +67,7 @@ struct Candidates {
 }
 
 impl Candidates {
-    /// Counts a key, which has no rank if it is spared. Returns the key to evict once there is one.
+    /// Adds a key to the candidates. A spared key has no rank. Returns the key to evict once it is decided.
     fn offer(&mut self, rank: Option<Rank>, row: Row) -> Option<Row> {
         self.count += 1;
         if let Some(rank) = rank
@@ -77,7 +80,7 @@ impl Candidates {
     }
 }
 
-/// Applies [`Evict`]: evicts from a scope whatever its quota, because the node is full.
+/// Applies [`Evict`]: evicts from a scope regardless of its quota, because the node's cache memory is full.
 pub(super) fn apply<T: Transaction>(
     rows: &mut Rows<T>,
     keyspace: Keyspace,
@@ -128,7 +131,7 @@ fn evict_for_node<T: Transaction>(
     Ok(Done::RoomMade { bytes: before.bytes - writer.usage.bytes })
 }
 
-/// Counts keys that were read. Those that are gone meanwhile are left out.
+/// Increments the access count of each key that was read. Keys that no longer exist are skipped.
 pub(super) fn sight_all<T: Transaction>(
     rows: &mut Rows<T>,
     keyspace: Keyspace,
@@ -145,7 +148,7 @@ pub(super) fn sight_all<T: Transaction>(
     Ok(Done::Accepted)
 }
 
-/// Counts a key that was read or written, and exists.
+/// Increments the access count of an existing key that was read or overwritten.
 pub(super) fn sight<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, key: &Key) -> Result<(), Fault> {
     let row_key = layout::sightings_key(scope, key.as_bytes());
     let row = rows.get(&row_key)?;
@@ -157,7 +160,7 @@ pub(super) fn sight<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, key: &Ke
 }
 
 impl Writer {
-    /// Removes keys of at least so many bytes together, in a bounded step; never a spared one.
+    /// Evicts keys until `bytes` are freed or the step's work limit is reached. Keys in `spared` are never evicted.
     pub(super) fn evict<'a, T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
@@ -178,7 +181,7 @@ impl Writer {
             if next.is_empty() {
                 passed.clear();
             }
-            // Wrapping around counts against the budget, so that the step always ends.
+            // Wrapping around counts against the scan budget, so that the step always ends.
             looks += 1;
             for (row_key, row) in next {
                 if removed >= EVICT_KEYS_MAX
@@ -199,7 +202,8 @@ impl Writer {
                     (sightings == Some(0)).then_some((row_key, row))
                 };
                 if let Some(victim) = victim {
-                    // After wrapping around, the rows that were read ahead may include an earlier candidate.
+                    // After wrapping around, the victim may be among the rows that were read ahead. Those rows must
+                    // then be read again.
                     let is_ahead = layout::client_key(&victim.0)? > &*passed;
                     self.remove(rows, victim)?;
                     removed += 1;
@@ -220,7 +224,7 @@ impl Writer {
         Ok(room)
     }
 
-    /// The bytes of the scope's keys and values, without the spared ones.
+    /// Returns the size of the scope's keys and values, excluding the `spared` keys.
     fn evictable_bytes<T: Transaction>(&self, rows: &Rows<T>, spared: &BTreeSet<&[u8]>) -> Result<u64, Fault> {
         let mut bytes = self.usage.bytes;
         for key in spared {
@@ -257,7 +261,7 @@ impl Writer {
         Ok(rows.scan(range).take(READ_KEYS).collect::<Result<_, _>>()?)
     }
 
-    /// Takes one of the key's sightings. Returns how many it had before.
+    /// Decrements the key's access count, and returns its previous value.
     fn lose_sighting<T: Transaction>(&self, rows: &mut Rows<T>, key: &[u8]) -> Result<u8, Fault> {
         let row_key = layout::sightings_key(self.scope, key);
         let Some(row) = rows.get(&row_key)? else { return Ok(0) };
@@ -270,7 +274,7 @@ impl Writer {
     }
 }
 
-/// Adds to the counts of evicted keys: the scope's and the whole Cache's.
+/// Adds `keys` to the eviction counters of the scope and of the whole Cache.
 fn count_evicted<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, keys: u32) -> Result<(), Fault> {
     for row_key in [&layout::evicted_key(scope)[..], &layout::EVICTED_TOTAL_KEY] {
         let EvictedKeys(before) = rows.load(row_key)?.unwrap_or_default();

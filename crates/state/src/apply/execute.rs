@@ -1,4 +1,4 @@
-//! Writes that a client may send again, because it did not hear the answer, and that are done once all the same.
+//! Idempotent writes: a client that got no response may retry the request, and its writes are applied only once.
 
 use storage::Transaction;
 
@@ -17,7 +17,7 @@ use crate::{
 };
 
 impl Run {
-    /// Does the writes, or finds the answer that they had the first time.
+    /// Applies the writes, or returns the recorded outcome if the request was already applied.
     pub(super) fn execute<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
@@ -33,7 +33,8 @@ impl Run {
                 return Err(Stop::from(Rejection::RequestReused).into());
             }
             let Remembered { revision, was_absent, writes, .. } = first;
-            // A restore raises the record's own revision. The last write still has the one of the first answer.
+            // A restore raises the record's revision. The last write's outcome still has the revision of the original
+            // response.
             let revision = writes.last().map_or(revision, |last| last.revision);
             return Ok(Executed { revision, is_replay: true, was_absent, result: Ok(writes) });
         }
@@ -68,7 +69,7 @@ impl Run {
         Ok(Executed { revision, is_replay: false, was_absent, result: Ok(answers) })
     }
 
-    /// The answer to writes that were refused.
+    /// Builds the outcome of refused writes.
     pub(super) fn refused(&self, refusal: TransactionRefusal) -> Executed {
         Executed { revision: self.revision(), is_replay: false, was_absent: false, result: Err(refusal) }
     }

@@ -1,7 +1,7 @@
-//! The removal of keys whose time has passed, in bounded steps, so that a million of them hold nobody up.
+//! Removes expired keys in bounded steps, so that a million of them do not delay other commands.
 //!
-//! Nobody waits for it: reads and writes do not see such keys any more. It gives back what they use. Answers to requests that
-//! are kept no longer go with them.
+//! Reads and writes already treat expired keys as absent, so this only frees their storage and quota. The same steps
+//! remove outdated idempotency records.
 
 use std::iter;
 
@@ -30,7 +30,7 @@ pub(super) fn apply<T: Transaction>(
 ) -> Result<Done, Stop> {
     let Expire { scope, slot, keys_max } = step;
     let (mut keys, mut done) = (0, true);
-    // A scope that was removed has no keys either, and only its slots are left.
+    // A scope without an account was deleted. It has no keys, but may still have rows in the slot index.
     if let Some(mut opened) = Opened::find(rows, scope)? {
         let usage = opened.account.usage;
         let mut writer = Writer::unlimited(keyspace, scope, now_ms, usage);
@@ -46,7 +46,7 @@ pub(super) fn apply<T: Transaction>(
     Ok(Done::Expired { keys, done })
 }
 
-/// Whether nothing of a scope expires up to the end of the slot.
+/// Whether the scope has no key and no idempotency record that expires by the end of `slot`.
 fn is_empty<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, slot: Slot) -> Result<bool, Fault> {
     if let Some(row_key) = rows.deadlines(scope)?.next()
         && layout::deadline_of(&row_key?)?.at_ms <= slot.last_ms()
@@ -57,7 +57,8 @@ fn is_empty<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, slot: Slot) -> R
 }
 
 impl Writer {
-    /// Removes keys of the scope whose time has passed, the earliest first. Answers how many, and whether none is left.
+    /// Removes up to `keys_max` expired keys of the scope, earliest first. Returns their number, and whether no expired
+    /// key is left.
     pub(super) fn remove_overdue<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
@@ -93,13 +94,13 @@ impl Writer {
         Ok((u32::try_from(due.len()).unwrap_or(u32::MAX), is_done))
     }
 
-    /// Whether it is known of any key of the scope that it was in use.
+    /// Whether any key of the scope has an access count.
     fn has_sightings<T: Transaction>(&self, rows: &Rows<T>) -> Result<bool, Fault> {
         let range = KeyRange::prefix(&layout::sightings_key(self.scope, b""));
         Ok(self.keyspace == Keyspace::Cache && rows.scan(range).next().transpose()?.is_some())
     }
 
-    /// The deadlines that have passed, as their rows' keys, and whether they are all.
+    /// Returns the row keys of up to `keys_max` deadlines that have passed, and whether there are no more.
     fn overdue<T: Transaction>(&self, rows: &mut Rows<T>, keys_max: u32) -> Result<(Vec<Bytes>, bool), Fault> {
         let mut due = Vec::new();
         for row_key in rows.deadlines(self.scope)? {

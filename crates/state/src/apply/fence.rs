@@ -1,9 +1,10 @@
-//! What the Cache, whose state knows no keys and limits, is told of their changes (`docs/api.md` section 3).
+//! Fences make changes of API keys and limits take effect in the Cache, which stores neither (`docs/api.md` section 3).
 //!
-//! A node lets a caller in, and its write is applied a moment later; between the two its alias may be deleted, or its limit
-//! lowered, and that be acknowledged. The Value Store's state looks at keys and limits itself. The Cache has a fence
-//! instead: a write says up to where the node had applied the `values` group's log when it let the caller in, and one
-//! that is older than the scope's fence is refused. A fence is a small row, which stays until the generation ends.
+//! A node authorizes a caller, and the write is applied a moment later. In between, the caller's alias may be deleted
+//! or its limit lowered, and that change may be acknowledged. The Value Store checks API keys and limits when it
+//! applies a write. The Cache uses a fence instead. Each write carries the `values` log index that the node had applied
+//! when it authorized the caller, and is refused if that index is below the scope's fence. A fence is a small row that
+//! stays until the generation ends.
 
 use storage::{Read, Transaction};
 
@@ -15,7 +16,7 @@ use crate::{
     rows::{Rows, Stop},
 };
 
-/// Raises the scope's fence. A late one changes nothing; nor is one needed where the scope is closed.
+/// Raises the scope's fence. A lower index changes nothing, and a closed scope needs no fence.
 pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, fence: Fence) -> Result<Done, Stop> {
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
@@ -28,7 +29,7 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, fenc
     Ok(Done::Accepted)
 }
 
-/// Whether a caller that was let in at `control_index` may still write.
+/// Whether a caller that was authorized at `control_index` may still write.
 pub(super) fn admits(read: &impl Read, scope: ScopeId, control_index: u64) -> Result<bool, Fault> {
     let fence: Option<FenceRow> = layout::load(read, &layout::fence_key(scope))?;
     Ok(fence.is_none_or(|fence| fence.control_index <= control_index))

@@ -19,7 +19,7 @@ use crate::{
     usage::Opened,
 };
 
-/// How many bytes of rows are held in memory at a time.
+/// The most bytes of rows that a flush reads into memory at a time.
 const PAGE_BYTES: usize = 256 * 1024;
 
 pub(super) fn apply<T: Transaction>(

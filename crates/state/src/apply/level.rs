@@ -1,8 +1,8 @@
-//! Feature levels: which commands the log may hold, so that every member can read it.
+//! Feature levels limit the log to commands that every member can decode.
 //!
-//! A member stops at a command that it does not know. So what came later than the first release is proposed only from the
-//! level on that it came with, and the level is raised only when every member knows it. From then on no member goes back
-//! to a release that knows less: such a release refuses its data directory, whose format is newer.
+//! A member stops when it meets an unknown command. So a command that was added after the first release is proposed
+//! only at or above the feature level that introduced it, and the level is raised only when every member supports it.
+//! After that no member can be downgraded, because an older release refuses the newer format of the data directory.
 
 use crate::{
     applied::Applied,
@@ -12,7 +12,7 @@ use crate::{
     rows::Stop,
 };
 
-/// Raises the level, or leaves it where it is as high.
+/// Raises the feature level, and never lowers it. Refused if the membership has changed since the command was proposed.
 pub(super) fn apply(next: &mut Applied, raise: RaiseLevel) -> Result<Done, Stop> {
     if next.keyspace != Keyspace::Values {
         return Err(Rejection::WrongGroup.into());

@@ -1,4 +1,4 @@
-//! Operators. They are few, so one is found by its name by reading them all.
+//! Creates and deletes operators. There are few of them, so a lookup by name scans them all.
 
 use storage::Transaction;
 

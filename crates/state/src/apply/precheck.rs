@@ -1,8 +1,8 @@
-//! What a write would be refused for, as a view shows it: told without the log.
+//! Refuses a conditional write from a view, without going through the log.
 //!
-//! Who waits for a lock asks for it again and again, and is refused each time. Such a refusal changes nothing, so that it
-//! may be answered like a read, by whoever may answer reads. Only what is certain is told: where the write may be done, or
-//! be refused for anything but its condition, the log decides.
+//! A client that waits for a lock retries its conditional write and is refused each time. Such a refusal changes
+//! nothing, so any node that may serve reads can answer it like a read. Only a failed condition is answered this way. A
+//! write that might succeed, or be refused for another reason, goes through the log.
 
 use storage::Read;
 
@@ -18,8 +18,8 @@ use crate::{
     usage::Account,
 };
 
-/// The refusal of a single write whose condition does not hold, if that is what comes of it. `now_ms` is asked where the
-/// key expires some time.
+/// Returns the refusal of a single conditional write if its condition fails in this view, or `None` if the log must
+/// decide. `now_ms` is called only if the key has an expiry.
 pub(super) fn refusal(
     read: &impl Read,
     keyspace: Keyspace,

@@ -1,4 +1,4 @@
-//! A state that another group goes on from.
+//! Prepares a restored or recovered state for use by a new Raft group.
 
 use storage::{Engine, KeyRange, Transaction};
 
@@ -13,16 +13,17 @@ use crate::{
     usage::Account,
 };
 
-/// More than a scope can have written since the state, and so few that after a million recoveries a revision is still exact in
-/// a JSON number.
+/// The jump in revisions at a recovery. It exceeds what a scope can have written since the state was saved. It is small
+/// enough that a revision is still exact as a JSON number after a million recoveries.
 const REVISIONS_LEFT_OUT: u64 = 1 << 32;
 
 impl<E: Engine> StateMachine<E> {
-    /// Hands the state to a new group that begins with `node` alone, under this membership, in one transaction. Keys, values,
-    /// limits and idempotency records stay; the Cache begins anew. A state that nothing was applied to stays as it is.
+    /// Hands the state to a new group whose only member is `node`, with the encoded `membership`, in one transaction.
+    /// Keys, values, limits and idempotency records are kept, and the Cache starts empty. An empty state is left
+    /// unchanged.
     ///
-    /// The former group may have gone on after this state. So revisions go on above all that it can have given, and no client
-    /// takes a new value for one that it has seen.
+    /// The former group may have accepted writes after this state. So revisions jump past all that it can have
+    /// assigned, and no client mistakes a new value for one that it has seen.
     pub fn hand_to(&mut self, node: NodeId, membership: &[u8]) -> Result<(), Fault> {
         let mut transaction = self.begin();
         let Some(position) = transaction.next.position else { return Ok(()) };
@@ -39,7 +40,7 @@ impl<E: Engine> StateMachine<E> {
     }
 }
 
-/// Adds [`REVISIONS_LEFT_OUT`] to the revision of each record under `prefix`.
+/// Adds [`RECOVERY_REVISION_GAP`] to the revision of each record under `prefix`.
 fn raise_revisions<T: Transaction, R: Record>(
     rows: &mut Rows<T>,
     prefix: &[u8],

@@ -1,5 +1,4 @@
-//! The cache group's registry: [`crate::registry`] has the rules, this keeps it as a row of the `values` group, which does
-//! not forget.
+//! Stores the cache group's registry as a row of the durable `values` group. [`crate::registry`] has the rules.
 
 use storage::Transaction;
 
@@ -13,7 +12,8 @@ use crate::{
     rows::{Rows, Stop},
 };
 
-/// More than a scope can write in the time that another generation takes to begin.
+/// The minimum gap between the first revisions of two generations. It exceeds what a scope can write before the next
+/// generation can begin.
 const REVISIONS_BETWEEN_STARTS: u64 = 1 << 32;
 
 pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, change: &Registry) -> Result<Done, Stop> {
@@ -23,7 +23,7 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, change: 
     let mut state: RegistryState = rows.load(&layout::REGISTRY_KEY)?.unwrap_or_default();
     let done = state.apply(change)?;
     rows.store(&layout::REGISTRY_KEY, &state)?;
-    // The first generation counts from 1, as the Value Store does: none came before.
+    // The first generation has no predecessor, so its revisions start at 1, as in the Value Store.
     if let Done::GenerationBegun { generation, .. } = done
         && generation > 1
         && next.feature_level > FEATURE_LEVEL_FIRST
@@ -33,9 +33,10 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, change: 
     Ok(done)
 }
 
-/// Lets the generation count its writes from above all that earlier ones have counted, so that no revision comes twice. The
-/// time in microseconds goes up faster than any scope writes, and stays a number that every client can hold, below 2^53,
-/// until the year 2255.
+/// Starts the generation's revisions above those of all earlier generations, so that no revision is assigned twice.
+///
+/// The start is the time in microseconds, which grows faster than any scope can write. It stays below 2^53, and so is
+/// exact in every client's numbers, until the year 2255.
 fn begin_revisions<T: Transaction>(rows: &mut Rows<T>, generation: u64, now_ms: u64) -> Result<(), Fault> {
     let former: Option<CacheStart> = rows.load(&layout::CACHE_START_KEY)?;
     let least = former.map_or(0, |former| former.revision.saturating_add(REVISIONS_BETWEEN_STARTS));

@@ -1,7 +1,7 @@
-//! What one write does to its key's row, to the index of deadlines, and to the scope's usage.
+//! Applies one write to its key's row, to the deadline index, and to the scope's usage.
 //!
-//! A key whose time has passed is removed by whoever meets it, before anything else is decided, and that stands whatever
-//! becomes of the write. So a write sees what a reader would see, and nothing expired comes back.
+//! A write first removes its key if it has expired, and that removal stands even if the write is refused. So a write
+//! sees the same state as a reader, and an expired value never reappears.
 
 use std::str;
 
@@ -18,24 +18,24 @@ use crate::{
     usage::{Usage, size_bytes},
 };
 
-/// One command's writes to one scope.
+/// Applies the writes of one command to one scope.
 pub(super) struct Writer {
     pub(super) keyspace: Keyspace,
     pub(super) scope: ScopeId,
-    /// The state's time.
+    /// The state machine's time.
     pub(super) now_ms: u64,
     pub(super) quota_bytes: Option<u64>,
     pub(super) usage: Usage,
-    /// The usage without what had expired, and without any write: what a refusal leaves.
+    /// The usage to restore if the writes are refused. It reflects expiries and evictions, but none of the writes.
     pub(super) settled: Usage,
-    /// By how much the quota was exceeded when it refused writes that were answered each.
+    /// By how many bytes the writes exceeded the quota, if [`Writer::check_quota`] refused them.
     pub(super) excess_bytes: u64,
-    /// Which other keys are removed when the writes exceed the quota.
+    /// The policy for evicting other keys when the writes exceed the quota.
     pub(super) eviction: Eviction,
 }
 
 impl Writer {
-    /// One without a quota.
+    /// Creates a writer without a quota or eviction.
     pub(super) fn unlimited(keyspace: Keyspace, scope: ScopeId, now_ms: u64, usage: Usage) -> Self {
         Self {
             keyspace,
@@ -49,7 +49,7 @@ impl Writer {
         }
     }
 
-    /// Does one write, or refuses it and changes nothing. Answers the new value of a bump.
+    /// Applies one write, and returns the new value if it changed a counter. A refused write has no effect.
     pub(super) fn write<T: Transaction>(&mut self, rows: &mut Rows<T>, write: &Write) -> Result<Option<i64>, Stop> {
         let key = write.key();
         let row = self.target(rows, key)?;
@@ -93,7 +93,7 @@ impl Writer {
         Ok(None)
     }
 
-    /// The key's row. One whose time has passed is gone.
+    /// Reads the key's row. An expired key is deleted and reported as absent.
     pub(super) fn target<T: Transaction>(&mut self, rows: &mut Rows<T>, key: &Key) -> Result<Target, Stop> {
         let row = Target::read(rows.read(), self.keyspace, self.scope, key)?;
         if row.expires_at_ms()?.is_none_or(|at_ms| !layout::has_passed(at_ms, self.now_ms)) {
@@ -105,7 +105,7 @@ impl Writer {
         Ok(gone)
     }
 
-    /// Whether the quota allows what the writes have made of the usage.
+    /// Refuses the writes if together they raised the usage and it now exceeds the quota.
     pub(super) fn check_quota(&mut self) -> Result<(), Stop> {
         let (used_bytes, bytes) = (self.settled.bytes, self.usage.bytes);
         match self.quota_bytes {
@@ -133,7 +133,7 @@ impl Writer {
         self.store_sum(rows, key, row, sum, ttl_ms)
     }
 
-    /// Stores a counter. `ttl_ms` is for a key that it makes.
+    /// Stores a counter's new value. `ttl_ms` applies only if this creates the key.
     fn store_sum<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
@@ -195,7 +195,7 @@ impl Writer {
         self.forget_sightings(rows, key)
     }
 
-    /// Counts the end of a key. Answers what it used.
+    /// Updates the usage and the revision for a deleted key, and returns the bytes that the key used.
     pub(super) fn count_end(&mut self, key: &Key, stored: StoredValue<'_>) -> Result<u64, Stop> {
         let old_bytes = size_bytes(key.as_bytes(), stored.value);
         self.usage.replace(self.scope, Some(old_bytes), None, self.quota_bytes)?;
@@ -203,7 +203,7 @@ impl Writer {
         Ok(old_bytes)
     }
 
-    /// Forgets whether a key that has ended was in use.
+    /// Removes the access count of a deleted key.
     pub(super) fn forget_sightings<T: Transaction>(&self, rows: &mut Rows<T>, key: &Key) -> Result<(), Stop> {
         if self.keyspace == Keyspace::Cache {
             rows.discard(&layout::sightings_key(self.scope, key.as_bytes()))?;
@@ -211,7 +211,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Brings the index of deadlines in line with the key's row.
+    /// Moves the key's entry in the deadline index from `old_ms` to `new_ms`.
     fn schedule<T: Transaction>(
         &self,
         rows: &mut Rows<T>,
@@ -229,21 +229,21 @@ impl Writer {
         new_ms.map_or(Ok(()), |at_ms| rows.add_deadline(deadline(at_ms)))
     }
 
-    /// Counts an accepted write, or the end of a key.
+    /// Increments the scope's revision, for an accepted write or a deleted key.
     fn advance(&mut self) -> Result<(), Fault> {
         self.usage.revision = self.usage.revision.checked_add(1).ok_or(Fault::Unbalanced { scope: self.scope })?;
         Ok(())
     }
 }
 
-/// The row that a write is about, as it is now.
+/// The current row of the key that a write addresses.
 pub(super) struct Target {
     key: Vec<u8>,
     stored: Option<Bytes>,
 }
 
 impl Target {
-    /// A row that was found.
+    /// Wraps a row that the caller has already read.
     pub(super) fn found(key: Vec<u8>, row: Bytes) -> Self {
         Self { key, stored: Some(row) }
     }
@@ -254,7 +254,7 @@ impl Target {
         Ok(Self { key, stored })
     }
 
-    /// The row's key, and what it holds.
+    /// Returns the row's key and encoded value, or `None` if the key does not exist.
     pub(super) fn into_row(self) -> Option<(Vec<u8>, Bytes)> {
         Some((self.key, self.stored?))
     }
@@ -263,7 +263,7 @@ impl Target {
         self.stored.as_deref().map(layout::decode_value).transpose()
     }
 
-    /// When the key expires, if it exists and does.
+    /// Returns the key's deadline, or `None` if the key does not exist or never expires.
     pub(super) fn expires_at_ms(&self) -> Result<Option<u64>, Fault> {
         Ok(self.stored()?.and_then(|stored| stored.expires_at_ms))
     }
@@ -272,7 +272,7 @@ impl Target {
         self.refusal(condition)?.map_or(Ok(()), |rejection| Err(rejection.into()))
     }
 
-    /// Why a write under this condition is refused, if it is.
+    /// Returns the rejection for a write under `condition`, or `None` if the condition holds.
     pub(super) fn refusal(&self, condition: &Condition) -> Result<Option<Rejection>, Fault> {
         let stored = self.stored()?;
         let revision = || stored.map_or(0, |stored| stored.revision);
@@ -296,7 +296,7 @@ impl Target {
     }
 }
 
-/// The sum that a bump stores: an absent value counts as 0, a sum below 0 becomes 0.
+/// Computes the result of a bump. An absent value counts as 0, and a negative sum becomes 0.
 fn bump(stored: Option<&[u8]>, delta: i64) -> Result<i64, Rejection> {
     match integer(stored)?.checked_add(delta) {
         Some(sum) => Ok(sum.max(0)),
@@ -305,7 +305,8 @@ fn bump(stored: Option<&[u8]>, delta: i64) -> Result<i64, Rejection> {
     }
 }
 
-/// The sum that an addition stores: an absent value counts as 0. Only what a sum looks like is an integer, not `+1` or `01`.
+/// Computes the result of an addition. An absent value counts as 0. The stored integer must be in canonical form, so
+/// `+1` and `01` are refused.
 fn add(stored: Option<&[u8]>, delta: i64) -> Result<i64, Rejection> {
     let value = integer(stored)?;
     if stored.is_some_and(|stored| stored != value.to_string().as_bytes()) {

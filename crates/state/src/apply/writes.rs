@@ -1,4 +1,4 @@
-//! A command's writes: all of them or none.
+//! Applies the writes of a command atomically.
 
 use storage::Transaction;
 
@@ -9,15 +9,15 @@ use crate::{
     rows::{Rows, Savepoint, Stop},
 };
 
-/// Why a command's writes went no further.
+/// The reason why a command's writes were aborted.
 pub(super) struct Halt {
-    /// Which of them, from 0; none when it was all together.
+    /// The index of the write that failed, or `None` if the failure concerns the command as a whole.
     pub(super) write: Option<u32>,
     pub(super) stop: Stop,
 }
 
 impl Halt {
-    /// The refusal, if it is one.
+    /// Converts a refusal into its outcome, and returns a fault as the error.
     pub(super) fn refusal(self) -> Result<TransactionRefusal, Fault> {
         Ok(TransactionRefusal { write: self.write, rejection: self.stop.refusal()? })
     }
@@ -29,13 +29,13 @@ impl From<Stop> for Halt {
     }
 }
 
-/// Answers the new value where the last write was a bump.
+/// Applies the writes atomically. Returns the new value if the last write changed a counter.
 pub(super) fn answer_last<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
     writes: &[Write],
 ) -> Result<Option<i64>, Halt> {
-    // A refused write has changed nothing itself, so that the usual single write needs no way back.
+    // A refused write has no effect, so the common case of a single write needs no savepoint.
     if let [write] = writes {
         return Ok(writer.write(rows, write)?);
     }
@@ -53,7 +53,7 @@ pub(super) fn answer_last<T: Transaction>(
     Ok(sum)
 }
 
-/// Answers each write. The quota is judged by the result of them all.
+/// Applies the writes atomically, and returns an outcome for each. The quota is checked once, after all writes.
 pub(super) fn answer_each<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
@@ -77,7 +77,7 @@ pub(super) fn answer_each<T: Transaction>(
     answers
 }
 
-/// Answers a write.
+/// Applies one write and returns its outcome.
 pub(super) fn answer_one<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
@@ -89,7 +89,7 @@ pub(super) fn answer_one<T: Transaction>(
     Ok(WriteOutcome { revision, sum, changed: revision != before })
 }
 
-/// Removes what has expired of the keys that are written, and answers where a refusal goes back to.
+/// Removes the expired keys among those that `writes` address, then takes the savepoint to which a refusal rolls back.
 fn settle<T: Transaction>(rows: &mut Rows<T>, writer: &mut Writer, writes: &[Write]) -> Result<Savepoint<T>, Stop> {
     for write in writes {
         drop(writer.target(rows, write.key())?);

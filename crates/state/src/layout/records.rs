@@ -15,8 +15,8 @@ use crate::{
     usage::Account,
 };
 
-/// An entity key as it is stored: [`Entity`](crate::api_keys::Entity) without the limits, which lie in the scope's
-/// account, where every write needs them, and with its own credential, which its deletion needs.
+/// The stored form of an [`Entity`](crate::api_keys::Entity). The limits are in the scope's account instead, which
+/// every write reads anyway. The row includes the secret's hash, so that deleting the entity can find its credential.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EntityRow {
     pub(crate) scope: ScopeId,
@@ -27,28 +27,28 @@ pub(crate) struct EntityRow {
     pub(crate) aliases: Vec<ApiKeyId>,
 }
 
-/// Whose secret it is.
+/// Maps the hash of a secret to its API key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Credential {
-    /// The key's own id: the entity's or the alias's.
+    /// The id of the entity key or alias itself.
     pub(crate) id: ApiKeyId,
-    /// The entity, when the key is an alias.
+    /// The owning entity, if the API key is an alias.
     pub(crate) alias_of: Option<ApiKeyId>,
 }
 
-/// The secret that an entity key had before its rotation. Its [`Credential`] stays as long as this row.
+/// The secret that an entity key had before its rotation. Its [`Credential`] is kept as long as this row exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FormerSecret {
     pub(crate) hash: ApiKeyHash,
     pub(crate) until_unix_ms: u64,
 }
 
-/// The idempotency record of a change that issued a secret.
+/// The idempotency record of an admin command that issued a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AdminRecord {
     /// See [`crate::command::Once`].
     pub(crate) fingerprint: [u8; 16],
-    /// The state's time when the change was applied.
+    /// The state machine's time when the command was applied.
     pub(crate) at_ms: u64,
     pub(crate) seed: Seed,
 }
@@ -60,60 +60,60 @@ pub(crate) struct AliasRow {
     pub(crate) owner: ApiKeyId,
 }
 
-/// A scope that is being removed, or, in the cache, that was closed in this generation.
+/// Marks a scope that is being removed or, in the Cache, was closed in this generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deletion {
-    /// No key of the scope below this is left: where the next step goes on, so that it need not walk over what
-    /// earlier ones removed. At most [`Deletion::CURSOR_BYTES_MAX`] bytes.
+    /// The key at which the next purge step resumes, so that it need not scan the tombstones of earlier steps. No
+    /// smaller key of the scope is left. At most [`Deletion::CURSOR_BYTES_MAX`] bytes.
     pub(crate) cursor: Vec<u8>,
     /// Whether no row of the scope is left in this keyspace.
     pub(crate) purged: bool,
 }
 
 impl Deletion {
-    /// A beginning of the last removed key is as true a cursor as all of it, and small whatever the key.
+    /// The cursor is truncated to this length. A prefix of the last removed key is still a valid lower bound.
     pub(crate) const CURSOR_BYTES_MAX: usize = 256;
 }
 
-/// Which writes the Cache takes no more of a scope: those of callers that were let in under older keys and limits.
+/// A scope's fence in the Cache. It refuses writes that were authorized under outdated API keys or limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FenceRow {
-    /// The index of the `values` group's log up to which the node that let them in must have applied.
+    /// The `values` log index that a node must have applied when it authorized a write.
     pub(crate) control_index: u64,
 }
 
-/// Up to where a scope's expired keys are removed: where the next step goes on, so that it need not walk over what earlier
-/// ones removed.
+/// The position in a scope's deadline index at which the next expiry step resumes, so that it need not scan the
+/// tombstones of earlier steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ExpiryCursor {
-    /// No deadline of the scope below this is left, and none comes: all that come are later than the present. It is the
-    /// beginning of a row's key, without the scope.
+    /// A prefix of an index row's key, without tag and scope. No deadline below it is left, and none can be added,
+    /// because new deadlines are never in the past.
     pub(crate) begin: Vec<u8>,
 }
 
 impl ExpiryCursor {
-    /// As [`Deletion::CURSOR_BYTES_MAX`].
+    /// The cursor is truncated to this length, like [`Deletion::CURSOR_BYTES_MAX`].
     const BYTES_MAX: usize = 256;
 
-    /// Behind the deadline with this row's key.
+    /// Returns a cursor at the deadline with this row key.
     pub(crate) fn at(row_key: &[u8]) -> Self {
         let end = row_key.len().min(SCOPE_PREFIX_BYTES + Self::BYTES_MAX);
         Self { begin: row_key[SCOPE_PREFIX_BYTES..end].to_vec() }
     }
 }
 
-/// Where the eviction goes on among a scope's keys, which it passes in their order, round and round.
+/// The position of the eviction's clock hand among a scope's keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EvictionCursor {
-    /// It has passed the keys up to this one, of which this may be a beginning.
+    /// The last key that the cursor has passed, possibly truncated.
     pub(crate) passed: Vec<u8>,
 }
 
 impl EvictionCursor {
-    /// As [`Deletion::CURSOR_BYTES_MAX`].
+    /// The cursor is truncated to this length, like [`Deletion::CURSOR_BYTES_MAX`].
     const BYTES_MAX: usize = 256;
 
-    /// Behind this key.
+    /// Returns a cursor after `key`, truncated to [`Self::BYTES_MAX`].
     pub(crate) fn behind(key: &[u8]) -> Self {
         Self { passed: key[..key.len().min(Self::BYTES_MAX)].to_vec() }
     }
@@ -123,57 +123,57 @@ impl EvictionCursor {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EvictedKeys(pub(crate) u64);
 
-/// The first answer to a request, for those who send it again.
+/// The idempotency record of a tenant's request: its original outcome, which a retry receives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Remembered {
     /// See [`crate::command::Once`].
     pub(crate) fingerprint: [u8; 16],
-    /// The entry of the log that was answered. Its [`RememberedIds`] name the request.
+    /// The index of the log entry that applied the request. That entry's [`RequestList`] includes the request.
     pub(crate) index: u64,
-    /// The state's time at that entry.
+    /// The state machine's time at that entry.
     pub(crate) at_ms: u64,
-    /// The scope's counter after the request's writes. A restore raises it together with the counter.
+    /// The scope's revision after the request's writes. A restore raises it together with the scope's revision.
     pub(crate) revision: u64,
     pub(crate) was_absent: bool,
     pub(crate) writes: Vec<WriteOutcome>,
 }
 
-/// The requests of a scope that an entry of the log has answered: what is forgotten together.
+/// The requests of one scope that one log entry applied. Their idempotency records are removed together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RememberedIds {
-    /// As in [`Remembered`].
+    /// See [`RequestRecord::at_ms`].
     pub(crate) at_ms: u64,
-    /// As in [`Remembered`], of the last of them.
+    /// The [`RequestRecord::revision`] of the last request in the list.
     pub(crate) revision: u64,
     pub(crate) ids: Vec<RequestId>,
 }
 
-/// Where a scope's oldest [`RememberedIds`] are, so that one need not walk over what is forgotten.
+/// The position of a scope's oldest [`RequestList`], so that a scan can skip the tombstones of removed lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RequestCursor {
-    /// No earlier entry has any left.
+    /// The scope has no list with a lower log index.
     pub(crate) index: u64,
 }
 
-/// What an entity key wants of the Cache, where it is not the default.
+/// An entity key's policy for a full Cache. The row exists only if the policy is not the default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CachePolicy {
     pub(crate) when_full: WhenFull,
 }
 
-/// With which revisions the Cache's generation began.
+/// The first revision of a generation of the Cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CacheStart {
     pub(crate) generation: u64,
-    /// Every scope's counter begins here, above all that earlier generations have counted.
+    /// Every scope's revision starts here, above all revisions of earlier generations.
     pub(crate) revision: u64,
 }
 
-/// What is stored as a version byte and postcard.
+/// A type that is stored as a version byte followed by its postcard encoding.
 pub(crate) trait Record: Serialize + DeserializeOwned {
-    /// What it is, for errors.
+    /// The record's name in error messages.
     const WHAT: &'static str;
-    /// The only version there is yet.
+    /// The format version. No record has a second one yet.
     const VERSION: u8 = 1;
 }
 
@@ -241,15 +241,16 @@ impl Record for RegistryState {
     const WHAT: &'static str = "the cache registry";
 }
 
-/// The record's stored form.
+/// Encodes a record.
 pub(crate) fn encode<R: Record>(record: &R) -> Vec<u8> {
-    // postcard adds byte by byte: most records, the applied row and an account above all, fit without growing.
+    // postcard appends byte by byte. This capacity holds most records without growing, including the applied row and
+    // accounts.
     let mut row = Vec::with_capacity(512);
     row.push(R::VERSION);
     postcard::to_extend(record, row).expect("our records hold nothing that postcard refuses, and a Vec grows")
 }
 
-/// The record in a row.
+/// Decodes a record, and refuses an unknown version or trailing bytes.
 pub(crate) fn decode<R: Record>(row: &[u8]) -> Result<R, Fault> {
     let (version, body) = row.split_first().ok_or_else(|| damaged(R::WHAT, "it is empty"))?;
     if *version != R::VERSION {

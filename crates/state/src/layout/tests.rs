@@ -91,7 +91,7 @@ fn records_come_back_and_nothing_else_passes_for_them() {
     round_trip(RegistryState { generation: 4, last_incarnation: 5, nodes: nodes.into(), ..RegistryState::default() });
 }
 
-/// These bytes are on disks: a change here is a change of format, which needs a version.
+/// These bytes exist on users' disks. Changing them changes the format, and requires a new version.
 #[test]
 fn formats_stand_as_they_are() {
     assert_eq!(APPLIED_KEY, [0]);

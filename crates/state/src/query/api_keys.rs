@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl<V: View> Reader<V> {
-    /// Whose secret hashes to `hash`: an entity key or an alias. Expired ones are found too.
+    /// Finds the entity key or alias whose secret hashes to `hash`, even if it has expired.
     pub fn caller(&self, hash: &ApiKeyHash) -> Result<Option<Caller>, Fault> {
         let Some(Credential { id, alias_of }) = self.load(&layout::credential_key(hash))? else { return Ok(None) };
         let Some(entity) = self.entity_by_id(alias_of.unwrap_or(id))? else { return Ok(None) };
@@ -24,7 +24,7 @@ impl<V: View> Reader<V> {
         Ok(Some(Caller { id, is_alias, entity, rights, grace_until_unix_ms }))
     }
 
-    /// An entity key. An alias is not found here.
+    /// Finds an entity key. Returns `None` for an alias.
     pub fn entity(&self, key: &KeyRef) -> Result<Option<Entity>, Fault> {
         match key {
             KeyRef::Id(id) => self.entity_by_id(*id),
@@ -32,7 +32,7 @@ impl<V: View> Reader<V> {
         }
     }
 
-    /// The entity key that an alias belongs to. An entity key is not found here.
+    /// Finds the entity key that owns `alias`. Returns `None` if `alias` is itself an entity key.
     pub fn entity_by_alias(&self, alias: &KeyRef) -> Result<Option<Entity>, Fault> {
         match alias {
             KeyRef::Id(id) => match self.load::<AliasRow>(&layout::alias_key(*id))? {
@@ -43,8 +43,8 @@ impl<V: View> Reader<V> {
         }
     }
 
-    /// Entity keys in the order of their ids, behind the first `offset`, at most `limit`. Costs more the more
-    /// are before.
+    /// Returns up to `limit` entity keys in the order of their ids, after skipping `offset`. The cost grows with the
+    /// offset.
     pub fn entities(&self, offset: u64, limit: u32) -> Result<Vec<Entity>, Fault> {
         let keys = self.view.keys(KeyRange::prefix(&layout::ENTITY_PREFIX), offset);
         keys.take(limit as usize)
@@ -58,7 +58,7 @@ impl<V: View> Reader<V> {
             .collect()
     }
 
-    /// The ids of the entity keys with this name, in their order, at most `limit`. Reads the rows of all entity keys.
+    /// Returns the ids of up to `limit` entity keys with this name, in ascending order. Scans all entity keys.
     pub fn entities_named(&self, name: &str, limit: usize) -> Result<Vec<ApiKeyId>, Fault> {
         let mut found = Vec::new();
         for row in self.view.scan(KeyRange::prefix(&layout::ENTITY_PREFIX)) {
@@ -108,7 +108,7 @@ impl<V: View> Reader<V> {
         row.map(|row| self.entity_of(id, row)).transpose()
     }
 
-    /// Brings an entity together with its limits, which lie in its scope's account.
+    /// Combines an entity's row with its limits, cache policy and rights, which are stored in other rows.
     fn entity_of(&self, id: ApiKeyId, row: EntityRow) -> Result<Entity, Fault> {
         let EntityRow { scope, hash: _, name, expires_at_unix_ms, created_at_unix_ms, aliases } = row;
         let limits = self.account(scope)?.and_then(|account| account.limits);

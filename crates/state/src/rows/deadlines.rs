@@ -1,8 +1,8 @@
-//! The index of deadlines under change.
+//! Buffers a transaction's changes to the deadline index.
 //!
-//! Keys that are written together mostly expire together, so their rows of the index lie side by side. An engine writes such a run
-//! much faster than each row alone. So changes are queued until the index is read, or the transaction ends. The state's hash
-//! counts them at once.
+//! Keys that are written together usually expire together, so their index rows are adjacent. An engine writes adjacent
+//! rows much faster in one call than one by one. So changes are queued until the index is read or the transaction
+//! commits. The state's hash is updated immediately.
 
 use storage::{Bytes, Transaction};
 
@@ -13,13 +13,13 @@ use crate::{
     outcome::Fault,
 };
 
-/// The queue is written when its keys have so many bytes. That bounds what the engine takes in at once.
+/// The queue is flushed when its keys reach this size, which bounds the work of one engine call.
 const QUEUED_BYTES_MAX: usize = 32 << 10;
 
-/// One transaction's changes of the index.
+/// One transaction's changes to the deadline index.
 #[derive(Default)]
 pub(super) struct Deadlines {
-    /// In order, also those that are written: a rollback may take them out of the engine's transaction again.
+    /// All changes in order. Flushed ones are kept, because a rollback may undo their flush.
     changes: Vec<Change>,
     queue: Queue,
 }
@@ -29,13 +29,13 @@ struct Change {
     exists: bool,
 }
 
-/// The changes that the engine's transaction does not have yet.
+/// The range of changes that are not yet flushed to the engine's transaction.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Queue {
     start: usize,
     end: usize,
     bytes: usize,
-    /// The slot that was last found to have its row. Most deadlines are in the same slot as the one before.
+    /// The last slot whose row is known to exist. Most deadlines fall into the same slot as the previous one.
     known_slot: Option<(Slot, ScopeId)>,
 }
 
@@ -58,7 +58,7 @@ impl Deadlines {
         }
     }
 
-    /// Writes the queue. Of several changes of one row, the last counts.
+    /// Writes the queued changes to `transaction`. If a row changed several times, the last change wins.
     pub(super) fn flush(&mut self, transaction: &mut impl Transaction) {
         let Queue { start, end, .. } = self.queue;
         if start == end {
@@ -77,7 +77,7 @@ impl Deadlines {
 }
 
 impl<T: Transaction> Rows<T> {
-    /// Adds a deadline that the index does not have, and its slot.
+    /// Adds a new deadline to the index, and creates its slot's row if needed.
     pub(crate) fn add_deadline(&mut self, deadline: Deadline<'_>) -> Result<(), Fault> {
         let row_key = layout::deadline_key(deadline);
         self.hash.insert(&row_key, &[]);
@@ -85,21 +85,22 @@ impl<T: Transaction> Rows<T> {
         self.add_slot(Slot::of(deadline.at_ms), deadline.scope)
     }
 
-    /// Removes a deadline that the index has. Its slot stays until its time comes: other keys may need it.
+    /// Removes an existing deadline from the index. Its slot's row stays until the slot has passed, because other keys
+    /// may need it.
     pub(crate) fn remove_deadline(&mut self, deadline: Deadline<'_>) {
         let row_key = layout::deadline_key(deadline);
         self.hash.remove(&row_key, &[]);
         self.deadlines.push(Change { row_key, exists: false }, &mut self.transaction);
     }
 
-    /// The rows' keys of a scope's deadlines, the earliest first. No other scan sees the queued changes.
+    /// Returns the row keys of a scope's deadlines, earliest first. This is the only scan that sees the queued changes.
     pub(crate) fn deadlines(&mut self, scope: ScopeId) -> Result<impl Iterator<Item = Result<Bytes, Fault>>, Fault> {
         self.deadlines.flush(&mut self.transaction);
         let range = layout::deadlines_left(&self.transaction, scope)?;
         Ok(self.scan(range).map(|row| Ok(row?.0)))
     }
 
-    /// Notes that something of the scope expires in the slot.
+    /// Records that the scope has something that expires in `slot`.
     pub(crate) fn add_slot(&mut self, slot: Slot, scope: ScopeId) -> Result<(), Fault> {
         if self.deadlines.queue.known_slot.replace((slot, scope)) != Some((slot, scope)) {
             let row_key = layout::slot_key(slot, scope);
@@ -110,7 +111,7 @@ impl<T: Transaction> Rows<T> {
         Ok(())
     }
 
-    /// Removes a scope's slot, if it has it.
+    /// Removes the scope's row for `slot`, if it exists.
     pub(crate) fn remove_slot(&mut self, slot: Slot, scope: ScopeId) -> Result<(), Fault> {
         self.deadlines.queue.known_slot = None;
         self.discard(&layout::slot_key(slot, scope))
@@ -132,7 +133,7 @@ mod tests {
 
     #[derive(Clone, Debug)]
     enum Step {
-        /// Adds the deadline of a key of this length, or removes it if it is there.
+        /// Adds the deadline of a key of this length, or removes it if it exists.
         Toggle(u64, usize),
         RemoveSlot(u64),
         Read,

@@ -1,18 +1,18 @@
-//! What a snapshot of the Value Store holds, in figures that a restore leaves unchanged.
+//! Summarizes a snapshot of the Value Store, in figures that a restore does not change.
 
 use std::io;
 
 use super::{Error, import::Import, invalid};
 use crate::{applied::Totals, hash::StateHash, ids::Keyspace, layout};
 
-/// What a snapshot holds.
+/// A summary of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Contents {
     /// Keys, bytes and API keys.
     pub totals: Totals,
-    /// How many of the keys expire.
+    /// The number of keys that have a deadline.
     pub expiring_keys: u64,
-    /// The hash of all other keys, with their scopes and values.
+    /// The hash of the keys without a deadline, with their scopes and values.
     pub data_hash: StateHash,
 }
 

@@ -1,4 +1,4 @@
-//! One tenant's keys out of a whole state.
+//! Extracts one tenant's keys from a snapshot.
 
 use std::io;
 
@@ -8,22 +8,22 @@ use crate::{
     layout::{self, EntityRow},
 };
 
-/// A key with what it held.
+/// A key and its value in a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'a> {
     /// The key.
     pub key: &'a [u8],
     /// Its value.
     pub value: &'a [u8],
-    /// When it expires, in milliseconds of the store's time.
+    /// The key's deadline, in the store's time.
     pub expires_at_ms: Option<u64>,
 }
 
-/// Calls `visit` with each key in the Value Store of the one API key that `is_wanted` knows by its public id and its name, and
-/// returns the ids of all that it knows. If they are none or several, nothing is visited.
+/// Selects API keys by calling `is_wanted` with their id and name, and returns the ids of all matches. If exactly one
+/// matches, calls `visit` with each of its entries in the Value Store.
 ///
 /// # Errors
-/// As [`super::check`], also when some keys were visited before. And what `visit` fails with.
+/// Those of [`super::check`], possibly after some entries were visited, and those of `visit`.
 pub fn visit_entries<E: From<Error>>(
     pieces: impl Iterator<Item = io::Result<Vec<u8>>>,
     is_wanted: impl Fn(ApiKeyId, &str) -> bool,
@@ -37,7 +37,7 @@ pub fn visit_entries<E: From<Error>>(
     if is_wanted(ApiKeyId::ROOT, "root") {
         wanted.push((ApiKeyId::ROOT, ScopeId::ROOT));
     }
-    // API keys come before all values.
+    // The rows of API keys sort before all values, so the selection is complete at the first value.
     for row in import {
         let (key, row) = row?;
         if key.starts_with(&layout::ENTITY_PREFIX) {

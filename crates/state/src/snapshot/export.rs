@@ -10,7 +10,8 @@ use crate::{
 };
 
 impl<V: View> Reader<V> {
-    /// This view as a stream of bytes, a frame at a time. Lazy; holds the view until it is dropped. Ends after an error.
+    /// Exports this view lazily, one frame at a time. The iterator holds the view until it is dropped, and ends after
+    /// an error.
     pub fn export(&self) -> Export<V> {
         Export { reader: self.clone(), next: Next::Header, frames: 0, rows: 0 }
     }

@@ -1,9 +1,9 @@
-//! The harness of snapshots on their way in; see `crate::fuzz`.
+//! The fuzz target for snapshot import. See `crate::fuzz`.
 //!
-//! The input is what a sender would send, but for the checksums, which are put right: each frame is a kind, a length of two
-//! bytes, and so many bytes of body. So damage gets past the frames, into rows and their order, counts and hashes. Then the
-//! same input is taken as it is. Either is refused, with the machine as it was; or it is installed, and exported again it is
-//! the same state. However it is cut into pieces, the answer is the same.
+//! The input is first read as frames without checksums: a kind, a two-byte length, and the body. The target adds
+//! correct checksums, so that mutations reach the checks of rows, order, counts and hashes. Then the same input is
+//! imported unchanged. In both cases the import must either fail and leave the state machine unchanged, or succeed and
+//! export the same state again. The result must not depend on how the input is split into pieces.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::{
     kv::{Key, Value},
 };
 
-/// See the module.
+/// The fuzz target for snapshot import.
 pub const SNAPSHOT: Target = Target { name: "snapshot", check, seeds };
 
 type Machine = StateMachine<MemoryEngine>;
@@ -97,7 +97,7 @@ fn filled(keyspace: Keyspace) -> Machine {
     machine
 }
 
-/// A snapshot as [`framed`] reads it.
+/// Converts a snapshot into the input format of [`framed`].
 fn unframed(frames: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let mut out = Vec::new();
     for frame in frames {

@@ -1,4 +1,4 @@
-//! The receiving side of a snapshot: everything is checked before it is believed.
+//! The receiving side of a snapshot. All input is verified before it is used.
 
 use std::io;
 
@@ -13,10 +13,10 @@ use crate::{
     layout::{self, APPLIED_KEY},
 };
 
-/// The rows of a snapshot behind its header, as far as they are good; its last item is an error unless all were.
+/// Iterates over the verified rows after a snapshot's header. If any check fails, the last item is an error.
 pub(super) struct Import<I> {
     frames: Frames<I>,
-    /// The rows of the present frame that were not yielded yet.
+    /// The body of the current frame.
     body: Vec<u8>,
     body_read: usize,
     last_key: Bytes,
@@ -106,17 +106,17 @@ impl<I: Iterator<Item = io::Result<Vec<u8>>>> Iterator for Import<I> {
     }
 }
 
-/// Frames out of pieces of any size.
+/// Reassembles frames from pieces of any size.
 struct Frames<I> {
     pieces: I,
     buffer: Vec<u8>,
-    /// How much of the buffer earlier frames took.
+    /// The number of buffered bytes that earlier frames have consumed.
     consumed: usize,
     number: u64,
 }
 
 impl<I: Iterator<Item = io::Result<Vec<u8>>>> Frames<I> {
-    /// The next frame's body, whole and checked; none at the end of the pieces.
+    /// Returns the kind and body of the next verified frame, or `None` at the end of the input.
     fn next(&mut self) -> Result<Option<(Kind, Vec<u8>)>, Error> {
         let number = self.number;
         if !self.fill(LENGTH_BYTES + KIND_BYTES)? {
@@ -147,7 +147,7 @@ impl<I: Iterator<Item = io::Result<Vec<u8>>>> Frames<I> {
         &self.buffer[self.consumed..]
     }
 
-    /// Brings at least `bytes` unread bytes into the buffer; false when the pieces end before.
+    /// Reads pieces until the buffer has at least `bytes` unread bytes. Returns false if the input ends first.
     fn fill(&mut self, bytes: usize) -> Result<bool, Error> {
         while self.unread().len() < bytes {
             let Some(piece) = self.pieces.next() else { return Ok(false) };

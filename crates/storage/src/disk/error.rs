@@ -1,20 +1,20 @@
-//! The engine's errors from those of the disk.
+//! Converts I/O errors into engine errors.
 
 use std::{fmt::Display, io, path::Path};
 
 use crate::{engine::Error, fs::is_full};
 
-/// A file operation failed.
+/// Maps a failed file operation to [`Error::Io`].
 pub(super) fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::Io { what, path: display(path), source }
 }
 
-/// As [`failed`], for operations that a full disk refuses without harm.
+/// Like [`failed`], but maps a full disk to [`Error::DiskFull`]. For operations that are safe to retry.
 pub(super) fn refused(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
     move |source| if is_full(&source) { Error::DiskFull { path: display(path) } } else { failed(what, path)(source) }
 }
 
-/// As [`failed`], for reading content: an end that comes too early is damage.
+/// Like [`failed`], for reads: an unexpected end of file or invalid data means corruption.
 pub(super) fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> Error {
     move |source| match source.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => corrupt(path, source),

@@ -1,14 +1,17 @@
-//! The durable part of the store: sorted [runs](run), none of which ever changes.
+//! The durable part of the store: a log-structured merge (LSM) tree of immutable sorted [runs](run).
 //!
-//! 1. Each checkpoint writes its rows into a new run, where a removal is a row too. It lies above all older runs.
-//! 2. The *bottom* is one sorted sequence of runs with no removals. It holds most rows, each once.
-//! 3. A look-up asks the newest run first. Filters tell of most upper runs that they do not have the key. A scan merges
-//!    all runs ([`merge`]).
-//! 4. [Compaction](compaction) merges upper runs into larger ones, and now and then all of them into the bottom.
-//! 5. The [manifest](manifest) names the runs that count. Replacing that file is what makes a change durable, at once or
-//!    not at all. What it does not name is removed.
+//! 1. Each checkpoint writes its rows into a new *upper* run, which shadows all older runs. A deleted key is written as
+//!    a tombstone.
+//! 2. The *bottom* level is a sequence of runs with disjoint key ranges and no tombstones. It holds most of the rows.
+//! 3. A lookup searches the runs from the newest to the oldest. Bloom filters let it skip most upper runs. A scan
+//!    merges all runs ([`merge`]).
+//! 4. [Compaction](compaction) merges upper runs into larger ones, and occasionally merges all of them into the bottom
+//!    level.
+//! 5. The [manifest](manifest) lists the live files. Replacing the manifest makes a change durable atomically. Files
+//!    that it does not list are deleted.
 //!
-//! A [`Floor`] is what one manifest names. It never changes, and files that it needs stay open for as long as it lives.
+//! [`Levels`] is the set of files that one manifest lists. It is immutable, and keeps its files open until it is
+//! dropped.
 
 mod block;
 mod cache;
@@ -43,22 +46,22 @@ use super::{
 };
 use crate::engine::{Bytes, KeyRange, Result};
 
-/// What is durable at one moment.
+/// One immutable version of the LSM tree.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Floor {
-    /// Runs that lie above each other, the newest first.
+    /// The upper runs, newest first. Their key ranges may overlap.
     upper: Vec<Arc<Run>>,
-    /// Runs that lie beside each other, in ascending order of their keys.
+    /// The runs of the bottom level, in ascending key order. Their key ranges are disjoint.
     bottom: Vec<Arc<Run>>,
-    /// The files of long values, by number.
+    /// The value files, by file number.
     long_values: BTreeMap<u64, Arc<LongValues>>,
-    /// What an earlier version wrote and is not copied yet.
+    /// The part of the legacy redb file that has not been migrated yet.
     redb: Option<RedbTail>,
-    /// Differs when the rows do: compaction keeps it.
+    /// Identifies the logical content: it changes when the rows change, and compaction preserves it.
     content: u64,
 }
 
-/// The rest of the file of an earlier version: its rows from `start` on belong to the bottom.
+/// The unmigrated part of the legacy redb file. Its rows from `start` on count as part of the bottom level.
 #[derive(Clone, Debug)]
 struct RedbTail {
     floor: Arc<RedbFloor>,
@@ -66,7 +69,7 @@ struct RedbTail {
 }
 
 impl Floor {
-    /// Whether both hold the same rows.
+    /// Whether both versions of the tree hold the same rows.
     pub(super) fn has_same_rows(&self, other: &Self) -> bool {
         self.content == other.content
     }
@@ -75,7 +78,7 @@ impl Floor {
         self.look_up(key, Wait::Yes).map(waited)
     }
 
-    /// As [`View::poll_get`](crate::View::poll_get). It does wait for long values, and for the file of an earlier version.
+    /// Like [`View::poll_get`](crate::View::poll_get). Reads of long values and of the legacy redb file still block.
     pub(super) fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
         self.look_up(key, Wait::No)
     }
@@ -84,7 +87,8 @@ impl Floor {
         let hash = KeyHash::of(key);
         let redb = self.redb.as_ref().filter(|redb| *redb.start <= *key);
         let bottom = self.bottom_run(key).filter(|_| redb.is_none()).map(|at| &self.bottom[at]);
-        // The filters are asked twice. The first time has no branches, so the processor fetches them all at once.
+        // The Bloom filters are probed twice. The first loop has no branches, so the CPU loads all their cache lines in
+        // parallel.
         let candidates = self.upper.iter().map(|run| usize::from(run.may_have(hash))).sum();
         for run in self.upper.iter().filter(|run| run.may_have(hash)).take(candidates).chain(bottom) {
             match run.get(key, wait, |payload| self.value(key, payload))? {
@@ -96,7 +100,7 @@ impl Floor {
         redb.map_or(Ok(None), |redb| redb.floor.get(key)).map(Poll::Ready)
     }
 
-    /// Whether its runs have no more than so many bytes.
+    /// Whether the run files together are at most `bytes` long.
     pub(super) fn fits_into(&self, bytes: u64) -> bool {
         self.upper.iter().chain(&self.bottom).try_fold(bytes, |left, run| left.checked_sub(run.info.bytes)).is_some()
     }
@@ -105,12 +109,12 @@ impl Floor {
         self.bottom.iter().map(|run| run.bytes()).sum()
     }
 
-    /// The run of the bottom that holds `key` if any does.
+    /// Returns the index of the only bottom run that can contain `key`.
     fn bottom_run(&self, key: &[u8]) -> Option<usize> {
         self.bottom.partition_point(|run| *run.first_key <= *key).checked_sub(1)
     }
 
-    /// What a scan has found for `key`, whole.
+    /// Reads the value that a scan located for `key`.
     pub(super) fn whole(&self, key: &[u8], held: &Held) -> Result<Bytes> {
         match held {
             Held::Whole(value) => Ok(value.clone()),
@@ -139,7 +143,7 @@ impl Floor {
         file.get(key, value)
     }
 
-    /// Notes how much of a file of long values is in use. One that nothing uses goes.
+    /// Records how many bytes of a value file are in use, and drops the file if none are.
     fn set_used(&mut self, number: u64, used_bytes: u64) {
         let file = self.long_values.remove(&number).filter(|_| used_bytes > 0);
         self.long_values

@@ -1,4 +1,5 @@
-//! What a reader sees: a layer of recent changes, perhaps one that is on its way to the disk, and the floor.
+//! The layers that a reader sees: the active memtable, the frozen memtable during a checkpoint, and the LSM tree on
+//! disk.
 
 use std::{iter::Peekable, sync::Arc, task::Poll};
 
@@ -13,24 +14,24 @@ mod living;
 use key_filter::KeyFilter;
 use living::next_living;
 
-/// So many removed rows one behind the other are gone through one by one; from then on it is cheaper to
-/// [look for the next that lives](living).
+/// A scan skips up to this many consecutive tombstones one by one. After that it is cheaper to [search for the next
+/// live row](live).
 const REMOVALS_MAX: usize = 64;
 
-/// Changes to what lies below. A clone shares everything.
+/// A memtable: in-memory changes that shadow the layers below it. Clones share all data.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layer {
     changes: Tree,
-    /// Knows all keys of `changes`.
+    /// A Bloom filter over the keys of `changes`.
     filter: Option<KeyFilter>,
-    /// How many changes there are.
+    /// The number of rows in `changes`, including tombstones.
     rows: u64,
-    /// Keys and values of `changes`.
+    /// The total size of the keys and values in `changes`.
     bytes: u64,
 }
 
 impl Layer {
-    /// An empty layer that is going to be asked mostly for keys that it does not have.
+    /// Creates an empty layer with a Bloom filter, for a store in which most lookups miss the layer.
     pub(super) fn filtered() -> Self {
         Self { filter: Some(KeyFilter::new()), ..Self::default() }
     }
@@ -52,7 +53,7 @@ impl Layer {
         }
     }
 
-    /// Gives each of `keys`, which ascend, a row that holds `mark`.
+    /// Sets each of the ascending `keys` to `mark`.
     pub(super) fn mark_run<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) {
         if let Some(filter) = &self.filter {
             keys.iter().for_each(|key| filter.insert(key.as_ref()));
@@ -83,20 +84,20 @@ impl Layer {
         self.changes.range(range).peekable()
     }
 
-    /// Gives its memory back bit by bit, with a `rest` behind each.
+    /// Frees the layer's memory in pieces, and calls `pause` after each piece.
     pub(super) fn free(self, rest: &mut impl FnMut()) {
         self.changes.free(rest);
     }
 }
 
-/// The layers of one moment. Published whole, never changed.
+/// An immutable set of layers, published atomically.
 #[derive(Clone, Debug)]
 pub(super) struct Layers {
     /// Changes since the last freeze.
     pub(super) active: Layer,
     /// Changes that a checkpoint is writing.
     pub(super) frozen: Option<Layer>,
-    /// What is durable.
+    /// The durable rows.
     pub(super) floor: Arc<Floor>,
 }
 
@@ -105,13 +106,13 @@ impl Layers {
         self.change(key).map_or_else(|| self.floor.get(key), Ok)
     }
 
-    /// What is known of `key` above the floor.
+    /// Looks up `key` in the in-memory layers only.
     pub(super) fn change(&self, key: &[u8]) -> Option<Change> {
         let frozen = || self.frozen.as_ref().and_then(|frozen| frozen.get(key));
         self.active.get(key).or_else(frozen)
     }
 
-    /// The rows of `range`, one after the other.
+    /// Returns the live rows of `range` in key order.
     pub(super) fn scan<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = Result<Row>> + Send + use<'a> {
         let mut rows = self.merge(range, 0);
         std::iter::from_fn(move || {
@@ -123,7 +124,7 @@ impl Layers {
         })
     }
 
-    /// What [`Layers::scan`] goes through, without the first `offset` rows; a long value's pieces are not read.
+    /// Merges all layers over `range`, and skips the first `offset` rows. Long values are not read.
     fn merge(&self, range: &KeyRange, offset: u64) -> Merge<'_> {
         let (layers, range_end) = (self, range.end.clone());
         let nothing = Merge { layers, range_end, active: None, frozen: None, floor: None, offset: 0, removals: 0 };
@@ -142,13 +143,13 @@ impl Layers {
 
 /// A view of a [`DiskEngine`](super::DiskEngine).
 ///
-/// A view that is kept holds on to what it shows: the rows in memory, and the files of the floor, which take their room on
-/// the disk until it is dropped.
+/// A view pins its in-memory rows and its files. Files that compaction has replaced keep their disk space until the
+/// view is dropped.
 #[derive(Clone, Debug)]
 pub struct DiskView(pub(super) Arc<Layers>);
 
 impl DiskView {
-    /// Whether it shows the rows of `floor`, and nothing else.
+    /// Whether the view shows exactly the rows of `levels`, with no changes in memory.
     pub(super) fn is_of_floor(&self, floor: &Floor) -> bool {
         self.0.floor.has_same_rows(floor) && self.0.frozen.is_none() && self.0.active.is_empty()
     }
@@ -183,9 +184,9 @@ struct Merge<'a> {
     active: Option<LayerScan<'a>>,
     frozen: Option<LayerScan<'a>>,
     floor: Option<FloorScan<'a>>,
-    /// How many rows to leave out first.
+    /// The number of rows still to skip.
     offset: u64,
-    /// How many removed rows it has gone through on the way to the next that lives.
+    /// The number of tombstones skipped so far in the search for the next live row.
     removals: usize,
 }
 
@@ -231,7 +232,7 @@ impl Merge<'_> {
         }
     }
 
-    /// Goes on behind `removed` with the next row that lives.
+    /// Repositions all layers at the first live row after the key `removed`.
     fn leap(&mut self, removed: &Bytes) -> Result<()> {
         let mut rest = KeyRange { start: [&**removed, &[0]].concat().into(), end: self.range_end.take() };
         match next_living(self.layers, &rest)? {
@@ -244,8 +245,8 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Leaves out rows, no more than `offset`, and answers how many: of the floor's at once all that come before the next row
-    /// above it. Where it answers 0, none are left.
+    /// Skips up to `offset` rows and returns their number, which is 0 at the end. Rows on disk that precede the next
+    /// in-memory row are skipped in bulk.
     fn pass(&mut self) -> Result<u64> {
         let active = self.active.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
         let frozen = self.frozen.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
@@ -260,7 +261,8 @@ impl Merge<'_> {
         }
     }
 
-    /// Moves every layer past `key`, and answers what the highest of them has there; none when that is a removal.
+    /// Advances every layer past `key`, and returns the value from the highest layer that has it, or `None` for a
+    /// tombstone.
     fn take(&mut self, key: &Bytes) -> Option<Held> {
         let floor = self.floor.as_mut().and_then(|rows| match rows.peek() {
             Some(Ok((at, _))) if at == key => rows.next(),
@@ -274,7 +276,7 @@ impl Merge<'_> {
         }
     }
 
-    /// Yields the floor's error, and nothing after it.
+    /// Yields an error from the disk, and ends the iteration.
     fn fail(&mut self, error: Error) -> Option<Result<Found>> {
         self.end();
         Some(Err(error))

@@ -1,16 +1,17 @@
-//! The engine of the values group: a map in memory with a durable floor under it.
+//! The durable engine of the values group: an LSM tree with its memtables.
 //!
-//! 1. A transaction changes the *active* layer, in memory, where a removal is a row too. Nothing waits for a disk: the
-//!    Raft log is the write-ahead log, and replays what a crash takes.
-//! 2. A checkpoint *freezes* the active layer (one clone, between two transactions) and puts an empty one on top.
-//! 3. It writes the frozen rows into the *floor* as one sorted run (`floor.rs`), beside readers and writer; not before
-//!    whoever asked for it has seen what is going to be durable.
-//! 4. It publishes the new floor and drops the frozen layer.
-//! 5. A view is the three of one moment, published as one: a read asks the highest first, a scan merges them.
-//! 6. Compaction merges runs of the floor, beside all of that. Only when it is far behind does a checkpoint wait for it.
+//! 1. A transaction changes the *active* layer, a memtable in which deletions are tombstones. It never waits for a disk
+//!    write, because the Raft log is the write-ahead log and is replayed after a crash.
+//! 2. A checkpoint *freezes* the active layer between two transactions, and puts an empty layer on top.
+//! 3. Once its caller has approved the frozen state, the checkpoint writes the frozen rows as one sorted run of the LSM
+//!    tree (`lsm.rs`). Readers and the writer continue meanwhile.
+//! 4. It publishes the new levels and drops the frozen layer.
+//! 5. A view is the active layer, the frozen layer and the levels, published together. A read searches them in that
+//!    order, and a scan merges them.
+//! 6. Compaction merges runs in the background. A checkpoint waits for it only when it is far behind.
 //!
-//! When the disk is full, the checkpoint is refused, and the frozen rows go back under the active ones. After any other
-//! error the node must stop: what a failed sync left on the disk is known to nobody.
+//! If the disk is full, the checkpoint fails and the frozen rows are merged back into the active layer. After any other
+//! error the node must stop, because the state of the disk after a failed sync is unknown.
 
 mod error;
 mod floor;
@@ -50,15 +51,16 @@ use crate::{
     prefetch::Prefetched,
 };
 
-/// How a [`DiskEngine`] uses the machine.
+/// The settings of a [`DiskEngine`].
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Memory for what was read from the floor, in bytes. The layers above it come on top.
+    /// The size of the block cache. The in-memory layers are not counted against it.
     pub cache_bytes: usize,
 }
 
 impl Options {
-    /// Whether the cache is too small for `floor`. Only then are prefetching and a filter for the layers worth their cost.
+    /// Whether `levels` is larger than the block cache. Only then are prefetching and a Bloom filter for the layers
+    /// worth their cost.
     fn is_large(&self, floor: &Floor) -> bool {
         !floor.fits_into(self.cache_bytes as u64)
     }
@@ -74,24 +76,24 @@ impl Default for Options {
     }
 }
 
-/// An ordered map with a durable floor. One directory, one engine: two on the same directory remove each other's files.
+/// A durable ordered map. Only one engine may use a directory: two would delete each other's files.
 #[derive(Debug)]
 pub struct DiskEngine {
     store: Store,
     options: Options,
     published: ArcSwap<Layers>,
     writer: MovableLock,
-    /// Whose turn it is to write what is in memory.
+    /// Held during a checkpoint or a replacement of the whole content.
     checkpointer: Arc<MovableLock>,
-    /// Whose turn it is to replace the floor. Taken before `writer`.
+    /// Held while new levels are committed and published. Lock it before `writer`.
     installer: Mutex<()>,
     compaction: Compaction,
     progress: Progress,
 }
 
 impl DiskEngine {
-    /// Opens the store in `dir`, as its last checkpoint left it, or creates an empty one. The caller makes `dir`
-    /// itself durable in its parent.
+    /// Opens the store in `dir` at its last checkpoint, or creates an empty one. The caller must sync the parent
+    /// directory of `dir`.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<Self> {
         let (store, floor) = Store::open(disk, dir, options.cache_bytes)?;
         let floor = Arc::new(floor);
@@ -107,7 +109,7 @@ impl DiskEngine {
         })
     }
 
-    /// Moves the active layer to where a checkpoint takes it from. None when nothing has changed.
+    /// Freezes the active layer for a checkpoint and returns it. Returns `None` if the layer is empty.
     fn freeze(&self) -> Option<Layer> {
         let active = self.options.empty_layer_above(&self.published.load().floor);
         let _turn = self.writer.take();
@@ -122,7 +124,7 @@ impl DiskEngine {
         Some(frozen)
     }
 
-    /// Puts the frozen rows back under the active ones.
+    /// Undoes `freeze` after a failed checkpoint, by merging the frozen and active layers into a new active layer.
     fn thaw(&self) {
         let _turn = self.writer.take();
         let now = self.published.load();
@@ -133,8 +135,8 @@ impl DiskEngine {
         self.published.store(Arc::new(Layers { active, frozen: None, floor: now.floor.clone() }));
     }
 
-    /// Makes a change of the floor durable and publishes it, with the layers that `above` leaves over it. Answers none when
-    /// the floor is not any more what the change is for. Then nothing is changed.
+    /// Makes a change of the LSM tree durable, and publishes it together with the in-memory layers that `above`
+    /// returns. Returns `None` and changes nothing if the change no longer applies to the current levels.
     fn install(
         &self,
         Change { mut files, apply }: Change,
@@ -154,7 +156,7 @@ impl DiskEngine {
         compaction::is_overdue(&self.published.load().floor)
     }
 
-    /// Writes the frozen rows into the floor.
+    /// Writes the frozen layer as a new run, and publishes the result.
     fn write(&self, frozen: &Layer, below: &Floor, pace: &mut Pace<'_>) -> Result<Arc<Floor>> {
         let change = self.store.write_layer(frozen, below, &self.progress, pace)?;
         let floor = self.install(change, |now| (now.active.clone(), None))?;
@@ -191,7 +193,8 @@ impl Engine for DiskEngine {
     fn checkpoint_when(&self, ready: impl FnOnce(&DiskView) -> Result<()>, pause: Pause<'_>) -> Result<DiskView> {
         let _one_at_a_time = self.checkpointer.take();
         if self.is_compaction_overdue() {
-            // This bounds the number of files. On a full disk the checkpoint goes on, because it lets the log be purged.
+            // Compacting first bounds the number of files. On a full disk the checkpoint proceeds anyway, because it
+            // lets the log be purged.
             match self.compact(&mut *pause) {
                 Ok(_) | Err(Error::DiskFull { .. }) => {}
                 Err(fault) => return Err(fault),
@@ -203,7 +206,7 @@ impl Engine for DiskEngine {
         let floor = self.published.load().floor.clone();
         let upcoming = Layers { active: Layer::default(), frozen: Some(frozen.clone()), floor: floor.clone() };
         let is_ready = ready(&DiskView(Arc::new(upcoming)));
-        // What comes next may be a snapshot, or a stop.
+        // Do not throttle while another thread waits for the lock: it may be installing a snapshot or shutting down.
         let urgency = || if self.checkpointer.is_awaited() { Urgency::High } else { Urgency::Low };
         let mut pace = Pace::new(pause, &urgency);
         match is_ready.and_then(|()| self.write(&frozen, &floor, &mut pace)) {
@@ -245,7 +248,7 @@ impl Engine for DiskEngine {
     }
 }
 
-/// The layers of a map that has not changed since its last checkpoint.
+/// Returns layers that consist of `levels` alone, with nothing in memory.
 fn durable(floor: Arc<Floor>) -> Layers {
     Layers { active: Layer::default(), frozen: None, floor }
 }
@@ -296,7 +299,7 @@ mod tests {
         assert_eq!(engine.view().get(&7_u32.to_be_bytes()).unwrap(), None);
     }
 
-    /// With other rows than those that are there, it shows which of the two a transaction asks.
+    /// The prefetched rows differ from the stored ones, so the result shows which of the two a transaction reads.
     #[test]
     fn rows_looked_up_ahead_count_until_they_are_changed_or_another_checkpoint_has_been_made() {
         let engine = DiskEngine::open(Arc::new(FaultyDisk::new()), Path::new("/store"), Options::default()).unwrap();

@@ -1,4 +1,4 @@
-//! Long work pauses now and then, and may be given up.
+//! Throttles and cancels background work, by calling its [`Pause`] at regular points.
 
 use crate::engine::{Error, Pause, Result, Urgency};
 
@@ -17,15 +17,15 @@ impl<'a> Pace<'a> {
         Self { pause, urgency, rows: 0, is_given_up: false }
     }
 
-    /// A place for a pause.
+    /// Calls the [`Pause`], and records whether it cancelled the work.
     pub(super) fn pause(&mut self) {
         self.is_given_up = self.is_given_up || !(self.pause)((self.urgency)());
     }
 
-    /// Notes that a row is done, and pauses after some.
+    /// Counts one processed row, and pauses after every [`ROWS_PER_PAUSE`] rows.
     ///
     /// # Errors
-    /// [`Error::GivenUp`].
+    /// [`Error::Cancelled`] if the work was cancelled.
     pub(super) fn row_done(&mut self) -> Result<()> {
         self.rows += 1;
         if self.rows.is_multiple_of(ROWS_AT_A_STRETCH) {
@@ -37,7 +37,7 @@ impl<'a> Pace<'a> {
     /// Pauses after a step that took as long as many rows.
     ///
     /// # Errors
-    /// [`Error::GivenUp`].
+    /// [`Error::Cancelled`] if the work was cancelled.
     pub(super) fn step_done(&mut self) -> Result<()> {
         self.pause();
         self.go_on()

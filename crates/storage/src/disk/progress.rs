@@ -1,20 +1,20 @@
-//! How far a checkpoint has come.
+//! The progress of the running checkpoint.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Bytes of rows that are written.
+    /// The bytes of keys and values written so far.
     written: AtomicU64,
 }
 
 impl Progress {
-    /// Notes that a checkpoint begins.
+    /// Resets the count at the start of a checkpoint.
     pub(super) fn begin(&self) {
         self.written.store(0, Ordering::Relaxed);
     }
 
-    /// Notes that a row of `row_bytes` is written.
+    /// Counts a written row of `row_bytes`.
     pub(super) fn add(&self, row_bytes: u64) {
         self.written.fetch_add(row_bytes, Ordering::Relaxed);
     }

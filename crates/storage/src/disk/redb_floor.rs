@@ -1,7 +1,8 @@
-//! The file in which earlier versions kept the durable rows: a redb file with a table of rows and one of the pieces of
-//! long values (`pieces.rs`). It is only read, until [`super::floor::compaction`] has copied it.
+//! Reads the legacy redb file, in which earlier versions kept the durable rows. It has one table of rows, and one for
+//! the pieces of long values (`pieces.rs`). The file is read-only, and is deleted once [`super::lsm::compaction`] has
+//! migrated it.
 //!
-//! Opening it reads all its pages and compares their checksums. Otherwise a damaged branch would hide rows.
+//! Opening the file verifies the checksums of all its pages. Otherwise a corrupt branch page could hide rows.
 
 mod backend;
 mod pieces;
@@ -35,13 +36,13 @@ use crate::{
 
 type RawBytes = &'static [u8];
 
-/// Values as `row.rs` seals them.
+/// The rows, with values encoded as `row.rs` describes.
 const ROWS: TableDefinition<'static, RawBytes, RawBytes> = TableDefinition::new("rows");
 
-/// What long values begin with.
+/// The leading pieces of long values.
 const PIECES: TableDefinition<'static, RawBytes, RawBytes> = TableDefinition::new("pieces");
 
-/// An open file of an earlier version.
+/// The open legacy redb file.
 pub(super) struct RedbFloor {
     rows: ReadOnlyTable<RawBytes, RawBytes>,
     pieces: Option<ReadOnlyTable<RawBytes, RawBytes>>,
@@ -56,7 +57,7 @@ impl RedbFloor {
         if file.len().map_err(unreadable(path))? == 0 {
             return Err(corrupt(path, "it is empty"));
         }
-        // It may be a copy that was never synced.
+        // The file may belong to a copy of the directory that was never synced.
         sync_found(&*file).map_err(failed("sync", path))?;
         let backend = Backend::new(file.clone()).map_err(unreadable(path))?;
         guarded(path, || {
@@ -87,7 +88,7 @@ impl RedbFloor {
         })
     }
 
-    /// The first row whose key is not less than `start`, and those after it.
+    /// Returns a cursor at the first row whose key is at least `start`.
     pub(super) fn scan(&self, start: &[u8]) -> Result<RedbScan<'_>> {
         let bounds = (Bound::Included(start), Bound::Unbounded);
         let rows =
@@ -97,7 +98,7 @@ impl RedbFloor {
         Ok(scan)
     }
 
-    /// The value that a row holds, or that it tells where to find.
+    /// Returns the value of `row`, reassembled from its pieces if it is long.
     pub(super) fn value_of(&self, key: &[u8], row: &RedbRow) -> Result<Bytes> {
         guarded(&self.path, || self.value(key, &row.0))
     }
@@ -120,7 +121,7 @@ impl RedbFloor {
         value.ok_or_else(|| corrupt(&self.path, "a value's pieces are not what its row says"))
     }
 
-    /// What was written for `key`.
+    /// Verifies and decodes the stored row of `key`.
     fn opened<'a>(&self, key: &[u8], sealed: &'a [u8]) -> Result<Opened<'a>> {
         let opened = row::open(key, sealed);
         opened.ok_or_else(|| corrupt(&self.path, "a row's checksum does not fit its key and value"))
@@ -129,12 +130,12 @@ impl RedbFloor {
 
 impl std::fmt::Debug for RedbFloor {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // redb's own would print rows.
+        // The `Debug` output of redb's types would include rows.
         formatter.debug_struct("RedbFloor").field("path", &self.path).finish_non_exhaustive()
     }
 }
 
-/// Turns a panic of redb, which trusts the pages that it reads, into an error of the file.
+/// Turns a panic in redb into a corruption error. redb trusts the pages that it reads, and can panic on damaged ones.
 fn guarded<T>(path: &Path, operation: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(operation))
         .unwrap_or_else(|_| Err(corrupt(path, "its pages contradict each other (redb panicked on them)")))
@@ -146,7 +147,7 @@ fn redb_error(path: &Path, error: impl Into<redb::Error>) -> Error {
         error @ (redb::Error::PreviousIo | redb::Error::DatabaseClosed | redb::Error::LockPoisoned(_)) => {
             failed("read", path)(io::Error::other(error))
         }
-        // What is left is about content: the wrong tables, types, versions, checksums.
+        // All other errors concern the content: wrong tables, types, versions or checksums.
         error => corrupt(path, error),
     }
 }

@@ -1,13 +1,13 @@
-//! A disk in memory for tests: it crashes, tears, fails and fills up when told to, and only then.
+//! An in-memory disk for tests. It crashes, tears writes, fails and fills up only on request.
 //!
-//! 1. What is written is seen at once. It survives a [`crash`](FaultyDisk::crash) only after `sync_data`; a creation,
-//!    a rename or a removal only after `sync_dir`.
-//! 2. [`FaultyDisk::crash_torn`] keeps some of what was not synced too, as a real disk may: any of the 512-byte
-//!    sectors written, any change of length, the first few of the renames.
-//! 3. A sync that fails loses what was written since the last one, as on Linux: it reads as it was written and counts as
-//!    clean, so the next sync succeeds, but the disk does not hold it. A crash reveals that, as do
-//!    [`FaultyDisk::drop_caches`] and [`File::drop_cache`]. Only a new write to a page lets the next sync write it.
-//! 4. Handles that were open at a crash are dead: a process that has crashed writes nothing more.
+//! 1. A write is visible immediately. It survives a [`crash`](FaultyDisk::crash) only after `sync_data`. A creation,
+//!    rename or removal survives only after `sync_dir`.
+//! 2. [`FaultyDisk::crash_torn`] also keeps some unsynced changes, as a real disk may: any of the 512-byte sectors
+//!    written, any change of length, and the first few renames.
+//! 3. A failed sync loses the writes since the last sync, as on Linux. Their pages stay readable and are marked clean,
+//!    so the next sync succeeds without writing them. A crash reveals the loss, as do [`FaultyDisk::drop_caches`] and
+//!    [`File::drop_cache`]. Only a new write to such a page makes a sync write it.
+//! 4. Handles that were open at a crash stop working, because a crashed process writes nothing more.
 
 mod inode;
 
@@ -22,10 +22,10 @@ use std::{
 use self::inode::Inode;
 use super::{Disk, File};
 
-/// Space is given out in blocks of this size.
+/// The unit in which disk space is allocated.
 const BLOCK_BYTES: u64 = 4096;
 
-/// A disk in memory. A clone is the same disk.
+/// An in-memory disk. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct FaultyDisk(Arc<Mutex<State>>);
 
@@ -86,25 +86,25 @@ impl FaultyDisk {
         self.lock().crash(Some(Dice(seed)));
     }
 
-    /// Another disk, with what [`FaultyDisk::crash_torn`] would leave of this one.
+    /// Returns a separate disk with the content that [`FaultyDisk::crash_torn`] would leave on this one.
     pub fn copy_torn(&self, seed: u64) -> Self {
         let copy = Self(Arc::new(Mutex::new(self.lock().clone())));
         copy.crash_torn(seed);
         copy
     }
 
-    /// Lets the operation number `operation` of the disk fail, counted as [`FaultyDisk::operations`] does.
+    /// Makes the operation with this number fail. See [`FaultyDisk::operations`].
     pub fn fail_at(&self, operation: u64, error: ErrorKind) {
         self.lock().failure = Some((operation, error));
     }
 
-    /// Lets the sync number `sync` of a file fail, counted as [`FaultyDisk::syncs`] does, or the next one after that.
+    /// Makes the first file sync with at least this number fail. See [`FaultyDisk::syncs`].
     pub fn fail_sync_at(&self, sync: u64, error: ErrorKind) {
         self.lock().sync_failure = Some((sync, error));
     }
 
-    /// Takes out of memory what counts as clean, as an operating system does when memory is short: what a failed sync
-    /// has lost does not read as it was written any more.
+    /// Evicts all clean pages, as the kernel does under memory pressure. Data that a failed sync lost is then no longer
+    /// readable.
     pub fn drop_caches(&self) {
         self.lock().inodes.values_mut().for_each(Inode::drop_clean_pages);
     }
@@ -114,18 +114,18 @@ impl FaultyDisk {
         self.lock().keeps_caches = true;
     }
 
-    /// How many operations the disk has begun: the next one has this number.
+    /// The number of operations started so far, which is also the number of the next one.
     pub fn operations(&self) -> u64 {
         self.lock().operations
     }
 
-    /// Limits the disk to `bytes`, in blocks of 4096; none for no limit. What is used already stays.
+    /// Limits the disk to `bytes`, allocated in blocks of 4096. `None` removes the limit. Existing data is kept.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.lock().capacity_bytes = bytes;
     }
 
-    /// Lets each write take new blocks, as btrfs and ZFS do: one to a place that was allocated fails too when the disk is
-    /// full.
+    /// Makes every write need new blocks, as on btrfs and ZFS. On a full disk, even a write to preallocated space then
+    /// fails.
     pub fn copy_on_write(&self) {
         self.lock().copies_on_write = true;
     }
@@ -135,12 +135,12 @@ impl FaultyDisk {
         self.lock().used_bytes()
     }
 
-    /// How often a file was synced, or failed to be: the next sync has this number.
+    /// The number of file syncs so far, including failed ones. It is also the number of the next sync.
     pub fn syncs(&self) -> u64 {
         self.lock().syncs
     }
 
-    /// The most that was written to a file before it was synced, in bytes.
+    /// The most bytes that were ever written to one file between two syncs.
     pub fn unsynced_bytes_most(&self) -> u64 {
         self.lock().unsynced_bytes_most
     }
@@ -149,7 +149,7 @@ impl FaultyDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts an operation, which may be the one that fails.
+    /// Counts an operation, and fails it if [`FaultyDisk::fail_at`] chose it.
     fn begin(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.lock();
         state.operations += 1;
@@ -270,7 +270,7 @@ impl State {
         used.map(|(_, inode)| inode.blocks() * BLOCK_BYTES).sum()
     }
 
-    /// Gives the blocks of `start..end` to a file, all or none.
+    /// Allocates the blocks of `start..end` to a file, atomically.
     fn claim(&mut self, number: u64, start: u64, end: u64) -> io::Result<()> {
         let missing = self.inode(number).missing_blocks(start, end);
         self.expect_room(missing.len() as u64)?;
@@ -339,7 +339,7 @@ impl File for FaultyFile {
         Ok(())
     }
 
-    /// Reads at odd offsets would have to wait.
+    /// Simulates a page cache miss at every odd offset.
     fn poll_read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<Poll<()>> {
         if offset.is_multiple_of(2) { self.read_exact_at(out, offset).map(Poll::Ready) } else { Ok(Poll::Pending) }
     }
@@ -406,8 +406,8 @@ impl Drop for FaultyFile {
     }
 }
 
-/// A small random generator (splitmix64): the same seed, the same crash. It is not the test kit's, since this crate depends on
-/// no other of the workspace.
+/// A small random generator (splitmix64), so that a seed reproduces a crash. The test kit's generator is not available,
+/// because this crate depends on no other crate of the workspace.
 #[derive(Debug)]
 struct Dice(u64);
 

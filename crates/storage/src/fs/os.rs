@@ -49,7 +49,7 @@ impl Disk for OsDisk {
             if !entry.file_type()?.is_file() {
                 continue;
             }
-            // A name that is not UTF-8 is none of ours.
+            // A name that is not UTF-8 cannot belong to one of our files.
             if let Ok(name) = entry.file_name().into_string() {
                 names.push(name);
             }
@@ -92,7 +92,7 @@ impl File for OsFile {
         match preadv2(&self.0, &mut [IoSliceMut::new(out)], offset, ReadWriteFlags::NOWAIT) {
             Ok(bytes) if bytes == out.len() => Ok(Poll::Ready(())),
             Ok(_) | Err(Errno::AGAIN) => Ok(Poll::Pending),
-            // Not every file system knows the flag. A real error comes again.
+            // Some file systems do not support non-blocking reads. A real error will recur in the blocking read.
             Err(_) => self.read_exact_at(out, offset).map(Poll::Ready),
         }
     }
@@ -110,7 +110,7 @@ impl File for OsFile {
             return Ok(());
         }
         match retry_on_intr(|| fallocate(&self.0, FallocateFlags::empty(), 0, len)) {
-            // Not every file system can reserve: there, space is had by writing to it.
+            // The file system does not support `fallocate`, so allocate the space by writing zeros.
             Err(Errno::OPNOTSUPP) => write_zeros(&self.0, self.len()?, len),
             result => Ok(result?),
         }

@@ -1,4 +1,4 @@
-//! A branch: nodes, and between each two of them a separator that says which keys lie right of it.
+//! A branch of the tree: child nodes, with a separator key between each pair.
 
 use std::{iter, mem, ops::Range};
 
@@ -9,24 +9,24 @@ use super::{
     page::Page,
 };
 
-/// A branch of no more children may have longer separators than [`Bounds::branch_bytes`], since the tree would grow
-/// deep if it had to be split.
+/// A branch with at most this many children may exceed [`Bounds::branch_bytes`]. Splitting it would make the tree deep.
 const CHILDREN_MIN: usize = 8;
 
-/// What a separator may have without anybody looking whether it could be shorter, in bytes.
+/// After a removal, [`Branch::shorten`] tries to shorten separators longer than this.
 const SEPARATOR_BYTES: usize = 256;
 
-/// One node or more, all of the same depth.
+/// One or more child nodes, all of the same height.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Branch {
-    /// The one at `slot` is greater than all keys under the child at `slot`, and no greater than any under the next.
+    /// The separator at `slot` is greater than all keys of the child at `slot`, and at most the smallest key of the
+    /// next child.
     pub(super) separators: Page,
     children: Box<[Node]>,
     pub(super) cleared: Cleared,
 }
 
 impl Branch {
-    /// A branch over `first` and what has split off from it.
+    /// Creates a branch over `first` and the `siblings` that split off from it.
     pub(super) fn new(first: Node, siblings: Vec<Sibling>) -> Self {
         let mut branch = Self { children: [first].into(), ..Self::default() };
         branch.adopt(0, siblings);
@@ -46,12 +46,12 @@ impl Branch {
         &mut self.children[slot]
     }
 
-    /// Which child `key` belongs to.
+    /// Returns the index of the child that `key` belongs to.
     pub(super) fn slot(&self, key: &[u8]) -> usize {
         self.separators.cells().search(key).map_or_else(|slot| slot, |slot| slot + 1)
     }
 
-    /// Takes up what has split off from the child at `slot`.
+    /// Inserts the `siblings` that split off from the child at `slot`.
     pub(super) fn adopt(&mut self, slot: usize, siblings: Vec<Sibling>) {
         if siblings.is_empty() {
             return;
@@ -63,7 +63,7 @@ impl Branch {
         self.splice(slot + 1..slot + 1, siblings.into_iter().map(|sibling| sibling.node));
     }
 
-    /// Puts `nodes` in place of the children at `slots`.
+    /// Replaces the children at `slots` with `nodes`.
     fn splice(&mut self, slots: Range<usize>, nodes: impl ExactSizeIterator<Item = Node>) {
         let mut children = Vec::from(mem::take(&mut self.children));
         children.reserve_exact(nodes.len());
@@ -71,8 +71,8 @@ impl Branch {
         self.children = children.into();
     }
 
-    /// Gives memory back after the child at `slot` has lost a row: drops it when nothing is left of it, or joins it with
-    /// the next or the former when the two have room in one with some to spare.
+    /// Rebalances after the child at `slot` has lost a row. An empty child is dropped. A small one is joined with a
+    /// neighbour if both fit into one node with space to spare.
     pub(super) fn mend(&mut self, slot: usize, bounds: &Bounds) {
         if self.children[slot].is_empty() {
             self.splice(slot..slot + 1, iter::empty());
@@ -84,8 +84,8 @@ impl Branch {
         }
     }
 
-    /// Makes long separators beside the child at `slot` as short as its rows allow, now that one is gone: else that row's
-    /// key would be held for as long as the neighbours stay, by nobody's count.
+    /// Shortens the long separators next to the child at `slot` after a removal. Otherwise a separator could keep the
+    /// removed key in memory indefinitely, without counting against any quota.
     pub(super) fn shorten(&mut self, slot: usize) {
         for at in [slot.checked_sub(1), Some(slot)].into_iter().flatten() {
             let cells = self.separators.cells();
@@ -95,7 +95,7 @@ impl Branch {
             let shortest = self.children[at].separator(&self.children[at + 1]);
             if shortest.len() < cells.key_bytes(at) {
                 let separators = without(&self.separators, at).insert(at, &shortest, None);
-                // All separators may have shared more of their begin than they do with this one.
+                // The new separator may shorten the common prefix, which would make the page larger.
                 if separators.bytes() < self.separators.bytes() {
                     self.separators = separators;
                 }
@@ -103,7 +103,8 @@ impl Branch {
         }
     }
 
-    /// Makes one of the child at `left` and the next. False when they are too large for that, or there is no next.
+    /// Joins the child at `left` with the next child. Returns false if there is no next child or the result would be
+    /// too large.
     fn join_at(&mut self, left: usize, bounds: &Bounds) -> bool {
         let Some([node, next]) = self.children.get(left..left + 2) else { return false };
         let Some(joined) = node.join(|| self.separators.cells().key(left), next, bounds) else { return false };
@@ -112,7 +113,7 @@ impl Branch {
         true
     }
 
-    /// These children and those of `right`, which follow them, with `separator` between the two.
+    /// Concatenates this branch and its `right` neighbour, with `separator` between them.
     pub(super) fn join(&self, separator: &[u8], right: &Self) -> Self {
         let separators = self.separators.insert(self.children.len() - 1, separator, None);
         Self {
@@ -122,19 +123,21 @@ impl Branch {
         }
     }
 
-    /// Whether the two have too long separators to be one, which is told before these are copied: they may have MiB.
+    /// Whether the joined branch would certainly be too large. This avoids copying separators, which can be megabytes
+    /// long.
     pub(super) fn is_surely_over_with(&self, right: &Self, bounds: &Bounds) -> bool {
         let separators_bytes = self.separators.bytes().max(right.separators.bytes());
         self.children.len() + right.children.len() > CHILDREN_MIN && separators_bytes > bounds.branch_bytes
     }
 
-    /// Whether it has to be split.
+    /// Whether the branch exceeds its bounds and must be split.
     pub(super) fn is_over(&self, bounds: &Bounds) -> bool {
         let children = self.children.len();
         children > bounds.branch_children || (children > CHILDREN_MIN && self.separators.bytes() > bounds.branch_bytes)
     }
 
-    /// The branch in as many parts as the bounds ask for, and the separators between them.
+    /// Splits the branch until all parts are within `bounds`. Returns the first part, and the others with their
+    /// separators.
     pub(super) fn split(self, cut: Cut, bounds: &Bounds) -> (Self, Vec<(Vec<u8>, Self)>) {
         if !self.is_over(bounds) {
             return (self, Vec::new());

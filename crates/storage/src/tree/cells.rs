@@ -1,26 +1,26 @@
-//! How pages are read: few cache lines for a search, no allocation, no number that is looked up twice.
+//! Reads pages. The layout lets a search touch few cache lines and allocate nothing.
 //!
-//! 1. The *head* says how many keys there are, how many strings in all, and how long the prefix is that all keys share.
-//! 2. Then come the *ends*, which say where each string ends, and the prefix.
-//! 3. Then the strings: what each key has behind the prefix, in ascending order, and in a leaf's page the values.
+//! 1. The *head* holds the number of keys, the number of strings, and the length of the keys' common prefix.
+//! 2. The *ends* follow, which are the end offsets of the strings, and then the prefix.
+//! 3. The *strings* come last: the key suffixes in ascending order, and in a leaf's page the values.
 //!
-//! [`super::page`] writes what is read here.
+//! [`super::page`] writes this layout.
 
 use std::{cmp::Ordering, ops::Range};
 
-/// Bytes of the three numbers of the head.
+/// The size of the head, which has three numbers.
 pub(super) const HEAD_BYTES: usize = 3 * NUMBER_BYTES;
-/// Bytes of a number, which is little-endian.
+/// The size of a number in a page. Numbers are little-endian.
 pub(super) const NUMBER_BYTES: usize = size_of::<u32>();
 
-/// A string in two pieces, so that nobody has to join them before they are written to a page.
+/// A string in two pieces, which avoids concatenating them before they are written to a page.
 pub(super) type Pieces<'a> = [&'a [u8]; 2];
 
-/// A page taken apart. Its strings are the keys without their prefix, and then the values, if it has any.
+/// A parsed page. Its strings are the key suffixes, followed by the values if it has any.
 #[derive(Clone, Copy)]
 pub(super) struct Cells<'a> {
     keys: usize,
-    /// Counted from the begin of `strings`.
+    /// The end offset of each string in `strings`.
     ends: &'a [[u8; NUMBER_BYTES]],
     prefix: &'a [u8],
     strings: &'a [u8],
@@ -37,12 +37,12 @@ impl<'a> Cells<'a> {
         Self { keys, ends: ends.as_chunks().0, prefix, strings }
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub(super) fn len(self) -> usize {
         self.keys
     }
 
-    /// What all keys begin with.
+    /// Returns the common prefix of all keys.
     pub(super) fn prefix(self) -> &'a [u8] {
         self.prefix
     }
@@ -69,14 +69,14 @@ impl<'a> Cells<'a> {
         self.run(self.value_at(slot)..self.value_at(slot + 1))
     }
 
-    /// Bytes that the keys before `slot` and their values take, the prefix aside.
+    /// Returns the size of the keys before `slot` and their values, excluding the prefix.
     pub(super) fn bytes_before(self, slot: usize) -> usize {
         let value = self.value_at(slot);
         let ends = (slot + value - self.value_at(0)) * NUMBER_BYTES;
         ends + self.offset(slot) + self.offset(value) - self.offset(self.value_at(0))
     }
 
-    /// Where `key` is, or else where it would have to be.
+    /// Searches for `key`. Returns `Ok` with its slot, or `Err` with the slot at which it would be inserted.
     pub(super) fn search(self, key: &[u8]) -> Result<usize, usize> {
         let Some(suffix) = key.strip_prefix(self.prefix) else {
             return Err(if key < self.prefix { 0 } else { self.keys });
@@ -93,33 +93,33 @@ impl<'a> Cells<'a> {
         Err(low)
     }
 
-    /// How many strings there are.
+    /// Returns the number of strings.
     pub(super) fn strings(self) -> usize {
         self.ends.len()
     }
 
-    /// Bytes of all strings.
+    /// Returns the total size of the strings.
     pub(super) fn strings_bytes(self) -> usize {
         self.strings.len()
     }
 
-    /// The page's own words on where `strings` end.
+    /// Returns the encoded end offsets of `strings`.
     pub(super) fn ends(self, strings: Range<usize>) -> &'a [u8] {
         self.ends[strings].as_flattened()
     }
 
-    /// Which string is the value of the key at `slot`; the one behind the last in a page without values.
+    /// Returns the string index of the value at `slot`. In a page without values, this is the number of strings.
     pub(super) fn value_at(self, slot: usize) -> usize {
         (self.keys + slot).min(self.ends.len())
     }
 
-    /// Where a string begins.
+    /// Returns the start offset of a string.
     #[inline]
     pub(super) fn offset(self, string: usize) -> usize {
         string.checked_sub(1).map_or(0, |former| u32::from_le_bytes(self.ends[former]) as usize)
     }
 
-    /// Strings as they lie one behind the other.
+    /// Returns the bytes of consecutive strings.
     #[inline]
     pub(super) fn run(self, strings: Range<usize>) -> &'a [u8] {
         &self.strings[self.offset(strings.start)..self.offset(strings.end)]
@@ -131,7 +131,7 @@ impl<'a> Cells<'a> {
         [&self.prefix[..bytes - more], &self.suffix(slot)[..more]]
     }
 
-    /// The keys at `slots` behind their first `bytes`, which they share.
+    /// Returns the keys at `slots` without their first `bytes`, which must be the same in all of them.
     pub(super) fn behind(self, slots: Range<usize>, bytes: usize) -> impl Iterator<Item = Pieces<'a>> + Clone {
         let back = &self.prefix[bytes.min(self.prefix.len())..];
         let more = bytes.saturating_sub(self.prefix.len());
@@ -144,7 +144,7 @@ impl<'a> Cells<'a> {
     }
 }
 
-/// After their shared prefix, keys often differ in the first byte. That spares a call of `memcmp`.
+/// Compares two key suffixes. They often differ in the first byte, which avoids a call of `memcmp`.
 #[inline]
 fn compare(a: &[u8], b: &[u8]) -> Ordering {
     match (a, b) {
@@ -158,7 +158,7 @@ pub(super) fn len(string: Pieces<'_>) -> usize {
     string[0].len() + string[1].len()
 }
 
-/// How many bytes `a` and `b` have in common at their begin.
+/// Returns the length of the common prefix of `a` and `b`.
 pub(super) fn shared_bytes(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }

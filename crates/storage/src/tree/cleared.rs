@@ -1,20 +1,20 @@
-//! Which children of a branch are *cleared*: whoever has gone through them has found that no key that belongs there lives,
-//! neither in the tree nor in what lies below it.
+//! Marks the children of a branch that are *cleared*: a scan found no live key in their key range, either in this tree
+//! or in the layers below it.
 //!
-//! Readers note it in nodes that they share with the writer's newer trees. That is right for as long as the node is in use:
-//! what lies below a tree never changes for it, and a change of a child takes the note back on its way down.
+//! Readers set marks in nodes that they share with the writer's newer trees. A mark stays valid for the node's
+//! lifetime, because the layers below a tree never change, and a write clears the marks on its path.
 
 use std::{
     ops::Range,
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// A bit for each child. A branch of more children than bits has no notes of the last ones.
+/// One bit for each child. Children after the 64th are never marked.
 #[derive(Debug, Default)]
 pub(super) struct Cleared(AtomicU64);
 
 impl Cleared {
-    /// Notes it of the child at `slot`.
+    /// Marks the child at `slot` as cleared.
     pub(super) fn note(&self, slot: usize) {
         self.0.fetch_or(bits(slot..slot + 1), Ordering::Relaxed);
     }
@@ -24,24 +24,24 @@ impl Cleared {
         slots.end <= u64::BITS as usize && bits(slots.clone()) & !self.bits() == 0
     }
 
-    /// Whether there is no note.
+    /// Whether no child is marked.
     pub(super) fn is_empty(&self) -> bool {
         self.bits() == 0
     }
 
-    /// Takes the note of the child at `slot` back.
+    /// Removes the mark of the child at `slot`.
     pub(super) fn forget(&mut self, slot: usize) {
         *self.0.get_mut() &= !bits(slot..slot + 1);
     }
 
-    /// Makes room for `count` new children from `slot` on.
+    /// Shifts the marks to account for `count` new, unmarked children at `slot`.
     pub(super) fn make_room(&mut self, slot: usize, count: usize) {
         let before = bits(0..slot);
         let behind = (self.bits() & !before).checked_shl(count as u32).unwrap_or(0);
         *self.0.get_mut() = (self.bits() & before) | behind;
     }
 
-    /// The notes of the children at `slots`, which become a branch of their own.
+    /// Returns the marks of the children at `slots`, which are split off into a new branch.
     pub(super) fn part(&self, slots: Range<usize>) -> Self {
         Self(AtomicU64::new((self.bits() & bits(slots.clone())).checked_shr(slots.start as u32).unwrap_or(0)))
     }

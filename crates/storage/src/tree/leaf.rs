@@ -1,8 +1,8 @@
-//! A leaf: some twenty rows, with their keys and values in one page.
+//! A leaf of the tree: about twenty rows, with their keys and values in one page.
 //!
-//! A value is stored *inline*, behind a byte that says so; or, when it is large, *outside*, where all copies of the leaf
-//! share it. A row may also hold a *removal*: a key that is known to be absent. Every change makes a new page, but for
-//! an overwrite with a value as long as the former in a page that nobody shares.
+//! Each row has a tag byte. A short value is stored *inline* after the tag. A long value is stored *outside* the page,
+//! and shared by all copies of the leaf. A row may also be a tombstone. Every change builds a new page, except for an
+//! overwrite of equal length in an unshared page.
 
 use std::{ops::Range, slice, sync::Arc};
 
@@ -17,20 +17,20 @@ const REMOVED: &[u8] = &[0];
 const INLINE: &[u8] = &[1];
 const OUTSIDE: &[u8] = &[2];
 
-/// What a value outside counts against [`Bounds::leaf_bytes`]. It is more than the reference has, since copying one
-/// goes to the value's memory, which is seldom in a cache.
+/// The size that an outside value counts against [`Bounds::leaf_bytes`]. It exceeds the size of the pointer, because
+/// cloning the pointer updates a reference count that is rarely in a CPU cache.
 pub(super) const OUTSIDE_BYTES: usize = 128;
 
 /// Rows in ascending order. A clone shares them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
-    /// To each key belongs a byte that says what the row holds, and the value when it is inline.
+    /// Maps each key to its tag byte, followed by the value if that is inline.
     page: Page,
-    /// The values that are outside, in the order of their rows. None when there are none: that is the rule.
+    /// The outside values, in row order. Usually there are none.
     outside: Option<Arc<Vec<Bytes>>>,
 }
 
-/// What a row holds, where it lies.
+/// The content of a row, borrowed from the leaf.
 enum Stored<'a> {
     Removed,
     Inline(&'a [u8]),
@@ -38,7 +38,7 @@ enum Stored<'a> {
 }
 
 impl Leaf {
-    /// The size that [`Bounds::leaf_bytes`] is about.
+    /// Returns the size that [`Bounds::leaf_bytes`] limits.
     pub(super) fn bytes(&self) -> usize {
         self.page.bytes() + self.outside().len() * OUTSIDE_BYTES
     }
@@ -51,26 +51,26 @@ impl Leaf {
         self.page.cells()
     }
 
-    /// What is known of `key`.
+    /// Returns the value or tombstone at `key`, or `None` if the leaf has no row for it.
     pub(super) fn get(&self, key: &[u8]) -> Option<Change> {
         let cells = self.cells();
         cells.search(key).ok().map(|slot| self.change(cells, slot))
     }
 
-    /// The first key from `from` on that has a value.
+    /// Returns the first key that is at least `from` and is not a tombstone.
     pub(super) fn first_value(&self, from: &[u8]) -> Option<Vec<u8>> {
         let cells = self.cells();
         let (Ok(first) | Err(first)) = cells.search(from);
         (first..cells.len()).find(|slot| cells.value(*slot) != REMOVED).map(|slot| cells.key(slot))
     }
 
-    /// Whether `key` is known to be absent.
+    /// Whether the leaf has a tombstone for `key`.
     pub(super) fn removes(&self, key: &[u8]) -> bool {
         let cells = self.cells();
         cells.search(key).is_ok_and(|slot| cells.value(slot) == REMOVED)
     }
 
-    /// What the row at `slot` holds.
+    /// Returns the value or tombstone at `slot`.
     pub(super) fn change(&self, cells: Cells<'_>, slot: usize) -> Change {
         match self.stored(cells, slot) {
             Stored::Removed => None,
@@ -79,7 +79,7 @@ impl Leaf {
         }
     }
 
-    /// The length of the value at `slot`, 0 for a removal.
+    /// Returns the length of the value at `slot`, or 0 for a tombstone.
     pub(super) fn value_bytes(&self, slot: usize) -> usize {
         match self.stored(self.cells(), slot) {
             Stored::Removed => 0,
@@ -101,14 +101,14 @@ impl Leaf {
         self.outside.as_ref().map_or(&[], |values| values)
     }
 
-    /// How many values of the rows before `slot` are outside.
+    /// Returns the number of outside values in the rows before `slot`.
     fn outside_before(&self, slot: usize) -> usize {
         let cells = self.cells();
         let count = || (0..slot).filter(|slot| cells.value(*slot) == OUTSIDE).count();
         self.outside.as_ref().map_or(0, |_| count())
     }
 
-    /// The leaf with `change` at `at`, which is what a search for `key` has answered.
+    /// Returns a copy of the leaf with `change` stored at `key`. `at` is the result of searching for `key`.
     pub(super) fn set(&self, at: Result<usize, usize>, key: &[u8], change: Option<&[u8]>, bounds: &Bounds) -> Self {
         let value = encode(change, bounds);
         let outside = change.filter(|value| value.len() > bounds.inline_bytes).map(Bytes::from);
@@ -124,20 +124,21 @@ impl Leaf {
         }
     }
 
-    /// Writes `change` over what the row at `slot` holds, when both are inline and of one length, and the leaf is not
-    /// shared.
+    /// Overwrites the row at `slot` in place, and returns true. This requires an unshared page, and inline values of
+    /// equal length.
     pub(super) fn overwrite(&mut self, slot: usize, change: Option<&[u8]>, bounds: &Bounds) -> bool {
         let new = encode(change, bounds);
         let inline = self.cells().value(slot) != OUTSIDE && new[0] != OUTSIDE;
         inline && self.page.overwrite(slot, new)
     }
 
-    /// The leaf without the rows at `slots`.
+    /// Returns a copy of the leaf without the rows at `slots`.
     pub(super) fn without(&self, slots: Range<usize>) -> Self {
         Self { page: self.page.remove(slots.clone()), outside: self.outside_with(slots, None) }
     }
 
-    /// The leaf with `keys`, at least one, in place of the rows at `slots`. Each holds `mark`.
+    /// Returns a copy of the leaf in which `keys` replace the rows at `slots`, each set to `mark`. `keys` must not be
+    /// empty.
     pub(super) fn mark<K: AsRef<[u8]>>(&self, slots: Range<usize>, keys: &[K], mark: Mark, bounds: &Bounds) -> Self {
         let page = self.page.splice(slots.clone(), keys, encode(mark.change(), bounds));
         Self { page, outside: self.outside_with(slots, None) }

@@ -1,46 +1,46 @@
-//! A block: some rows in ascending order of their keys, as a run holds them.
+//! A block: the unit in which a run stores rows, in ascending key order.
 //!
 //! ```text
 //! rows     for each: length of the suffix, suffix, payload
 //! offsets  where each row begins, 2 bytes each
-//! prefix   what all keys begin with
+//! prefix   the common prefix of all keys
 //! lengths  of the prefix, 4 bytes; the number of rows, 2 bytes
 //! ```
 //!
-//! The prefix is stored once, and the offsets allow a binary search. Lengths in rows are [varints](varint), all other
-//! numbers little-endian. A block takes no row after [`BLOCK_BYTES`], so 2 bytes are enough for an offset.
+//! The prefix is stored once, and the offsets allow a binary search. Lengths in rows are [varints](varint), and all
+//! other numbers are little-endian. No row starts after [`BLOCK_BYTES`], so 2 bytes are enough for an offset.
 
 use std::{ops::Deref, sync::Arc};
 
 use super::{long_values::LongValue, varint};
 
-/// A block takes no more rows after this many bytes.
+/// A block accepts no more rows once it has reached this size.
 pub(super) const BLOCK_BYTES: usize = 4096;
 
-/// What the lengths at the end take.
+/// The size of the two length fields at the end of a block.
 const LENGTHS_BYTES: usize = 4 + 2;
 
-/// What a run knows of a key.
+/// The part of a row that follows its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Payload<'a> {
-    /// The key has no value.
+    /// A tombstone: the key is deleted.
     Removed,
-    /// The key has no value. Nor does any other from here up to `end`, in this run and in all older ones.
+    /// A range tombstone: this run and all older ones have no live key from this one up to `end`.
     Gap {
         /// The first key after the gap.
         end: &'a [u8],
     },
-    /// The value.
+    /// The value, stored in the block.
     Inline(&'a [u8]),
-    /// Where the value is.
+    /// The address of a value in a value file.
     Long(LongValue),
 }
 
-// What a payload begins with. These numbers are a format. New ones come below `TAG_INLINE`.
+// The tag that starts a payload. These numbers are part of the disk format. New tags must be below `TAG_INLINE`.
 const TAG_REMOVED: u64 = 0;
 const TAG_LONG: u64 = 1;
 const TAG_GAP: u64 = 2;
-/// An inline value begins with this and its length in one number.
+/// The tag of an inline value is this number plus the value's length.
 const TAG_INLINE: u64 = 8;
 
 impl<'a> Payload<'a> {
@@ -66,7 +66,7 @@ impl<'a> Payload<'a> {
         }
     }
 
-    /// Reads a payload that is all of `bytes`.
+    /// Parses a payload that spans all of `bytes`.
     #[inline]
     fn read(mut bytes: &'a [u8]) -> Option<Self> {
         match varint::read(&mut bytes)? {
@@ -83,19 +83,19 @@ impl<'a> Payload<'a> {
 pub(super) struct BlockBuilder {
     /// The keys and payloads, one after the other.
     raw: Vec<u8>,
-    /// Where in `raw` each row's key ends, and its payload.
+    /// For each row, the offsets in `raw` at which its key and its payload end.
     ends: Vec<(usize, usize)>,
-    /// How many bytes all keys share.
+    /// The length of the common prefix of all keys.
     prefix_bytes: usize,
 }
 
 impl BlockBuilder {
-    /// Whether a row of this key may be added. A key that is unlike the others makes all of them longer.
+    /// Whether the block can accept a row with `key`. A key that shortens the common prefix makes every row longer.
     pub(super) fn has_room_for(&self, key: &[u8]) -> bool {
         self.raw.len() - self.ends.len() * self.shared_bytes(key) < BLOCK_BYTES
     }
 
-    /// Adds a row. Its key is greater than all before it.
+    /// Appends a row. Keys must be added in ascending order.
     pub(super) fn push(&mut self, key: &[u8], payload: Payload<'_>) {
         self.prefix_bytes = self.shared_bytes(key);
         self.raw.extend_from_slice(key);
@@ -108,14 +108,14 @@ impl BlockBuilder {
         self.ends.first().map(|(key_end, _)| &self.raw[..*key_end])
     }
 
-    /// How long the prefix is if `key` is added.
+    /// Returns the length that the common prefix would have after adding `key`.
     fn shared_bytes(&self, key: &[u8]) -> usize {
         let Some(first) = self.first_key() else { return key.len() };
         let prefix = &first[..self.prefix_bytes];
         if key.starts_with(prefix) { prefix.len() } else { prefix.iter().zip(key).take_while(|(a, b)| a == b).count() }
     }
 
-    /// Appends the block to `out`, and begins the next one.
+    /// Appends the encoded block to `out`, and resets the builder.
     pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
         let begin = out.len();
         let mut offsets = Vec::with_capacity(2 * self.ends.len());
@@ -138,10 +138,10 @@ impl BlockBuilder {
     }
 }
 
-/// A block that was read and checked. A clone shares its bytes.
+/// A parsed and validated block. Clones share the bytes.
 #[derive(Clone)]
 pub(super) struct Block<B = Arc<[u8]>> {
-    /// They may go on past the block.
+    /// The buffer, which may be longer than the block.
     bytes: B,
     offsets_start: usize,
     prefix_start: usize,
@@ -159,7 +159,7 @@ impl Block {
 }
 
 impl<B: Deref<Target = [u8]>> Block<B> {
-    /// Checks that `bytes` are a block: later calls rely on that.
+    /// Validates the layout of `bytes` and every row in it. The other methods rely on this check.
     pub(super) fn parse(bytes: B) -> Option<Self> {
         let lengths_start = bytes.len().checked_sub(LENGTHS_BYTES)?;
         let (prefix_bytes, count) = bytes[lengths_start..].split_first_chunk::<4>()?;
@@ -174,41 +174,41 @@ impl<B: Deref<Target = [u8]>> Block<B> {
         self.lengths_start + LENGTHS_BYTES
     }
 
-    /// A copy at the beginning of `buffer`, which is long enough. Whoever shares the buffer keeps what it had.
+    /// Copies the block to the start of `buffer`, which must be long enough. A shared buffer is cloned first.
     pub(super) fn copy_into(&self, mut buffer: Arc<[u8]>) -> Block {
         let Self { offsets_start, prefix_start, lengths_start, .. } = *self;
         Arc::make_mut(&mut buffer)[..self.bytes()].copy_from_slice(&self.bytes[..self.bytes()]);
         Block { bytes: buffer, offsets_start, prefix_start, lengths_start }
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub(super) fn count(&self) -> usize {
         (self.prefix_start - self.offsets_start) / 2
     }
 
-    /// What all keys begin with.
+    /// Returns the common prefix of all keys.
     pub(super) fn prefix(&self) -> &[u8] {
         &self.bytes[self.prefix_start..self.lengths_start]
     }
 
-    /// What follows the prefix in the key of a row, and the row's payload.
+    /// Returns the key suffix and the payload of row `at`.
     pub(super) fn row(&self, at: usize) -> (&[u8], Payload<'_>) {
         self.try_row(at).expect("all rows were checked when the block was read")
     }
 
-    /// What the block knows of `key`.
+    /// Returns the payload of `key`, if the block has a row for it.
     pub(super) fn get(&self, key: &[u8]) -> Option<Payload<'_>> {
         let (at, is_there) = self.search(key);
         is_there.then(|| self.row(at).1)
     }
 
-    /// The last row whose key is not greater than `key`, or else the first.
+    /// Returns the index of the last row whose key is at most `key`, or 0 if there is none.
     pub(super) fn last_up_to(&self, key: &[u8]) -> usize {
         let (at, is_there) = self.search(key);
         (at + usize::from(is_there)).saturating_sub(1)
     }
 
-    /// The first row whose key is not less than `key`, and whether it is equal.
+    /// Returns the index of the first row whose key is at least `key`, and whether the keys are equal.
     pub(super) fn search(&self, key: &[u8]) -> (usize, bool) {
         let Some(suffix) = key.strip_prefix(self.prefix()) else {
             return (if key < self.prefix() { 0 } else { self.count() }, false);
@@ -225,7 +225,7 @@ impl<B: Deref<Target = [u8]>> Block<B> {
         (low, false)
     }
 
-    /// What follows the prefix in the key of a row.
+    /// Returns the key of row `at` without the common prefix.
     pub(super) fn suffix(&self, at: usize) -> &[u8] {
         self.split(at).expect("all rows were checked when the block was read").0
     }
@@ -252,7 +252,7 @@ impl<B: Deref<Target = [u8]>> Block<B> {
 }
 
 impl std::fmt::Debug for Block {
-    /// Tells how many rows there are: they are nobody's but their owner's.
+    /// Prints only the row count, because tenants' data must not reach a log.
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("Block").field("count", &self.count()).finish_non_exhaustive()
     }
@@ -331,7 +331,7 @@ mod tests {
             }
         }
 
-        /// Checksums guard blocks, but whatever is read must not panic.
+        /// Checksums protect blocks, but parsing arbitrary bytes must still not panic.
         #[test]
         fn any_bytes_are_a_block_that_can_be_read_or_none(
             mut bytes in vec(any::<u8>(), 0..200), rows in 0_u16..9, prefix in 0_u32..9,

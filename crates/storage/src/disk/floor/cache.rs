@@ -1,8 +1,8 @@
-//! The blocks that are read most, in memory.
+//! The block cache.
 //!
-//! To keep a block and evict another costs about as much as to read it from the operating system's memory. In a store that
-//! is larger than the cache, most blocks would be evicted before their next use. So a block of rows is kept only when it
-//! is read again soon.
+//! Inserting a block and evicting another costs about as much as reading the block from the page cache. In a store
+//! larger than the cache, most blocks would be evicted before their next use. So a data block is admitted only when it
+//! is read twice within a short time.
 
 mod spares;
 
@@ -23,13 +23,13 @@ use quick_cache::{
 use self::spares::Spares;
 use super::block::{BLOCK_BYTES, Block};
 
-/// More locks than threads that read at the same time.
+/// The number of lock shards, chosen to exceed the number of concurrent readers.
 const SHARDS: usize = 16;
 
-/// What a block takes beside its bytes.
+/// The memory overhead of one cache entry.
 const ENTRY_BYTES: u64 = 100;
 
-/// About so many blocks are remembered that were read and not kept.
+/// The approximate number of recently read, uncached blocks that the admission policy tracks.
 const RECENT_BLOCKS: usize = 8192;
 
 /// Whether the cache keeps a block that was read.
@@ -41,23 +41,24 @@ pub(super) enum Admission {
 }
 
 impl Admission {
-    /// For a block with so many levels below it. One that leads to others is needed for each of them.
+    /// Returns the policy for a block at `height` above the data blocks. Index blocks are always cached, because every
+    /// lookup of a child needs them.
     pub(super) fn at(height: u32) -> Self {
         if height == 0 { Self::WhenReadAgain } else { Self::Always }
     }
 }
 
-/// Where a block is: the run's number, and the offset in its file.
+/// Identifies a block by its run's number and its offset in the file.
 pub(super) type BlockId = (u64, u64);
 
-/// Bounded in bytes. Scans do not push out what is read again and again.
+/// A cache of blocks, bounded in bytes. Scans do not evict frequently read blocks.
 pub(super) struct BlockCache {
     blocks: Cache<BlockId, Block, ByBytes, FixedHash>,
-    /// One half of a block's hash, at the place that the other half chooses.
+    /// A hash table of recently read blocks. One half of a block's hash selects the slot, which stores the other half.
     recent: Box<[AtomicU32]>,
     spares: Spares,
     bytes: usize,
-    /// What all [`Loan`]s have of `bytes`.
+    /// The part of `bytes` that all [`CacheReservation`]s hold together.
     lent_bytes: Mutex<usize>,
 }
 
@@ -95,7 +96,7 @@ impl BlockCache {
         }
     }
 
-    /// Changes how much is lent, unless less than half would be left for blocks. Answers whether it did.
+    /// Changes the reserved amount and returns true, unless that would leave less than half of the cache for blocks.
     fn set_lent(&self, change: impl FnOnce(usize) -> usize) -> bool {
         let mut lent_bytes = self.lent_bytes.lock().unwrap_or_else(PoisonError::into_inner);
         let wanted = change(*lent_bytes);
@@ -108,7 +109,7 @@ impl BlockCache {
     }
 }
 
-/// A part of the cache's memory that is used for something else, until this is dropped.
+/// Memory taken from the block cache's budget for another use. Dropping the reservation returns it.
 #[derive(Debug)]
 pub(super) struct Loan {
     cache: Arc<BlockCache>,
@@ -120,7 +121,7 @@ impl Loan {
         Self { cache, bytes: AtomicUsize::new(0) }
     }
 
-    /// Answers whether the cache lends so many bytes more.
+    /// Tries to reserve `bytes` more, and returns whether it succeeded.
     pub(super) fn grow(&self, bytes: usize) -> bool {
         let is_lent = self.cache.set_lent(|lent| lent + bytes);
         if is_lent {
@@ -151,7 +152,8 @@ impl Weighter<BlockId, Block> for ByBytes {
     }
 }
 
-/// The same blocks always collide, so that a simulation can be repeated. Nobody chooses offsets to make them collide.
+/// An unseeded hash, so that simulations are reproducible. Clients cannot choose block offsets, so they cannot force
+/// collisions.
 #[derive(Clone)]
 struct FixedHash;
 
@@ -171,7 +173,7 @@ impl Hasher for Mix {
     }
 
     fn write_u64(&mut self, number: u64) {
-        // Multiplying spreads upwards, folding brings it down again.
+        // The multiplication mixes low bits into high ones, and the XOR folds the high half back into the low half.
         let product = u128::from(self.0 ^ number ^ 0x9E37_79B9_7F4A_7C15) * 0xA076_1D64_78BD_642F;
         self.0 = product as u64 ^ (product >> 64) as u64;
     }
@@ -187,7 +189,7 @@ mod tests {
     use super::*;
     use crate::disk::floor::block::{BlockBuilder, Payload};
 
-    /// Has the cache keep a block with one row, of a length that differs with its key.
+    /// Inserts a block with one row, whose length depends on `key`.
     fn keep(cache: &BlockCache, key: u64) -> Block {
         let (mut builder, mut bytes) = (BlockBuilder::default(), Vec::new());
         builder.push(&key.to_be_bytes(), Payload::Inline(&value(key)));
@@ -204,7 +206,7 @@ mod tests {
     fn a_full_cache_uses_the_memory_of_the_blocks_that_it_evicts() {
         let cache = BlockCache::new(1 << 20);
         (0..1_000).for_each(|key| drop(keep(&cache, key)));
-        // No block is shorter than this one. New memory would have zeros behind it.
+        // This is the shortest block. A newly allocated buffer would contain only zeros after it.
         let block = keep(&cache, 1_000);
         assert_eq!(block.get(&1_000_u64.to_be_bytes()), Some(Payload::Inline(&value(1_000))));
         let end = block.bytes();

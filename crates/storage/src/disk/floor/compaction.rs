@@ -1,17 +1,16 @@
-//! Compaction: merges runs, so that look-ups ask few of them, and so that overwritten and removed rows give their room
-//! back.
+//! Compaction merges runs, so that lookups search few of them and overwritten or deleted rows stop using disk space.
 //!
-//! [`policy`] chooses the next step. A step ends with a new manifest, and may be given up at any time.
+//! [`policy`] chooses the next step. A step ends with a new manifest, and can be cancelled at any time.
 //!
 //! - **[Upper runs](upper)** of similar size are merged into one.
-//! - **[Into the bottom](pass)**: when the upper runs have grown to a part of the bottom, a *pass* goes through the bottom
-//!   from its least key to its greatest. Each step merges some of its runs with what the upper runs have in that range.
-//!   The upper runs go when the pass ends. Until then they hide rows that are equal.
-//!   A pass is also due when removals and shorter values have [shrunk](shrinkage) the data by as much.
-//! - Both kinds of merge rewrite some [files of long values](value_files), so that these stay few and mostly in use.
-//! - **The file of an earlier version** is [copied](copy) into the bottom piece by piece.
-//! - After a start, what it has found is [read once](verify) before the bottom changes.
-//! - Files that a step has replaced are [freed bit by bit](replaced) before the next one.
+//! - A **[pass](pass)** is a major compaction. It starts when the upper runs have grown to a fraction of the bottom
+//!   level, or when deletions and shorter values have [shrunk](shrinkage) the data by as much. It goes through the
+//!   bottom level in key order, and each step merges some bottom runs with the upper runs' rows in that range. The
+//!   upper runs are dropped when the pass ends. Until then they shadow identical rows in the new bottom runs.
+//! - Both kinds of merge rewrite some [value files](value_files), so that these stay few and mostly in use.
+//! - The **legacy redb file** is [migrated](copy) into the bottom level one run at a time.
+//! - After startup, all existing runs are [verified](verify) before the bottom level changes.
+//! - Files that a step has replaced are [freed gradually](replaced) before the next step.
 
 mod copy;
 mod pass;
@@ -29,13 +28,14 @@ use self::{pass::Pass, replaced::ReplacedFiles, verify::Unverified};
 use super::{Floor, Store, store::Change};
 use crate::{disk::pace::Pace, engine::Result};
 
-/// How long a run of the bottom becomes at least, with its long values.
+/// The minimum target size of a bottom run, including its long values.
 const BOTTOM_RUN_BYTES_MIN: u64 = 32 << 20;
 
-/// So many runs a large bottom has, about. Each is an open file.
+/// The approximate number of runs in a large bottom level. Each run is an open file.
 const BOTTOM_RUNS: u64 = 500;
 
-/// How long the runs of a bottom of `bytes` become, with their long values. Most steps need about as much room on the disk.
+/// Returns the target size of a run, including its long values, in a bottom level of `bytes`. Most compaction steps
+/// need about this much free disk space.
 pub(super) fn bottom_run_bytes(bytes: u64) -> u64 {
     BOTTOM_RUN_BYTES_MIN.max(bytes / BOTTOM_RUNS)
 }
@@ -46,21 +46,21 @@ pub(in crate::disk) struct Compaction {
     state: Mutex<State>,
     /// Held while waiting for `state`, so that a caller that takes step after step cannot starve another.
     queue: Mutex<()>,
-    /// The number of the newest run of the bottom at the start. A pass that a restart has interrupted leaves files of long
-    /// values to which both the bottom and an upper run refer. None of them has a greater number.
+    /// The number of the newest bottom run at startup. A pass that a restart interrupted leaves value files to which
+    /// both the bottom level and an upper run refer. No such file has a greater number than this.
     last_shared: u64,
 }
 
 #[derive(Debug)]
 struct State {
-    /// The pass that is under way.
+    /// The pass in progress.
     pass: Option<Pass>,
     unverified: Unverified,
     replaced: ReplacedFiles,
 }
 
 impl Compaction {
-    /// Compaction of a store that is being opened.
+    /// Sets up compaction for a store that is being opened, and verifies its first runs.
     pub(in crate::disk) fn new(floor: Arc<Floor>) -> Result<Self> {
         let last_shared = floor.bottom.iter().map(|run| run.info.number).max().unwrap_or(0);
         let unverified = Unverified::after_first(floor)?;
@@ -68,7 +68,7 @@ impl Compaction {
         Ok(Self { state, queue: Mutex::default(), last_shared })
     }
 
-    /// Whether replaced files still take disk space, or a step is under way that may replace some.
+    /// Whether replaced files still use disk space, or a running step may replace some.
     pub(in crate::disk) fn has_replaced_files(&self) -> bool {
         match self.state.try_lock() {
             Ok(state) => !state.replaced.is_empty(),
@@ -77,8 +77,8 @@ impl Compaction {
         }
     }
 
-    /// Does one step, if any is due: reads the `current` floor and lets `install` make the result durable. Answers whether it
-    /// did. Waits for the step that is under way.
+    /// Runs one step if any is due, and returns whether it did. The step reads the `current` levels, and `install`
+    /// makes its result durable. Blocks while another step runs.
     pub(in crate::disk) fn step(
         &self,
         store: &Store,
@@ -94,7 +94,7 @@ impl Compaction {
         replaced.free_unread(pace)?;
         let floor = &*current();
         let install = |change| Ok(install(change)?.inspect(|durable| replaced.add(floor, durable)).is_some());
-        // What was replaced has no pass any more.
+        // Abandon the pass if its inputs are gone, which happens when the whole content was replaced.
         pass.take_if(|pass| !pass.is_of(floor));
         let newer = floor.upper.len() - pass.as_ref().map_or(0, Pass::inputs);
         let free_bytes = store.free_bytes()?;
@@ -114,7 +114,7 @@ impl Compaction {
         if pass.is_none() {
             *pass = policy::pass(floor, free_bytes).map(|plan| Pass::begin(floor, plan));
         }
-        // After an error, or when it was given up, the pass goes on from where it was.
+        // Work on a copy, so that the pass resumes at the same position after an error or a cancellation.
         let Some(mut next) = pass.clone().filter(|pass| pass.plan.may_continue(floor, free_bytes)) else {
             return Ok(false);
         };

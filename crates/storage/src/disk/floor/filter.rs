@@ -1,7 +1,8 @@
-//! A Bloom filter: tells of most keys that a run does not have them, without reading it.
+//! A Bloom filter, which lets a lookup skip most runs that do not contain the key.
 //!
-//! All bits of a key lie in one group of 64 bytes, so a look-up touches one cache line (Putze, Sanders, Singler: "Cache-,
-//! Hash- and Space-Efficient Bloom Filters"). With twelve bits for each key, one of some 150 absent keys is not recognized.
+//! All bits of a key lie in one group of 64 bytes, so a lookup touches one cache line (Putze, Sanders, Singler:
+//! "Cache-, Hash- and Space-Efficient Bloom Filters"). With twelve bits for each key, the false positive rate is about
+//! 1 in 150.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -10,7 +11,7 @@ const BITS_SET: u32 = 7;
 const GROUP_BYTES: usize = 64;
 const GROUP_BITS: u32 = 8 * GROUP_BYTES as u32;
 
-/// What a filter knows a key by.
+/// The hash of a key, computed once for all filters.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeyHash(u64);
 
@@ -19,13 +20,13 @@ impl KeyHash {
         Self(xxh3_64(key))
     }
 
-    /// Whether the key belongs to a sample that has one of `count` keys.
+    /// Whether the key belongs to a sample of one in `count` keys.
     pub(super) fn is_one_in(self, count: u64) -> bool {
         self.0.is_multiple_of(count)
     }
 }
 
-/// The filter of one run. Its bytes are a format.
+/// The Bloom filter of one run. Its bytes are part of the disk format.
 #[derive(Debug)]
 pub(super) struct Filter(Vec<Group>);
 
@@ -34,14 +35,14 @@ pub(super) struct Filter(Vec<Group>);
 struct Group([u8; GROUP_BYTES]);
 
 impl Filter {
-    /// An empty filter for up to so many keys. With more it works, and recognizes fewer.
+    /// Creates an empty filter sized for `count` keys. More keys only raise the false positive rate.
     pub(super) fn for_keys(count: u64) -> Self {
         let groups =
             usize::try_from(count).unwrap_or(usize::MAX / BITS_PER_KEY) * BITS_PER_KEY / GROUP_BITS as usize + 1;
         Self(vec![Group([0; GROUP_BYTES]); groups])
     }
 
-    /// A filter that was stored. None when that cannot be.
+    /// Parses a stored filter. Returns `None` if its length is invalid.
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (groups, rest) = bytes.as_chunks();
         (!groups.is_empty() && rest.is_empty()).then(|| Self(groups.iter().copied().map(Group).collect()))
@@ -58,14 +59,14 @@ impl Filter {
         }
     }
 
-    /// Whether the run may have the key: always true when it has.
+    /// Whether the run may contain the key. There are no false negatives.
     pub(super) fn may_have(&self, key: KeyHash) -> bool {
         let Group(group) = &self.0[self.group(key)];
-        // Without a branch for each bit, the processor fetches the groups of several filters at once.
+        // Without a branch for each bit, the CPU can load the groups of several filters in parallel.
         bits(key).fold(1, |all, bit| all & group[bit as usize / 8] >> (bit % 8)) == 1
     }
 
-    /// Which group has the key's bits.
+    /// Returns the index of the group that holds the key's bits.
     fn group(&self, KeyHash(hash): KeyHash) -> usize {
         let groups = self.0.len() as u64;
         (((hash >> 32) * groups) >> 32) as usize

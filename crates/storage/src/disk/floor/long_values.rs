@@ -1,7 +1,8 @@
-//! Long values have files of their own: a merge of runs copies only their addresses.
+//! Value files hold long values apart from their keys, so that a merge of runs copies only their addresses.
 //!
-//! A checkpoint writes the long values of its rows into one new file. [Compaction](super::compaction) joins small files,
-//! and empties those that are mostly unused. A file stays for as long as any run refers to it, even from a hidden row.
+//! A checkpoint writes the long values of its rows into one new file. [Compaction](super::compaction) combines small
+//! files, and empties those that are mostly unused. A file is kept as long as any run refers to it, even from a
+//! shadowed row.
 
 use std::{
     path::{Path, PathBuf},
@@ -14,10 +15,10 @@ use crate::{
     fs::File,
 };
 
-/// The longest value that lies in the run beside its key, in bytes.
+/// The longest value that is stored in the run next to its key.
 pub(super) const INLINE_BYTES_MAX: usize = 4096;
 
-/// Where a long value is.
+/// The address of a long value in a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LongValue {
     /// The number of the file.
@@ -51,19 +52,19 @@ impl LongValue {
     }
 }
 
-/// Over the key too, so that a value is never taken for another key's.
+/// The checksum covers the key too, so that one key's value is never returned for another key.
 pub(super) fn checksum(key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(key), value)
 }
 
-/// A file of long values.
+/// An open value file.
 #[derive(Clone, Debug)]
 pub(super) struct LongValues {
     pub(super) number: u64,
     pub(super) file: Arc<dyn File>,
     pub(super) path: PathBuf,
     pub(super) bytes: u64,
-    /// How many of its bytes are in use, as far as is known.
+    /// The bytes in use, as of the last count. Some of them may have become garbage since.
     pub(super) used_bytes: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The manifest: a small text file that names all files that count.
+//! The manifest: a small text file that lists the live files of the LSM tree.
 //!
 //! ```text
 //! insidb store 1
@@ -6,13 +6,13 @@
 //! upper 57 1048576 9000 12 0 2 1040000:4096:1a2b3c4d 1044096:4480:5e6f7a8b
 //! bottom 12 67108864 560000 0 0 2 67100000:4096:0badcafe -
 //! values 57 8000000 7000000                          number, bytes, bytes in use
-//! redb 10ff                                          the rest of `floor.redb`: its rows from this key on
-//! checksum 9abcdef0                                  CRC-32C of all before
+//! redb 10ff                                          the first unmigrated key of `floor.redb`
+//! checksum 9abcdef0                                  CRC-32C of all preceding lines
 //! ```
 //!
-//! A run has its number, bytes, rows, removals, bytes of long values, height, root and filter ([`RunInfo`]). Upper runs
-//! come from the newest to the oldest, those of the bottom in the order of their keys. Numbers are decimal, keys and
-//! checksums hexadecimal. The file is never changed, only replaced.
+//! A run's line has its number, bytes, rows, tombstones, bytes of long values, height, root and filter ([`RunInfo`]).
+//! Upper runs are listed newest first, and bottom runs in key order. Numbers are decimal, and keys and checksums are
+//! hexadecimal. The file is never modified in place, only replaced.
 
 use std::{fmt::Write as _, str::SplitAsciiWhitespace};
 
@@ -21,7 +21,7 @@ use super::run::{Address, RunInfo};
 const HEADER: &str = "insidb store 1";
 const CHECKSUM: &str = "checksum ";
 
-/// What the manifest says of a file of long values.
+/// The manifest's entry for a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LongValuesInfo {
     pub(super) number: u64,
@@ -35,7 +35,7 @@ pub(super) struct Manifest {
     pub(super) upper: Vec<RunInfo>,
     pub(super) bottom: Vec<RunInfo>,
     pub(super) long_values: Vec<LongValuesInfo>,
-    /// The first key of what counts of an earlier version's file.
+    /// The first key of the legacy redb file that has not been migrated yet.
     pub(super) redb_start: Option<Vec<u8>>,
 }
 
@@ -60,7 +60,7 @@ impl Manifest {
         text
     }
 
-    /// What was encoded; otherwise what is wrong with it.
+    /// Parses a manifest. The error says what is wrong with it.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
         let text = str::from_utf8(bytes).map_err(|_| "it is no text")?;
         let checksum_start = text.rfind(CHECKSUM).ok_or("its end is missing")?;

@@ -1,4 +1,4 @@
-//! Runs merged into one ascending sequence of rows, in which each key comes once, from the newest run that has it.
+//! Merges runs into one ascending sequence of rows. Each key appears once, with its row from the newest run.
 
 use std::sync::Arc;
 
@@ -10,23 +10,23 @@ use super::{
 };
 use crate::{disk::redb_floor::RedbScan, engine::Result};
 
-/// Rows in ascending order, none twice.
+/// One input of a merge: rows in ascending key order, without duplicates.
 pub(super) enum Source<'a> {
     /// One run.
     Run(RunCursor<'a>),
-    /// Runs that lie beside each other.
+    /// Runs of the bottom level, one after the other.
     Bottom(BottomCursor<'a>),
-    /// The file of an earlier version.
+    /// The legacy redb file.
     Redb(Box<RedbScan<'a>>),
 }
 
 impl<'a> Source<'a> {
-    /// The rows from `start` on of runs that lie beside each other, to be read once.
+    /// Returns a source over bottom runs, positioned at `start`. It does not fill the block cache.
     pub(super) fn bottom(runs: &'a [Arc<Run>], start: &[u8]) -> Result<Self> {
         BottomCursor::seek(runs, start, false).map(Self::Bottom)
     }
 
-    /// None at the end.
+    /// Returns the current key, or `None` at the end.
     pub(super) fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Run(rows) => rows.key(),
@@ -35,7 +35,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// What is known of the key; none for a row of an earlier version, which has a value.
+    /// Returns the current row's payload. Rows of the legacy redb file have no payload, and are never tombstones.
     pub(super) fn payload(&self) -> Option<Payload<'_>> {
         match self {
             Self::Run(rows) => Some(rows.payload()),
@@ -60,7 +60,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Goes to the first row whose key is not less than `start`, if it is not there yet.
+    /// Moves forward to the first row whose key is at least `start`. Never moves backward.
     fn skip_to(&mut self, start: &[u8]) -> Result<()> {
         if self.key().is_none_or(|key| key >= start) {
             return Ok(());
@@ -73,7 +73,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// A place in the bottom.
+/// A cursor over the runs of the bottom level.
 pub(super) struct BottomCursor<'a> {
     runs: &'a [Arc<Run>],
     /// The run after the current one.
@@ -83,7 +83,7 @@ pub(super) struct BottomCursor<'a> {
 }
 
 impl<'a> BottomCursor<'a> {
-    /// The first row of `floor`'s bottom whose key is not less than `start`.
+    /// Returns a cursor at the first row of `runs` whose key is at least `start`.
     fn seek(runs: &'a [Arc<Run>], start: &[u8], fills_cache: bool) -> Result<Self> {
         let mut cursor = Self { runs, next: 0, current: None, fills_cache };
         cursor.move_to(start)?;
@@ -102,7 +102,7 @@ impl<'a> BottomCursor<'a> {
         self.settle()
     }
 
-    /// As [`RunCursor::pass`].
+    /// Like [`RunCursor::skip_rows`].
     fn pass(&mut self, most: u64, below: Option<&[u8]>) -> Result<u64> {
         let Some(rows) = &mut self.current else { return Ok(0) };
         let passed = rows.pass(most, below)?;
@@ -117,31 +117,31 @@ impl<'a> BottomCursor<'a> {
         self.settle()
     }
 
-    /// Where a run has come to its end, goes on with the next one.
+    /// Opens the next run if the current one is exhausted.
     fn settle(&mut self) -> Result<()> {
         if self.current.as_ref().is_some_and(|rows| rows.key().is_none()) { self.open_next(&[]) } else { Ok(()) }
     }
 }
 
-/// A place in the merged rows: at a row, or at the end.
+/// A cursor over the merged rows of several sources.
 pub(super) struct Merge<'a> {
-    /// The newest first.
+    /// The sources, newest first.
     sources: Vec<Source<'a>>,
-    /// Which one has the current row; none at the end.
+    /// The index of the source that has the current row, or `None` at the end.
     current: Option<usize>,
-    /// Which one of the others has the least key.
+    /// The index of the source with the smallest key among the other sources.
     following: Option<usize>,
 }
 
 impl<'a> Merge<'a> {
-    /// The rows of `sources`, of which the newest comes first.
+    /// Merges `sources`, which must be ordered newest first.
     pub(super) fn new(sources: Vec<Source<'a>>) -> Result<Self> {
         let mut merge = Self { sources, current: None, following: None };
         merge.select()?;
         Ok(merge)
     }
 
-    /// All rows of `floor` from `start` on.
+    /// Merges all runs of `levels`, beginning at `start`.
     pub(super) fn of_floor(floor: &'a Floor, start: &[u8], fills_cache: bool) -> Result<Self> {
         let mut sources = Vec::with_capacity(floor.upper.len() + 2);
         for run in &floor.upper {
@@ -156,7 +156,7 @@ impl<'a> Merge<'a> {
         Self::new(sources)
     }
 
-    /// Where the current row is; none at the end.
+    /// Returns the source that has the current row, or `None` at the end.
     pub(super) fn current(&self) -> Option<&Source<'a>> {
         self.current.map(|at| &self.sources[at])
     }
@@ -168,7 +168,7 @@ impl<'a> Merge<'a> {
         self.settle()
     }
 
-    /// After the current source has moved: whether it still has the least key, or which one has.
+    /// Selects a new current source if the one that just advanced no longer has the smallest key.
     fn settle(&mut self) -> Result<()> {
         let Some(current) = self.current else { return Ok(()) };
         let following = self.following.and_then(|at| self.sources[at].key());
@@ -179,8 +179,9 @@ impl<'a> Merge<'a> {
         if is_still_least { Ok(()) } else { self.select() }
     }
 
-    /// Goes past up to `most` rows, at least one, and if `below` is given only past lesser keys. The current row lives.
-    /// Answers how many they were: where only the bottom has rows, as many as its block has.
+    /// Skips between 1 and `most` rows, and returns their number. If `below` is given, only smaller keys are skipped.
+    /// The current row must not be a tombstone. In a range where only the bottom level has rows, whole blocks are
+    /// skipped.
     pub(super) fn pass(&mut self, most: u64, below: Option<&[u8]>) -> Result<u64> {
         let Some(current) = self.current else { return Ok(0) };
         let (former, rest) = self.sources.split_at_mut(current);
@@ -192,8 +193,7 @@ impl<'a> Merge<'a> {
         Ok(passed)
     }
 
-    /// Goes past the current row, and past the gap that may begin with it: neither its run nor an older one has a living
-    /// row there.
+    /// Skips the current row. If it is a range tombstone, also skips its range in its own run and in all older runs.
     pub(super) fn skip_gap(&mut self) -> Result<()> {
         let Some(current) = self.current else { return Ok(()) };
         let end = match self.sources[current].payload() {
@@ -204,7 +204,7 @@ impl<'a> Merge<'a> {
         self.select()
     }
 
-    /// Finds the least key, and goes past what older runs have of it.
+    /// Selects the source with the smallest key, and skips the shadowed rows with that key in older sources.
     fn select(&mut self) -> Result<()> {
         self.current = self.least(None);
         let Some(current) = self.current else { return Ok(()) };
@@ -219,7 +219,7 @@ impl<'a> Merge<'a> {
         Ok(())
     }
 
-    /// Which source has the least key, but for one. Of those with the same key it is the newest.
+    /// Returns the source with the smallest key, ignoring `except`. Among equal keys, the newest source wins.
     fn least(&self, except: Option<usize>) -> Option<usize> {
         let mut least: Option<(usize, &[u8])> = None;
         for (at, source) in self.sources.iter().enumerate().filter(|(at, _)| Some(*at) != except) {

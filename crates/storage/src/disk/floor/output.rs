@@ -1,5 +1,5 @@
-//! A new file, written from its beginning to its end, and synced bit by bit: the log beside it never waits for more than
-//! a bit.
+//! Writes a new file sequentially and syncs it in small pieces, so that a sync of the Raft log on the same disk never
+//! waits behind a large one.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -9,14 +9,14 @@ use crate::{
     fs::{Disk, File, UNSYNCED_BYTES_MAX},
 };
 
-/// Room is reserved in steps of this size: a sync of a file that grows takes longer.
+/// Disk space is preallocated in steps of this size, because syncing a file that has grown is slower.
 const ROOM_BYTES: u64 = 4 << 20;
 
 #[derive(Debug)]
 pub(super) struct Output {
     file: Arc<dyn File>,
     path: PathBuf,
-    /// What is not written yet.
+    /// Bytes not yet written to the file.
     buffer: Vec<u8>,
     written_bytes: u64,
     reserved_bytes: u64,
@@ -28,7 +28,7 @@ impl Output {
         Ok(Self { file, path, buffer: Vec::new(), written_bytes: 0, reserved_bytes: 0 })
     }
 
-    /// Appends `bytes` and answers where they begin. After each sync it calls `rest`.
+    /// Appends `bytes` and returns their offset. Calls `pause` after each sync.
     pub(super) fn append(&mut self, mut bytes: &[u8], rest: &mut dyn FnMut()) -> Result<u64> {
         let offset = self.bytes();
         while self.buffer.len() + bytes.len() >= UNSYNCED_BYTES_MAX as usize {
@@ -44,12 +44,12 @@ impl Output {
         Ok(offset)
     }
 
-    /// How long the file is so far.
+    /// Returns the length of the file, including buffered bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.written_bytes + self.buffer.len() as u64
     }
 
-    /// Makes all of it durable. The name is so only once the directory is synced.
+    /// Writes and syncs the rest of the file. Its directory entry is durable only once the directory is synced.
     pub(super) fn finish(mut self) -> Result<(Arc<dyn File>, PathBuf)> {
         self.write()?;
         if self.reserved_bytes > 0 {

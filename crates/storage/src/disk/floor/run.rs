@@ -1,12 +1,11 @@
-//! A run: an immutable file of rows in ascending order of their keys.
+//! A run: an immutable file of rows in ascending key order, known elsewhere as an SSTable.
 //!
-//! 1. The rows lie in [blocks](super::block). Above them lie blocks that hold, for each block of the level below, its
-//!    first key, its [`Address`] and how many rows lie below it, up to the *root*. So a run is a B+tree that was built from
-//!    below.
-//! 2. An address has the checksum of what it leads to, and the [manifest](super::manifest) has the address of the root.
-//!    So damage anywhere is noticed by whoever reads it, as is a file that belongs to another state of the store.
-//! 3. The root stays in memory, as does the filter of a run that has one. All other blocks come through the cache.
-//! 4. Look-ups keep [outlines](outline) of the blocks above the rows, in memory that the cache lends.
+//! 1. The rows are stored in data [blocks](super::block). Index blocks above them hold each child block's first key,
+//!    [`Address`] and row count, up to a single *root*. So a run is a B+tree built bottom-up.
+//! 2. An address includes the checksum of its block, and the [manifest](super::manifest) has the address of the root.
+//!    So a reader detects corruption anywhere, and also a file that belongs to another version of the store.
+//! 3. The root and the run's Bloom filter, if any, stay in memory. All other blocks are read through the block cache.
+//! 4. Lookups build [summaries](summary) of the index blocks, in memory reserved from the block cache.
 
 mod cursor;
 mod look_up;
@@ -32,7 +31,7 @@ use crate::{
     fs::File,
 };
 
-/// Where some bytes of a run's file are, and what they are.
+/// The position, length and checksum of a block or filter in a run's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Address {
     pub(super) offset: u64,
@@ -61,11 +60,11 @@ impl Address {
     }
 }
 
-/// What a block says of one of the level below.
+/// An index block's entry for one child block.
 #[derive(Clone, Copy, Debug)]
 struct Child {
     address: Address,
-    /// How many rows lie below it.
+    /// The number of data rows in the child's subtree.
     rows: u32,
 }
 
@@ -84,17 +83,17 @@ impl Child {
     }
 }
 
-/// What the manifest says of a run.
+/// The manifest's entry for a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RunInfo {
-    /// Names the file. No other file of the store ever has it.
+    /// The file number. It is never reused within a store.
     pub(super) number: u64,
     /// The file's length.
     pub(super) bytes: u64,
     pub(super) rows: u64,
-    /// How many of the rows are removals.
+    /// The number of rows that are tombstones.
     pub(super) removals: u64,
-    /// What the run's long values have together, in their own files.
+    /// The total size of the run's long values, which are stored in value files.
     pub(super) long_bytes: u64,
     /// How many levels of blocks lie below the root.
     pub(super) height: u32,
@@ -109,17 +108,17 @@ pub(super) struct Run {
     pub(super) path: PathBuf,
     pub(super) first_key: Vec<u8>,
     pub(super) file: Arc<dyn File>,
-    /// By how much an upper run shrinks the data of the older runs, once compaction has estimated that.
+    /// How many bytes this upper run removes from the older runs' data. Set once compaction has estimated it.
     pub(super) shrinkage_bytes: OnceLock<u64>,
     root: Block,
     outline: outline::Place,
     filter: Option<Filter>,
     cache: Arc<BlockCache>,
-    /// The memory of the outlines.
+    /// The memory reserved for the index summaries.
     loan: Loan,
 }
 
-/// A row that was found.
+/// A reference to one row of a block.
 #[derive(Clone, Debug)]
 pub(in crate::disk) struct FoundRow {
     block: Block,
@@ -133,7 +132,7 @@ impl FoundRow {
 }
 
 impl Run {
-    /// Takes up a run that was written as `info` says.
+    /// Opens the run that `info` describes, and reads its root and filter.
     pub(super) fn open(info: RunInfo, file: Arc<dyn File>, path: PathBuf, cache: Arc<BlockCache>) -> Result<Self> {
         let bytes = file.len().map_err(unreadable(&path))?;
         if bytes != info.bytes {
@@ -151,12 +150,12 @@ impl Run {
         Ok(Self { info, filter, path, first_key, file, shrinkage_bytes, root, outline, cache, loan })
     }
 
-    /// How much it holds, with its long values.
+    /// Returns the size of the run, including its long values.
     pub(super) fn bytes(&self) -> u64 {
         self.info.bytes + self.info.long_bytes
     }
 
-    /// Whether it may have the key: always true when it has.
+    /// Whether the run may contain the key. There are no false negatives.
     pub(super) fn may_have(&self, key: KeyHash) -> bool {
         self.filter.as_ref().is_none_or(|filter| filter.may_have(key))
     }
@@ -165,7 +164,7 @@ impl Run {
         Child::from_payload(block.row(at).1).ok_or_else(|| corrupt(&self.path, "a block leads nowhere"))
     }
 
-    /// The block that a row of one above leads to.
+    /// Reads the child block that row `at` of an index block points to.
     fn child(&self, block: &Block, at: usize, admission: Admission) -> Result<Block> {
         self.block(self.child_info(block, at)?.address, admission, Wait::Yes).map(waited)
     }
@@ -189,21 +188,21 @@ impl Run {
     }
 }
 
-/// Whether a read waits for the device: see [`File::poll_read_exact_at`].
+/// Whether a read blocks until the disk answers. See [`File::poll_read_exact_at`].
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wait {
     Yes,
     No,
 }
 
-/// What a read with [`Wait::Yes`] has found.
+/// Unwraps the result of a read with [`Wait::Yes`], which is never pending.
 pub(super) fn waited<T>(read: Poll<T>) -> T {
     let Poll::Ready(found) = read else { unreachable!("a read that waits is never pending") };
     found
 }
 
 fn read(file: &dyn File, path: &Path, address: Address, wait: Wait) -> Result<Poll<Arc<[u8]>>> {
-    // A wrong length is not worth its memory: the address itself was checked.
+    // The length is safe to allocate, because the address comes from data whose checksum was verified.
     let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, address.bytes as usize).collect();
     let place = Arc::get_mut(&mut bytes).expect("nobody else has it yet");
     Ok(read_into(place, file, path, address, wait)?.map(|()| bytes))

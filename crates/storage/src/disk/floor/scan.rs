@@ -1,4 +1,4 @@
-//! The living rows of a [`Floor`] in the order of their keys.
+//! Scans the live rows of [`Levels`] in key order.
 
 use super::{Floor, merge::Merge, run::FoundRow};
 use crate::{
@@ -6,25 +6,25 @@ use crate::{
     engine::{Bytes, KeyRange, Result},
 };
 
-/// A key and where its value is.
+/// A key and the location of its value.
 pub(in crate::disk) type Found = (Bytes, Held);
 
-/// A value that was found. Those of rows are read when [`Floor::whole`] is asked for them.
+/// A value that a scan has located. [`Levels::read_value`] reads it on demand.
 #[derive(Clone)]
 pub(in crate::disk) enum Held {
-    /// It is here.
+    /// The value is already in memory.
     Whole(Bytes),
-    /// A run's row has it, or tells where it is.
+    /// A row of a run, which holds the value or its address.
     Row(FoundRow),
-    /// A row that an earlier version wrote.
+    /// A row of the legacy redb file.
     Redb(RedbRow),
 }
 
-/// Rows in ascending order. It ends after an error.
+/// An iterator over live rows in ascending key order. It ends after an error.
 pub(in crate::disk) struct FloorScan<'a> {
     rows: Option<Merge<'a>>,
     end: Option<Bytes>,
-    /// What was read and not taken yet.
+    /// The row that `peek` has read and `next` has not returned yet.
     ahead: Option<Result<Found>>,
 }
 
@@ -37,7 +37,7 @@ impl<'a> FloorScan<'a> {
         Self { rows, end: range.end.clone(), ahead }
     }
 
-    /// What comes next.
+    /// Returns the next row without consuming it.
     pub(in crate::disk) fn peek(&mut self) -> Option<&Result<Found>> {
         if self.ahead.is_none() {
             self.ahead = self.read();
@@ -45,7 +45,7 @@ impl<'a> FloorScan<'a> {
         self.ahead.as_ref()
     }
 
-    /// Leaves out up to `most` rows, and if `below` is given only those with lesser keys. Answers how many.
+    /// Skips up to `most` rows, and returns their number. If `below` is given, only smaller keys are skipped.
     pub(in crate::disk) fn pass(&mut self, most: u64, below: Option<&[u8]>) -> Result<u64> {
         let is_below = |key: &[u8]| below.is_none_or(|below| key < below);
         let mut passed = 0;
@@ -86,7 +86,7 @@ impl<'a> FloorScan<'a> {
         row.transpose()
     }
 
-    /// Goes on to the next living row, if the current one is none. Answers whether there is one in the range.
+    /// Skips tombstones until the cursor is at a live row. Returns false if the range has no more live rows.
     fn settle(&mut self) -> Result<bool> {
         let Some(rows) = &mut self.rows else { return Ok(false) };
         let settled = loop {

@@ -1,4 +1,4 @@
-//! The directory of the store: opens what its manifest names, writes new files, and replaces the manifest.
+//! The store's directory: opens the files that the manifest lists, creates new files, and replaces the manifest.
 
 use std::{
     collections::BTreeMap,
@@ -30,11 +30,11 @@ use crate::{
 };
 
 const MANIFEST: &str = "manifest";
-/// A manifest that is being written. It counts for nothing until it is renamed.
+/// A manifest that is being written. It has no effect until it is renamed.
 const MANIFEST_UNFINISHED: &str = "manifest-unfinished";
 const RUN_SUFFIX: &str = ".run";
 const LONG_VALUES_SUFFIX: &str = ".values";
-/// The file of earlier versions, and what they left of one that they were writing.
+/// The legacy redb file, and the temporary file that earlier versions may have left next to it.
 const REDB: &str = "floor.redb";
 const REDB_UNFINISHED: &str = "floor-unfinished.redb";
 
@@ -44,21 +44,22 @@ pub(in crate::disk) struct Store {
     dir: PathBuf,
     cache: Arc<BlockCache>,
     next_number: AtomicU64,
-    /// How many times the rows were changed since the start.
+    /// The number of content changes since startup.
     contents: AtomicU64,
-    /// New files that a manifest names which may be durable or not. They stay until the next one surely is.
+    /// New files listed by a manifest that may or may not have become durable. They are kept until a later manifest is
+    /// known to be durable.
     doubtful: Mutex<Vec<PathBuf>>,
-    /// After an error that is not a full disk, nothing is written any more.
+    /// Set by any error other than a full disk. The store then refuses all writes.
     has_failed: AtomicBool,
 }
 
 impl Store {
-    /// Opens the store in `dir`, or creates an empty one. The caller makes `dir` itself durable in its parent.
+    /// Opens the store in `dir`, or creates an empty one. The caller must sync the parent directory of `dir`.
     pub(in crate::disk) fn open(disk: Arc<dyn Disk>, dir: &Path, cache_bytes: usize) -> Result<(Self, Floor)> {
         disk.create_dir(dir).map_err(refused("create", dir))?;
         let files = disk.list(dir).map_err(failed("list", dir))?;
         let manifest = read_manifest(&*disk, dir, &files)?;
-        // While there is a file of an earlier version, that has the other half.
+        // While the legacy redb file exists, redb gets the other half of the cache.
         let cache_bytes = if files.iter().any(|file| file == REDB) { cache_bytes / 2 } else { cache_bytes };
         let mut store = Self {
             disk,
@@ -80,12 +81,12 @@ impl Store {
                 store.disk.remove(&path).map_err(failed("remove", &path))?;
             }
         }
-        // The process before may have ended between giving a file its name and making that durable.
+        // The previous process may have crashed after renaming a file and before syncing the directory.
         store.disk.sync_dir(&store.dir).map_err(failed("sync", &store.dir))?;
         Ok((store, floor))
     }
 
-    /// Begins a store: empty, or with what an earlier version has written.
+    /// Writes the first manifest of a store, which is either empty or consists of the legacy redb file.
     fn found(&mut self, files: &[String], cache_bytes: usize) -> Result<Floor> {
         if let Some(run) = files.iter().find(|file| file.ends_with(RUN_SUFFIX)) {
             return Err(corrupt(&self.dir.join(MANIFEST), format_args!("it is missing, and {run} is there")));
@@ -125,23 +126,23 @@ impl Store {
         Ok(RedbTail { floor, start })
     }
 
-    /// Opens a file that the manifest names.
+    /// Opens a file that the manifest lists.
     fn open_file(&self, path: &Path) -> Result<Arc<dyn File>> {
         let file = self.disk.open(path).map_err(|source| match source.kind() {
             io::ErrorKind::NotFound => corrupt(path, "it is missing"),
             _ => failed("open", path)(source),
         })?;
-        // It may be a copy that was never synced.
+        // The file may belong to a copy of the directory that was never synced.
         sync_found(&*file).map_err(failed("sync", path))?;
         Ok(file)
     }
 
-    /// Begins a run of the bottom.
+    /// Starts writing a bottom run.
     pub(super) fn new_bottom_run(&self) -> Result<NewRun<'_>> {
         self.new_run(None)
     }
 
-    /// Begins an upper run of up to so many rows.
+    /// Starts writing an upper run, with a Bloom filter sized for `rows`.
     pub(super) fn new_upper_run(&self, rows: u64) -> Result<NewRun<'_>> {
         self.new_run(Some(Filter::for_keys(rows)))
     }
@@ -156,8 +157,8 @@ impl Store {
         Ok(NewRun { store: self, run, long_values: None, number, files })
     }
 
-    /// Makes `next` what the next start finds, and then removes the files that only `former` needs. After
-    /// [`Error::DiskFull`] it is as if nothing had happened, though the next start may find either.
+    /// Makes `next` durable by replacing the manifest, then deletes the files that only `former` needs. After
+    /// [`Error::DiskFull`] the store continues with `former`, but a restart may find either version.
     pub(in crate::disk) fn commit(&self, former: &Floor, next: &Floor, new_files: &mut NewFiles) -> Result<()> {
         self.check()?;
         self.noted(self.replace_manifest(next, new_files))?;
@@ -165,7 +166,7 @@ impl Store {
         let doubtful = std::mem::take(&mut *self.doubtful.lock().unwrap_or_else(PoisonError::into_inner));
         let paths = former.files().into_keys().chain(doubtful.iter().map(PathBuf::as_path));
         for path in paths.filter(|path| !needed.contains_key(path)) {
-            // Whoever still reads it has it open. Should this fail, the next start removes it.
+            // Readers keep the file open, so deleting it is safe. If the deletion fails, the next startup repeats it.
             let _ = self.disk.remove(path);
         }
         Ok(())
@@ -173,7 +174,7 @@ impl Store {
 
     fn replace_manifest(&self, floor: &Floor, new_files: &mut NewFiles) -> Result<()> {
         let (unfinished, path) = (self.dir.join(MANIFEST_UNFINISHED), self.dir.join(MANIFEST));
-        // The new files' names must be durable before a manifest that has them.
+        // The new files' directory entries must be durable before a manifest that lists them.
         self.disk.sync_dir(&self.dir).map_err(refused("sync", &self.dir))?;
         let text = floor.manifest(self.next_number.load(Ordering::Relaxed)).encode();
         let mut given_up = NewFiles { disk: self.disk.clone(), paths: vec![unfinished.clone()] };
@@ -186,17 +187,17 @@ impl Store {
         self.disk.sync_dir(&self.dir).map_err(refused("sync", &self.dir))
     }
 
-    /// How much room the disk has.
+    /// Returns the free disk space.
     pub(super) fn free_bytes(&self) -> Result<u64> {
         self.disk.free_bytes(&self.dir).map_err(failed("measure the room for", &self.dir))
     }
 
-    /// The files of a change that brings none.
+    /// Returns an empty set of new files.
     pub(super) fn no_files(&self) -> NewFiles {
         NewFiles::none(&self.disk)
     }
 
-    /// A number for a floor whose rows differ from all before.
+    /// Returns a new value for [`Levels::content`].
     pub(super) fn new_content(&self) -> u64 {
         self.contents.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -209,7 +210,8 @@ impl Store {
         Ok(())
     }
 
-    /// Remembers an error after which nobody knows what the disk holds.
+    /// Passes `done` through. After an I/O error or corruption the state of the disk is unknown, so this marks the
+    /// store as failed.
     fn noted<T>(&self, done: Result<T>) -> Result<T> {
         if matches!(done, Err(Error::Io { .. } | Error::Corrupt { .. })) {
             self.has_failed.store(true, Ordering::Release);
@@ -234,7 +236,7 @@ fn read_manifest(disk: &dyn Disk, dir: &Path, files: &[String]) -> Result<Option
     Manifest::decode(&bytes).map(Some).map_err(|detail| corrupt(&path, detail))
 }
 
-/// Whether the store makes files of this name.
+/// Whether `name` is the name of a file that the store creates and may delete.
 fn is_ours(name: &str) -> bool {
     let is_numbered = |suffix| name.strip_suffix(suffix).is_some_and(|number| number.parse::<u64>().is_ok());
     [MANIFEST_UNFINISHED, REDB, REDB_UNFINISHED].contains(&name)
@@ -243,7 +245,7 @@ fn is_ours(name: &str) -> bool {
 }
 
 impl Floor {
-    /// The files that it consists of.
+    /// Returns all files of this version of the tree, by path.
     pub(super) fn files(&self) -> BTreeMap<&Path, &Arc<dyn File>> {
         let runs = self.upper.iter().chain(&self.bottom).map(|run| (&*run.path, &run.file));
         let long_values = self.long_values.values().map(|values| (&*values.path, &values.file));
@@ -270,7 +272,7 @@ impl Floor {
     }
 }
 
-/// Files that no manifest names yet. Dropping this removes them.
+/// Files that no manifest lists yet. Dropping this value deletes them.
 #[derive(Debug)]
 pub(in crate::disk) struct NewFiles {
     disk: Arc<dyn Disk>,
@@ -290,22 +292,23 @@ impl NewFiles {
 impl Drop for NewFiles {
     fn drop(&mut self) {
         for path in &self.paths {
-            // Should this fail, the next start removes it.
+            // If the deletion fails, the next startup repeats it.
             let _ = self.disk.remove(path);
         }
     }
 }
 
-/// What makes a new floor of the present one: none when that is not any more what the change is for.
+/// Computes the next levels from the current ones. Returns `None` if they have changed so that the change no longer
+/// applies.
 pub(in crate::disk) type Apply = Box<dyn FnOnce(&Floor) -> Option<Floor>>;
 
-/// New files, and what they make of a floor.
+/// A pending change of the LSM tree: the new files, and the function that adds them to the levels.
 pub(in crate::disk) struct Change {
     pub(in crate::disk) files: NewFiles,
     pub(in crate::disk) apply: Apply,
 }
 
-/// A run that is being written, and the file of the long values that it brings.
+/// A run that is being written, with the value file for its long values.
 #[derive(Debug)]
 pub(super) struct NewRun<'a> {
     store: &'a Store,
@@ -315,7 +318,7 @@ pub(super) struct NewRun<'a> {
     files: NewFiles,
 }
 
-/// A run that is durable and not in the manifest yet.
+/// A run whose files are synced but not yet listed in the manifest.
 #[derive(Debug)]
 pub(super) struct Written {
     pub(super) run: Arc<Run>,
@@ -324,7 +327,7 @@ pub(super) struct Written {
 }
 
 impl NewRun<'_> {
-    /// Adds a row with its value. Its key is greater than all before it.
+    /// Appends a row, and writes a long value to the value file. Keys must be added in ascending order.
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], rest: &mut dyn FnMut()) -> Result<()> {
         if value.len() <= INLINE_BYTES_MAX {
             return self.push(key, Payload::Inline(value), rest);
@@ -333,17 +336,17 @@ impl NewRun<'_> {
         self.push(key, Payload::Long(value), rest)
     }
 
-    /// Adds a row whose long value, if it has one, lies in a file already.
+    /// Appends a row with a ready payload. A long value must already be in a value file.
     pub(super) fn push(&mut self, key: &[u8], payload: Payload<'_>, rest: &mut dyn FnMut()) -> Result<()> {
         self.store.noted(self.run.push(key, payload, rest))
     }
 
-    /// How long its files are so far.
+    /// Returns the size written so far, including long values.
     pub(super) fn bytes(&self) -> u64 {
         self.run.bytes()
     }
 
-    /// Makes it durable. It has at least one row.
+    /// Finishes and syncs the files. The run must have at least one row.
     pub(super) fn finish(self, rest: &mut dyn FnMut()) -> Result<Written> {
         let Self { store, run, long_values, number, files } = self;
         let run = Arc::new(store.noted(run.finish(store.cache.clone(), rest))?);
@@ -373,7 +376,7 @@ impl NewRun<'_> {
     }
 }
 
-/// The files of long values of a floor with one more.
+/// Returns a copy of `files` with the `new` value file added.
 pub(super) fn with_values(
     files: &BTreeMap<u64, Arc<LongValues>>,
     new: Option<&Arc<LongValues>>,

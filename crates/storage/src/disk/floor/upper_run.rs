@@ -1,8 +1,9 @@
-//! An upper run that is being written, with its gaps marked.
+//! Writes an upper run, and adds range tombstones for long sequences of deleted keys.
 //!
-//! A queue that is worked off leaves removals at its front, and each page that begins there would have to get past them and
-//! past the rows that they hide. So where many removals follow each other and nothing else lives among them in older runs,
-//! the first one also tells where the gap ends ([`Payload::Gap`]). A scan then goes on from there.
+//! A tenant that uses its keys as a queue leaves tombstones at the queue's front. Every scan that starts there would
+//! have to skip them and the rows that they shadow. So when many tombstones are adjacent and older runs have no other
+//! live row among them, the first tombstone also records where the gap ends ([`Payload::Gap`]). A scan then seeks to
+//! that end.
 
 use super::{
     Floor,
@@ -11,17 +12,18 @@ use super::{
 };
 use crate::engine::{KeyRange, Result};
 
-/// Fewer removals are gone through one by one.
+/// The fewest adjacent tombstones that get a range tombstone. A scan skips fewer one by one.
 const GAP_ROWS_MIN: usize = 64;
-/// A gap is closed after so many, and the next one follows it. A scan that begins within one goes through the rest of it.
+/// The most tombstones in one gap. This bounds the work of a scan that starts inside a gap and must skip the rest of it
+/// row by row.
 const GAP_ROWS_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub(super) struct UpperRun<'a> {
     run: NewRun<'a>,
-    /// What lies below the run.
+    /// The older runs, which this run will shadow.
     below: &'a Floor,
-    /// The last rows, if they are removals. They are not in the run yet.
+    /// The keys of the most recent adjacent tombstones, not yet written to the run.
     removed: Vec<Vec<u8>>,
 }
 
@@ -30,13 +32,13 @@ impl<'a> UpperRun<'a> {
         Self { run, below, removed: Vec::new() }
     }
 
-    /// Adds a row with its value. Its key is greater than all before it.
+    /// Appends a row with its value. Keys must be added in ascending order.
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], rest: &mut dyn FnMut()) -> Result<()> {
         self.push_removed(rest)?;
         self.run.put(key, value, rest)
     }
 
-    /// Adds a removal, or a row whose value lies where it lies.
+    /// Appends a tombstone, or a row whose value is inline or already in a value file.
     pub(super) fn push(&mut self, key: &[u8], payload: Payload<'_>, rest: &mut dyn FnMut()) -> Result<()> {
         if payload.is_removal() {
             self.removed.push(key.to_vec());
@@ -46,7 +48,7 @@ impl<'a> UpperRun<'a> {
         self.run.push(key, payload, rest)
     }
 
-    /// Makes it durable. It has at least one row.
+    /// Finishes and syncs the files. The run must have at least one row.
     pub(super) fn finish(mut self, rest: &mut dyn FnMut()) -> Result<Written> {
         self.push_removed(rest)?;
         self.run.finish(rest)
@@ -65,7 +67,8 @@ impl<'a> UpperRun<'a> {
         Ok(())
     }
 
-    /// Where the gap of the last removals ends, if they are enough and hide all that lives below.
+    /// Returns the end of the gap that the buffered tombstones form. Returns `None` if they are too few, or if an older
+    /// run has a live row among them that they do not shadow.
     fn gap_end(&self) -> Result<Option<Vec<u8>>> {
         let [first, .., last] = &*self.removed else { return Ok(None) };
         if self.removed.len() < GAP_ROWS_MIN {
@@ -76,7 +79,7 @@ impl<'a> UpperRun<'a> {
         let range = KeyRange { start: first.as_slice().into(), end: Some(end.as_slice().into()) };
         for row in self.below.scan(&range) {
             let (living, _) = row?;
-            // Both ascend, so this goes through the removals once.
+            // Both sequences ascend, so the whole loop visits each tombstone once.
             if removed.find(|key| ***key >= *living).is_none_or(|key| **key != *living) {
                 return Ok(None);
             }

@@ -1,4 +1,4 @@
-//! Writes rows from memory into new runs: those of a checkpoint, and those that replace everything.
+//! Writes new runs from memory, for a checkpoint or to replace the whole content.
 
 use super::{
     Floor, Store,
@@ -12,12 +12,12 @@ use crate::{
     engine::{Error, Result, Row},
 };
 
-/// The final size is unknown while a whole content is written, so its runs are sized for this many times the bytes so far.
-/// That gives a terabyte about 800 runs.
+/// The final size is unknown while the whole content is replaced, so runs are sized for this many times the bytes
+/// written so far. That gives a terabyte about 800 runs.
 const EXPECTED_GROWTH: u64 = 4;
 
 impl Store {
-    /// Writes a layer into a run that lies above all others.
+    /// Writes an in-memory layer as the newest upper run.
     pub(in crate::disk) fn write_layer(
         &self,
         layer: &Layer,
@@ -46,7 +46,7 @@ impl Store {
         Ok(Change { files: written.files, apply: Box::new(apply) })
     }
 
-    /// Writes `rows`, which come in ascending order of their keys, as the whole content.
+    /// Writes `rows`, which must be in ascending key order, as a bottom level that replaces the whole content.
     pub(in crate::disk) fn write_all<E: From<Error>>(
         &self,
         rows: impl Iterator<Item = std::result::Result<Row, E>>,

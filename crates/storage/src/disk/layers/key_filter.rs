@@ -1,10 +1,11 @@
-//! A Bloom filter that grows with a layer: tells of most keys that the layer does not have them.
+//! A Bloom filter for a memtable, filled as keys are inserted.
 //!
-//! In a large store most reads are of rows that have not changed lately. The filter spares them the way through the layer's
-//! tree, of which little is in the processor's caches.
+//! In a large store most reads are of rows that have not changed recently. The filter lets them skip the layer's tree,
+//! which is mostly not in the CPU caches.
 //!
-//! All clones of a layer share one filter, and bits are never cleared. So it may know keys that a clone does not have, which
-//! costs a look-up. A key is added before its transaction is published, so whoever has the row sees its bits.
+//! All clones of a layer share one filter, and bits are never cleared. So the filter may contain keys that a clone
+//! lacks, which only costs a lookup. A key is added before its transaction is published, so any reader that can see the
+//! row also sees its bits.
 
 use std::{
     fmt,
@@ -16,7 +17,7 @@ use std::{
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Half a MiB: ten bits for each of the 400,000 rows of a usual checkpoint. With more rows it recognizes fewer keys.
+/// 512 KiB, or ten bits for each of the 400,000 rows of a typical checkpoint. More rows raise the false positive rate.
 const WORDS: usize = 1 << 16;
 
 #[derive(Clone)]
@@ -29,13 +30,14 @@ impl KeyFilter {
 
     pub(super) fn insert(&self, key: &[u8]) {
         let (word, bits) = self.place(key);
-        // Each transaction writes some of the same keys. Their words stay in the readers' caches.
+        // Every transaction writes some of the same keys. Skipping the redundant store keeps their words in the
+        // readers' CPU caches.
         if word.load(Ordering::Relaxed) & bits != bits {
             word.fetch_or(bits, Ordering::Relaxed);
         }
     }
 
-    /// Always true for a key that was inserted.
+    /// Whether the layer may contain `key`. There are no false negatives.
     pub(super) fn may_have(&self, key: &[u8]) -> bool {
         let (word, bits) = self.place(key);
         word.load(Ordering::Relaxed) & bits == bits

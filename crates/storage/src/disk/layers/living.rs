@@ -1,15 +1,16 @@
-//! Where the next living row is, behind many that were removed.
+//! Finds the next live row after a long sequence of tombstones in the in-memory layers.
 //!
-//! A queue that is worked off leaves a removal in the layers for each of its rows, until the next checkpoint, and each page
-//! that begins before them has to get past them all. Here they are gone through once:
+//! A tenant that uses its keys as a queue leaves a tombstone for each consumed row until the next checkpoint. Every
+//! scan that starts before them would have to skip them all. This module visits them only once:
 //!
-//! 1. Leaf by leaf, what lies below a layer is looked up among its removals.
-//! 2. Where nothing lives, the layer's tree notes it: of the leaf, and in time of whole branches. The next one takes them in a
-//!    step.
-//! 3. While a checkpoint writes a layer there are two to look through. Below the upper one lies the lower one over the floor.
+//! 1. For each leaf of a layer's tree, it checks whether the leaf's tombstones shadow all rows of the layers below.
+//! 2. It marks a leaf without live rows as cleared, and later whole branches. The next scan skips a cleared subtree in
+//!    one step.
+//! 3. During a checkpoint there are two layers. The active layer is then checked against the frozen layer and the LSM
+//!    tree together.
 //!
-//! What lies below a layer stays the same for as long as the layer does: a checkpoint moves the lower layer into the floor, and
-//! adds nothing. So a note holds in every view that shares the leaf.
+//! The rows below a layer never change during the layer's lifetime, because a checkpoint only moves the frozen layer
+//! into the LSM tree. So a mark is valid in every view that shares the leaf.
 
 use super::Layers;
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
     tree::{Part, Tree},
 };
 
-/// The least living key of `range`.
+/// Returns the smallest live key in `range`.
 pub(super) fn next_living(layers: &Layers, range: &KeyRange) -> Result<Option<Bytes>> {
     let floor = FloorRows::new(&layers.floor, range);
     let active = &layers.active.changes;
@@ -28,13 +29,13 @@ pub(super) fn next_living(layers: &Layers, range: &KeyRange) -> Result<Option<By
     }
 }
 
-/// Rows to look for living ones in. Whoever asks goes upwards.
+/// A source of live rows. Successive calls must ask for ascending ranges.
 trait Rows {
-    /// The least living key of `range`.
+    /// Returns the smallest live key in `range`.
     fn next_living(&mut self, range: &KeyRange) -> Result<Option<Bytes>>;
 }
 
-/// The floor, in which every row lives.
+/// The live rows of the LSM tree.
 struct FloorRows<'a> {
     floor: &'a Floor,
     rows: FloorScan<'a>,
@@ -52,7 +53,7 @@ impl<'a> FloorRows<'a> {
 
 impl Rows for FloorRows<'_> {
     fn next_living(&mut self, range: &KeyRange) -> Result<Option<Bytes>> {
-        // The row behind the last one, as a rule.
+        // The wanted row is usually the next one, so try one step before seeking.
         if self.comes_before(&range.start) {
             drop(self.rows.next());
         }
@@ -67,7 +68,7 @@ impl Rows for FloorRows<'_> {
     }
 }
 
-/// The changes of a layer, over what lies below it.
+/// A layer's changes on top of the rows below it.
 struct Over<'a, R>(&'a Tree, R);
 
 impl<R: Rows> Rows for Over<'_, R> {
@@ -91,7 +92,7 @@ impl<R: Rows> Rows for Over<'_, R> {
 }
 
 impl<R: Rows> Over<'_, R> {
-    /// The least living key of the part from `start` on.
+    /// Returns the smallest live key of `part` that is at least `start`.
     fn next_living_of(&mut self, part: &Part<'_>, start: &Bytes) -> Result<Option<Bytes>> {
         let own = part.first_value(start);
         let mut below = KeyRange { start: start.clone(), end: own.clone().or_else(|| part.end.clone()) };

@@ -1,4 +1,5 @@
-//! The file under redb, which is only read. What redb writes while it opens and closes the file stays in memory.
+//! A redb backend that never modifies the file. redb writes while it opens and closes a database, and these writes stay
+//! in memory.
 
 use std::{
     collections::BTreeMap,
@@ -11,14 +12,14 @@ use std::{
 
 use crate::fs::File;
 
-/// redb writes from the beginning of a page.
+/// redb's page size. Its writes always start at a page boundary.
 const PAGE_BYTES: usize = 4096;
 
 #[derive(Debug)]
 pub(super) struct Backend {
     file: Arc<dyn File>,
     file_bytes: AtomicU64,
-    /// The beginning of each page that was written, by offset.
+    /// The bytes that redb wrote to each page, by the page's offset.
     written: RwLock<BTreeMap<u64, Vec<u8>>>,
 }
 

@@ -1,21 +1,21 @@
-//! Long values, which earlier versions cut into pieces: the row holds the value's end, and a table of its own the rest.
-//! The row says how many pieces there are.
+//! Reassembles long values, which earlier versions split into pieces. The row holds the number of pieces and the
+//! value's tail, and a separate table holds the pieces.
 
 use std::{iter, sync::Arc};
 
 use super::row::{self, Cut};
 use crate::engine::Bytes;
 
-/// The keys of the pieces of the value at `key`, one after the other. No other value has the same ones: what follows the key
-/// is always as long.
+/// Returns the keys of the pieces of the value at `key`, in order. The suffix has a fixed length, so the pieces of
+/// different values never collide.
 pub(super) fn keys(key: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     (0_u32..).map(move |number| [key, &number.to_be_bytes()].concat())
 }
 
-/// The value of `key` that `cut` tells of, from its pieces; none when they are not what was cut.
+/// Reassembles the value of `key` from `pieces`. Returns `None` if its length or checksum differs from `cut`.
 pub(super) fn join<'p>(key: &[u8], cut: &Cut<'_>, pieces: impl Iterator<Item = &'p [u8]> + Clone) -> Option<Bytes> {
     let value_bytes = cut.tail.len() + pieces.clone().map(<[u8]>::len).sum::<usize>();
-    // Before anything is allocated.
+    // Check the length before allocating it.
     if value_bytes as u64 != cut.value_bytes {
         return None;
     }

@@ -1,41 +1,41 @@
-//! A row's value as the floor holds it, behind a CRC-32C of key and value.
+//! The encoding of a row in the legacy redb file: a CRC-32C of key and value, then the value.
 //!
-//! redb checks its pages' checksums when a file is opened, not when it reads one. Without this, a byte that went bad
-//! on the disk since would be served as if a client had written it.
+//! redb verifies page checksums when it opens a file, but not on each read. Without the row checksum, later corruption
+//! on the disk would be served as valid data.
 //!
-//! A *whole* value is `checksum ‖ value`. Of one that was cut (`pieces.rs`), the row is `checksum ‖ head ‖ tail`, and that checksum
-//! starts from another value: for the same key and bytes the two always differ, whatever the bytes are, so that no value can
-//! be taken for a head.
+//! A *whole* value is stored as `checksum ‖ value`. A value *cut* into pieces (`pieces.rs`) is stored as
+//! `checksum ‖ head ‖ tail`. The two forms seed the checksum differently, so their checksums differ for the same key
+//! and bytes, and a value cannot be mistaken for a head.
 
 pub(super) const CRC_BYTES: usize = 4;
 
-/// What the checksum of a row starts from.
+/// The checksum seeds of the two forms of a row.
 const WHOLE: u32 = 0;
 pub(super) const CUT: u32 = 0x6375_7421;
 
-/// What [`open`] finds in a row.
+/// A decoded row.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Opened<'a> {
     /// The value.
     Whole(&'a [u8]),
-    /// What to put together.
+    /// The description of a value that is stored in pieces.
     Cut(Cut<'a>),
 }
 
-/// A value whose beginning lies elsewhere.
+/// A value whose leading bytes are stored in the table of pieces.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cut<'a> {
-    /// In how many pieces.
+    /// The number of pieces.
     pub(super) pieces: u32,
-    /// How long the value is, with its tail.
+    /// The length of the whole value, including the tail.
     pub(super) value_bytes: u64,
-    /// What [`checksum`] says of it.
+    /// The [`checksum`] of the whole value.
     pub(super) checksum: u32,
-    /// Its end.
+    /// The last bytes of the value, which are stored in the row.
     pub(super) tail: &'a [u8],
 }
 
-/// What was sealed for `key`; none when these are not the bytes that were written for it.
+/// Decodes the stored row of `key`. Returns `None` if its checksum does not match.
 pub(super) fn open<'a>(key: &[u8], sealed: &'a [u8]) -> Option<Opened<'a>> {
     let (crc, rest) = sealed.split_first_chunk::<CRC_BYTES>()?;
     let crc = u32::from_le_bytes(*crc);
@@ -54,7 +54,7 @@ pub(super) fn open<'a>(key: &[u8], sealed: &'a [u8]) -> Option<Opened<'a>> {
     (crc == checksum_from(CUT, key, rest)).then_some(Opened::Cut(cut))
 }
 
-/// Over the key too, so that a value is never taken for another key's.
+/// The checksum covers the key too, so that one key's value is never returned for another key.
 pub(super) fn checksum(key: &[u8], value: &[u8]) -> u32 {
     checksum_from(WHOLE, key, value)
 }

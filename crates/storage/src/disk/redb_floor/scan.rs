@@ -1,13 +1,13 @@
-//! Rows of a [`RedbFloor`] in the order of their keys.
+//! Scans the rows of a [`RedbReader`] in key order.
 
 use super::{RawBytes, RedbFloor, guarded, redb_error};
 use crate::engine::{Bytes, Result};
 
-/// A row as it is stored. [`RedbFloor::value_of`] has its value.
+/// An encoded row. [`RedbReader::value_of`] returns its value.
 #[derive(Clone)]
 pub(in crate::disk) struct RedbRow(pub(super) Bytes);
 
-/// A place in the file: at a row, or at the end.
+/// A cursor in the redb file, positioned at a row or at the end.
 pub(in crate::disk) struct RedbScan<'a> {
     pub(super) floor: &'a RedbFloor,
     pub(super) rows: redb::Range<'static, RawBytes, RawBytes>,
@@ -15,7 +15,7 @@ pub(in crate::disk) struct RedbScan<'a> {
 }
 
 impl RedbScan<'_> {
-    /// None at the end.
+    /// Returns the current key, or `None` at the end.
     pub(in crate::disk) fn key(&self) -> Option<&[u8]> {
         self.current.as_ref().map(|(key, _)| &**key)
     }
@@ -38,7 +38,7 @@ impl RedbScan<'_> {
         Ok(())
     }
 
-    /// Goes to the first row whose key is not less than `start`.
+    /// Moves to the first row whose key is at least `start`.
     pub(in crate::disk) fn move_to(&mut self, start: &[u8]) -> Result<()> {
         *self = self.floor.scan(start)?;
         Ok(())

@@ -71,7 +71,7 @@ proptest! {
         let checksum = row::checksum(&key, &value);
         let head = Cut { pieces: 2, value_bytes: value.len() as u64, checksum, tail: &bytes };
         prop_assert_eq!(row::open(&key, &cut), Some(Opened::Cut(head)));
-        // A value that is, byte for byte, what a cut one's row has after its checksum.
+        // Store the body of a cut row as a whole value. It must not be decoded as a cut row.
         let forged = cut.split_off(4);
         let whole = sealed(&key, &forged);
         prop_assert_eq!(row::open(&key, &whole), Some(Opened::Whole(&forged)));

@@ -1,4 +1,4 @@
-//! For tests: writes a store as earlier versions did.
+//! Writes a store in the legacy redb format, for tests.
 
 use std::{path::Path, sync::Arc};
 
@@ -7,14 +7,14 @@ use redb::Database;
 use super::{PIECES, ROWS, pieces, row};
 use crate::fs::{Disk, File};
 
-/// Longer values are cut. Earlier versions cut by the size of a page. To readers that makes no difference.
+/// Longer values are cut into pieces. Earlier versions cut at the page size, but readers accept any piece size.
 const WHOLE_BYTES_MAX: usize = 3_000;
 const PIECE_BYTES: usize = 40_000;
 
-/// Writes `rows` into the file of an earlier version, in a directory that is there.
+/// Writes `rows` into a legacy redb file in `dir`, which must exist.
 ///
 /// # Panics
-/// When the disk fails.
+/// If a disk operation fails.
 pub fn write_redb<'a>(disk: &dyn Disk, dir: &Path, rows: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
     let file = disk.create(&dir.join("floor.redb")).expect("the disk works");
     let database = Database::builder().create_with_backend(Whole(file)).expect("the file is new");
@@ -53,7 +53,7 @@ pub(super) fn sealed_cut(key: &[u8], value: &[u8], pieces: usize, tail: &[u8]) -
     [&row::checksum_from(row::CUT, key, &rest).to_le_bytes()[..], &rest].concat()
 }
 
-/// All of a file.
+/// A redb backend that reads and writes the file directly.
 #[derive(Debug)]
 struct Whole(Arc<dyn File>);
 

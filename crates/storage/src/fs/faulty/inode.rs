@@ -1,4 +1,4 @@
-//! One file of the faulty disk: what it is, what a crash leaves of it, and what lies between the two.
+//! One file of the faulty disk: its visible content, its durable content, and the unsynced changes between them.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,10 @@ pub(super) struct Inode {
     synced: Vec<u8>,
     unsynced: Vec<Change>,
     unsynced_bytes: u64,
-    /// Pages of `content` that a failed sync has left clean: the disk does not hold them, and no sync writes them again.
+    /// Pages of `content` that a failed sync marked as clean. They are not on the disk, and no later sync writes them.
     stale_pages: BTreeSet<u64>,
     blocks: BTreeSet<u64>,
-    /// How many open handles keep it.
+    /// The number of open handles.
     pub(super) handles: u64,
 }
 
@@ -41,7 +41,7 @@ impl Change {
         }
     }
 
-    /// Applies the sectors, or the length, that the dice choose.
+    /// Applies a random subset of a write's sectors, or a change of length with probability one half.
     fn apply_torn(&self, content: &mut Vec<u8>, dice: &mut Dice) {
         match self {
             Self::Write(offset, data) => {
@@ -74,11 +74,11 @@ impl Inode {
         &self.content
     }
 
-    /// Answers how many bytes were written since the last sync.
+    /// Writes `data`, and returns the number of bytes written since the last sync.
     pub(super) fn write(&mut self, data: &[u8], offset: u64) -> u64 {
         self.change(Change::Write(offset, data.to_vec()));
         for page in pages(offset, data.len()) {
-            // The operating system writes whole pages: the rest of this one goes with what is new.
+            // The kernel writes whole pages, so the stale rest of this page is written together with the new data.
             if self.stale_pages.remove(&page) {
                 self.unsynced.push(Change::Write(page * BLOCK_BYTES, self.page(page).to_vec()));
             }
@@ -99,8 +99,8 @@ impl Inode {
         }
     }
 
-    /// What was written counts as clean from now on, but is not on the disk. Lengths stay to be synced: they are the file
-    /// system's own records, which it does not give up.
+    /// Marks the unsynced writes as clean without making them durable. Length changes stay pending, because the file
+    /// system does not discard its own metadata.
     pub(super) fn fail_sync(&mut self) {
         self.unsynced_bytes = 0;
         for change in std::mem::take(&mut self.unsynced) {
@@ -111,7 +111,7 @@ impl Inode {
         }
     }
 
-    /// Takes clean pages out of memory: they read as the disk holds them.
+    /// Evicts clean pages, so that reads return what is on the disk.
     pub(super) fn drop_clean_pages(&mut self) {
         if self.stale_pages.is_empty() {
             return;
@@ -123,11 +123,11 @@ impl Inode {
         self.content.resize(length, 0);
     }
 
-    /// Becomes what was synced; with dice, what was synced and a part of the rest.
+    /// Reverts to the synced content. With `dice`, a random part of the unsynced changes survives.
     pub(super) fn crash(&mut self, dice: Option<&mut Dice>) {
         let mut unsynced = std::mem::take(&mut self.unsynced);
         if let Some(dice) = dice {
-            // Of a sync that failed, too, any sectors may have reached the disk.
+            // Any sectors of a failed sync may also have reached the disk.
             let stale =
                 self.stale_pages.iter().map(|page| Change::Write(page * BLOCK_BYTES, self.page(*page).to_vec()));
             unsynced.splice(..0, stale);

@@ -1,7 +1,7 @@
-//! The buffers of evicted blocks, kept for the next ones.
+//! A pool that reuses the buffers of evicted blocks.
 //!
-//! Allocators keep freed memory for the thread that had it. If one thread filled the cache and others replaced its blocks with
-//! memory of their own, the process would hold the cache several times.
+//! Allocators keep freed memory in the arena of the thread that allocated it. If one thread filled the cache and other
+//! threads replaced its blocks with new allocations, the process would use several times the cache's size.
 
 use std::{
     collections::VecDeque,
@@ -9,17 +9,17 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// Lengths are rounded up to a multiple of this, so that most blocks fit each other's buffers.
+/// Buffer sizes are rounded up to a multiple of this, so that most blocks fit each other's buffers.
 const GRAIN_BYTES: usize = 256;
 
 const SPARES_MAX: usize = 128;
 
-/// The oldest first.
+/// Unused buffers, oldest first.
 #[derive(Default)]
 pub(super) struct Spares(Mutex<VecDeque<Arc<[u8]>>>);
 
 impl Spares {
-    /// A buffer of at least so many bytes: a spare one, or else a new one.
+    /// Returns a buffer of at least `bytes`, from the pool if possible.
     pub(super) fn take(&self, bytes: usize) -> Arc<[u8]> {
         let bytes = bytes.next_multiple_of(GRAIN_BYTES);
         let spare = {

@@ -1,5 +1,5 @@
-//! Copies the next rows of an earlier version's file into the bottom. The copied part does not count any more, so a crash
-//! between two steps costs nothing. After the last one the file goes.
+//! Migrates the next rows of the legacy redb file into a new bottom run. The manifest records the progress, so a crash
+//! between two steps loses no work. The last step drops the file.
 
 use super::bottom_run_bytes;
 use crate::{

@@ -1,7 +1,8 @@
-//! A pass merges the upper runs into the bottom, one range of keys after the other.
+//! A pass is a major compaction: it merges the upper runs into the bottom level, one key range at a time.
 //!
-//! Long values stay where they are while their rows move. A pass counts how much of each of their files is in use, and
-//! the next one moves what is left in files with much waste ([`super::value_files`]). That pass may have no upper runs to merge.
+//! Long values stay in their files while their rows move. A pass counts the bytes in use in each value file. The next
+//! pass moves the remaining values out of mostly unused files ([`super::value_files`]), even if it has no upper runs to
+//! merge.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -18,18 +19,18 @@ use crate::{
     engine::Result,
 };
 
-/// A step ends when it has filled so many runs. An import may bring gigabytes into the range of one run, and newer upper runs
-/// wait for the step.
+/// A step ends after writing this many runs. An import can put gigabytes into the key range of one run, and merges of
+/// newer upper runs must wait for the step.
 const STEP_RUNS_MAX: usize = 4;
 
-/// A pass that is under way.
+/// A pass in progress.
 #[derive(Clone, Debug)]
 pub(super) struct Pass {
-    /// The numbers of the upper runs that it merges, the newest first.
+    /// The file numbers of the upper runs that the pass merges, newest first.
     inputs: Vec<u64>,
-    /// Where the next step begins. None at the end.
+    /// The key at which the next step begins, or `None` once the pass has ended.
     start: Option<Vec<u8>>,
-    /// How much of each file of long values the rows so far use. The files are those of the beginning.
+    /// For each value file that existed when the pass began, the bytes that the rows merged so far refer to.
     used_bytes: BTreeMap<u64, u64>,
     pub(super) plan: PassPlan,
 }
@@ -44,12 +45,12 @@ impl Pass {
         }
     }
 
-    /// How many upper runs it merges.
+    /// Returns the number of upper runs that the pass merges.
     pub(super) fn inputs(&self) -> usize {
         self.inputs.len()
     }
 
-    /// Whether the upper runs that it merges are still the oldest of `floor`, and its files of long values are still there.
+    /// Whether the pass still applies to `levels`: its inputs are the oldest upper runs, and its value files exist.
     pub(super) fn is_of(&self, floor: &Floor) -> bool {
         let oldest = floor.upper.iter().rev().map(|run| run.info.number);
         oldest.take(self.inputs.len()).eq(self.inputs.iter().rev().copied())
@@ -60,7 +61,7 @@ impl Pass {
         self.start.is_none()
     }
 
-    /// Merges the next range that needs it.
+    /// Merges the next key range that has anything to rewrite.
     pub(super) fn step(&mut self, store: &Store, floor: &Floor, pace: &mut Pace<'_>) -> Result<Change> {
         let upper = &floor.upper[floor.upper.len() - self.inputs.len()..];
         let mut merged = Vec::new();
@@ -78,7 +79,8 @@ impl Pass {
         Ok(self.change(store, floor, merged, replaced))
     }
 
-    /// Merges `upper` with some runs of the bottom. Where that is too much for one step, it notes where the next one begins.
+    /// Merges `upper` with some bottom runs. If the range is too large for one step, records where the next step
+    /// begins.
     fn merge(
         &mut self,
         store: &Store,
@@ -121,7 +123,7 @@ impl Pass {
         Ok(done)
     }
 
-    /// Copies a living row, and its long value out of a file that is being emptied.
+    /// Copies a live row into `run`. Its long value is copied too if its value file is being emptied.
     fn copy(
         &mut self,
         floor: &Floor,
@@ -144,7 +146,8 @@ impl Pass {
         }
     }
 
-    /// Counts the long values of a run that no upper run changes. Answers whether it can stay as it is.
+    /// Returns whether a bottom run that no upper run overlaps can stay as it is. If so, counts its long values as in
+    /// use.
     fn keeps(&mut self, run: &Run) -> Result<bool> {
         if run.info.long_bytes == 0 {
             return Ok(true);
@@ -164,8 +167,8 @@ impl Pass {
         Ok(true)
     }
 
-    /// Puts `merged` in the place of some runs of the bottom. The last step also ends the upper runs, and the files of long
-    /// values that nothing uses any more.
+    /// Builds the change that replaces some bottom runs with `merged`. The last step of a pass also drops the upper
+    /// runs and the unused value files.
     fn change(&self, store: &Store, floor: &Floor, merged: Vec<Written>, replaced: Range<usize>) -> Change {
         let mut files: NewFiles = store.no_files();
         let mut runs = Vec::new();
@@ -200,7 +203,7 @@ impl Pass {
     }
 }
 
-/// A run with the rows that `bottom` has from `start` on, as they are. The next step counts their long values.
+/// Copies the rows of `bottom` from `start` on into a new run, unmerged. The next step counts their long values.
 fn unmerged_rest(store: &Store, bottom: &[Arc<Run>], start: &[u8], pace: &mut Pace<'_>) -> Result<Option<Written>> {
     let mut rows = Source::bottom(bottom, start)?;
     if rows.key().is_none() {
@@ -215,7 +218,8 @@ fn unmerged_rest(store: &Store, bottom: &[Arc<Run>], start: &[u8], pace: &mut Pa
     run.finish(&mut || pace.pause()).map(Some)
 }
 
-/// The runs of the bottom from `start` on that a step merges, and where they end. Short ones are joined.
+/// Returns the bottom runs from `start` on that the next step merges, and the key at which they end. Small adjacent
+/// runs are merged together.
 fn next_range(floor: &Floor, start: &[u8]) -> (Range<usize>, Option<Vec<u8>>) {
     let (bottom, run_bytes) = (&floor.bottom, bottom_run_bytes(floor.bottom_bytes()));
     let first = if start.is_empty() { 0 } else { bottom.partition_point(|run| *run.first_key < *start) };
@@ -229,7 +233,7 @@ fn next_range(floor: &Floor, start: &[u8]) -> (Range<usize>, Option<Vec<u8>>) {
     (first..last, bottom.get(last).map(|run| run.first_key.clone()))
 }
 
-/// Whether any of `upper` has a row from `start` to `end`.
+/// Whether any run of `upper` has a row in `start..end`.
 fn has_rows(upper: &[Arc<Run>], start: &[u8], end: Option<&[u8]>) -> Result<bool> {
     for run in upper {
         let cursor = RunCursor::seek(run, start, false)?;

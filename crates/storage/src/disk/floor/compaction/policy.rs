@@ -1,62 +1,65 @@
-//! What compaction does next.
+//! The compaction policy: decides which merge runs next.
 
 use std::{collections::BTreeSet, ops::Range};
 
 use super::{bottom_run_bytes, value_files};
 use crate::disk::floor::Floor;
 
-/// So many upper runs of similar size are merged into one. With more, look-ups ask more runs. With fewer, each row is
-/// written more often.
+/// This many upper runs of similar size are merged into one. A higher number increases read amplification, and a lower
+/// one increases write amplification.
 const RUNS_MERGED: usize = 4;
 
-/// More gather during a long step. The oldest of them are merged at once: a small run that is left below a large one would have
-/// that written again.
+/// The most upper runs in one merge. Runs accumulate during a long step. The oldest are merged first, because a small
+/// run left below a large one would force the large one to be rewritten.
 const RUNS_MERGED_MAX: usize = 16;
 
-/// Runs up to this size are similar, and so are those that differ by a factor of less than [`RUNS_MERGED`].
+/// All runs below this size share a size class. Each further class is [`RUNS_MERGED`] times larger.
 const SMALL_RUN_BYTES: u64 = 1 << 20;
 
-/// The upper runs are merged into the bottom when they have grown to this part of it. With a larger part the store takes
-/// more room, with a smaller one each row is written more often.
+/// A pass is due when the upper runs reach the bottom level's size divided by this. A smaller divisor uses more disk
+/// space, and a larger one rewrites each row more often.
 const UPPER_PART_OF_BOTTOM: u64 = 4;
 
-/// What compaction leaves free for the log and for checkpoints.
+/// The disk space that compaction leaves free for the log and for checkpoints.
 const KEPT_FREE_BYTES: u64 = 128 << 20;
 
-/// With so many upper runs compaction does not pause. It rarely meets them otherwise: of each size there are less than
-/// [`RUNS_MERGED`].
+/// With this many upper runs, compaction is no longer throttled. That is rare, because each size class normally has
+/// fewer than [`RUNS_MERGED`] runs.
 const LATE_RUNS: usize = 14;
 
-/// Nor does it pause when the upper runs have half the size of the bottom, and more than a few checkpoints write.
+/// Compaction is also not throttled once the upper runs exceed both half of the bottom level and this size, which is a
+/// few checkpoints' worth.
 const LATE_BYTES_MIN: u64 = 256 << 20;
 
 /// With this many upper runs a checkpoint waits for compaction before it adds another.
 const UPPER_RUNS_MAX: usize = 128;
 
-/// A pass is due when it removes this many more files of long values than it can create, which is one for each run.
+/// A pass is due when it would remove this many more value files than it can create. It creates at most one for each
+/// run.
 const EXCESS_FILES_MAX: usize = 64;
 
 /// A merge of upper runs that is due.
 #[derive(Debug)]
 pub(super) struct UpperMerge {
-    /// The runs, of which the newest is 0.
+    /// The indexes of the runs to merge. The newest run has index 0.
     pub(super) runs: Range<usize>,
-    /// The disk space that it may use for copies of long values.
+    /// The disk space that the merge may use for copies of long values.
     pub(super) spare_bytes: u64,
 }
 
 /// A pass that is due.
 #[derive(Clone, Debug)]
 pub(super) struct PassPlan {
-    /// The files of long values that it empties.
+    /// The value files that the pass empties.
     pub(super) emptied: BTreeSet<u64>,
-    /// Whether it mostly frees disk space. Then it also runs on a nearly full disk.
+    /// Whether the pass frees more disk space than it uses. Such a pass also runs on a nearly full disk.
     frees_space: bool,
 }
 
-/// The merge of upper runs that is due and fits on the disk. Only the `newer` runs may be merged: a pass needs the others.
+/// Returns the merge of upper runs that is due and fits on the disk. Only the first `newer` runs may be merged, because
+/// the running pass needs the others.
 pub(super) fn upper_merge(floor: &Floor, newer: usize, free_bytes: u64) -> Option<UpperMerge> {
-    // On a nearly full disk, small checkpoints would otherwise add files for weeks.
+    // With many runs, merge even on a nearly full disk. Otherwise small checkpoints would keep adding files for weeks.
     let kept_bytes = if newer >= LATE_RUNS { KEPT_FREE_BYTES.min(free_bytes / 2) } else { KEPT_FREE_BYTES };
     let sizes: Vec<u64> = floor.upper[..newer].iter().map(|run| run.info.bytes).collect();
     let all = similar(&sizes)?;
@@ -72,7 +75,7 @@ pub(super) fn pass(floor: &Floor, free_bytes: u64) -> Option<PassPlan> {
     let mut emptied = value_files::emptied(&files, free_bytes / 2);
     let frees_space = weight.removed + value_files::waste_bytes(&files, &emptied) > weight.upper;
     if !frees_space {
-        // The upper runs stay until the end of the pass.
+        // The upper runs keep their disk space until the pass ends.
         let upper_bytes: u64 = floor.upper.iter().map(|run| run.info.bytes).sum();
         emptied = value_files::emptied(&files, spare_bytes(floor, free_bytes)?.checked_sub(upper_bytes)?);
     }
@@ -83,22 +86,22 @@ pub(super) fn pass(floor: &Floor, free_bytes: u64) -> Option<PassPlan> {
 }
 
 impl PassPlan {
-    /// Whether the pass may take its next step. It rests on a nearly full disk, unless it frees disk space.
+    /// Whether the pass may take its next step. It is suspended on a nearly full disk, unless it frees disk space.
     pub(super) fn may_continue(&self, floor: &Floor, free_bytes: u64) -> bool {
         let weight = Weight::of(floor);
         self.frees_space || weight.removed > weight.upper || spare_bytes(floor, free_bytes).is_some()
     }
 }
 
-/// The disk space that compaction may still use after it has written a run of the bottom. None if that run does not fit.
+/// Returns the disk space left for compaction after it writes one bottom run, or `None` if that run does not fit.
 pub(super) fn spare_bytes(floor: &Floor, free_bytes: u64) -> Option<u64> {
     free_bytes.checked_sub(KEPT_FREE_BYTES + bottom_run_bytes(floor.bottom_bytes()))
 }
 
-/// What merging into the bottom is about, in bytes.
+/// The sizes, in bytes, that decide whether a pass is due.
 struct Weight {
     upper: u64,
-    /// The rows that removals and shorter values hide, and the long values that merges of upper runs have dropped.
+    /// Garbage: rows shadowed by tombstones or shorter values, and long values that merges of upper runs have dropped.
     removed: u64,
     bottom: u64,
 }
@@ -125,13 +128,13 @@ pub(in crate::disk) fn is_overdue(floor: &Floor) -> bool {
     floor.upper.len() >= UPPER_RUNS_MAX
 }
 
-/// Whether compaction has fallen behind, so that look-ups ask many runs, or overwritten rows may take much room.
+/// Whether compaction has fallen behind, so that lookups search many runs or overwritten rows may use much disk space.
 pub(in crate::disk) fn is_late(floor: &Floor) -> bool {
     floor.upper.len() >= LATE_RUNS || Weight::of(floor).is_late()
 }
 
-/// The newest runs beside each other that are similar in size. A run counts as at least as large as all newer ones, so
-/// that small ones between large ones are merged, too.
+/// Returns the newest group of adjacent runs of similar size that is large enough to merge. A run counts as at least as
+/// large as all newer runs, so that small runs between large ones are merged too.
 fn similar(sizes: &[u64]) -> Option<Range<usize>> {
     let mut start = 0;
     while let Some(first) = sizes.get(start) {
@@ -180,7 +183,7 @@ mod tests {
         assert!(is_late(600, 1_200));
     }
 
-    /// However the sizes come, there are never many runs, and no row is written often.
+    /// For a mix of checkpoint sizes, both the number of runs and the write amplification stay low.
     #[test]
     fn runs_stay_few_and_rows_are_written_seldom() {
         let (mut sizes, mut given, mut written) = (Vec::new(), 0, 0);

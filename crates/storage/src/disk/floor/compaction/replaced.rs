@@ -1,8 +1,8 @@
-//! Frees the room of replaced files in small steps.
+//! Frees the disk space of replaced files in small steps.
 //!
-//! A file system frees a removed file when its last handle is closed, all at once. If it also tells the device of each freed
-//! block (`discard`), the log's syncs wait for that. So compaction keeps a handle of its own, and shortens the file bit by bit
-//! once all readers are gone.
+//! A file system frees a deleted file all at once when its last handle is closed. If it also reports each freed block
+//! to the device (`discard`), the log's syncs wait for that. So compaction keeps a handle of its own, and truncates the
+//! file gradually once all readers have closed it.
 
 use std::{io, sync::Arc};
 
@@ -12,10 +12,10 @@ use crate::{
     fs::File,
 };
 
-/// To free so much takes a disk about as long as a few syncs of the log.
+/// The size of one truncation. Freeing this much takes about as long as a few syncs of the log.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// Files that the durable manifest does not name any more.
+/// Open files that the durable manifest no longer lists.
 #[derive(Debug, Default)]
 pub(super) struct ReplacedFiles(Vec<Arc<dyn File>>);
 
@@ -31,7 +31,7 @@ impl ReplacedFiles {
         self.0.is_empty()
     }
 
-    /// Frees the files that nobody reads.
+    /// Frees the files that no reader has open.
     pub(super) fn free_unread(&mut self, pace: &mut Pace<'_>) -> Result<()> {
         while let Some(at) = self.0.iter_mut().position(|file| Arc::get_mut(file).is_some()) {
             // After an error, closing the file frees the rest.
@@ -44,14 +44,15 @@ impl ReplacedFiles {
     }
 }
 
-/// Answers whether it has cut anything. A file that has another name stays whole: it is part of a copy made of hard links.
+/// Truncates `file` by one step, and returns whether it did. A file that still has a hard link is left intact, because
+/// it belongs to a copy of the directory.
 fn shorten(file: &dyn File) -> io::Result<bool> {
     let bytes = file.len()?;
     if bytes == 0 || file.has_name()? {
         return Ok(false);
     }
     file.set_len(bytes.saturating_sub(STEP_BYTES))?;
-    // A journal would otherwise collect the steps, and free them together.
+    // Without a sync, the file system's journal would batch the truncations and free all blocks at once.
     file.sync_data()?;
     Ok(true)
 }

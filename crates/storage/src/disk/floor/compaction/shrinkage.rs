@@ -1,8 +1,8 @@
-//! Estimates by how many bytes each upper run shrinks the data, through removals and shorter values.
+//! Estimates how many bytes each upper run removes from the data, through tombstones and shorter values.
 //!
-//! The size of a run does not tell: a removal of a few bytes may hide a value of a megabyte. So compaction looks up the run's
-//! keys in the older runs. A sample of the keys is enough for values that lie in the runs, which have at most 4 KiB. Where
-//! long values take much of the space, every key is looked up.
+//! A run's size does not show this, because a tombstone of a few bytes can shadow a value of a megabyte. So compaction
+//! looks up the run's keys in the older runs. A sample of the keys is enough for inline values, which have at most 4
+//! KiB. Every key is looked up in runs that consist largely of long values.
 //!
 //! The estimate is kept in memory only. Merges of older runs do not change it, because they keep the visible rows.
 
@@ -19,10 +19,11 @@ use crate::{
     engine::Result,
 };
 
-/// The sample has one of this many keys.
+/// One in this many keys is sampled.
 const SAMPLE_KEYS: u64 = 32;
 
-/// A sample is enough for a run that is this many times larger than its long values. Their removal alone cannot make a pass due.
+/// Sampling is enough for a run that is this many times larger than its long values, because deleting all those values
+/// could not make a pass due.
 const SAMPLED_RATIO_MIN: u64 = 8;
 
 /// Sets [`Run::shrinkage_bytes`] for the upper runs that lack it.
@@ -57,7 +58,7 @@ fn of_run(run: &Run, older: &[Arc<Run>], floor: &Floor, pace: &mut Pace<'_>) -> 
     Ok(bytes)
 }
 
-/// The size of the row in the first of `runs` that has the key.
+/// Returns the size of the row for `key` in the first of `runs` that has one, or 0.
 fn former_bytes<'a>(key: &[u8], runs: impl Iterator<Item = &'a Arc<Run>>) -> Result<u64> {
     for run in runs {
         if let Some(bytes) = waited(run.get(key, Wait::Yes, |payload| row_bytes(key, payload))?) {

@@ -1,6 +1,6 @@
-//! Merges some upper runs into one. Removals stay, since they hide rows of older runs.
+//! Merges some upper runs into one. Tombstones are kept, because they shadow rows of older runs.
 //!
-//! The merge also joins the small files of long values that belong to these runs, and removes the files that it leaves unused.
+//! The merge also combines the small value files of these runs, and drops the value files that become unused.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,7 +18,8 @@ use crate::{
     engine::Result,
 };
 
-/// The files of long values up to the number `last_shared` stay, because the bottom may refer to them too.
+/// Merges the given upper runs. Value files with numbers up to `last_shared` are kept, because the bottom level may
+/// refer to them too.
 pub(super) fn merge(
     store: &Store,
     floor: &Floor,
@@ -63,7 +64,7 @@ pub(super) fn merge(
     Ok(Change { files: written.files, apply: Box::new(apply) })
 }
 
-/// The files of long values that `runs` refer to. No other upper run refers to them.
+/// Returns the value files that `runs` refer to. No other upper run refers to these files.
 fn value_files_of(runs: &[Arc<Run>], pace: &mut Pace<'_>) -> Result<BTreeSet<u64>> {
     let mut files = BTreeSet::new();
     for run in runs.iter().filter(|run| run.info.long_bytes > 0) {

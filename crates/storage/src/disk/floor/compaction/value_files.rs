@@ -1,7 +1,7 @@
-//! Chooses the files of long values that compaction rewrites, so that these files are few and mostly in use.
+//! Chooses the value files that compaction rewrites, so that these files stay few and mostly in use.
 //!
-//! Each checkpoint with a long value adds a file. A merge of upper runs joins their small files. A pass empties the remaining
-//! small files, and the files that are mostly unused.
+//! Each checkpoint with a long value adds a file. A merge of upper runs combines their small files. A pass empties the
+//! remaining small files, and the files that are mostly unused.
 
 use std::collections::BTreeSet;
 
@@ -10,17 +10,18 @@ use crate::disk::floor::manifest::LongValuesInfo;
 /// A file is emptied when less than three fifths of it are in use.
 const USED_FIFTHS_MIN: u64 = 3;
 
-/// A file with fewer bytes in use is small in every store.
+/// A file with fewer bytes in use than this counts as small, whatever the size of the store.
 const SMALL_BYTES_MIN: u64 = 8 << 20;
 
 /// The size below which a file is small grows with the store, so that at most this many files are not small.
 const LARGE_FILES_MAX: u64 = 1_000;
 
-/// A merge of upper runs leaves a file alone that is this many times larger than all smaller files together. Without that
-/// rule every merge would copy the same values again.
+/// A merge of upper runs skips a value file that is this many times larger than all smaller files together. Otherwise
+/// every merge would copy the same values again.
 const JOIN_RATIO_MAX: u64 = 2;
 
-/// The files that a merge of upper runs joins, out of those that it `owns`. It copies at most `spare_bytes`.
+/// Chooses the files that a merge of upper runs combines, from those that it `owns`. The merge copies at most
+/// `spare_bytes`.
 pub(super) fn joined(files: &[LongValuesInfo], owns: &BTreeSet<u64>, spare_bytes: u64) -> BTreeSet<u64> {
     let mut small = small(files);
     small.retain(|file| owns.contains(&file.number));
@@ -37,8 +38,8 @@ pub(super) fn joined(files: &[LongValuesInfo], owns: &BTreeSet<u64>, spare_bytes
     small[..count].iter().map(|file| file.number).collect()
 }
 
-/// The files that a pass empties, the least used first. It copies at most `spare_bytes`, because the old files stay until
-/// the pass ends.
+/// Chooses the files that a pass empties, starting with the least used. The pass copies at most `spare_bytes`, because
+/// the old files stay until it ends.
 pub(super) fn emptied(files: &[LongValuesInfo], mut spare_bytes: u64) -> BTreeSet<u64> {
     let mut wasteful: Vec<_> = files.iter().filter(|file| is_wasteful(file)).collect();
     wasteful.sort_by_key(|file| file.used_bytes * 100 / file.bytes);
@@ -52,8 +53,8 @@ pub(super) fn emptied(files: &[LongValuesInfo], mut spare_bytes: u64) -> BTreeSe
     emptied
 }
 
-/// The unused bytes in all files that are mostly unused. It is 0 if `emptied` has none of these files: such a pass would be
-/// due again at once.
+/// Returns the unused bytes in all mostly unused files. Returns 0 if `emptied` has none of these files, because the
+/// pass would then free nothing and be due again at once.
 pub(super) fn waste_bytes(files: &[LongValuesInfo], emptied: &BTreeSet<u64>) -> u64 {
     let wasteful = || files.iter().filter(|file| is_wasteful(file));
     let makes_progress = wasteful().any(|file| emptied.contains(&file.number));

@@ -1,5 +1,7 @@
-//! Reads all that a start has found once, and with it every checksum. So damage is found soon, and not years later by
-//! whoever asks for the row: in a small store before anybody is served, in a large one beside that.
+//! Reads every run once after startup, to verify its checksums.
+//!
+//! This finds corruption early instead of when a client reads the row. A small store is verified before the node serves
+//! requests, and a large one in the background.
 
 use std::sync::Arc;
 
@@ -13,20 +15,20 @@ use crate::{
     engine::{Result, Urgency},
 };
 
-/// So much is read before the store is open: a tenth of a second's work.
+/// This much is verified before the store opens. It takes about a tenth of a second.
 const READ_FIRST_BYTES: u64 = 64 << 20;
 
-/// What a start has found, as far as it has not been read since.
+/// The runs that existed at startup and have not been verified yet.
 #[derive(Debug)]
 pub(super) struct Unverified {
-    /// None when all of it is read: this keeps files open that compaction has replaced.
+    /// The levels at startup. Dropped once all runs are verified, because it keeps replaced files open.
     floor: Option<Arc<Floor>>,
-    /// How many of its runs are read.
+    /// The number of runs verified so far.
     read: usize,
 }
 
 impl Unverified {
-    /// What is left to read of a store that is being opened.
+    /// Verifies the first runs of a store that is being opened, and returns the remaining work.
     pub(super) fn after_first(floor: Arc<Floor>) -> Result<Self> {
         let runs = floor.upper.iter().chain(&floor.bottom);
         let mut bytes = 0;
@@ -42,7 +44,7 @@ impl Unverified {
         Ok(unverified)
     }
 
-    /// Reads the next run. Answers whether there was any.
+    /// Verifies the next run. Returns false if none was left.
     pub(super) fn verify_next(&mut self, pace: &mut Pace<'_>) -> Result<bool> {
         let Some(floor) = &self.floor else { return Ok(false) };
         let Some(run) = floor.upper.iter().chain(&floor.bottom).nth(self.read) else {

@@ -1,4 +1,4 @@
-//! Goes through the rows of a run.
+//! Iterates over the rows of a run.
 
 use super::{FoundRow, Run};
 use crate::{
@@ -9,26 +9,27 @@ use crate::{
     engine::Result,
 };
 
-/// A place in a run: at a row, or at the end.
+/// A cursor in a run, positioned at a row or at the end.
 #[derive(Debug)]
 pub(in crate::disk::floor) struct RunCursor<'a> {
     run: &'a Run,
     fills_cache: bool,
-    /// A block of each level, from the root down to the rows, and the place in it. None at the end.
+    /// The block and row index on each level, from the root down to the data block. Empty at the end of the run.
     path: Vec<(Block, usize)>,
-    /// The key of the row.
+    /// The key of the current row.
     key: Vec<u8>,
 }
 
 impl<'a> RunCursor<'a> {
-    /// The first row whose key is not less than `start`. Whoever reads everything once does not fill the cache.
+    /// Returns a cursor at the first row whose key is at least `start`. Callers that read each block only once, such as
+    /// compaction, set `fills_cache` to false.
     pub(in crate::disk::floor) fn seek(run: &'a Run, start: &[u8], fills_cache: bool) -> Result<Self> {
         let mut cursor = Self { run, fills_cache, path: Vec::new(), key: Vec::new() };
         cursor.move_to(start)?;
         Ok(cursor)
     }
 
-    /// Goes to the first row whose key is not less than `start`.
+    /// Moves to the first row whose key is at least `start`.
     pub(in crate::disk::floor) fn move_to(&mut self, start: &[u8]) -> Result<()> {
         self.path.clear();
         let mut block = self.run.root.clone();
@@ -43,12 +44,12 @@ impl<'a> RunCursor<'a> {
         self.settle()
     }
 
-    /// None at the end.
+    /// Returns the current key, or `None` at the end.
     pub(in crate::disk::floor) fn key(&self) -> Option<&[u8]> {
         (!self.path.is_empty()).then_some(&self.key)
     }
 
-    /// What the run knows of the key.
+    /// Returns the current row's payload.
     pub(in crate::disk::floor) fn payload(&self) -> Payload<'_> {
         let (block, at) = self.path.last().expect("a row was found");
         block.row(*at).1
@@ -67,8 +68,8 @@ impl<'a> RunCursor<'a> {
         self.settle()
     }
 
-    /// Goes past up to `most` rows, at least one, and if `below` is given only past lesser keys. Answers how many they were.
-    /// Blocks that it goes past as a whole are not read.
+    /// Skips between 1 and `most` rows, and returns their number. If `below` is given, only smaller keys are skipped.
+    /// Blocks that are skipped entirely are not read.
     pub(in crate::disk::floor) fn pass(&mut self, most: u64, below: Option<&[u8]>) -> Result<u64> {
         let Some((block, at)) = self.path.last_mut() else { return Ok(0) };
         let end = below.map_or(block.count(), |below| block.search(below).0).max(*at + 1);
@@ -76,7 +77,8 @@ impl<'a> RunCursor<'a> {
         *at += passed as usize;
         let is_at_end = *at == block.count();
         if is_at_end && let [.., (parent, child), _] = &mut *self.path {
-            // The last child that ends before `below` is the one before the last that begins before it.
+            // The last child that begins at or before `below` may contain it, so only the children before that one are
+            // skipped.
             let end = below.map_or(parent.count(), |below| parent.last_up_to(below));
             while *child + 1 < end {
                 let rows = u64::from(self.run.child_info(parent, *child + 1)?.rows);
@@ -91,12 +93,12 @@ impl<'a> RunCursor<'a> {
         Ok(passed)
     }
 
-    /// Whether the cache keeps a block that lies so many levels below the root.
+    /// Returns the cache admission policy for a block `depth` levels below the root.
     fn admission(&self, depth: usize) -> Admission {
         if self.fills_cache { Admission::at(self.run.info.height - depth as u32) } else { Admission::Never }
     }
 
-    /// Where a block has come to its end, goes on with the next one.
+    /// Moves to the next data block if the current one is exhausted, and loads the current key.
     fn settle(&mut self) -> Result<()> {
         while self.path.last().is_some_and(|(block, at)| *at == block.count()) {
             self.path.pop();

@@ -1,4 +1,4 @@
-//! Finds one key in a run: through [outlines](super::outline) where it can, and else through the blocks.
+//! Point lookups in a run. They use [index summaries](super::summary) where possible, and index blocks otherwise.
 
 use std::task::Poll;
 
@@ -11,11 +11,11 @@ use crate::{
     engine::Result,
 };
 
-/// Blocks of rows up to this size are read onto the stack. The cache keeps few of them, and new memory is slow.
+/// Data blocks up to this size are read onto the stack. The cache admits few of them, and a heap allocation is slow.
 const ON_STACK_BYTES: usize = BLOCK_BYTES * 5 / 4;
 
 impl Run {
-    /// What `take` makes of the row of `key`, if the run has one.
+    /// Looks up `key`, and returns the result of calling `take` on its payload if the run has a row for it.
     pub(in crate::disk::floor) fn get<T>(
         &self,
         key: &[u8],
@@ -38,7 +38,8 @@ impl Run {
         Ok(Poll::Ready(block.get(key).map(take)))
     }
 
-    /// Where the block of rows is that has `key` if any does. Makes the outlines that are missing on the way.
+    /// Returns the address of the only data block that can contain `key`. Builds missing index summaries on the way
+    /// down.
     fn rows_address(&self, key: &[u8], wait: Wait) -> Result<Poll<Address>> {
         let (mut address, mut place) = (self.info.root, Some(&self.outline));
         for height in (1..=self.info.height).rev() {
@@ -46,7 +47,7 @@ impl Run {
             let (at, child) = match outline.and_then(|outline| outline.last_up_to(key)) {
                 Some(found) => found,
                 None => {
-                    // The cache need not keep a block that is read once, for its outline.
+                    // An index block that is read only to build its summary need not be cached.
                     let Poll::Ready(block) = self.block(address, Admission::WhenReadAgain, wait)? else {
                         return Ok(Poll::Pending);
                     };

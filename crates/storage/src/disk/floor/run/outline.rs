@@ -1,31 +1,32 @@
-//! An outline: what a look-up needs of a block that leads to others, in few lines of the processor's cache.
+//! An index summary: a compact copy of an index block that a lookup can search in few CPU cache lines.
 //!
-//! In a large store a look-up mostly waits for memory. To find a block in the cache and search it takes a dozen reads, each of
-//! which needs the one before. An outline takes two. It lies in the outline above it, and has only the [`Head`] of each key. Where
-//! heads cannot tell keys apart, the look-up searches the block itself.
+//! In a large store a lookup mostly waits for memory. Finding a block in the block cache and searching it takes a dozen
+//! dependent memory reads, while a summary takes two. Each summary is stored inside its parent's summary, and holds
+//! only the [`Head`] of each key. When heads cannot tell two keys apart, the lookup searches the index block itself.
 
 use std::{array, sync::OnceLock};
 
 use super::{Address, Child};
 use crate::disk::floor::{block::Block, cache::Loan};
 
-/// The children are searched in so many groups: about the square root of how many a block has.
+/// A summary's children are searched in this many groups, about the square root of a block's fan-out.
 const GROUPS: usize = 12;
 
-/// Where the outline of a block is, once a look-up has made it.
+/// Holds the summary of an index block once a lookup has built it.
 pub(super) type Place = OnceLock<Outline>;
 
 pub(super) struct Outline {
     prefix: Box<[u8]>,
-    /// The first head of each group but the first.
+    /// The first head of each group except the first group.
     groups: [Head; GROUPS - 1],
     children: Box<[(Head, Address)]>,
-    /// One for each child. Empty when the children are blocks of rows.
+    /// The summaries of the children. Empty if the children are data blocks.
     below: Box<[Place]>,
 }
 
 impl Outline {
-    /// Of a block with `height` levels below it. None when the cache lends no memory for it, or the block leads nowhere.
+    /// Summarizes an index block with `height` levels below it. Returns `None` if no cache memory can be reserved, or
+    /// if the block has an invalid child entry.
     pub(super) fn of(block: &Block, height: u32, loan: &Loan) -> Option<Self> {
         let count = block.count();
         let places = if height > 1 { count } else { 0 };
@@ -44,7 +45,8 @@ impl Outline {
         })
     }
 
-    /// The row that [`Block::last_up_to`] finds, and where it leads. None when only the whole keys can tell.
+    /// Returns the index that [`Block::last_up_to`] would return, and that child's address. Returns `None` if the heads
+    /// are not enough to decide.
     pub(super) fn last_up_to(&self, key: &[u8]) -> Option<(usize, Address)> {
         let count = self.children.len();
         let Some(suffix) = key.strip_prefix(&*self.prefix) else {
@@ -52,7 +54,7 @@ impl Outline {
             return Some((at, self.children[at].1));
         };
         let head = Head::of(suffix);
-        // Counting, unlike a binary search, lets the processor fetch all lines at once.
+        // Unlike a binary search, counting lets the CPU load all cache lines in parallel.
         let group = self.groups.iter().filter(|first| **first <= head).count();
         let (start, end) = (group * count / GROUPS, (group + 1) * count / GROUPS);
         let up_to = start + self.children[start..end].iter().filter(|(first, _)| *first <= head).count();
@@ -61,21 +63,21 @@ impl Outline {
         (first != head || head.is_whole()).then_some((at, address))
     }
 
-    /// None when that child is a block of rows.
+    /// Returns the cell for the summary of child `at`, or `None` if that child is a data block.
     pub(super) fn below(&self, at: usize) -> Option<&Place> {
         self.below.get(at)
     }
 }
 
 impl std::fmt::Debug for Outline {
-    /// Shows no keys.
+    /// Omits the keys, because tenants' data must not reach a log.
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("Outline").field("children", &self.children.len()).finish_non_exhaustive()
     }
 }
 
-/// The first seven bytes after a key's prefix, filled up with zeros, and then how many bytes there are: 8 for more than seven.
-/// Keys with different heads are in the order of their heads.
+/// An abbreviated key: the first seven bytes after the common prefix, padded with zeros, then their count, or 8 if
+/// there are more. Keys with different heads sort in the order of their heads.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Head(u64);
 
@@ -87,7 +89,7 @@ impl Head {
         Self(u64::from_be_bytes(bytes))
     }
 
-    /// Whether no other key has this head.
+    /// Whether the head contains the whole key, so that no other key shares it.
     fn is_whole(self) -> bool {
         self.0.to_be_bytes()[7] < 8
     }
@@ -109,7 +111,7 @@ mod tests {
         cache::BlockCache,
     };
 
-    /// So alike that many have the same head, or differ only in zeros at their end.
+    /// Generates key suffixes so similar that many share a head, or differ only in trailing zeros.
     fn suffixes() -> impl Strategy<Value = Vec<u8>> {
         vec(prop_oneof![4 => Just(0), 1 => Just(255)], 0..12)
     }

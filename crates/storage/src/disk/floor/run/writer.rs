@@ -1,4 +1,4 @@
-//! Writes a run, from its least key to its greatest.
+//! Writes a run in ascending key order.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -17,26 +17,26 @@ use crate::{
 #[derive(Debug, Default)]
 struct Level {
     block: BlockBuilder,
-    /// How many rows lie below it.
+    /// The number of data rows in the subtree of `block`.
     rows: u32,
 }
 
 #[derive(Debug)]
 pub(in crate::disk::floor) struct RunWriter {
     output: Output,
-    /// The block that is filled next on each level: of rows, of what tells of their blocks, and so on.
+    /// The unfinished block on each level of the run's B+tree. Index 0 is the data block.
     levels: Vec<Level>,
     filter: Option<Filter>,
     number: u64,
     rows: u64,
     removals: u64,
     long_bytes: u64,
-    /// The last block that was written.
+    /// A reusable buffer for the encoded block.
     block: Vec<u8>,
 }
 
 impl RunWriter {
-    /// A run with a filter, which is empty yet, or without one.
+    /// Creates the run's file. `filter`, if given, must be empty.
     pub(in crate::disk::floor) fn create(
         disk: &dyn Disk,
         path: PathBuf,
@@ -48,7 +48,7 @@ impl RunWriter {
         Ok(Self { output, levels, filter, number, rows: 0, removals: 0, long_bytes: 0, block: Vec::new() })
     }
 
-    /// Adds a row. Its key is greater than all before it.
+    /// Appends a row. Keys must be added in ascending order.
     pub(in crate::disk::floor) fn push(
         &mut self,
         key: &[u8],
@@ -66,12 +66,12 @@ impl RunWriter {
         self.add(0, key, payload, 1, rest)
     }
 
-    /// How long the file is so far, with the long values of its rows.
+    /// Returns the size written so far, including the rows' long values.
     pub(in crate::disk::floor) fn bytes(&self) -> u64 {
         self.output.bytes() + self.long_bytes
     }
 
-    /// Makes it durable, but for its name. It has at least one row.
+    /// Writes the remaining blocks and syncs the file, but not its directory. The run must have at least one row.
     pub(in crate::disk::floor) fn finish(mut self, cache: Arc<BlockCache>, rest: &mut dyn FnMut()) -> Result<Run> {
         let mut height = 0;
         while height + 1 < self.levels.len() {
@@ -97,7 +97,7 @@ impl RunWriter {
         Run::open(info, file, path, cache)
     }
 
-    /// Adds a row to a level, with so many rows below it.
+    /// Adds an entry to the block on `level`. `rows` is the number of data rows that the entry covers.
     fn add(&mut self, level: usize, key: &[u8], payload: Payload<'_>, rows: u32, rest: &mut dyn FnMut()) -> Result<()> {
         if level == self.levels.len() {
             self.levels.push(Level::default());
@@ -110,7 +110,7 @@ impl RunWriter {
         Ok(())
     }
 
-    /// Writes the block that is being filled on a level, and tells the level above of it.
+    /// Writes the unfinished block on `level`, and adds an index entry for it to the level above.
     fn close(&mut self, level: usize, rest: &mut dyn FnMut()) -> Result<()> {
         let first_key = self.levels[level].block.first_key().expect("a block is closed when it has rows").to_vec();
         let rows = std::mem::take(&mut self.levels[level].rows);

@@ -1,4 +1,4 @@
-//! Counts how often the rows below are asked, and compares random histories of layers with a plain set.
+//! Counts the lookups in lower layers, and compares random histories of layers with a plain set.
 
 use std::{collections::BTreeSet, ops::Range, path::Path, sync::Arc};
 
@@ -11,7 +11,7 @@ use crate::{
     fs::faulty::FaultyDisk,
 };
 
-/// Rows that count how often they are asked.
+/// A set of rows that counts its lookups.
 struct Counted<'a>(&'a BTreeSet<Bytes>, usize);
 
 impl Rows for Counted<'_> {
@@ -30,7 +30,7 @@ fn job(number: u32) -> Bytes {
     format!("job:{number:08}").into_bytes().into()
 }
 
-/// The first living job, and how often the rows below were asked for it.
+/// Returns the first live job, and the number of lookups in `below` that it took.
 fn first_job(changes: &Tree, below: &BTreeSet<Bytes>) -> (Option<Bytes>, usize) {
     let mut rows = Over(changes, Counted(below, 0));
     let found = rows.next_living(&KeyRange::prefix(b"job:")).unwrap();
@@ -40,7 +40,8 @@ fn first_job(changes: &Tree, below: &BTreeSet<Bytes>) -> (Option<Bytes>, usize) 
 #[test]
 fn removals_are_gone_through_once() {
     const REMOVED: u32 = 50_000;
-    /// The first leaf and the last are gone through each time: one begins before the range, in the other a job lives.
+    /// The first and last leaves are never marked as cleared: the first begins before the range, and the last has a
+    /// live job.
     const ASKED_MAX: usize = 1_000;
     let below: BTreeSet<Bytes> = (0..=REMOVED).map(job).collect();
     let mut changes = Tree::default();
@@ -53,7 +54,7 @@ fn removals_are_gone_through_once() {
     let (found, asked) = first_job(&changes, &below);
     assert!(found == last && asked < ASKED_MAX, "{asked}");
 
-    // One in the midst of them comes back, and goes again.
+    // Insert a row among the tombstones, then delete it again.
     let (older, middle) = (changes.clone(), job(REMOVED / 2));
     changes.insert(&middle, Some(b"again"));
     assert_eq!(first_job(&changes, &below).0, Some(middle.clone()));
@@ -89,7 +90,7 @@ fn a_scan_goes_through_few_removals_one_by_one() {
     assert!(engine.view().0.merge(&KeyRange::prefix(b"job:"), 0).next().is_none());
 }
 
-/// So long that few rows fill a leaf, and different from the first byte on.
+/// Returns a key that is long and has no common prefix with others, so that few rows fill a leaf.
 fn row(number: u32) -> Bytes {
     [format!("{number:03}").into_bytes(), vec![b'x'; 300]].concat().into()
 }
@@ -104,9 +105,9 @@ enum Step {
     Remove(Range<u32>),
     /// A checkpoint begins.
     Freeze,
-    /// It has ended.
+    /// The checkpoint succeeds.
     Sink,
-    /// It has failed.
+    /// The checkpoint fails.
     Thaw,
     Look(Range<u32>),
 }
@@ -125,7 +126,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     vec(step, 1..60)
 }
 
-/// Layers as an engine has them, and what lives in them.
+/// The layers of an engine, with the set of keys that should be live in them.
 #[derive(Clone, Default)]
 struct History {
     active: Tree,
