@@ -1,11 +1,13 @@
-//! A backup of the Value Store: one compressed, checksummed stream of bytes.
+//! The backup file of the Value Store: one compressed, checksummed stream of bytes.
 //!
-//! It is a Zstandard frame, so that `zstd -t` takes it for one. Inside are:
-//! 1. the line `InsiDB backup 2`, which says what it is and in which format;
-//! 2. a line of JSON, the [`Head`];
-//! 3. the whole state, as nodes send it to each other (`state::snapshot`): keys and values, API keys, limits, aliases.
+//! The file is a Zstandard frame, so `zstd -t` can test it. It contains:
 //!
-//! [`Writer`] makes it out of a view of the store. [`Backup`] reads it again. Neither ever holds more than a few frames.
+//! 1. the line `InsiDB backup 2`, which identifies the format and its version;
+//! 2. the [`Head`], as one line of JSON;
+//! 3. the whole state as a snapshot (`state::snapshot`): keys, values, API keys, limits and aliases.
+//!
+//! [`Writer`] writes a backup from a view of the store, and [`Backup`] reads one. Both hold only a few frames in
+//! memory.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -19,22 +21,24 @@ pub use self::{
     write::Writer,
 };
 
-/// The first line. A program that knows only format 1 would ignore the rights of API keys, so it must refuse the file.
+/// The first line of a backup. Releases that know only format 1 would ignore the rights of API keys, so they must
+/// refuse this format.
 const TITLE: &str = "InsiDB backup 2";
-/// The first line while the cluster can hold no rights, so that such a program restores what was saved during an upgrade.
+/// The first line while the cluster's feature level allows no rights, so that an older release can restore a backup
+/// taken during an upgrade.
 const TITLE_WITHOUT_RIGHTS: &str = "InsiDB backup 1";
 
-/// Where a backup comes from.
+/// The metadata of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// When it was begun, as RFC 3339 writes it.
+    /// When the backup began, in RFC 3339 format.
     pub created: String,
-    /// The cluster.
+    /// The id of the cluster that was backed up.
     pub cluster_id: String,
     /// The version of the program that made it.
     pub version: String,
-    /// The node's wall clock minus the store's time when the backup began, in milliseconds. Expiries are stored in the
-    /// store's time; adding this gives their time of day. Backups of releases that did not tell the two apart have none.
+    /// The node's wall clock minus the store's time when the backup began. Deadlines are stored in the store's time,
+    /// and adding this converts them to Unix time. It is 0 for backups of releases that did not distinguish the two.
     #[serde(default)]
     pub unix_offset_ms: i64,
 }

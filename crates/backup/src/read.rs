@@ -1,4 +1,4 @@
-//! The receiving side.
+//! Reads and verifies backups.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -7,48 +7,48 @@ use zstd::Decoder;
 
 use crate::{Head, TITLE, TITLE_WITHOUT_RIGHTS};
 
-/// What is read at once.
+/// The size of one read.
 const PIECE_BYTES: usize = 256 * 1024;
 /// After this many bytes the decoder has accepted or refused the header of a Zstandard frame.
 const FRAME_HEADER_BYTES_MAX: u64 = 18;
-/// The longest line before the state.
+/// The maximum length of the title line and of the head's line.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 
-/// Why a file is no whole backup.
+/// The reason why a backup cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The bytes cannot be had.
+    /// Reading the source failed. The backup itself may be intact.
     #[error("cannot read it: {0}")]
     Source(#[source] io::Error),
-    /// It is something else.
+    /// The file is not an InsiDB backup.
     #[error("it is no backup of InsiDB")]
     Foreign,
-    /// A later program made it.
+    /// The backup has a later format version, named by this title line.
     #[error("a later version of InsiDB has made it ({0:?}): use that")]
     Later(String),
-    /// It was damaged, or is cut off.
+    /// The backup is corrupt or truncated.
     #[error("it is damaged or cut off, {place}: {detail}")]
     Damaged {
-        /// Where.
+        /// The approximate position of the damage.
         place: String,
-        /// What was found.
+        /// A description of the damage.
         detail: String,
     },
 }
 
 /// A backup that is being read.
 pub struct Backup<R: Read> {
-    /// Where it comes from.
+    /// The backup's metadata.
     pub head: Head,
     /// The state.
     pub pieces: Pieces<R>,
 }
 
 impl<R: Read> Backup<R> {
-    /// Reads the begin.
+    /// Reads the title line and the head.
     ///
     /// # Errors
-    /// When it is no backup, or one that this program does not know.
+    /// If the source is not a backup, or has an unknown format version.
     pub fn open(source: R) -> Result<Self, Error> {
         let counted = Counted { source, bytes: 0, error: None };
         let decoder = Decoder::new(counted).map_err(Error::Source)?;
@@ -74,7 +74,7 @@ impl<R: Read> Pieces<R> {
             if error.kind() == io::ErrorKind::UnexpectedEof && self.counted().bytes >= FRAME_HEADER_BYTES_MAX {
                 return Err(self.damaged(&error));
             }
-            // The first bytes are of no Zstandard frame, or nobody could read them.
+            // Either the file does not start with a Zstandard frame, or reading the source failed.
             return Err(self.source_error().map_or(Error::Foreign, |_| Error::Source(error)));
         }
         match String::from_utf8(line) {
@@ -116,7 +116,7 @@ impl<R: Read> Iterator for Pieces<R> {
     }
 }
 
-/// Counts what is read, and tells errors of the source from those of the compression.
+/// Counts the bytes read, and records the source's errors to distinguish them from decompression errors.
 struct Counted<R> {
     source: R,
     bytes: u64,
@@ -131,11 +131,11 @@ impl<R: Read> Read for Counted<R> {
     }
 }
 
-/// Reads one API key's part of a backup: see [`snapshot::visit_entries`]. `wanted` is its name or its public id; `root` is the
-/// root key's. Expiries are converted to milliseconds since the Unix epoch.
+/// Visits one API key's entries in a backup, like [`snapshot::visit_entries`]. `wanted` is the API key's name or public
+/// id, or `root` for the root key. Deadlines are converted to milliseconds since the Unix epoch.
 ///
 /// # Errors
-/// As [`check`], also when some keys were visited before. What `visit` fails with is an [`Error::Source`].
+/// Those of [`check`], possibly after some entries were visited. An error of `visit` becomes an [`Error::Source`].
 pub fn visit_entries(
     source: impl Read,
     wanted: &str,
@@ -158,10 +158,10 @@ pub fn visit_entries(
     }
 }
 
-/// Reads a whole backup, and returns where it comes from and what it holds.
+/// Reads and verifies a whole backup, and returns its metadata and a summary of its contents.
 ///
 /// # Errors
-/// When anything of it is missing or damaged.
+/// If any part of the backup is missing or corrupt.
 pub fn check(source: impl Read) -> Result<(Head, snapshot::Contents), Error> {
     let Backup { head, mut pieces } = Backup::open(source)?;
     match snapshot::contents(&mut pieces) {

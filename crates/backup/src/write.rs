@@ -1,4 +1,4 @@
-//! The sending side.
+//! Writes backups.
 
 use std::{
     io::{self, Write},
@@ -10,13 +10,13 @@ use zstd::Encoder;
 
 use crate::{Head, TITLE, TITLE_WITHOUT_RIGHTS};
 
-/// The quickest: a backup takes a processor from those who are served meanwhile.
+/// The fastest compression level, because a backup competes with requests for CPU time.
 const LEVEL: i32 = 1;
 
 /// Compresses a state, a piece at a time.
 pub struct Writer<I> {
     frames: I,
-    /// None at the end.
+    /// `None` once the backup is complete.
     encoder: Option<Encoder<'static, Vec<u8>>>,
 }
 
@@ -25,10 +25,10 @@ where
     I: Iterator<Item = Result<Vec<u8>, E>>,
     E: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    /// `frames` is what `state::query::Reader::export` yields of a state at `feature_level`.
+    /// Starts a backup of `frames`, which `state::query::Reader::export` yields for a state at `feature_level`.
     ///
     /// # Errors
-    /// When there is no memory for the compression.
+    /// If the compressor cannot allocate its memory.
     pub fn new(head: &Head, feature_level: u32, frames: I) -> io::Result<Self> {
         let mut encoder = Encoder::new(Vec::new(), LEVEL)?;
         encoder.include_checksum(true)?;

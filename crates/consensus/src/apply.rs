@@ -1,12 +1,11 @@
-//! From committed entries to a readable state.
+//! Applies committed entries to the state machine.
 //!
-//! 1. openraft hands over committed entries as a stream, each with the responder of its proposer where this node
-//!    proposed it.
-//! 2. `state_machine` applies them in one transaction of the engine, up to a bound, and they become visible together.
-//!    What a command does to the state is decided by the crate `state`.
-//! 3. Only then are the responders answered: what a proposer is told has been applied and is readable.
-//! 4. At a start, `replay` applies the entries that the log has and the state lacks, before openraft looks.
-//! 5. A member that lags too far gets the state itself: a `snapshot`, which is a view of the last checkpoint.
+//! 1. openraft streams the committed entries. An entry that this node proposed comes with its proposer's responder.
+//! 2. `state_machine` applies a bounded number of them in one engine transaction, so they become visible together. The
+//!    `state` crate decides what each command does.
+//! 3. Only then do the responders get their outcomes, so an acknowledged write is always readable.
+//! 4. At startup, `replay` applies the committed entries that the state lacks, before openraft starts.
+//! 5. A member that lags too far receives a `snapshot`, which is a view of the last checkpoint.
 
 mod membership_format;
 pub(crate) mod recent_hashes;

@@ -1,16 +1,14 @@
-//! How long ago something happened, suspensions of the machine included.
+//! Measures ages, including the time during which the machine was suspended.
 //!
-//! The clock of openraft and tokio stops while the machine is suspended. A leader that wakes up would still trust a
-//! lease that ended hours ago, and a follower would call an old state fresh. So the ages that an answer relies on are
+//! The clock of openraft and tokio stops while the machine is suspended. After resuming, a leader would trust a lease
+//! that expired hours ago, and a follower would consider an old state fresh. So every age that a response relies on is
 //! measured here:
 //!
-//! 1. [`Env::boottime`] goes on during a suspension. The time by which it has run ahead of openraft's clock is the time
-//!    for which the machine was suspended.
-//! 2. When it has run further ahead since the last look, the machine has woken up in between. Every moment before this
-//!    look is then treated as if all suspensions so far had come after it. This makes an age too great rather than too
-//!    small.
+//! 1. [`Env::boottime`] keeps running during a suspension. Its lead over openraft's clock is the total suspended time.
+//! 2. If that lead has grown since the last reading, the machine has resumed in between. Every earlier moment is then
+//!    treated as if all suspensions had come after it, which overestimates ages rather than underestimating them.
 //!
-//! A pause that stops every clock of the machine goes unnoticed: a host may pause a virtual machine without telling it.
+//! A pause that stops every clock is not detected. A host can pause a virtual machine in this way.
 
 use std::{
     fmt,
@@ -28,17 +26,17 @@ use crate::{env::Env, types::TypeConfig};
 /// A moment on openraft's clock.
 pub(crate) type Moment = InstantOf<TypeConfig>;
 
-/// The two clocks are read one after the other, so a smaller lead is no suspension.
+/// The smallest growth of the lead that counts as a suspension. The two clocks are not read at the same instant.
 const LEAD_MIN_NS: u64 = 1_000_000;
 
-/// Measures ages. Each costs two looks at a clock, and no lock.
+/// Measures ages. A measurement reads two clocks and takes no lock.
 pub(crate) struct Clock {
     env: Arc<dyn Env>,
     /// The same moment on both clocks.
     began: (Duration, Moment),
-    /// How long the machine has been suspended since then, as far as that was noticed.
+    /// The total suspended time detected since `began`.
     suspended_ns: AtomicU64,
-    /// When the last suspension was noticed, counted from `began`; 0 when there was none.
+    /// When the last suspension was detected, counted from `began`, or 0 if there was none.
     woke_at_ns: AtomicU64,
 }
 
@@ -48,7 +46,7 @@ impl Clock {
         Self { env, began, suspended_ns: AtomicU64::new(0), woke_at_ns: AtomicU64::new(0) }
     }
 
-    /// How long ago `at` was, or more where the machine was suspended since.
+    /// Returns the time since `at`. The result may be too large if the machine was suspended meanwhile.
     pub(crate) fn age_of(&self, at: Moment) -> Duration {
         let (now, woke_at) = self.look();
         let is_awake_since = woke_at.is_none_or(|woke_at| at > woke_at);
@@ -56,20 +54,20 @@ impl Clock {
         now.saturating_duration_since(at) + Duration::from_nanos(suspended_ns)
     }
 
-    /// When the machine was seen to have woken up from its last suspension; none when it was never suspended.
+    /// Returns when the last resume from a suspension was detected, or `None` if there was none.
     pub(crate) fn woke_at(&self) -> Option<Moment> {
         self.look().1
     }
 
-    /// What time it is, and when the machine woke up.
+    /// Reads both clocks to detect a suspension. Returns the current moment, and that of the last detected resume.
     fn look(&self) -> (Moment, Option<Moment>) {
-        // In this order: a thread may have to wait between the two, and that must not look like a suspension.
+        // Read the boot clock first, so that a delay between the two reads does not look like a suspension.
         let boottime = self.env.boottime();
         let now = Moment::now();
         let awake = now.saturating_duration_since(self.began.1);
         let suspended_ns = nanos(boottime.saturating_sub(self.began.0).saturating_sub(awake));
         if suspended_ns > self.suspended_ns.load(Ordering::Acquire) + LEAD_MIN_NS {
-            // In this order, so that a thread that sees the second value sees the first.
+            // Store `woke_at_ns` first, so that a thread that sees the new `suspended_ns` sees both.
             self.woke_at_ns.fetch_max(nanos(awake), Ordering::Relaxed);
             self.suspended_ns.fetch_max(suspended_ns, Ordering::Release);
         }

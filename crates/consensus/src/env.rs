@@ -1,8 +1,8 @@
-//! Time, threads and randomness, as this crate sees them. All of it comes through [`Env`], which is handed to a group
-//! when it is built, so that a simulator can take the place of [`System`].
+//! Clocks, threads and randomness. A group gets all of them through [`Env`], so that a simulator can replace
+//! [`System`].
 //!
-//! Code that blocks runs only where [`Env`] puts it, and waits only for its signals. So a simulator decides whose turn
-//! it is.
+//! Blocking code runs only on threads that [`Env`] provides, and waits only on its signals. This lets a simulator
+//! control the scheduling.
 
 use std::{
     fmt, io,
@@ -22,49 +22,49 @@ mod system;
 pub use suspendable::Suspendable;
 pub use system::System;
 
-/// What a thread runs.
+/// The function that a thread runs.
 pub type Body = Box<dyn FnOnce() + Send>;
 
-/// The world around a group.
+/// A group's source of threads, clocks and randomness.
 pub trait Env: Send + Sync + fmt::Debug + 'static {
-    /// Starts a thread that blocks at will. Fails when the operating system has no thread to give.
+    /// Starts a thread that may block. Fails if the operating system cannot create one.
     fn spawn(&self, name: &str, body: Body) -> io::Result<Box<dyn Join>>;
-    /// Runs what blocks beside the tasks of the current runtime, on one of its threads for that.
+    /// Runs blocking work on the current runtime's blocking thread pool.
     fn run_blocking(&self, body: Body);
-    /// As [`Env::run_blocking`], for long work that can wait: it yields to everything else that needs a processor.
+    /// Like [`Env::run_blocking`], at a lower CPU priority. For long work that is not urgent.
     fn run_in_background(&self, body: Body);
-    /// A signal that one thread waits for.
+    /// Creates a signal for one thread to wait on.
     fn signal(&self) -> Arc<dyn Signal>;
-    /// The time since a fixed moment of this process, without the time for which the machine was suspended. It measures
-    /// work and waits.
+    /// The time since a fixed moment of this process, excluding suspensions of the machine. Use it to measure work and
+    /// waits.
     fn monotonic(&self) -> Duration;
-    /// The time since a fixed moment of this process, suspensions included. It counts leases, and everything else that
-    /// other machines count too, since their clocks go on while this machine is suspended.
+    /// The time since a fixed moment of this process, including suspensions. Use it for leases and anything else that
+    /// other machines also time, because their clocks keep running while this machine is suspended.
     fn boottime(&self) -> Duration;
     /// The wall clock, in milliseconds since the Unix epoch.
     fn unix_ms(&self) -> u64;
-    /// The machine's present boot; none where the operating system does not identify it.
+    /// Identifies the machine's current boot, or returns `None` if the operating system cannot.
     fn boot(&self) -> Option<Boot> {
         None
     }
-    /// A random number that nobody outside can guess.
+    /// Returns an unpredictable random number.
     fn random_u64(&self) -> u64;
 }
 
 /// One boot of a machine. Two processes that see the same id share the boot clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Boot {
-    /// Differs from that of every other boot, of any machine.
+    /// Unique among all boots of all machines.
     pub id: u128,
     /// The time since the boot, suspensions included.
     pub uptime: Duration,
 }
 
-/// Runs `work` on a thread where it blocks no task, and returns its result. It begins at once, and goes on when nobody
-/// waits any more.
+/// Runs `work` on a blocking thread, and returns a future of its result. The work starts immediately, and continues if
+/// the future is dropped.
 ///
 /// # Panics
-/// When `work` does.
+/// If `work` panics.
 pub fn blocking<T, F>(env: &dyn Env, work: F) -> impl Future<Output = T> + use<T, F>
 where
     T: Send + 'static,
@@ -75,10 +75,10 @@ where
     async move { answer.await.expect(OUTLIVES) }
 }
 
-/// As [`blocking`], but [in the background](Env::run_in_background).
+/// Like [`blocking`], but [at a lower priority](Env::run_in_background).
 ///
 /// # Panics
-/// When `work` does.
+/// If `work` panics.
 pub(crate) async fn background<T: Send + 'static>(env: &dyn Env, work: impl FnOnce() -> T + Send + 'static) -> T {
     let (body, answer) = answered(work);
     env.run_in_background(body);
@@ -96,7 +96,8 @@ fn answered<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> (Bo
     (Box::new(body), answer)
 }
 
-/// Blocks the current thread, one that may, until `future` is done. It must need nothing of a runtime.
+/// Blocks the current thread until `future` completes. The thread must not be a runtime worker, and the future must not
+/// need a runtime.
 pub fn block_on<F: Future>(env: &dyn Env, future: F) -> F::Output {
     let signal = env.signal();
     let waker = Waker::from(Arc::new(Raiser(signal.clone())));
@@ -119,15 +120,15 @@ impl Wake for Raiser {
 
 /// A running thread.
 pub trait Join: Send {
-    /// Blocks until it has ended, by returning or by a panic.
+    /// Blocks until the thread has returned or panicked.
     fn join(self: Box<Self>);
 }
 
-/// A flag that one thread waits for and any thread raises. It stays raised until the wait takes it, so that a
-/// raise before the wait is not lost.
+/// A flag that one thread waits for and any thread can raise. It stays raised until a wait consumes it, so an early
+/// raise is not lost.
 pub trait Signal: Send + Sync + fmt::Debug {
     /// Raises the flag and wakes the waiting thread.
     fn raise(&self);
-    /// Blocks until the flag is raised, and lowers it. False when `timeout` has passed first.
+    /// Blocks until the flag is raised, and lowers it. Returns false if `timeout` passes first.
     fn wait(&self, timeout: Option<Duration>) -> bool;
 }

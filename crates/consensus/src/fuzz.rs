@@ -1,10 +1,10 @@
-//! Harnesses for whatever bytes may come from the disk and from peers; see `state::fuzz`.
+//! Fuzz targets for the bytes that come from the disk and from peers. See `state::fuzz`.
 
 use state::fuzz::Target;
 
 /// The log's records.
 pub const LOG_RECORD: Target = crate::log::disk::LOG_RECORD;
-/// What members say to each other.
+/// The messages between members.
 pub const MESSAGE: Target = crate::transport::fuzz::MESSAGE;
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
-//! A running member of one Raft group: its log, its state machine, and all that works between them. A node runs two
-//! groups.
+//! A running member of one Raft group: its log, its state machine, and the tasks between them. A node runs two groups.
 //!
-//! [`Group`] is a handle. What one does with a group is in the folders of those names: `propose`, `read`, `membership`,
-//! `checkpoint`. `start` puts the parts together.
+//! [`Group`] is the handle. Its operations are implemented in the modules `propose`, `read`, `membership` and
+//! `checkpoint`, and `start` assembles the parts.
 
 mod fault;
-// The unit tests start their groups with `Group::start`, and are built sooner without.
+// The unit tests use `Group::start` directly, and compile faster without this module.
 #[cfg(not(test))]
 mod node_groups;
 pub(crate) mod options;
@@ -49,13 +48,13 @@ use crate::{
     types::{LogId, MemberId, Peer, TypeConfig, Vote},
 };
 
-/// How long the last checkpoint of an orderly stop may take.
+/// The time limit for the final checkpoint of a graceful shutdown.
 const LAST_CHECKPOINT_MAX: Duration = Duration::from_secs(1);
 
-/// How long an orderly stop waits for the log to be purged.
+/// How long a graceful shutdown waits for the log to be purged.
 const PURGE_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// What a member knows of its group.
+/// A member's view of its group's Raft state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// This member.
@@ -98,7 +97,7 @@ struct Inner<E: Engine> {
     memory_limit: MemoryLimit,
     tasks: [AbortHandle; 4],
     checkpoints: watch::Receiver<CheckpointStatus>,
-    /// Why the group must stop, when that is not for openraft to say.
+    /// The first fault outside openraft that requires the group to stop.
     fault: FirstFault,
 }
 
@@ -108,16 +107,16 @@ impl<E: Engine> Clone for Group<E> {
     }
 }
 
-/// What a group offers to the node.
+/// The interface that the node uses.
 impl<E: Engine> Group<E> {
-    /// Founds the group with these voters, this member among them. Where there are several, each founds it with the
-    /// same ones; a group that is founded already stays as it is. Durable when it returns.
+    /// Bootstraps the group with these voters, which must include this member. Every voter must pass the same set. An
+    /// already bootstrapped group is unchanged. The membership is durable when this returns.
     ///
     /// # Errors
     /// [`Error::Stopped`].
     pub async fn found(&self, members: BTreeMap<MemberId, Peer>) -> Result<(), Error> {
         match self.inner.raft.initialize(members).await {
-            // Another voter was quicker, and its election has begun: its log brings the same membership.
+            // `NotAllowed` means that another voter has already started an election. Its log has the same membership.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(_) => Err(Error::Stopped),
         }
@@ -131,17 +130,17 @@ impl<E: Engine> Group<E> {
         self.inner.raft.is_initialized().await.map_err(|_| Error::Stopped)
     }
 
-    /// Which group, and which generation of it.
+    /// Identifies the group and its generation.
     pub fn id(&self) -> GroupId {
         self.inner.id
     }
 
-    /// Which member this is.
+    /// Returns this member's id.
     pub fn member(&self) -> MemberId {
         *self.inner.raft.node_id()
     }
 
-    /// What this member knows of its group.
+    /// Returns this member's view of the group's Raft state.
     pub fn status(&self) -> Status {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -155,64 +154,65 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// What time it is for the group at least, in milliseconds: keys expire by it. After a linearizable read it is as late
-    /// as it was for the leader when the read began.
+    /// Returns a lower bound on the group's time, by which keys expire. After a linearizable read, it is at least the
+    /// leader's time when the read began.
     pub fn now_ms(&self) -> u64 {
         self.inner.time.now_ms()
     }
 
-    /// The same; none until this member has heard the time from a leader, in this process or before a restart.
+    /// Like [`Group::now_ms`], but `None` until this member has received the time from a leader, in this process or
+    /// before a restart.
     pub fn measured_time_ms(&self) -> Option<u64> {
         self.inner.time.measured_ms()
     }
 
-    /// What to add to a time of the group to get the time of day by this machine's wall clock, in milliseconds since the
-    /// Unix epoch. Call it after a linearizable read: the member may not know the time before.
+    /// Returns the offset that converts the group's time into Unix time by this machine's wall clock. Call it after a
+    /// linearizable read, because the member may not know the group's time before.
     pub fn unix_offset_ms(&self) -> i64 {
         self.inner.time.unix_offset_ms()
     }
 
-    /// The state as far as this member has applied it.
+    /// Returns a reader of this member's applied state, which may be stale.
     pub fn local(&self) -> Reader<E::View> {
         self.inner.shared.reader()
     }
 
-    /// The state's hash after the entry at `index`, if that is among the newest that this member has applied.
+    /// Returns the state's hash after the entry at `index`, if this member applied that entry recently.
     pub fn hash_at(&self, index: u64) -> Option<StateHash> {
         self.inner.recent_hashes.at(index)
     }
 
-    /// A number that has grown by the time that a change of keys, aliases or limits is acknowledged.
+    /// Returns a counter that increases before any change of API keys, aliases or limits is acknowledged.
     pub fn control_version(&self) -> u64 {
         self.inner.shared.control_version()
     }
 
-    /// How long ago this member last heard that its state was the leader's: what a stale read says of itself. None
-    /// when it never did. The leader's own is the age of its last quorum.
+    /// Returns how long ago this member was last known to be up to date with the leader, or `None` if it never was.
+    /// Stale reads report this value. On the leader it is the age of its last quorum.
     pub fn staleness(&self) -> Option<Duration> {
         self.inner.contact.staleness()
     }
 
-    /// How long ago the group's leader last had a quorum, as far as this member has heard. A leader knows it by its own
-    /// clock, any other member by the leader's messages, aged since. None when it never heard.
+    /// Returns how long ago the leader last had a quorum, or `None` if unknown. The leader measures this itself. Other
+    /// members take it from the leader's last message, and add the time since.
     pub fn quorum_age(&self) -> Option<Duration> {
         self.inner.contact.quorum_age()
     }
 
-    /// How long ago a member last showed that it has lost entries which it had acknowledged to this one as its leader:
-    /// it has forgotten what it promised, and must not go on as itself. None when it never did, or has everything
-    /// again.
+    /// Returns how long ago this leader last saw that `member` had lost entries that it had acknowledged. Such a member
+    /// has broken Raft's durability assumption, and must not continue under its identity. `None` if that never
+    /// happened, or if it has all entries again.
     pub fn gone_back_age(&self, member: MemberId) -> Option<Duration> {
         self.inner.contact.gone_back_age(member)
     }
 
-    /// Whether writes are refused for want of disk space.
+    /// Whether writes are refused because the disk is full.
     pub fn is_disk_full(&self) -> bool {
         self.disk_space().is_full()
     }
 
-    /// Notes whether so many voters have full disks, or are silent beside one that has, that nothing which needs room
-    /// can be committed. Until that is taken back, this member refuses at once what needs room, if it leads.
+    /// Records whether no majority can commit new data, because too many voters have full disks, or are unreachable
+    /// while another has a full disk. While this holds, a leader immediately refuses commands that need disk space.
     pub fn note_majority(&self, lacks_room: bool) {
         if self.disk_space().note_majority(lacks_room) {
             if lacks_room {
@@ -223,17 +223,17 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// How many snapshots of other members this one has installed since its start.
+    /// Returns the number of snapshots that this member has installed since startup.
     pub fn installs(&self) -> u64 {
         self.inner.installs.load(Ordering::Relaxed)
     }
 
-    /// What the checkpointer has done since the start.
+    /// Returns the checkpoint statistics since startup.
     pub fn checkpoints(&self) -> CheckpointStatus {
         *self.inner.checkpoints.borrow()
     }
 
-    /// Returns when the group has stopped on a fault, with a sentence for people: the node must stop then.
+    /// Waits until the group stops on a fault, and returns a message for the operator. The node must then stop.
     pub async fn fault(&self) -> String {
         tokio::select! {
             biased;
@@ -243,7 +243,8 @@ impl<E: Engine> Group<E> {
     }
 
     async fn raft_fault(&self) -> String {
-        // These metrics change seldom, and end with the group; the others change with each entry and read.
+        // Watch the server metrics, which rarely change and close with the group. The full metrics change with every
+        // entry and read.
         let mut news = self.inner.raft.server_metrics();
         while news.changed().await.is_ok() {}
         let metrics = self.inner.raft.metrics();
@@ -253,12 +254,12 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// Makes a last checkpoint and lets the log be purged up to it, for an orderly stop. A checkpoint that takes longer
-    /// than a second is given up.
+    /// Makes a final checkpoint for a graceful shutdown, and purges the log up to it. The checkpoint is cancelled if it
+    /// takes longer than a second.
     ///
     /// # Errors
-    /// The engine's. After [`storage::Error::DiskFull`] and [`storage::Error::GivenUp`] nothing is lost: the next start
-    /// re-applies the log.
+    /// The engine's errors. [`storage::Error::DiskFull`] and [`storage::Error::Cancelled`] lose nothing, because the
+    /// next startup replays the log.
     pub async fn checkpoint(&self) -> Result<(), storage::Error> {
         self.inner.source.stop.compaction();
         let mut checkpoint = pin!(self.inner.source.checkpoint_at_once());
@@ -268,7 +269,7 @@ impl<E: Engine> Group<E> {
             self.inner.source.stop.all();
             checkpoint.await?;
         }
-        // A log that cannot be purged now keeps entries that the next start does not need. That harms only its length.
+        // If the purge times out, the log only keeps some entries that the next startup does not need.
         if let Some(upto) = self.inner.source.purge(&self.inner.raft, self.is_disk_full()).await? {
             let purged = |metrics: &openraft::RaftMetrics<TypeConfig>| {
                 metrics.purged.as_ref().is_some_and(|purged| purged.index >= upto)
@@ -284,18 +285,18 @@ impl<E: Engine> Group<E> {
         for task in &self.inner.tasks {
             task.abort();
         }
-        // It fails only when the core task has panicked: there is nothing left to stop then.
+        // This fails only if the core task has panicked, and then there is nothing left to stop.
         drop(self.inner.raft.shutdown().await);
     }
 }
 
-/// The parts, for the modules that work with them.
+/// Accessors for the other modules of this crate.
 impl<E: Engine> Group<E> {
     pub(crate) fn raft(&self) -> &Raft<TypeConfig, Machine<E>> {
         &self.inner.raft
     }
 
-    /// The world around the group.
+    /// Returns the group's threads, clocks and randomness.
     pub(crate) fn env(&self) -> &dyn Env {
         &*self.inner.source.env
     }
@@ -308,7 +309,7 @@ impl<E: Engine> Group<E> {
         &self.inner.clock
     }
 
-    /// How long a member that has answered the leader elects no other.
+    /// Returns how long a member refuses to elect another leader after it has acknowledged the current one.
     pub(crate) fn lease(&self) -> Duration {
         self.inner.lease
     }
@@ -325,7 +326,7 @@ impl<E: Engine> Group<E> {
         &self.inner.follower_reads
     }
 
-    /// When a leader may serve: see [`Options::quiet`](crate::Options::quiet).
+    /// Returns the period during which a new leader serves nothing. See [`Options::quiet`](crate::Options::quiet).
     pub(crate) fn quiet_period(&self) -> &QuietPeriod {
         &self.inner.quiet_period
     }
@@ -370,7 +371,7 @@ impl<E: Engine> Group<E> {
         self.inner.raft.metrics().borrow_watched().last_applied >= log_id
     }
 
-    /// Stops the group for a reason: [`Group::fault`] returns with it.
+    /// Reports a fault, which makes [`Group::fault`] return `reason`.
     pub(crate) fn stop_with(&self, reason: String) {
         self.inner.fault.note(reason);
     }

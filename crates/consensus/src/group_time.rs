@@ -1,16 +1,18 @@
-//! The time by which keys expire: one for all members of a group.
+//! The group's time, by which keys expire on all members.
 //!
-//! It is elapsed time, not the time of day. Each leader runs the group's time on its own boot clock, from a starting point
-//! that is fixed for its term, and stamps every entry with it. A key would expire early if a leader started ahead of an
-//! earlier one. So whatever a member knows of the time is a lower bound, and is labelled with the term that it holds for.
+//! It is elapsed time, not the time of day. Each leader advances it with its own boot clock, from a starting point that
+//! is fixed for its term, and stamps every entry with it. Keys would expire early if a leader started ahead of its
+//! predecessor. So a member's knowledge of the time is always a lower bound, labelled with the term for which it holds.
 //!
 //! 1. Followers measure the leader's time every second, and with each linearizable read (`keeper.rs`).
-//! 2. A durable member saves its measurement beside the readings of its own clocks (`file.rs`). After a restart it adds the
-//!    downtime, which it takes from the boot clock, or from the wall clock if the machine has rebooted.
-//! 3. A new leader collects the readings of a quorum and starts from the best one (`reading.rs`). It serves no read before.
-//! 4. It stamps entries once a quorum has measured and saved the new term's time, so that the next leader finds it.
+//! 2. A durable member saves its measurement together with its own clocks' readings (`file.rs`). After a restart it
+//!    adds the downtime, by the boot clock or, if the machine has rebooted, by the wall clock.
+//! 3. A new leader collects the readings of a quorum, and starts from the best one (`reading.rs`). It serves no read
+//!    before that.
+//! 4. It stamps entries only after a quorum has measured and saved the new term's time, so that the next leader finds
+//!    it.
 //!
-//! A change of leader thus delays the time by the transit of one or two messages.
+//! A change of leader therefore sets the time back by the transit time of one or two messages.
 
 mod file;
 mod keeper;
@@ -36,7 +38,8 @@ use crate::env::Env;
 
 /// The clocks of two members differ in speed by at most one part in this many.
 const DRIFT_DIVISOR: i64 = 500;
-/// A measurement counts only if its answer took no longer. Also bounds each wait for a new leader's time.
+/// A measurement is kept only if its response took at most this long. This also bounds each wait for a new leader's
+/// time.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// One member's knowledge of its group's time.
@@ -45,22 +48,22 @@ pub(crate) struct GroupTime {
     env: Arc<dyn Env>,
     known: Mutex<Known>,
     progress: watch::Sender<Progress>,
-    /// The greater offset of [`Known`], for readers that take no lock.
+    /// The greater of the offsets in [`Known`], for lock-free readers.
     offset_us: AtomicI64,
-    /// The newest term in which this member has started the time as the leader.
+    /// The newest term whose time this member has started as the leader.
     leading_term: AtomicU64,
     /// The last result of [`GroupTime::unix_offset_ms`].
     unix_offset_ms: AtomicI64,
 }
 
-/// Offsets are the group's time minus this member's boot clock.
+/// The sources of a member's time. Each offset is the group's time minus this member's boot clock.
 #[derive(Debug, Default)]
 struct Known {
-    /// The newest applied stamp. It may have been old when it was applied.
+    /// The timestamp of the newest applied entry. It may already have been old when it was applied.
     stamp: Stamp,
     stamp_offset_us: i64,
     measured: Option<Measurement>,
-    /// What this member saved before its machine rebooted.
+    /// The record that this member saved before its machine rebooted.
     before_reboot: Option<Record>,
 }
 
@@ -68,16 +71,16 @@ struct Known {
 struct Measurement {
     term: u64,
     offset_us: i64,
-    /// When it was taken, by this member's boot clock.
+    /// When the measurement was taken, by this member's boot clock.
     at_us: i64,
 }
 
-/// The newest term that has reached each step on this member.
+/// The newest term for which this member has completed each step of the module's protocol.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     measured: u64,
     saved: u64,
-    /// As the leader: it has finished steps 3 and 4, or was deposed meanwhile.
+    /// The newest term in which this member, as the leader, finished steps 3 and 4 or was deposed during them.
     announced: u64,
 }
 
@@ -93,15 +96,15 @@ impl GroupTime {
         }
     }
 
-    /// The group's time as this member knows it. Where another member leads, it may be a moment later there.
+    /// Returns the group's time as this member knows it. On a follower it may be slightly behind the leader's.
     pub(crate) fn now_ms(&self) -> u64 {
         to_ms(self.clock_us().saturating_add(self.offset_us.load(Ordering::Relaxed)))
     }
 
-    /// This member's wall clock minus the group's time.
+    /// Returns this member's wall clock minus the group's time.
     ///
-    /// Both are rounded to milliseconds. The result ignores that jitter, so that an expiry always converts to the same time
-    /// of day.
+    /// Both are rounded to milliseconds. The result ignores that jitter, so that a deadline always converts to the same
+    /// time of day.
     pub(crate) fn unix_offset_ms(&self) -> i64 {
         let offset_ms = self.env.unix_ms().cast_signed().wrapping_sub_unsigned(self.now_ms());
         let former_ms = self.unix_offset_ms.load(Ordering::Relaxed);
@@ -112,7 +115,7 @@ impl GroupTime {
         offset_ms
     }
 
-    /// Notes the state's time after entries of `term` were applied.
+    /// Records the state's timestamp after entries of `term` were applied.
     pub(crate) fn note_stamp(&self, term: u64, time_ms: u64) {
         let mut known = self.known();
         known.stamp = Stamp { term, time_ms };
@@ -120,7 +123,8 @@ impl GroupTime {
         self.publish(&known);
     }
 
-    /// Notes the time that the leader of `term` gave in answer to a question sent at `asked_at`, by [`GroupTime::clock`].
+    /// Records the time that the leader of `term` reported, in response to a request sent at `asked_at` by
+    /// [`GroupTime::clock`].
     pub(crate) fn measure(&self, term: u64, time_ms: u64, asked_at: Duration) {
         let mut known = self.known();
         let now = self.env.boottime();
@@ -128,12 +132,13 @@ impl GroupTime {
         let mut offset_us = to_us(time_ms) - at_us;
         match known.measured {
             Some(former) if former.term > term || self.leading_term() == term => return,
-            // The answer with the shortest transit has the greatest offset. An old one loses what a fast clock may gain.
+            // Keep the greatest offset, which comes from the fastest response. Reduce the old one by the drift that
+            // this member's clock may have gained since.
             Some(former) if former.term == term => {
                 offset_us = offset_us.max(former.offset_us - 1 - (at_us - former.at_us) / DRIFT_DIVISOR);
             }
             _ if is_slow => {
-                // Good enough for the read that asked, but no leader may start from it.
+                // A slow response is good enough for the read that asked, but no leader may start from it.
                 self.offset_us.fetch_max(offset_us, Ordering::Relaxed);
                 return;
             }
@@ -143,7 +148,7 @@ impl GroupTime {
         self.publish(&known);
     }
 
-    /// The time as the member knows it without a wall clock; none before it has measured it.
+    /// Returns the group's time if this member has measured it. The result never depends on a wall clock.
     pub(crate) fn measured_ms(&self) -> Option<u64> {
         self.known().measured.map(|_| self.now_ms())
     }
@@ -152,7 +157,8 @@ impl GroupTime {
         self.leading_term.load(Ordering::Acquire)
     }
 
-    /// Waits for step 3, and returns whether this member runs the time of `term`.
+    /// Waits until a new leader has started its time (step 3), and returns whether this member keeps the time of
+    /// `term`.
     pub(crate) async fn await_leading(&self, term: u64) -> bool {
         if self.leading_term() != term {
             self.await_progress(ANSWER_WAIT_MAX, |progress| progress.measured >= term).await;
@@ -160,14 +166,15 @@ impl GroupTime {
         self.leading_term() == term
     }
 
-    /// Waits for step 4, and returns whether this member may stamp entries of `term`.
+    /// Waits until a quorum has saved the term's time (step 4), and returns whether this member may stamp entries of
+    /// `term`.
     pub(crate) async fn await_stamping(&self, term: u64) -> bool {
         let is_announced = |progress: &Progress| progress.announced >= term;
         let is_done = is_announced(&self.progress.borrow());
         (is_done || self.await_progress(ANSWER_WAIT_MAX, is_announced).await) && self.leading_term() == term
     }
 
-    /// This member's reading, once it has saved the time of `term` or has waited for that in vain.
+    /// Waits, with a timeout, until this member has saved the time of `term`. Then returns its reading.
     pub(crate) async fn reading_after(&self, term: u64) -> Option<Reading> {
         self.await_progress(ANSWER_WAIT_MAX * 3 / 4, |progress| progress.saved >= term).await;
         self.reading()
@@ -176,7 +183,7 @@ impl GroupTime {
     fn reading(&self) -> Option<Reading> {
         let known = self.known();
         let Some(Measurement { term, offset_us, at_us }) = known.measured else {
-            // Converted only now: a wall clock is often corrected shortly after a boot.
+            // Convert as late as possible, because a wall clock is often corrected shortly after a boot.
             return known.before_reboot.map(|record| record.by_wall_clock(self.env.unix_ms()));
         };
         let now_us = self.clock_us();
@@ -185,7 +192,7 @@ impl GroupTime {
         Some(Reading { term, time_ms, measured_ms, source: Source::BootClock })
     }
 
-    /// Takes up what an earlier process has saved.
+    /// Resumes from the record that an earlier process saved.
     fn resume(&self, record: Record) {
         let mut known = self.known();
         match self.env.boot().and_then(|boot| record.since(boot)) {
@@ -223,7 +230,7 @@ impl GroupTime {
     }
 
     async fn await_progress(&self, wait_max: Duration, is_reached: impl FnMut(&Progress) -> bool) -> bool {
-        // Rare. Without the box, every read and every entry would carry the timer.
+        // This path is rare. Boxing it keeps the timer out of the future of every read and every entry.
         Box::pin(async { timeout(wait_max, self.progress.subscribe().wait_for(is_reached)).await.is_ok() }).await
     }
 
@@ -241,7 +248,7 @@ impl GroupTime {
     }
 }
 
-/// Later than any real time, and small enough for sums of such times in microseconds.
+/// An upper bound on times. It exceeds any real time, and sums of such times in microseconds do not overflow.
 const TIME_MAX_MS: u64 = 1 << 50;
 
 fn to_us(time_ms: u64) -> i64 {
@@ -269,12 +276,12 @@ mod tests {
         (env.clone(), GroupTime::new(env))
     }
 
-    /// The real clock runs beside the test, so times are compared in whole hours.
+    /// The real clock advances during the test, so times are compared in whole hours.
     fn hours(time_ms: u64) -> u64 {
         (time_ms + HOUR_MS / 2) / HOUR_MS
     }
 
-    /// A question sent "in the future" is never slow, however long the test takes.
+    /// Passes a request time in the future, so that the measurement never counts as slow.
     fn measure(time: &GroupTime, term: u64, at_hours: u64) {
         time.measure(term, at_hours * HOUR_MS, Duration::MAX);
     }

@@ -1,23 +1,23 @@
 //! The replicated log: one generic Raft group, built twice. The only crate that names openraft.
 //!
 //! A command comes in through `propose`, is replicated by `log` and `transport`, and takes effect in `apply`; `read`
-//! answers from what is applied. Each folder opens with the steps of what flows through it:
+//! serves the applied state. Each module's documentation describes its steps:
 //!
-//! | folder | what one finds there |
+//! | module | contents |
 //! | --- | --- |
 //! | `group` | the handle on a running member, its start and stop |
-//! | `propose` | the way of a command into the log: finding the leader, batches, fairness, limits |
+//! | `propose` | the path of a command into the log: finding the leader, batches, fairness, limits |
 //! | `read` | linearizable reads on any member |
-//! | `apply` | the state machine, snapshots, and what a start applies again |
+//! | `apply` | the state machine, snapshots, and the replay of the log at startup |
 //! | `checkpoint` | when the store writes to its disk, and how much of the log is kept |
 //! | `election` | heartbeats, and the cases in which a member must not vote, campaign or lead |
-//! | `membership` | who belongs to a group, and changes of that |
+//! | `membership` | the members of a group, and membership changes |
 //! | `log` | the two logs: on disk and in memory |
-//! | `transport` | what members say to each other, and over what; `encoding` has the types of Raft's messages |
+//! | `transport` | the messages between members, and their transport; `encoding` has the types of Raft's messages |
 //!
-//! Beside them: `env` hands in clocks, threads and randomness; `clock` measures ages across suspensions of the machine;
-//! `group_time` is the time by which keys expire; `disk_space` knows whether there is room on the disks; `recover` makes a new group from the data that one
-//! member has left.
+//! Supporting modules: `env` provides clocks, threads and randomness. `clock` measures ages across suspensions of the
+//! machine. `group_time` is the time by which keys expire. `disk_space` tracks full disks. `recover` builds a new group
+//! from the data of one surviving member.
 
 mod apply;
 mod checkpoint;

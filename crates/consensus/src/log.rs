@@ -1,8 +1,8 @@
-//! The two logs of a node: [`disk`] for the `values` group, [`memory`] for the `cache` group.
+//! The two Raft logs of a node: [`disk`] for the `values` group, and [`memory`] for the `cache` group.
 //!
-//! Both implement openraft's storage traits and [`LocalLog`], which is what the rest of the crate asks of a log. Both
-//! hold their entries in a `span`: a purge point and the consecutive entries after it. They estimate how large an entry
-//! is by `entry_size`, and free purged entries a few at a time (`deferred_free`).
+//! Both implement openraft's storage traits, and [`LocalLog`] for the rest of this crate. Both hold their entries in a
+//! `span`: a purge point and the consecutive entries after it. They estimate an entry's size with `entry_size`, and
+//! free purged entries a few at a time (`deferred_free`).
 
 #[cfg(test)]
 pub(crate) mod counting_log;
@@ -21,35 +21,36 @@ use std::{
 use state::ids::Position;
 use tokio::sync::oneshot;
 
-/// The most bytes of entries that one bounded read returns, save that it always returns one entry.
+/// The most bytes of entries that one bounded read returns. A read always returns at least one entry.
 pub const READ_BYTES_MAX: usize = 1_048_576;
 
-/// What a group asks of its log, beside what openraft asks.
+/// The operations that a group needs from its log in addition to openraft's.
 pub trait LocalLog: Send + Sync + 'static {
-    /// How long the write or sync that is under way has taken; zero when none is. Waiting for room on a full disk does
-    /// not count.
+    /// Returns how long the current write or sync has taken, or zero if there is none. Waiting for space on a full disk
+    /// does not count.
     fn stalled_for(&self) -> Duration;
 
-    /// Whether entries of so many bytes can be written now. While the disk has no room for the next segment, the rest
-    /// of the present one is kept for `vital` entries and for votes.
+    /// Whether entries of `bytes` can be written now. While the disk has no space for the next segment, the rest of the
+    /// current one is reserved for `vital` entries and for votes.
     fn has_room_for(&self, bytes: u64, vital: bool) -> bool;
 
-    /// Gives the disk back the space that the log keeps only to be quicker. Called when something else lacks room.
+    /// Frees the disk space that the log has preallocated only for speed. Called when another writer finds the disk
+    /// full.
     fn give_back(&self);
 
-    /// How many bytes of entries that a checkpoint holds are kept all the same, for members that lag a little.
+    /// Returns how many bytes of checkpointed entries the log keeps for lagging members.
     fn tail_bytes(&self) -> u64;
 
-    /// The first of the newest entries that together have at most `bytes`, as the log stores them; the index after the
-    /// last entry when that one alone is larger.
+    /// Returns the first index of the longest tail of the log whose stored size is at most `bytes`. If the last entry
+    /// alone is larger, returns the index after it.
     fn tail_start(&self, bytes: u64) -> u64;
 
-    /// Notes that everything up to `position` is committed, also where the log does not hold it yet. The receiver is
-    /// told when the note is durable, and with it everything that was given to the log before.
+    /// Records that everything up to `position` is committed, even if the log does not hold those entries yet. The
+    /// receiver completes once this record and all earlier writes to the log are durable.
     fn note_committed(&self, position: Position) -> oneshot::Receiver<io::Result<()>>;
 }
 
-/// The outcome of a note. A log that has ended drops the sender.
+/// Flattens the result of [`LocalLog::note_committed`]. A log that has stopped drops the sender.
 pub(crate) fn noted(answer: Result<io::Result<()>, oneshot::error::RecvError>) -> io::Result<()> {
     answer.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::BrokenPipe, "the log has ended")))
 }

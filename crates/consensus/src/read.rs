@@ -1,15 +1,15 @@
-//! Linearizable reads on any member: a read returns everything that was acknowledged before it began.
+//! Linearizable reads on any member: a read sees everything that was acknowledged before it began.
 //!
-//! 1. A leader that holds its lease answers from its own state, with no round to its peers and without asking openraft
-//!    (`lease_read` says what it must prove).
-//! 2. Otherwise the leader asks openraft for a read index (`linearizable`): under its lease, or after a quorum round. A
-//!    lease does not count after a suspension of the machine. openraft never answers before the first entry of the
-//!    leader's own term is committed, nor while the leader hands over.
-//! 3. A follower asks the leader for that index (`follower`). Reads that arrive while a question is under way share the
-//!    next one, since the leader may have answered the present one before they began. When the leader is replaced, the
-//!    question is given up, and the next leader is asked.
-//! 4. The read waits until this member has applied everything up to the index, and reads the member's own state. A
-//!    member whose disk is full may not get there for hours. It says so, and the caller asks another member.
+//! 1. A leader with a valid lease reads its own state, without contacting its peers or openraft (`lease_read` lists the
+//!    conditions).
+//! 2. Otherwise the leader asks openraft for a read index (`linearizable`), under its lease or after a quorum round. A
+//!    lease is not trusted after a suspension of the machine. openraft gives no read index before the first entry of
+//!    the leader's term is committed, nor during a leadership transfer.
+//! 3. A follower asks the leader for the read index (`follower`). Reads that arrive while a request is in flight share
+//!    the next request, because the leader may have answered the current one before they began. If the leader changes,
+//!    the request is abandoned and the new leader is asked.
+//! 4. The read waits until this member has applied the read index, and then reads the member's own state. A member with
+//!    a full disk may not get there for hours, so it returns an error and the caller tries another member.
 
 pub(crate) mod follower;
 pub(crate) mod lease_read;

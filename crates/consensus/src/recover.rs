@@ -1,12 +1,12 @@
-//! Makes a new group from the data that one member of another group has left, or from a backup. The other group has lost its
-//! majority, or the new one shall run beside it as a copy.
+//! Builds a new group from the data of one surviving member, or from a backup. This is used after the old group has
+//! lost its majority, or to run a copy next to it.
 //!
-//! 1. [`Survivor::open`] applies everything that the log holds to the state. Nobody else will say which of the last
-//!    entries were committed, and those that were not were proposed by a client all the same. All of this happens in
-//!    memory, and the disk stays as it was.
-//! 2. [`Survivor::hand_to`] makes the state that of a group with one member, and durable, in one step. From then on
-//!    nothing needs the old log.
-//! 3. [`begin_log`] begins the new member's log where the state ends.
+//! 1. [`Survivor::open`] applies the whole log to the state, including entries not known to be committed. No other
+//!    member can say which were committed, and a client requested each of them. This happens in memory, and leaves the
+//!    disk unchanged.
+//! 2. [`Survivor::hand_to`] atomically and durably turns the state into that of a one-member group. The old log is then
+//!    no longer needed.
+//! 3. [`begin_log`] starts the new member's log where the state ends.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,13 +33,13 @@ use crate::{
     types::{MemberId, Membership, Peer, TypeConfig, Vote, log_id, position},
 };
 
-/// The data that a member has left.
+/// The data of a surviving member.
 pub struct Survivor<E: Engine> {
     machine: Machine<E>,
     findings: Findings,
 }
 
-/// What an operator should know of the data before deciding.
+/// A summary of the surviving data, for the operator to review before recovering.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Findings {
@@ -47,8 +47,7 @@ pub struct Findings {
     pub last: Position,
     /// How many entries follow the last one that is known to be committed.
     pub unconfirmed: u64,
-    /// The leader's clock in the last entry that holds commands, in milliseconds since the Unix epoch; 0 when there was
-    /// none.
+    /// The group's time in the last entry that holds commands, in milliseconds, or 0 if there was none.
     pub time_unix_ms: u64,
     /// Sums over the data.
     pub totals: Totals,
@@ -59,10 +58,10 @@ pub struct Findings {
 }
 
 impl<E: Engine> Survivor<E> {
-    /// Reads all of a member's log and applies it, in memory.
+    /// Reads a member's whole log and applies it in memory.
     ///
     /// # Errors
-    /// A sentence for people, when log and state cannot be read, or do not fit together.
+    /// A message for the operator, if the log or the state cannot be read or they are inconsistent.
     pub async fn open<L>(mut log: L, machine: StateMachine<E>, env: Arc<dyn Env>) -> Result<Self, String>
     where
         L: RaftLogStorage<TypeConfig> + LocalLog + Clone,
@@ -71,7 +70,7 @@ impl<E: Engine> Survivor<E> {
         let unreadable = |error: io::Error| format!("the log cannot be applied: {error}");
         let committed = log.read_committed().await.map_err(unreadable)?.as_ref().map(position);
         let last = log.get_log_state().await.map_err(unreadable)?.last_log_id;
-        // Nothing is checkpointed on the way: the state is to change in one step.
+        // Disable checkpoints, because the state on disk must change in one step.
         let policy = CheckpointPolicy { applied_bytes: u64::MAX, interval: Duration::MAX, dirty_bytes_max: u64::MAX };
         let backpressure = Arc::new(Backpressure::new(policy, Arc::new(|| false)));
         let mut machine = Machine::new(machine, backpressure, Arc::new(log.clone()), LogPins::default(), env.clone());
@@ -92,26 +91,27 @@ impl<E: Engine> Survivor<E> {
         Ok(Self { machine, findings })
     }
 
-    /// What the data holds.
+    /// Returns the summary of the data.
     pub fn findings(&self) -> &Findings {
         &self.findings
     }
 
-    /// Hands the state to a new group that begins with `member` alone, and returns the position of its last entry.
-    /// Durable when it returns; after an error everything is as before.
+    /// Hands the state to a new group whose only member is `member`, and returns the position of its last entry. The
+    /// change is durable on return. After an error the disk is unchanged.
     ///
     /// # Errors
-    /// A sentence for people, when the disk fails or is full.
+    /// A message for the operator, if the disk fails or is full.
     pub fn hand_to(mut self, member: MemberId) -> Result<Position, String> {
         hand_over(self.machine.state(), member)?;
         Ok(self.findings.last)
     }
 }
 
-/// Hands a state to a new group that begins with `member` alone. Durable when it returns; after an error everything is as before.
+/// Hands a state to a new group whose only member is `member`. The change is durable on return. After an error the disk
+/// is unchanged.
 ///
 /// # Errors
-/// A sentence for people, when the disk fails or is full.
+/// A message for the operator, if the disk fails or is full.
 pub fn hand_over<E: Engine>(state: &mut StateMachine<E>, member: MemberId) -> Result<(), String> {
     let membership = Membership::new(vec![[member].into()], BTreeMap::from([(member, Peer::default())]))
         .expect("a membership of one voter, who is there");
@@ -120,26 +120,25 @@ pub fn hand_over<E: Engine>(state: &mut StateMachine<E>, member: MemberId) -> Re
     Ok(())
 }
 
-/// Whether the state was handed to a group that begins with `member` alone.
+/// Whether the state was already handed to the new group of `member`.
 ///
 /// # Errors
-/// A sentence for people, when its membership cannot be read.
+/// A message for the operator, if the state's membership cannot be read.
 pub fn was_handed_to(applied: &Applied, member: MemberId) -> Result<bool, String> {
     let (_, membership) = decode_applied(applied).map_err(|error| error.to_string())?;
     Ok(membership.get_node(&member).is_some())
 }
 
-/// Begins the log of the member that a state was handed to, after the last entry of that state. Durable when it
-/// returns.
+/// Durably starts the log of `member` after `applied`, the last entry of the state that was handed to it.
 ///
 /// # Errors
-/// When the log cannot be written.
+/// If the log cannot be written.
 pub async fn begin_log<L>(log: &mut L, member: MemberId, applied: Position) -> io::Result<()>
 where
     L: RaftLogStorage<TypeConfig> + LocalLog,
 {
     log.purge(log_id(applied)).await?;
-    // Its first term follows the last one that the state has seen.
+    // Save a vote in the state's last term, so that the member's first election uses the next term.
     let leader_id = LeaderId { term: applied.term, voted_for: member };
     log.save_vote(&Vote { leader_id, committed: false }).await?;
     noted(log.note_committed(applied).await)

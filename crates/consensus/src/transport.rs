@@ -1,16 +1,16 @@
-//! What the members of a group say to each other.
+//! The messages between the members of a group.
 //!
-//! 1. [`wire`] is the border. Messages are bytes, and the wire that carries them knows nothing of Raft. The node brings
-//!    gRPC, a test or a simulator something of its own.
-//! 2. [`message`] defines what travels: one closed enum for questions with one answer, and the frames of two streams,
-//!    for entries and for snapshots.
-//! 3. openraft sends through `network`. Entries flow as a stream with many appends under way; `answer_timeout` says
-//!    when a peer that does not answer is given up, and `late_acks` keeps a late answer from extending the leader's
-//!    lease. A snapshot goes out by `outbound_snapshot`.
-//! 4. What arrives comes in through `inbound`, which refuses messages that are not for this very member. Snapshots are
-//!    received by `inbound_snapshot`, and kept in a `spool` until they are whole.
-//! 5. `contact` notes what the messages tell of the other members. `diverged_log` finds a leader whose log contradicts
-//!    what this member has committed.
+//! 1. [`wire`] is the interface to the network. It carries messages as bytes, and knows nothing of Raft. The node
+//!    implements it with gRPC, and tests and the simulator have their own implementations.
+//! 2. [`message`] defines the messages: one closed enum of requests with a single response, and the frames of the
+//!    streams for entries and snapshots.
+//! 3. openraft sends through `network`. Entries are pipelined over a stream. `answer_timeout` decides when an
+//!    unresponsive stream is abandoned, and `late_acks` keeps a late acknowledgement from extending the leader's lease.
+//!    `outbound_snapshot` sends snapshots.
+//! 4. `inbound` handles incoming messages, and refuses those addressed to another member. `inbound_snapshot` receives
+//!    snapshots into a `spool`.
+//! 5. `contact` tracks what the messages reveal about the other members. `diverged_log` detects a leader whose log
+//!    contradicts this member's committed entries.
 
 mod answer_timeout;
 mod append_answers;

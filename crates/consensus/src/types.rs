@@ -54,8 +54,9 @@ impl<T: Send + 'static> openraft::raft::responder::Responder<TypeConfig, T> for 
     }
 }
 
-/// A member of a Raft group. In the `values` group the incarnation is 0; in the `cache` group every process start
-/// and every drop takes a new one, so that a member that forgot its vote never comes back as itself.
+/// Identifies a member of a Raft group. In the `values` group the incarnation is 0. In the `cache` group, a node takes
+/// a new one at every process start and whenever it drops a generation, so that a member that has lost its vote never
+/// returns under the same id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MemberId {
     /// The node.
@@ -76,7 +77,7 @@ impl fmt::Display for MemberId {
     }
 }
 
-/// Where a member is reached.
+/// A member's address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     /// Its peer listener, as `host:port`; empty for a single node, which has none.
@@ -89,7 +90,7 @@ impl fmt::Display for Peer {
     }
 }
 
-/// What one normal log entry carries. Shared, since the log, the state machine and every peer's stream hold it.
+/// The commands of one normal log entry. The log, the state machine and every replication stream share them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal(pub Arc<Batch>);
 
@@ -99,7 +100,8 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What applying one entry answers: one outcome a command, in order; none for blank and membership entries.
+/// The result of applying one entry: one outcome for each command, in order. It is empty for blank and membership
+/// entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply(pub Vec<Outcome>);
 
@@ -119,7 +121,7 @@ pub type Vote = openraft::alias::VoteOf<TypeConfig>;
 pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 /// A membership.
 pub type Membership = openraft::Membership<MemberId, Peer>;
-/// What a snapshot covers.
+/// A snapshot's last entry and membership.
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 /// The leader's part of an entry's id: its term.
 pub type CommittedLeaderId = openraft::alias::CommittedLeaderIdOf<TypeConfig>;

@@ -1,8 +1,8 @@
-//! Replies, as a client reads them: a load generator that counts them, and tests that look into them.
+//! Parses replies on the client side, for the load generator and for tests.
 //!
-//! [`Parser`] finds where a reply ends, however small the pieces are in which it arrives. [`Answer`] is what it says. A
-//! reply says the same in both versions of the protocol, so a map is an aggregate of keys and values, a boolean is 0 or 1,
-//! and any other number than an integer is its text.
+//! [`Parser`] finds the end of a reply, however the bytes are split. [`Answer`] is the parsed reply. It is the same for
+//! RESP2 and RESP3: a map is an aggregate of keys and values, a boolean is 0 or 1, and a number other than an integer
+//! is its text.
 
 mod element;
 #[cfg(test)]
@@ -11,7 +11,7 @@ mod tests;
 use self::element::Element;
 use crate::line::{LineSearch, TooLong};
 
-/// Aggregates within aggregates that are read.
+/// The maximum nesting depth of aggregates.
 const DEPTH_MAX: usize = 32;
 
 /// The server does not speak the protocol, or nests its replies too deep.
@@ -43,20 +43,20 @@ pub enum Answer<'a> {
 /// Reads the replies on one connection.
 #[derive(Debug, Default)]
 pub struct Parser {
-    /// Bytes from the reply's first on that are done with.
+    /// The number of bytes of the current reply that are already parsed.
     parsed: usize,
     line: LineSearch,
-    /// Elements that must follow before the reply is whole; 0 between replies.
+    /// The number of elements that the current reply still needs, or 0 between replies.
     elements_left: usize,
 }
 
 impl Parser {
-    /// Takes the next reply off `received`, or nothing while it has not arrived in full.
+    /// Removes the next reply from the front of `received`, or returns `None` if it is incomplete.
     ///
-    /// `received` begins with the first byte that earlier calls have left in it, and has all bytes since.
+    /// `received` must start with the bytes that the previous call left in it, followed by any new ones.
     ///
     /// # Errors
-    /// When the server does not speak the protocol.
+    /// If the bytes are not a valid reply.
     pub fn next<'a>(&mut self, received: &mut &'a [u8]) -> Result<Option<Answer<'a>>, Invalid> {
         self.skip(received)?.map(|mut reply| answer(&mut reply, DEPTH_MAX)).transpose()
     }
@@ -88,7 +88,7 @@ impl Parser {
     }
 }
 
-/// Takes one answer off the bytes of a whole reply.
+/// Parses one answer from the front of a complete reply.
 fn answer<'a>(reply: &mut &'a [u8], depth_max: usize) -> Result<Answer<'a>, Invalid> {
     let line = LineSearch::default().take(reply)?.ok_or(Invalid)?;
     let (element, bytes) = Element::parse(line)?;

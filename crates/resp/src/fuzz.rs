@@ -1,18 +1,18 @@
-//! What holds for whatever bytes may come from a connection; see `state::fuzz`, which runs it in the test suite.
+//! The fuzz target for the bytes of a connection. `state::fuzz` runs it in the test suite.
 //!
-//! 1. The first byte of an input says how to cut the rest into pieces.
-//! 2. The rest is read as requests and as replies: at once and in pieces, which must give the same.
-//! 3. What was read is written and read again, which must give the same too.
+//! 1. The first byte of an input sets the size of the pieces into which the rest is split.
+//! 2. The rest is parsed as requests and as replies, both whole and in pieces. The results must be equal.
+//! 3. Each parsed request is written and parsed again, and must be unchanged.
 
 use crate::{
     answer,
     request::{self, Bounds, Next},
 };
 
-/// So small that short inputs exceed them.
+/// Bounds so small that short inputs exceed them.
 const BOUNDS: Bounds = Bounds { args_max: 20, arg_bytes_max: 60, request_bytes_max: 100, authenticated: true };
 
-/// What a listener gets from the parser of requests.
+/// One result of the request parser.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     Request(Vec<Vec<u8>>),
@@ -20,10 +20,10 @@ pub(crate) enum Event {
     Error(request::Error),
 }
 
-/// Checks all that this module promises.
+/// Checks the properties that the module's documentation lists.
 ///
 /// # Panics
-/// When a promise is broken.
+/// If one of them does not hold.
 pub fn check(input: &[u8]) {
     let Some((cut, input)) = input.split_first() else { return };
     let piece_bytes = usize::from(*cut).max(1);
@@ -61,12 +61,12 @@ pub fn seeds() -> Vec<Vec<u8>> {
     .collect()
 }
 
-/// `input`, cut into pieces of as many bytes.
+/// Splits `input` into pieces of `piece_bytes`.
 fn pieces(input: &[u8], piece_bytes: usize) -> Vec<&[u8]> {
     input.chunks(piece_bytes).collect()
 }
 
-/// Everything that arrives in `pieces`, read as a listener reads it.
+/// Feeds `pieces` to the request parser as a server does, and returns its results.
 pub(crate) fn requests(pieces: &[&[u8]], bounds: &Bounds) -> Vec<Event> {
     let mut parser = request::Parser::default();
     let mut events = Vec::new();
@@ -106,7 +106,7 @@ pub(crate) fn requests(pieces: &[&[u8]], bounds: &Bounds) -> Vec<Event> {
     events
 }
 
-/// The replies that arrive in `pieces` as text, and whether they end in something else.
+/// Feeds `pieces` to the reply parser. Returns the replies as text, and whether invalid input followed them.
 fn answers(pieces: &[&[u8]]) -> (Vec<String>, bool) {
     let mut parser = answer::Parser::default();
     let mut answers = Vec::new();

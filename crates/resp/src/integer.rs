@@ -1,6 +1,6 @@
 //! Integers as the protocol writes them: decimal, without a plus sign or leading zeros.
 
-/// The integer that `text` is, if it is one. `+5`, `05` and `-0` are none, nor is anything beyond 64 bits.
+/// Parses a canonical decimal integer. `+5`, `05`, `-0` and values outside `i64` are refused.
 pub(crate) fn parse(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'0'] => return Some(0),
@@ -10,7 +10,7 @@ pub(crate) fn parse(text: &[u8]) -> Option<i64> {
     if !matches!(digits, [b'1'..=b'9', ..]) {
         return None;
     }
-    // Counted downwards, because there is one more negative number than there are positive ones.
+    // Accumulate a negative value, because `i64::MIN` has no positive counterpart.
     let mut value = 0_i64;
     for digit in digits {
         let digit = digit.wrapping_sub(b'0');
@@ -38,7 +38,7 @@ pub(crate) fn write_length(buffer: &mut Vec<u8>, kind: u8, length: usize) {
 }
 
 fn write_unsigned(buffer: &mut Vec<u8>, value: u64) {
-    // The largest has twenty digits.
+    // `u64::MAX` has twenty digits.
     let mut digits = [0; 20];
     let mut start = digits.len();
     let mut rest = value;

@@ -1,10 +1,10 @@
-//! The Redis protocol as bytes, in its versions 2 and 3 (RESP2, RESP3). No command is known here, and no socket.
+//! The Redis serialization protocol, in versions 2 and 3 (RESP2, RESP3). This crate knows no commands and no sockets.
 //!
-//! 1. A server hands the bytes that it has received to [`request::Parser`], and gets one request after another.
-//! 2. It writes each answer with a [`reply::Writer`] into the buffer that it sends.
-//! 3. A client, which is a load generator or a test, does the opposite: [`request::write`] and [`answer::Parser`].
+//! 1. A server passes the received bytes to [`request::Parser`], and gets one request after another.
+//! 2. It writes each reply into its send buffer with a [`reply::Writer`].
+//! 3. A client, such as the load generator or a test, uses [`request::write`] and [`answer::Parser`].
 //!
-//! Requests are read as Redis 7 reads them, down to the words of its errors.
+//! Requests are parsed as Redis 7 parses them, with the same error messages.
 
 pub mod answer;
 #[cfg(any(test, feature = "testing"))]

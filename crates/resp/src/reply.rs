@@ -57,7 +57,7 @@ impl<'a> Writer<'a> {
         self.line(b'-', format_args!("{code} {text}"));
     }
 
-    /// An error whose text begins with its code.
+    /// An error whose `text` already includes the code.
     pub fn whole_error(&mut self, text: impl Display) {
         self.line(b'-', format_args!("{text}"));
     }
@@ -76,17 +76,17 @@ impl<'a> Writer<'a> {
         self.end();
     }
 
-    /// No value, where there could be bytes.
+    /// A null bulk string.
     pub fn null(&mut self) {
         self.versioned(b"$-1\r\n", b"_\r\n");
     }
 
-    /// No value, where there could be an array: what `EXEC` answers after a watched key has changed.
+    /// A null array, which `EXEC` returns after a watched key has changed.
     pub fn null_array(&mut self) {
         self.versioned(b"*-1\r\n", b"_\r\n");
     }
 
-    /// Yes or no.
+    /// A boolean. RESP2 sends it as 0 or 1.
     pub fn boolean(&mut self, value: bool) {
         match value {
             true => self.versioned(b":1\r\n", b"#t\r\n"),
@@ -94,7 +94,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A floating-point number, with as many digits as tell it apart from every other one.
+    /// A floating-point number, with the fewest digits that parse back to the same value.
     pub fn double(&mut self, value: f64) {
         self.text(b',', double::Text::of(value).as_bytes());
     }
@@ -105,7 +105,7 @@ impl<'a> Writer<'a> {
         self.text(b'(', digits.as_bytes());
     }
 
-    /// Text for people, which clients show as it is.
+    /// A verbatim string: text that clients display without escaping.
     pub fn verbatim(&mut self, text: &str) {
         match self.version {
             Version::Resp2 => self.bytes(text.as_bytes()),
@@ -137,7 +137,7 @@ impl<'a> Writer<'a> {
         self.array_or(b'~', length);
     }
 
-    /// Begins a message of `length` elements that answers no request.
+    /// Begins a push message of `length` elements, which is not a reply to a request.
     pub fn push(&mut self, length: usize) {
         self.array_or(b'>', length);
     }
@@ -149,7 +149,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A number as text: bytes in version 2, a line in version 3.
+    /// Writes a number's text: as a bulk string in RESP2, and as a line of type `kind` in RESP3.
     fn text(&mut self, kind: u8, text: &[u8]) {
         match self.version {
             Version::Resp2 => self.bytes(text),
@@ -168,7 +168,7 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// A line with text from elsewhere, which must not end it.
+    /// Writes a line of arbitrary text. Line breaks become spaces, so that the text cannot end the line early.
     fn line(&mut self, kind: u8, text: std::fmt::Arguments<'_>) {
         self.buffer.push(kind);
         let start = self.buffer.len();

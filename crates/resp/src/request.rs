@@ -1,16 +1,16 @@
-//! Requests, as a server reads them from a connection.
+//! Parses requests on the server side.
 //!
-//! 1. The caller keeps what it has received in a buffer and calls [`Parser::next`], which takes whole requests off the
-//!    begin of it.
-//! 2. A request is an array of arguments (`request/array.rs`), or an inline command, which is a line that somebody typed
-//!    (`request/inline.rs`).
-//! 3. If the request has not arrived in full, the parser remembers how far it is and says how much is missing. So a
-//!    request costs time in proportion to its length, however small the pieces are in which it arrives.
-//! 4. A request that is too large for the service is skipped piece by piece and reported at its end. The connection goes
-//!    on with the next one. Only an [`Error`] ends it.
+//! 1. The caller keeps the received bytes in a buffer and calls [`Parser::next`], which removes complete requests from
+//!    its front.
+//! 2. A request is an array of arguments (`request/array.rs`), or an inline command, which is one line as typed into
+//!    `telnet` (`request/inline.rs`).
+//! 3. For an incomplete request, the parser keeps its position and reports how many bytes are missing. So parsing takes
+//!    linear time, however the bytes are split.
+//! 4. A request that is too large is discarded as it arrives, and reported at its end. The connection then continues.
+//!    Only an [`Error`] closes it.
 //!
-//! Arguments are slices of the buffer, or of the parser for an inline command. The list of their positions is used again
-//! for each request.
+//! Arguments are slices of the caller's buffer, or of the parser's for an inline command. The list of their positions
+//! is reused for each request.
 
 mod array;
 mod error;
@@ -28,22 +28,23 @@ use crate::line::{LineSearch, TooLong};
 /// How many arguments the parser keeps memory for between requests.
 const ARGS_KEPT: usize = 1024;
 
-/// The largest request that is read. It may change between two calls.
+/// The limits on a request's size. They may change between two calls of the parser.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Arguments of a request, the command's name included. More end the connection.
+    /// The most arguments of a request, including the command's name. Exceeding it closes the connection.
     pub args_max: usize,
-    /// Bytes of one argument. More end the connection.
+    /// The maximum length of one argument. Exceeding it closes the connection.
     pub arg_bytes_max: usize,
-    /// Bytes of a request as it was sent. A larger one is skipped, and the connection goes on. An inline command has
-    /// another bound: its line may have 64 KiB.
+    /// The maximum encoded size of a request. A larger one is skipped, and the connection continues. An inline command
+    /// is limited to 64 KiB instead.
     pub request_bytes_max: usize,
-    /// Whether the client has authenticated. Before, a request may have 10 arguments of 16 KiB, as in Redis.
+    /// Whether the client has authenticated. Until then a request may have only 10 arguments of 16 KiB each, as in
+    /// Redis.
     pub authenticated: bool,
 }
 
 impl Bounds {
-    /// What Redis allows when it is not configured otherwise, before authentication.
+    /// The default limits of Redis, for a client that has not authenticated.
     pub const REDIS: Self = Self {
         args_max: i32::MAX as usize,
         arg_bytes_max: 512 << 20,
@@ -52,7 +53,7 @@ impl Bounds {
     };
 }
 
-/// What the received bytes begin with.
+/// The result of one call of [`Parser::next`].
 #[derive(Debug)]
 pub enum Next<'a> {
     /// A whole request.
@@ -62,9 +63,9 @@ pub enum Next<'a> {
         /// The first bytes of the command's name, if it was read.
         command: Option<Vec<u8>>,
     },
-    /// A request that has not arrived in full, or nothing.
+    /// The buffer is empty, or holds an incomplete request.
     Incomplete {
-        /// How many bytes must follow at least: never 0, and never more than a request may have.
+        /// A lower bound on the bytes still needed. It is never 0, and never exceeds the maximum size of a request.
         missing_bytes: usize,
     },
 }
@@ -105,21 +106,21 @@ impl<'a> Request<'a> {
 pub struct Parser {
     array: Array,
     line: LineSearch,
-    /// Where the current request's arguments are.
+    /// The positions of the current request's arguments.
     args: Vec<Range<usize>>,
     /// The arguments of an inline command, without quotes.
     inline: Vec<u8>,
 }
 
 impl Parser {
-    /// Takes the next request off `received`.
+    /// Removes the next request from the front of `received`.
     ///
-    /// `received` begins with the first byte that earlier calls have left in it, and has all bytes since. After
-    /// [`Next::Incomplete`] the caller drops what was taken, keeps the rest, and calls again once more has arrived.
+    /// `received` must start with the bytes that the previous call left in it, followed by any new ones. After
+    /// [`Next::Incomplete`], the caller drops the consumed bytes, keeps the rest, and calls again once more have
+    /// arrived.
     ///
     /// # Errors
-    /// When the client does not speak the protocol. The caller sends `-ERR` with the error's text and closes the
-    /// connection.
+    /// If the client violates the protocol. The caller sends `-ERR` with the error's text, and closes the connection.
     pub fn next<'a, 'received: 'a>(
         &'a mut self,
         received: &mut &'received [u8],
@@ -149,7 +150,7 @@ impl Parser {
         })
     }
 
-    /// Gives back the memory that only a busy connection needs.
+    /// Frees the parser's buffers while the connection is idle.
     pub fn rest(&mut self) {
         if !self.array.has_begun() {
             self.args = Vec::new();

@@ -1,6 +1,6 @@
-//! openraft's membership as the state holds it.
+//! Encodes openraft's membership for storage in the state.
 //!
-//! The state crate knows nothing of openraft, and keeps the membership as opaque bytes. They are written and read here.
+//! The `state` crate knows nothing of openraft, and stores the membership as opaque bytes.
 
 use std::io;
 
@@ -11,13 +11,13 @@ use crate::{
     types::{LogId, Membership, StoredMembership, log_id},
 };
 
-/// The bytes that the state holds.
+/// Encodes a membership as the bytes that the state stores.
 pub(crate) fn encode_membership(membership: &Membership) -> Vec<u8> {
     postcard::to_stdvec(&encoding::Membership(membership.clone()))
         .expect("a membership is plain data: encoding cannot fail")
 }
 
-/// The last applied entry and the membership, as openraft asks for them.
+/// Returns the last applied entry and the membership in openraft's types.
 pub(crate) fn decode_applied(applied: &Applied) -> io::Result<(Option<LogId>, StoredMembership)> {
     let membership = match &applied.membership {
         None => StoredMembership::default(),

@@ -1,4 +1,4 @@
-//! The state's hash after each of the newest entries, for comparing members at equal indexes.
+//! The state's hash after each recent entry, so that members can be compared at the same index.
 
 use std::{
     collections::VecDeque,
@@ -7,7 +7,7 @@ use std::{
 
 use state::hash::StateHash;
 
-/// For how many entries a hash is remembered.
+/// The number of entries whose hash is kept.
 const HASHES_MAX: usize = 4_096;
 
 /// Hashes by index, in order.
@@ -15,7 +15,7 @@ const HASHES_MAX: usize = 4_096;
 pub(crate) struct RecentHashes(Mutex<VecDeque<(u64, StateHash)>>);
 
 impl RecentHashes {
-    /// Adds the hashes after the entries that were applied last.
+    /// Adds the hashes of newly applied entries, and drops the oldest.
     pub(super) fn extend(&self, applied: impl Iterator<Item = (u64, StateHash)>) {
         let mut hashes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         hashes.extend(applied);
@@ -23,14 +23,14 @@ impl RecentHashes {
         hashes.drain(..surplus);
     }
 
-    /// The hash after the entry at `index`, if it is remembered.
+    /// Returns the hash after the entry at `index`, if it is still kept.
     pub(crate) fn at(&self, index: u64) -> Option<StateHash> {
         let hashes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let place = hashes.binary_search_by_key(&index, |(index, _)| *index).ok()?;
         Some(hashes[place].1)
     }
 
-    /// Forgets all of them: the state has jumped.
+    /// Drops all hashes, because a snapshot replaces the state.
     pub(super) fn clear(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }

@@ -1,13 +1,11 @@
-//! Applies at a start the entries that the log knows to be committed and the state does not hold yet.
+//! Replays the log at startup: applies the committed entries that the state does not hold yet.
 //!
-//! After a crash these are all entries since the last checkpoint but one began, and the node serves nobody meanwhile.
-//! openraft would apply them too, in pieces of 64 entries, which one thread reads, looks up and applies in turn. So it
-//! is done here, before openraft looks, and faster:
+//! After a crash these can be all entries since the start of the last checkpoint but one, and the node serves no
+//! requests meanwhile. openraft would replay them in batches of 64 entries on a single thread. This module does it
+//! faster, before openraft starts:
 //!
-//! 1. The pieces are larger.
-//! 2. While one piece is applied, another thread reads the next one and looks up the rows that it changes, which is
-//!    half of the work.
-//! 3. openraft finds nothing left to do.
+//! 1. It reads larger pieces of the log.
+//! 2. While one piece is applied, another thread reads the next and prefetches its rows, which is half of the work.
 
 use std::{io, sync::Arc};
 
@@ -21,23 +19,23 @@ use crate::{
     types::{Entry, TypeConfig},
 };
 
-/// The most entries of a piece: some thousand commands where many clients write at once. A piece also has no more bytes
-/// than a read of the log may have.
+/// The most entries in one piece, which is a few thousand commands under load. The log's read limit also bounds a
+/// piece's size.
 const PIECE_ENTRIES_MAX: u64 = 256;
 
-/// How much was applied.
+/// Statistics of a replay.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replayed {
-    /// How many entries.
+    /// The number of entries applied.
     pub(crate) entries: u64,
-    /// How many rows were looked up ahead.
+    /// The number of rows prefetched.
     pub(crate) rows_ahead: u64,
 }
 
-/// Applies the entries up to the last one that the log knows to be committed.
+/// Applies the entries up to the last one that the log records as committed.
 ///
 /// # Errors
-/// What reading the log or the state fails with.
+/// If the log or the state cannot be read.
 pub(crate) async fn replay<E: Engine, L: RaftLogStorage<TypeConfig>>(
     machine: &mut Machine<E>,
     log: &mut L,
@@ -47,10 +45,10 @@ pub(crate) async fn replay<E: Engine, L: RaftLogStorage<TypeConfig>>(
     replay_before(end, machine, log, env).await
 }
 
-/// Applies the entries before `end`.
+/// Applies the entries before index `end`.
 ///
 /// # Errors
-/// What reading the log or the state fails with.
+/// If the log or the state cannot be read.
 pub(crate) async fn replay_before<E: Engine, L: RaftLogStorage<TypeConfig>>(
     end: u64,
     machine: &mut Machine<E>,
@@ -72,7 +70,8 @@ pub(crate) async fn replay_before<E: Engine, L: RaftLogStorage<TypeConfig>>(
         done.rows_ahead += ahead.count() as u64;
         let begun = pieces.begin_next();
         let applied = machine.replay(entries, ahead);
-        // Also after a fault: the next process that opens the store must be the only one.
+        // Wait for the prefetching thread even after a fault, so that it does not use the store when it is opened
+        // again.
         (pieces, upcoming) = begun.await;
         applied.map_err(io::Error::other)?;
     }
@@ -90,7 +89,7 @@ struct Pieces<R, E: Engine> {
 }
 
 impl<R: RaftLogReader<TypeConfig>, E: Engine> Pieces<R, E> {
-    /// Begins to prepare the next piece, at once and on another thread; none at the end.
+    /// Starts reading the next piece on another thread immediately. The future yields `None` after the last piece.
     fn begin_next(mut self) -> impl Future<Output = (Self, io::Result<Option<Piece<E>>>)> {
         env::blocking(&*self.env.clone(), move || {
             let piece = self.next();
@@ -109,7 +108,7 @@ impl<R: RaftLogReader<TypeConfig>, E: Engine> Pieces<R, E> {
     }
 }
 
-/// The entries that the log says are committed.
+/// Reads the entries that the log records as committed.
 struct Committed<R> {
     reader: R,
     next: u64,
@@ -117,7 +116,7 @@ struct Committed<R> {
 }
 
 impl<R: RaftLogReader<TypeConfig>> Committed<R> {
-    /// The next entries; none at the end.
+    /// Returns the next entries, or an empty list at the end.
     async fn read(&mut self) -> io::Result<Vec<Entry>> {
         if self.next >= self.end {
             return Ok(Vec::new());

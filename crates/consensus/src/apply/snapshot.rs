@@ -1,4 +1,4 @@
-//! Snapshots as openraft carries them. What is in one, and how it is checked, is [`state::snapshot`].
+//! The snapshot type that openraft passes around. [`state::snapshot`] defines the format and its verification.
 
 use std::{io, sync::Arc};
 
@@ -10,14 +10,14 @@ use crate::{checkpoint::log_pins::LogPin, transport::spool::Spool, types::TypeCo
 /// A group's snapshot.
 pub(crate) type Snapshot<E> = openraft::alias::SnapshotOf<TypeConfig, SnapshotData<E>>;
 
-/// What a snapshot is made of.
+/// The source of a snapshot's bytes.
 pub(crate) struct SnapshotData<E: Engine>(Content<E>);
 
 enum Content<E: Engine> {
-    /// A pinned view of this member's state, exported when it is taken. While it is on its way to another member, the
-    /// log keeps the entries that follow it.
+    /// A view of this member's state, exported on demand. While it is being sent to another member, the pin keeps the
+    /// log entries that follow it from being purged.
     Pinned(Reader<E::View>, Option<Arc<LogPin>>),
-    /// The bytes that came from another member, whole and checked.
+    /// A complete, verified snapshot received from another member.
     Received(Arc<Spool>),
 }
 
@@ -39,7 +39,7 @@ impl<E: Engine> SnapshotData<E> {
     }
 }
 
-// Derived, they would ask for an engine that can be cloned.
+// `derive(Clone)` would require `E: Clone`.
 impl<E: Engine> Clone for SnapshotData<E> {
     fn clone(&self) -> Self {
         Self(match &self.0 {

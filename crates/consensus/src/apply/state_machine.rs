@@ -1,4 +1,4 @@
-//! openraft's handle on [`state::apply::StateMachine`]: applies entries, hands out snapshots and installs them.
+//! Adapts [`state::apply::StateMachine`] to openraft: applies entries, and provides and installs snapshots.
 
 use std::{
     io,
@@ -39,16 +39,16 @@ use crate::{
     types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, position},
 };
 
-/// Commands that one transaction takes before it is committed and its proposers are answered.
+/// The most commands in one transaction. Their proposers get no outcome until it commits.
 const COMMANDS_PER_TRANSACTION_MAX: usize = 4_096;
 
-/// The most bytes of rows that are looked up ahead for one transaction: they may be far longer than its commands.
+/// The most bytes of rows prefetched for one transaction. The rows can be much larger than the commands.
 pub(super) const PREFETCH_BYTES_MAX: usize = 8 << 20;
-/// A transaction that takes longer has to read from the disk, and the next one may take as long. Heartbeats are due
-/// every 50 ms.
+/// A transaction that takes longer than this is probably reading from the disk, and the next one may be slow too. It
+/// must not delay heartbeats, which are due every 50 ms.
 const SLOW: Duration = Duration::from_millis(5);
 
-/// openraft's handle on the state machine.
+/// The state machine, as openraft sees it.
 pub(crate) struct Machine<E: Engine> {
     inner: StateMachine<E>,
     backpressure: Arc<Backpressure>,
@@ -90,13 +90,13 @@ impl<E: Engine> Machine<E> {
         self.time.clone()
     }
 
-    /// Notes how late it was when the state's last entry was proposed.
+    /// Passes the timestamp of the last applied entry to the group's time.
     fn note_time(&self) {
         let applied = self.inner.applied();
         self.time.note_stamp(applied.position.map_or(0, |last| last.term), applied.time_unix_ms);
     }
 
-    /// Counts the snapshots that are installed.
+    /// Returns the counter of installed snapshots.
     pub(crate) fn installs(&self) -> Arc<AtomicU64> {
         self.installs.clone()
     }
@@ -105,31 +105,31 @@ impl<E: Engine> Machine<E> {
         self.recent_hashes.clone()
     }
 
-    /// The last applied entry, and what else the state says of itself.
+    /// Returns the state's applied row.
     pub(crate) fn applied(&self) -> &Applied {
         self.inner.applied()
     }
 
-    /// The state itself, for a change that does not come from the log.
+    /// Gives direct access to the state, for a change that does not come from the log.
     pub(crate) fn state(&mut self) -> &mut StateMachine<E> {
         &mut self.inner
     }
 
-    /// What readers on other threads hold of the state.
+    /// Returns a handle for reading the state on other threads.
     pub(crate) fn shared(&self) -> Shared<E> {
         self.inner.shared()
     }
 
-    /// Applies what follows in the log, all in one transaction, before the group starts: nothing else needs the thread.
+    /// Applies `entries` in one transaction during startup, when blocking the thread delays no other task.
     pub(crate) fn replay(&mut self, entries: Vec<Entry>, ahead: Prefetched<E::View>) -> Result<(), Fault> {
         self.apply_chunk(entries.into_iter().map(|entry| (entry, None)).collect(), Some(ahead))
     }
 
-    /// As [`Machine::apply_chunk`], without blocking the group's other tasks on a slow disk. They share a thread with
-    /// this task, and while the disk is slow, another thread takes them over.
+    /// Like [`Machine::apply_chunk`], but does not block the group's other tasks on a slow disk. They share this task's
+    /// thread, so after a slow transaction they are handed to another thread.
     fn apply_beside_others(&mut self, chunk: Vec<EntryResponder<TypeConfig>>) -> Result<(), Fault> {
         let began = self.env.monotonic();
-        // A runtime with a single thread, as tests and simulations have it, has no other one.
+        // `block_in_place` needs a multi-threaded runtime. Tests and simulations use a single thread.
         let may_hand_over = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
         let applied = if self.is_slow && may_hand_over {
             tokio::task::block_in_place(|| self.apply_chunk(chunk, None))
@@ -178,7 +178,7 @@ impl<E: Engine> Machine<E> {
     }
 }
 
-/// The entries that one transaction takes: those that the stream has, up to the bound.
+/// Takes the entries for one transaction from the stream, up to [`COMMANDS_PER_TRANSACTION_MAX`] commands.
 async fn next_chunk<S>(entries: &mut S) -> io::Result<Vec<EntryResponder<TypeConfig>>>
 where
     S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin,
@@ -218,7 +218,7 @@ fn meta_of<V: View>(reader: &Reader<V>) -> io::Result<SnapshotMeta> {
     Ok(SnapshotMeta { last_log_id, last_membership })
 }
 
-/// openraft takes faults as I/O errors, and stops the node on any.
+/// Converts a fault into an I/O error, which makes openraft stop the member.
 fn fault(fault: Fault) -> io::Error {
     io::Error::other(fault)
 }
@@ -250,8 +250,8 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self::SnapshotBuilder> {
         if force {
-            // A follower needs a snapshot that the log continues. The newest checkpoint always is one, since the log is
-            // purged no further. Where there is none at all yet, one is made now.
+            // A follower needs a snapshot after which the log continues. The newest checkpoint always qualifies,
+            // because the log is never purged past it. If there is no checkpoint yet, make one now.
             if self.inner.checkpointed().applied().ok()?.position.is_none() {
                 let engine = self.inner.engine().clone();
                 env::blocking(&*self.env, move || engine.checkpoint()).await.ok()?;
@@ -260,15 +260,16 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
         Some(SnapshotBuilder(self.inner.checkpointed()))
     }
 
-    /// The log is purged only after this. A crash between the two leaves a log that ends before the last entry of the
-    /// store, and so does the loss of a log. The note in the log tells them apart (`group/startup_check.rs`).
+    /// Installs a snapshot, after which openraft purges the log. A crash between the two leaves a log that ends before
+    /// the store's last entry, just as a lost log does. So the snapshot's position is first recorded as committed in
+    /// the log, which lets `group/startup_check.rs` tell the two cases apart.
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData<E>) -> io::Result<()> {
         if let Some(last) = &meta.last_log_id {
             noted(self.log.note_committed(position(last)).await)?;
         }
         self.recent_hashes.clear();
-        // It takes as long as the disk takes to write the whole state. On another thread, no heartbeat waits for it. To
-        // openraft an error is a failed disk, and ends the member, so a full disk is waited for.
+        // Writing the whole state is slow, so it runs on another thread and delays no heartbeat. openraft treats any
+        // error as a failed disk and stops the member, so a full disk is retried instead.
         let attempt = || {
             let (shared, snapshot) = (self.inner.shared(), snapshot.clone());
             env::blocking(&*self.env, move || shared.install(snapshot.pieces()?))
@@ -343,7 +344,7 @@ pub(crate) mod tests {
         Suite::test_all(Memory).await.unwrap();
     }
 
-    /// An engine that does something at the begin of each transaction.
+    /// An engine that calls a hook at the start of each transaction.
     struct Watched {
         memory: MemoryEngine,
         begins: Box<dyn Fn() + Send + Sync>,
@@ -386,7 +387,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// The group's heartbeats among them.
+    /// The tasks that share the thread include the group's heartbeats.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn the_other_tasks_of_the_thread_go_on_while_the_disk_is_slow_to_read() {
         let (other_ran, has_other_run) = std::sync::mpsc::channel();
@@ -395,7 +396,7 @@ pub(crate) mod tests {
         let went_on = Arc::new(AtomicU64::new(0));
         let counted = went_on.clone();
         let begins = move || match transactions.fetch_add(1, Ordering::Relaxed) {
-            // The first is slow, and nobody could know.
+            // The first transaction is slow without warning.
             0 => {
                 let began = std::time::Instant::now();
                 while began.elapsed() <= SLOW {
@@ -408,7 +409,7 @@ pub(crate) mod tests {
             }
         };
         let mut machine = machine(Watched { memory: MemoryEngine::new(), begins: Box::new(begins) });
-        // On the runtime's own thread, as openraft does it.
+        // Run on the runtime's worker thread, as openraft does.
         let task = tokio::spawn(async move {
             let blank = |index| Entry { log_id: log_id(Position { term: 1, index }), payload: EntryPayload::Blank };
             machine.apply(stream::iter([Ok((blank(0), None))])).await.unwrap();

@@ -12,24 +12,24 @@ use tokio::{
 use super::source::CheckpointSource;
 use crate::{apply::state_machine::Machine, propose::backpressure::Backpressure, types::TypeConfig};
 
-/// How often to look whether proposals that wait may go on.
+/// How often to check whether backpressure on proposals can be released.
 const PACE: Duration = Duration::from_millis(2);
 
 /// How often the log is purged while the disk is full.
 const RELIEF_PACE: Duration = Duration::from_secs(1);
 
-/// What the checkpointer has done, for metrics and for people.
+/// Statistics of the checkpointer, for metrics and status output.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointStatus {
-    /// When the last one ended.
+    /// When the last checkpoint ended.
     pub at: Instant,
-    /// How long it took.
+    /// How long the last checkpoint took.
     pub took: Duration,
-    /// How many there were.
+    /// The number of checkpoints since startup.
     pub count: u64,
 }
 
-/// Makes checkpoints when they are due. The task ends when it is aborted, or with the fault that ends the node.
+/// The task that makes checkpoints when they are due. It runs until it is aborted, or until a fault stops the node.
 pub(crate) struct Checkpointer<E: Engine> {
     pub(crate) raft: Raft<TypeConfig, Machine<E>>,
     pub(crate) source: CheckpointSource<E>,
@@ -51,7 +51,7 @@ impl<E: Engine> Checkpointer<E> {
         loop {
             let interval_passed = timeout(self.backpressure.policy().interval, self.backpressure.due()).await.is_err();
             let changed = self.backpressure.applied_bytes() > 0;
-            // A wake-up left over from before the last checkpoint is no reason for another.
+            // Check again, because the wake-up may date from before the last checkpoint.
             let due = self.backpressure.is_due(&self.source.engine.backlog())
                 || changed && (interval_passed || self.backpressure.disk_space().is_full());
             if due && let Err(fault) = self.checkpoint().await {
@@ -60,7 +60,7 @@ impl<E: Engine> Checkpointer<E> {
         }
     }
 
-    /// Makes one checkpoint, however long the disk stays full, and lets the log be purged up to it.
+    /// Makes one checkpoint, retrying while the disk is full, and then purges the log up to it.
     async fn checkpoint(&self) -> Result<(), storage::Error> {
         let began = Instant::now();
         let attempt = || async {
@@ -78,8 +78,8 @@ impl<E: Engine> Checkpointer<E> {
         self.source.purge(&self.raft, self.backpressure.disk_space().is_full()).await.map(drop)
     }
 
-    /// While the disk is full, purges the log again and again, which a checkpoint that waits for room cannot do, and
-    /// asks for the next checkpoint.
+    /// While the disk is full, repeatedly purges the log and requests a checkpoint. A checkpoint that is waiting for
+    /// disk space cannot purge the log itself.
     async fn relieve_full_disk(&self) -> storage::Error {
         loop {
             tokio::time::sleep(RELIEF_PACE).await;
@@ -93,9 +93,8 @@ impl<E: Engine> Checkpointer<E> {
         }
     }
 
-    /// Lets proposals that wait go on as a checkpoint proceeds. It also looks while no checkpoint is made: what was
-    /// applied beside other tasks may have made them wait a moment after a checkpoint let them go on, and then nothing
-    /// else would.
+    /// Releases backpressure as a checkpoint progresses. It also polls between checkpoints: a concurrent apply can turn
+    /// backpressure on just after a checkpoint released it, and nothing else would release it then.
     async fn pace(&self) -> ! {
         loop {
             self.backpressure.closed().await;

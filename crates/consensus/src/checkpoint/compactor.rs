@@ -1,7 +1,7 @@
-//! The task that compacts a group's engine: each checkpoint adds rows to what is durable, and compaction merges them.
+//! The task that compacts a group's engine, by merging the files that checkpoints write.
 //!
-//! It works in the background, and [pauses](super::throttle) like a checkpoint. It neither delays checkpoints nor waits
-//! for them. On a full disk it tries again after a while, since it may be what frees room.
+//! It runs in the background, and is [throttled](super::throttle) like a checkpoint. It neither delays checkpoints nor
+//! waits for them. On a full disk it keeps retrying, because compaction may free the needed space.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use tokio::sync::watch;
 use super::{checkpointer::CheckpointStatus, source::CheckpointSource, throttle::Throttle};
 use crate::env;
 
-/// How long to wait after the disk was full.
+/// The delay before retrying on a full disk.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(5);
-/// How long to wait for readers of replaced files, such as a backup.
+/// The delay before retrying to free replaced files that a reader, such as a backup, still has open.
 const READERS_RETRY: Duration = Duration::from_millis(250);
 
-/// Compacts after each checkpoint for as long as there is something to do. The task ends when it is aborted, or with the
-/// fault that ends the node.
+/// Compacts after each checkpoint until no work is left. The task runs until it is aborted, or until a fault stops the
+/// node.
 pub(crate) struct Compactor<E: Engine> {
     pub(crate) source: CheckpointSource<E>,
     pub(crate) checkpoints: watch::Receiver<CheckpointStatus>,
@@ -32,7 +32,7 @@ impl<E: Engine> Compactor<E> {
                 Ok(()) if self.source.engine.has_replaced_files() => tokio::time::sleep(READERS_RETRY).await,
                 Ok(()) => {
                     if self.checkpoints.changed().await.is_err() {
-                        // The group has ended, and this task ends with it.
+                        // The group has shut down, and will abort this task.
                         std::future::pending::<()>().await;
                     }
                 }
@@ -47,7 +47,7 @@ impl<E: Engine> Compactor<E> {
 }
 
 impl<E: Engine> CheckpointSource<E> {
-    /// Does all that is due.
+    /// Runs compaction steps until none is due.
     async fn compact(&self) -> Result<(), Error> {
         let source = self.clone();
         let work = move || {

@@ -1,6 +1,6 @@
-//! Keeps the entries that follow a snapshot while it is on its way to another member.
+//! Keeps the log entries after a snapshot from being purged while the snapshot is sent to another member.
 //!
-//! Without them the member would need another snapshot when the first one has arrived, and so on without end.
+//! Otherwise the member would need another snapshot as soon as it had installed the first, and would never catch up.
 
 use std::{
     collections::BTreeMap,
@@ -10,22 +10,22 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How long a snapshot still counts as on its way after its end: until the leader knows that its receiver goes on from
-/// there, and openraft holds the log for it.
+/// How long a pin stays after the transfer ends. By then the leader knows the receiver's position, and openraft keeps
+/// the log for it.
 const LINGER: Duration = Duration::from_secs(10);
 
-/// The snapshots on their way to other members. Clones share them.
+/// The pins of all snapshots that are being sent. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct LogPins(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
     next: u64,
-    /// The last index of each snapshot, and when it ceases to count; none while it is on its way.
+    /// For each pin, the snapshot's last index and the pin's expiry. A pin has no expiry while its transfer runs.
     pins: BTreeMap<u64, (u64, Option<Instant>)>,
 }
 
-/// One snapshot on its way. It ceases to count some time after this is dropped.
+/// The pin of one snapshot transfer. It expires [`LINGER`] after it is dropped.
 pub(crate) struct LogPin {
     pins: LogPins,
     number: u64,
@@ -41,7 +41,7 @@ impl LogPins {
         LogPin { pins: self.clone(), number }
     }
 
-    /// The index of the oldest snapshot that is on its way at `now`.
+    /// Returns the lowest index that is pinned at `now`.
     pub(super) fn lowest(&self, now: Instant) -> Option<u64> {
         let mut state = self.state();
         state.pins.retain(|_, (_, until)| until.is_none_or(|until| now < until));

@@ -1,32 +1,32 @@
-//! When a checkpoint is due, how much may wait for one, and whether it may take its time.
+//! The checkpoint policy: when a checkpoint is due, how much unwritten data the engine may hold, and when to throttle.
 
 use std::time::Duration;
 
 use storage::Backlog;
 
-/// When to make a checkpoint, and how much may wait for one.
+/// The thresholds for checkpoints and for backpressure.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointPolicy {
-    /// After this many bytes of applied commands.
+    /// A checkpoint is due after this many bytes of applied commands.
     pub applied_bytes: u64,
-    /// After this time, when anything was applied.
+    /// A checkpoint is due after this time, if anything was applied.
     pub interval: Duration,
-    /// The most that the engine may hold that no checkpoint has written, in bytes: past it, proposals wait.
+    /// The most bytes that the engine may hold without a checkpoint. Beyond that, proposals wait.
     pub dirty_bytes_max: u64,
 }
 
 impl CheckpointPolicy {
-    /// Whether the engine may take more.
+    /// Whether the engine has memory for more writes.
     ///
-    /// Until a checkpoint ends, the memory holds what it is writing. So no more than half of the whole is for what
-    /// comes meanwhile: otherwise the next checkpoint would leave nothing for what comes beside that one. A quarter of
-    /// the room may be filled at any time, the rest in proportion to the checkpoint's progress. So a client that writes
-    /// faster than the disk waits a little for each write, and not for seconds at the end.
+    /// The frozen data stays in memory until its checkpoint ends. New writes may use at most half of `dirty_bytes_max`
+    /// meanwhile, so that the next checkpoint also leaves memory for new writes. A quarter of that allowance is
+    /// available at once, and the rest is released in proportion to the checkpoint's progress. So a client that writes
+    /// faster than the disk is slowed a little on each write, instead of stalling for seconds.
     pub(crate) fn has_room(&self, backlog: &Backlog) -> bool {
         let Backlog { active_bytes, frozen_bytes, written_bytes, .. } = *backlog;
         let half_bytes = self.dirty_bytes_max / 2;
         if frozen_bytes == 0 {
-            // No checkpoint runs. Proposals wait only when one is due, which then makes room.
+            // No checkpoint is running. Proposals may wait only if one is due, because only a checkpoint frees memory.
             return active_bytes < half_bytes.max(self.applied_bytes);
         }
         let left_bytes = self.dirty_bytes_max.saturating_sub(frozen_bytes).min(half_bytes);
@@ -35,10 +35,11 @@ impl CheckpointPolicy {
         u128::from(active_bytes) < u128::from(left_bytes / 4) + accepted_bytes
     }
 
-    /// Whether a checkpoint may pause when `new_bytes` have come since it began.
+    /// Whether a checkpoint may be throttled, given that `new_bytes` were applied since it began.
     ///
-    /// It may for as long as its work is further than they are: it is to be done when half of what makes the next one
-    /// due has come. Once all is written, memory is given back, and that has time until the next checkpoint.
+    /// It should finish by the time `new_bytes` reaches half of [`CheckpointPolicy::applied_bytes`], and may be
+    /// throttled while it is ahead of that schedule. Freeing the frozen memory afterwards may be throttled until the
+    /// next checkpoint is due.
     pub(crate) fn has_time(&self, new_bytes: u64, backlog: &Backlog) -> bool {
         let Backlog { frozen_bytes, written_bytes, .. } = *backlog;
         if frozen_bytes == 0 {
@@ -57,7 +58,7 @@ mod tests {
         Backlog { active_bytes, frozen_bytes, written_bytes }
     }
 
-    /// The least of what is active for which there is no room.
+    /// Returns the smallest size of the active layer at which proposals must wait.
     fn most(policy: &CheckpointPolicy, frozen_bytes: u64, written_bytes: u64) -> u64 {
         let has_room = |active_bytes: &u64| policy.has_room(&backlog(*active_bytes, frozen_bytes, written_bytes));
         (0..2_000).find(|active_bytes| !has_room(active_bytes)).unwrap_or(u64::MAX)
@@ -79,7 +80,7 @@ mod tests {
     #[test]
     fn a_checkpoint_rests_while_it_is_ahead_of_what_comes_anew() {
         let policy = CheckpointPolicy { applied_bytes: 100, interval: Duration::MAX, dirty_bytes_max: 1_000 };
-        // The least that makes it hurry, beside a checkpoint of 60 bytes.
+        // The smallest `new_bytes` that ends the throttling of a checkpoint of 60 bytes.
         let least = |written: u64| (0..200).find(|new_bytes| !policy.has_time(*new_bytes, &backlog(0, 60, written)));
         assert_eq!([0, 15, 30, 45, 60].map(least), [Some(0), Some(13), Some(25), Some(38), Some(50)]);
         assert!(policy.has_time(99, &Backlog::default()) && !policy.has_time(100, &Backlog::default()));
@@ -88,7 +89,7 @@ mod tests {
         assert!(!policy.has_time(u64::MAX, &backlog(0, u64::MAX, u64::MAX)));
     }
 
-    /// However much faster than the disk they come, writes are not stopped for the whole of a checkpoint.
+    /// Even writes that arrive much faster than the disk are not blocked for a whole checkpoint.
     #[test]
     fn checkpoints_settle_at_half_of_the_room() {
         let policy = CheckpointPolicy { applied_bytes: 250, interval: Duration::MAX, dirty_bytes_max: 1_000 };

@@ -1,15 +1,14 @@
-//! How much of the log is kept: the entries that no checkpoint holds, and a tail for members that lag.
+//! Log retention: the log keeps the entries after the last checkpoint, and a tail for lagging members.
 //!
-//! 1. All entries that a checkpoint holds could go, since the next start begins after it. But a member that was away
-//!    for a minute, or restarts, would then need the whole state. So a tail of the newest entries stays, bounded in
-//!    bytes. A group of one has nobody to keep it for.
-//! 2. A member that lags further gets a snapshot. The entries that follow it must still be there when it has arrived,
-//!    or the next snapshot would follow, and so on without end. So they are kept (`log_pins.rs`), within a wider bound:
-//!    past that, room on the disk counts for more than one member's way back. On a full disk it always does, and
-//!    nothing stays that a checkpoint holds.
-//! 3. openraft never purges the entries that it is just sending to a member, nor those that no checkpoint holds. After
-//!    an installed snapshot it purges by itself. A member that is sent entries and falls behind the wider bound is
-//!    given up on (`slow_follower.rs`).
+//! 1. A restart needs no entry that a checkpoint covers. But without them, a member that was away for a minute would
+//!    need the whole state. So a tail of the newest entries is kept, bounded in bytes. A group with one member keeps no
+//!    tail.
+//! 2. A member that lags further gets a snapshot, and then needs the entries that follow it. These are pinned
+//!    (`log_pins.rs`) up to a larger bound, beyond which disk space matters more than one member's catching up. On a
+//!    full disk, everything that a checkpoint covers is purged.
+//! 3. openraft never purges entries that it is sending to a member, or that no checkpoint covers. It purges by itself
+//!    after installing a snapshot. If a member falls behind the larger bound, its replication stream is cut
+//!    (`slow_follower.rs`).
 
 use std::time::Duration;
 
@@ -23,16 +22,16 @@ use super::{
 };
 use crate::{apply::state_machine::Machine, log::LocalLog, types::TypeConfig};
 
-/// How many tails are kept at most while a snapshot is on its way.
+/// While a snapshot is being sent, the log keeps at most this many times the normal tail.
 const TAILS_MAX: u64 = 16;
-/// How far a member that is sent entries may always fall behind, in bytes, however short the tail.
+/// A member may always lag by this many bytes before its replication stream is cut, however short the tail is.
 const LAG_BYTES_MIN: u64 = 16 << 20;
-/// How long openraft may take to learn of a checkpoint: it does so between two entries.
+/// How long to wait for openraft to register a checkpoint. It does so between two entries.
 const NEWS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl<E: Engine> CheckpointSource<E> {
-    /// Purges the log as far as the newest checkpoint allows, except for its tail; on a full disk, the tail goes too.
-    /// Returns the last purged index; none when nothing may go.
+    /// Purges the log up to the newest checkpoint, except for its tail. On a full disk the tail is purged too. Returns
+    /// the last purged index, or `None` if nothing can be purged.
     pub(crate) async fn purge(
         &self,
         raft: &Raft<TypeConfig, Machine<E>>,
@@ -47,8 +46,8 @@ impl<E: Engine> CheckpointSource<E> {
     }
 }
 
-/// Tells openraft of the newest checkpoint, whose last entry is `checkpointed`, and lets it purge the log as far as it
-/// may, except for a tail of `tail_bytes`.
+/// Registers the checkpoint at index `checkpointed` with openraft, and purges the log up to it, except for a tail of
+/// `tail_bytes`.
 async fn purge<E: Engine>(
     raft: &Raft<TypeConfig, Machine<E>>,
     source: &CheckpointSource<E>,
@@ -56,12 +55,12 @@ async fn purge<E: Engine>(
     tail_bytes: u64,
 ) -> Option<u64> {
     let log = &*source.log;
-    // A group that is stopping has no log to purge any more.
+    // This fails only if the group is stopping, when purging no longer matters.
     raft.trigger().snapshot().await.ok()?;
     let known = |metrics: &openraft::RaftMetrics<TypeConfig>| {
         metrics.snapshot.as_ref().is_some_and(|last| last.index >= checkpointed)
     };
-    // If it takes longer, the next checkpoint makes up for it.
+    // After a timeout, the next checkpoint purges these entries.
     raft.wait(Some(NEWS_WAIT_MAX)).metrics(known, "openraft to know of the checkpoint").await.ok()?;
     let is_alone = raft.metrics().borrow_watched().membership_config.membership().nodes().count() <= 1;
     let upto = if is_alone {

@@ -1,8 +1,8 @@
-//! Stops sending the log to a member that falls ever further behind.
+//! Stops replicating the log to a member that keeps falling further behind.
 //!
-//! openraft keeps the log for a member for as long as it sends it entries, however slowly that goes. So a member that
-//! is always slower than the others would fill their disks. Past a bound, the stream to it is broken. Then the log is
-//! purged, and the member takes a snapshot, which is never longer than the state.
+//! openraft keeps the log for a member as long as it is sending it entries, however slowly. So a persistently slow
+//! member would fill the other members' disks. Once it lags beyond a bound, its stream is cut. The log can then be
+//! purged, and the member receives a snapshot, whose size is bounded by the state.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,8 +20,8 @@ use crate::{
     types::{MemberId, TypeConfig},
 };
 
-/// The members that are being sent entries before index `start`, as far as their leader knows. Members whose next
-/// entries are purged already are not among them: they take a snapshot anyway.
+/// Returns the members whose next entry is before index `start`, as far as the leader knows. Members whose next entry
+/// is already purged are excluded, because they get a snapshot anyway.
 pub(super) fn laggards(metrics: &RaftMetrics<TypeConfig>, start: u64) -> Vec<MemberId> {
     let purged = metrics.purged.as_ref().map(|last| last.index);
     let lags = |matched: u64| Some(matched) >= purged && matched + 1 < start;
@@ -30,7 +30,7 @@ pub(super) fn laggards(metrics: &RaftMetrics<TypeConfig>, start: u64) -> Vec<Mem
     behind.map(|(id, _)| *id).collect()
 }
 
-/// Breaks the streams to single members. Clones act on the same streams.
+/// Cuts the replication streams to individual members. Clones act on the same streams.
 #[derive(Clone)]
 pub(crate) struct StreamCutter(watch::Sender<BTreeMap<MemberId, u64>>);
 
@@ -41,18 +41,18 @@ impl Default for StreamCutter {
 }
 
 impl StreamCutter {
-    /// Breaks every stream to this member that is open now.
+    /// Cuts every stream to `member` that is currently open.
     pub(super) fn cut(&self, member: MemberId) {
         self.0.send_modify(|cuts| *cuts.entry(member).or_default() += 1);
     }
 
-    /// Returns when a stream to `member` that is opened now is to be broken.
+    /// Returns a future that completes at the next cut of `member`'s streams.
     fn next(&self, member: MemberId) -> BoxFuture<'static, ()> {
         let mut cuts = self.0.subscribe();
         let before = cuts.borrow().get(&member).copied();
         Box::pin(async move {
             if cuts.wait_for(|cuts| cuts.get(&member).copied() != before).await.is_err() {
-                // The group has ended, and its streams end with it.
+                // The group has shut down, and its streams are dropped with it.
                 std::future::pending().await
             }
         })
@@ -62,7 +62,7 @@ impl StreamCutter {
 type Open =
     dyn Fn(String, Route, BoxStream<'static, Bytes>) -> BoxFuture<'static, Result<Frames, WireError>> + Send + Sync;
 
-/// Opens streams to other members, whichever wire carries them. They can be broken from this end.
+/// Opens streams to other members over any [`Wire`], such that a [`StreamCutter`] can cut them.
 #[derive(Clone)]
 pub(crate) struct CuttableStreams {
     open: Arc<Open>,

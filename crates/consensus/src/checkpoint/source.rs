@@ -1,4 +1,4 @@
-//! What checkpoints are made of, and how one is made.
+//! Runs one checkpoint of a member's engine.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(crate) struct CheckpointSource<E: Engine> {
     pub(crate) stop: Stop,
 }
 
-// Derived, it would ask for an engine that can be cloned.
+// `derive(Clone)` would require `E: Clone`.
 impl<E: Engine> Clone for CheckpointSource<E> {
     fn clone(&self) -> Self {
         Self {
@@ -38,7 +38,7 @@ impl<E: Engine> Clone for CheckpointSource<E> {
 }
 
 impl<E: Engine> CheckpointSource<E> {
-    /// Makes one checkpoint. It [pauses](super::throttle) now and then for as long as it `has_time`.
+    /// Makes one checkpoint. It is [throttled](super::throttle) while `has_time` returns true.
     pub(crate) async fn checkpoint(
         &self,
         has_time: impl Fn(&Backlog) -> bool + Send + 'static,
@@ -55,8 +55,8 @@ impl<E: Engine> CheckpointSource<E> {
         env::background(&*self.env, make).await
     }
 
-    /// Makes one checkpoint without pauses. It follows the one that may be under way, which does not pause any more
-    /// either.
+    /// Makes one checkpoint without throttling. A checkpoint that is already running finishes first, and is no longer
+    /// throttled either.
     pub(crate) async fn checkpoint_at_once(&self) -> Result<(), storage::Error> {
         self.checkpoint(|_| false).await
     }

@@ -1,11 +1,11 @@
-//! Ends long work when the member stops.
+//! Cancels checkpoints and compaction when the member shuts down.
 
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
 
-/// What is to be given up. Clones share it.
+/// The cancellation flags of a member's background work. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stop(Arc<Flags>);
 
@@ -16,12 +16,12 @@ struct Flags {
 }
 
 impl Stop {
-    /// Gives up compaction, and begins no more.
+    /// Cancels the running compaction and all later ones.
     pub(crate) fn compaction(&self) {
         self.0.compaction.store(true, Ordering::Relaxed);
     }
 
-    /// Gives up checkpoints as well.
+    /// Cancels both compaction and checkpoints.
     pub(crate) fn all(&self) {
         self.compaction();
         self.0.checkpoints.store(true, Ordering::Relaxed);

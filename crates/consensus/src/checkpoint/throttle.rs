@@ -1,40 +1,39 @@
-//! The pauses of a checkpoint.
+//! Throttles checkpoints and compaction.
 //!
-//! A checkpoint has as much to do as all writes since the last one. At full speed it takes a processor for a second and
-//! then the disk for another, and the writes that arrive meanwhile wait for both. There is time until the next
-//! checkpoint is due. So it works for half a millisecond and pauses for twice as long, again and again.
+//! A checkpoint writes all changes since the last one. At full speed it occupies a CPU for a second and then the disk
+//! for another, and concurrent writes wait for both. It only has to finish before the next checkpoint is due, so it
+//! alternates between half a millisecond of work and a pause twice as long.
 //!
-//! It does not pause when it is late
-//! ([`Backpressure::has_time`](crate::propose::backpressure::Backpressure::has_time)), so a restart has no more entries
-//! to apply than it would have under many writes. Nor does the engine ask it to pause while something waits for the end
-//! of the checkpoint, such as a snapshot or an orderly stop.
+//! A checkpoint that is behind schedule does not pause
+//! ([`Backpressure::has_time`](crate::propose::backpressure::Backpressure::has_time)), so throttling does not lengthen
+//! the worst-case replay after a restart. Nor does it pause while a snapshot installation or a shutdown waits for it.
 
 use std::{sync::Arc, time::Duration};
 
 use crate::env::{Env, Signal};
 
-/// How long a checkpoint works at a stretch: about as long as a write waits for the disk.
+/// The working time between two pauses: about the latency of one write to the disk.
 const WORK: Duration = Duration::from_micros(500);
-/// How many times as long as the work a pause is.
+/// The ratio of a pause to the preceding work.
 const PAUSE_FACTOR: u32 = 2;
-/// The longest pause, however long the work took: the work may itself have waited, for a processor or for the disk.
+/// The longest pause. The measured work can be long only because it waited for a CPU or the disk.
 const PAUSE_MAX: Duration = Duration::from_millis(2);
 
-/// Makes the thread that holds it pause now and then.
+/// Pauses the calling thread at regular intervals.
 pub(crate) struct Throttle {
     env: Arc<dyn Env>,
-    /// Nobody raises this signal: a thread that waits for it pauses.
+    /// A signal that is never raised. Waiting for it with a timeout is a sleep that the simulator controls.
     nothing: Arc<dyn Signal>,
     working_since: Duration,
 }
 
 impl Throttle {
-    /// Work begins now.
+    /// Starts measuring work from now.
     pub(crate) fn begin(env: Arc<dyn Env>) -> Self {
         Self { nothing: env.signal(), working_since: env.monotonic(), env }
     }
 
-    /// Blocks for a while, when it is time for a pause and the checkpoint `has_time` for one.
+    /// Sleeps if the thread has worked for [`WORK`] since the last pause, and `has_time` returns true.
     pub(crate) fn pause(&mut self, has_time: impl FnOnce() -> bool) {
         let worked = self.env.monotonic().saturating_sub(self.working_since);
         if worked < WORK {
@@ -61,7 +60,7 @@ mod tests {
     use super::*;
     use crate::env::{Body, Join};
 
-    /// A clock that goes on by waiting, and by hand.
+    /// A test clock that advances when a thread waits, or when the test moves it.
     #[derive(Clone, Debug, Default)]
     struct Clock(Arc<AtomicU64>, Arc<Mutex<Vec<u64>>>);
 
@@ -70,7 +69,7 @@ mod tests {
             self.0.fetch_add(us, Ordering::Relaxed);
         }
 
-        /// How long was waited since the last look, in microseconds.
+        /// Returns the waits since the last call, in microseconds.
         fn waits(&self) -> Vec<u64> {
             std::mem::take(&mut self.1.lock().unwrap())
         }

@@ -1,18 +1,17 @@
-//! Watches the disk below a log, and hands the leadership over when it stalls.
+//! Watches the log's disk, and transfers leadership when the disk stalls.
 //!
-//! openraft sends entries to the others before the leader's own log has them, and commits what a majority has. So a
-//! leader whose disk has stalled goes on by the disks of the others, with heartbeats and all. It is one failure away
-//! from a halt, and its memory fills with entries that it cannot write. A member with such a disk should not lead.
+//! openraft replicates entries before the leader's own log has synced them, and commits whatever a majority has. So a
+//! leader with a stalled disk keeps leading on the other members' disks. But one more failure would halt the group, and
+//! the leader's memory fills with entries that it cannot write.
 //!
-//! 1. A write or sync that has been under way for [`STALL_MAX`] is a stall.
-//! 2. A leader then hands over to the voter whose log has come furthest, once that log has grown since the stall began:
-//!    this proves that the other disk works. From the moment of the transfer the leader takes no proposals, answers no
-//!    reads and sends no heartbeats, and every voter is told that the lease no longer counts. So if the chosen voter
-//!    does not take over, another one is elected. Where no other log grows, nobody is better off or nothing is written,
-//!    and the leader stays.
-//! 3. While the stall lasts, the member does not campaign. Nor could it win, since openraft waits for the disk before
-//!    it asks for votes.
-//! 4. When the disk works again, the member takes part again.
+//! 1. A write or sync that has taken [`STALL_MAX`] is a stall.
+//! 2. A stalled leader transfers leadership to the voter with the longest log, once that log has grown since the stall
+//!    began, which proves that its disk works. From then on the old leader accepts no proposals, serves no reads and
+//!    sends no heartbeats, and tells every voter that its lease is void. So if the chosen voter does not take over,
+//!    another is elected. If no other log grows, the group is idle or all disks are stalled, and the leader stays.
+//! 3. A stalled member does not campaign. It could not win anyway, because openraft syncs its vote before it requests
+//!    votes.
+//! 4. Once the disk works again, the member may campaign again.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,18 +26,17 @@ use crate::{
     types::{MemberId, TypeConfig},
 };
 
-/// A write that has been under way for so long is a stall. Disks of busy machines and clouds stall for some tenths of a
-/// second, and writing a whole segment takes a slow disk as long. Handing over costs clients about as much as waiting
-/// for that.
+/// A write that has taken this long is a stall. Busy machines and cloud disks stall for a few tenths of a second, and a
+/// slow disk needs as long for a whole segment. A transfer delays clients about as much as waiting for that.
 const STALL_MAX: Duration = Duration::from_secs(1);
-/// How often the watchdog looks.
+/// How often the watchdog checks the disk.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How long after a failed transfer the next one is tried.
+/// The delay before a failed transfer is retried.
 const TRANSFER_EVERY: Duration = Duration::from_secs(1);
-/// A voter that has not answered for so long counts as absent.
+/// A voter that has not responded for this long is not chosen as the successor.
 const CONTACT_MAX: Duration = Duration::from_secs(1);
 
-/// Watches one member's disk, and says when the member may campaign.
+/// Watches one member's disk, and decides whether the member may campaign.
 pub(crate) struct DiskWatchdog<E: Engine> {
     raft: Raft<TypeConfig, Machine<E>>,
     log: Arc<dyn LocalLog>,
@@ -48,16 +46,16 @@ pub(crate) struct DiskWatchdog<E: Engine> {
     stall: Option<Stall>,
 }
 
-/// A stall under way.
+/// A stall in progress.
 struct Stall {
-    /// How far the others' logs had come when it was seen.
+    /// The highest index that another voter had replicated when the stall was detected.
     reached: Option<u64>,
-    /// When leadership may next be handed over.
+    /// The earliest time for the next transfer attempt.
     transfer_after: Instant,
 }
 
 impl<E: Engine> DiskWatchdog<E> {
-    /// Lets the member campaign at once unless its votes are held back. [`DiskWatchdog::run`] sees to later changes.
+    /// Lets the member campaign immediately unless its votes are held. [`DiskWatchdog::run`] handles later changes.
     pub(crate) fn new(
         raft: Raft<TypeConfig, Machine<E>>,
         log: Arc<dyn LocalLog>,
@@ -108,12 +106,14 @@ impl<E: Engine> DiskWatchdog<E> {
         let Some((successor, _)) = furthest.filter(|(_, reached)| *reached > stall.reached) else { return };
         stall.transfer_after = Instant::now() + TRANSFER_EVERY;
         tracing::warn!(group = self.group, to = %successor, "handing the leadership over, for the disk's sake");
-        // openraft's core may itself be waiting for the disk. Then it no longer leads, and does not need this.
+        // openraft's core task may itself be blocked on the disk. It then stops leading anyway, so a timeout is
+        // harmless.
         drop(tokio::time::timeout(LOOK_EVERY, self.raft.trigger().transfer_leader(successor)).await);
     }
 }
 
-/// When this member leads: the present voter whose log has come furthest, this member aside, and how far it has come.
+/// Returns the reachable other voter with the longest replicated log, and its last index. `None` unless this member
+/// leads.
 fn furthest(metrics: &RaftMetrics<TypeConfig>) -> Option<(MemberId, Option<u64>)> {
     let (matched, heard) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
     let is_there = |id: &MemberId| heard.get(id).and_then(Option::as_ref).is_some_and(|at| at.elapsed() < CONTACT_MAX);

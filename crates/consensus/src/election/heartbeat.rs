@@ -1,16 +1,15 @@
-//! The pace of a leader's heartbeats.
+//! Sends a leader's heartbeats at a fixed interval.
 //!
-//! openraft sends a member its next heartbeat only when the last one was answered or given up. It has one number for
-//! two things: how often heartbeats are sent, and how long an answer may take. With the 50 ms after which a leader is
-//! to be heard again, a longer round trip or a pause of the machine would cost an idle leader its quorum, since a later
-//! answer does not count. So openraft is given the longest time that does no harm, and this module tells it, more
-//! often, that the next heartbeat is due.
+//! openraft sends a member its next heartbeat only after the last one was answered or timed out, and uses one setting
+//! for both the interval and the timeout. With 50 ms for both, a longer round trip or a pause of the machine would cost
+//! an idle leader its quorum, because late responses are ignored. So openraft is given the longest safe timeout, and
+//! this module triggers heartbeats at the shorter interval.
 //!
-//! 1. The time for an answer stays below the least election timeout. A heartbeat that is lost delays the next one by
-//!    that time. The followers still hear the next one before any of them would start an election: they wait for a
-//!    whole lease, twice the election timeout, and an election timeout on top.
-//! 2. A heartbeat that is due while one is under way replaces any other that waits. So on a slow connection there is
-//!    one heartbeat per round trip, sent at most one pace late. The leader's lease is counted from when it was sent.
+//! 1. The timeout stays below the minimum election timeout. A lost heartbeat delays the next one by that timeout. The
+//!    followers still receive the next one before they start an election, because they wait for a whole lease (twice
+//!    the election timeout) plus an election timeout.
+//! 2. A heartbeat that becomes due while one is in flight replaces any that is queued. So a slow connection carries one
+//!    heartbeat per round trip, sent at most one interval late. The leader's lease counts from the time of sending.
 
 use std::time::Duration;
 
@@ -20,8 +19,8 @@ use tokio::time::MissedTickBehavior;
 
 use crate::{apply::state_machine::Machine, types::TypeConfig};
 
-/// How long the answer to a heartbeat may take when one is due every `pace`: as long as openraft allows, with room for
-/// the granularity of its clock.
+/// Returns the timeout for a heartbeat's response when one is due every `pace`: the longest that openraft allows, minus
+/// a margin for its clock's granularity.
 pub(crate) fn answer_wait_max(pace: Duration, election_timeout: Duration) -> Duration {
     election_timeout.saturating_sub(pace / 2).max(pace)
 }
@@ -29,7 +28,7 @@ pub(crate) fn answer_wait_max(pace: Duration, election_timeout: Duration) -> Dur
 /// Makes the member send heartbeats whenever it leads. Ends when the group has stopped.
 pub(crate) async fn keep_pace<E: Engine>(raft: Raft<TypeConfig, Machine<E>>, pace: Duration) {
     let mut due = tokio::time::interval(pace);
-    // After a pause of the machine one is enough.
+    // After a pause of the machine, send one heartbeat instead of all the missed ones.
     due.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         due.tick().await;

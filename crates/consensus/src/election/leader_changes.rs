@@ -1,4 +1,4 @@
-//! Logs who leads a group whenever that changes: an operator looks for it first after a moment without writes.
+//! Logs every change of a group's leader. It is the first thing that an operator checks after writes have stalled.
 
 use openraft::{Raft, async_runtime::watch::WatchReceiver as _};
 use storage::Engine;

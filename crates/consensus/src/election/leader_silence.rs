@@ -1,13 +1,13 @@
-//! When a leader that has lost its quorum falls silent.
+//! Silences a leader that has lost its quorum.
 //!
-//! A leader that is heard, but hears nothing, keeps its followers from electing another for as long as it sends: every
-//! append begins their wait anew. So once its lease has ended, it is silent and sends by turns, each for [`turn`]. By
-//! the end of a silent turn a follower's wait has ended, with time for an election. In a sending turn the leader finds
-//! a quorum that is back.
+//! A leader that can send but not receive keeps its followers from electing another leader, because every append resets
+//! their election timers. So once its lease has expired, it alternates between silence and sending, each for one
+//! [`turn`]. A silent turn is long enough for a follower to time out and win an election. During a sending turn the
+//! leader discovers whether its quorum is back.
 //!
-//! openraft holds back its heartbeats by this rule (`quorum_loss_probe_interval`), but not entries. Entries that nobody
-//! acknowledges are sent again each time that their stream is given up, about once a second, also during a silent turn.
-//! [`SendTurns`] holds back streams and snapshots by the same clock.
+//! openraft applies this rule to heartbeats (`quorum_loss_probe_interval`), but not to entries. It resends
+//! unacknowledged entries whenever their stream times out, about once a second, even during a silent turn.
+//! [`SendTurns`] applies the same schedule to streams and snapshots.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,16 +15,16 @@ use tokio::time::{Instant, timeout};
 
 use crate::transport::contact::Contact;
 
-/// How long a leader without a quorum is silent, and then sends.
+/// Returns the length of one silent or sending turn of a leader without a quorum.
 ///
-/// A lease is twice the least election timeout. A follower that has heard from the leader at the end of its lease waits
-/// for a whole lease until its promise has ended, and then for up to another one before it asks for votes. The rest is
-/// for the votes, and for asking a second time.
+/// A lease is twice the minimum election timeout. A follower that last heard the leader at the end of its lease waits
+/// one lease for its promise to expire, and up to another before it requests votes. The remaining time covers the
+/// election and one retry.
 pub(crate) const fn turn(election_timeout: Duration) -> Duration {
     Duration::from_millis(election_timeout.as_millis() as u64 * 6)
 }
 
-/// When one leader is silent.
+/// The schedule of a leader's silent turns.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaderSilence {
     lease: Duration,
@@ -32,12 +32,13 @@ pub(crate) struct LeaderSilence {
 }
 
 impl LeaderSilence {
-    /// The turns by this least election timeout.
+    /// Derives the schedule from the minimum election timeout.
     pub(crate) const fn new(election_timeout: Duration) -> Self {
         Self { lease: Duration::from_millis(election_timeout.as_millis() as u64 * 2), turn: turn(election_timeout) }
     }
 
-    /// How much longer a leader whose last quorum is so old must be silent; none when it may send.
+    /// Returns how much longer a leader must stay silent if its last quorum was `quorum_age` ago, or `None` if it may
+    /// send.
     fn remaining(self, quorum_age: Duration) -> Option<Duration> {
         let over = quorum_age.checked_sub(self.lease)?.as_nanos();
         let turn = self.turn.as_nanos();
@@ -46,17 +47,17 @@ impl LeaderSilence {
     }
 }
 
-/// Holds back what a leader sends over one link.
+/// Delays a leader's messages on one link during its silent turns.
 #[derive(Clone)]
 pub(crate) struct SendTurns {
     contact: Arc<Contact>,
     silence: LeaderSilence,
-    /// When the link was made: a leader that never had a quorum counts from here.
+    /// When the link was created. A leader that never had a quorum counts its turns from here.
     since: Instant,
 }
 
 impl SendTurns {
-    /// The turns of a link that is made now.
+    /// Creates the schedule for a new link.
     pub(crate) fn new(contact: Arc<Contact>, silence: LeaderSilence) -> Self {
         Self { contact, silence, since: Instant::now() }
     }
@@ -67,7 +68,7 @@ impl SendTurns {
         loop {
             let quorum_age = self.contact.own_quorum_age().unwrap_or_else(|| self.since.elapsed());
             let Some(remaining) = self.silence.remaining(quorum_age) else { return };
-            // A quorum that is back ends the silence.
+            // Regaining a quorum ends the silence early.
             drop(timeout(remaining, news.changed()).await);
         }
     }

@@ -1,13 +1,13 @@
-//! Hands the leadership over to another voter.
+//! Transfers leadership to another voter.
 //!
 //! 1. The leader gives up its lease, and tells the target to campaign.
-//! 2. The target campaigns once, in the next term, and marks its requests for votes as a transfer's.
-//! 3. A voter grants such a request despite its promise to the leader, but only if it follows the leader that hands
-//!    over. Any other voter treats the request as an ordinary one.
+//! 2. The target campaigns once, in the next term, and flags its vote requests as a transfer.
+//! 3. A voter that follows the transferring leader grants such a request despite its lease promise. Any other voter
+//!    treats it as an ordinary request.
 //!
-//! The request does not name that leader. A term has one leader, so it is the leader of the term before the
-//! candidate's. For the same reason a delayed request cannot depose a later leader: that leader's term is at least the
-//! candidate's, and its committed vote is the greater one. Both arguments hold for the requests of every release.
+//! The request does not name the transferring leader. A term has only one leader, so it must be the leader of the term
+//! before the candidate's. For the same reason a delayed request cannot depose a later leader: that leader's term is at
+//! least the candidate's, and its committed vote is greater. Both arguments hold for the requests of every release.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -21,11 +21,11 @@ use crate::{
 };
 
 impl<E: Engine> Group<E> {
-    /// Hands the leadership to another voter, and waits until it has taken it.
+    /// Transfers leadership to the voter `to`, and waits until it leads.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] when this member does not lead; [`Error::NoQuorum`] when the other has not taken it in
-    /// time.
+    /// [`Error::NotLeader`] if this member does not lead, and [`Error::NoQuorum`] if `to` has not taken over within
+    /// `wait_max`.
     pub async fn transfer(&self, to: MemberId, wait_max: Duration) -> Result<(), Error> {
         let status = self.status();
         if !status.is_leader {
@@ -37,19 +37,19 @@ impl<E: Engine> Group<E> {
         wait.map(drop).map_err(|_| Error::NoQuorum)
     }
 
-    /// Hands the leadership to the voter whose log has come furthest, if this member leads and there is one. Then waits
-    /// until this member's proposals are answered: the next leader commits them. This is for an orderly stop, and a
-    /// failure here does no more harm than a crash.
+    /// Prepares a graceful shutdown. A leader transfers leadership to the voter with the longest log, if there is one.
+    /// The member then waits for the outcomes of its proposals, which the next leader commits. A failure here is no
+    /// worse than a crash.
     pub async fn hand_over(&self, wait_max: Duration) {
         let members = self.members();
         let others = members.members.iter().filter(|member| member.is_voter && member.id != self.member());
-        // Of two that have come as far, the one that answers.
+        // Among voters with equal logs, prefer the one that responded most recently.
         let furthest = others.max_by_key(|member| (member.matched_index, member.last_contact.map(Reverse)));
         if let Some(other) = furthest
             && let Err(error) = self.transfer(other.id, wait_max).await
             && !matches!(error, Error::NotLeader(_))
         {
-            // Where a whole cluster is stopped, the last node finds nobody.
+            // This is expected on the last node when a whole cluster is stopped.
             tracing::info!(%error, "the leadership was not handed over");
         }
         self.proposals().drain(wait_max).await;

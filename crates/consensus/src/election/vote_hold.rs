@@ -1,15 +1,14 @@
-//! Holds back the votes of a member that has just started.
+//! Keeps a member that has just started from voting.
 //!
-//! A leader answers reads under its lease, for as long as its followers have promised not to elect another leader.
-//! openraft keeps that promise in memory alone, so a follower that restarts has forgotten it. Therefore a member that
-//! starts with a vote in its log neither grants votes nor campaigns for one whole lease: by then, whatever it has
-//! promised has expired.
+//! A leader serves reads under its lease, during which its followers have promised not to elect another leader.
+//! openraft keeps that promise only in memory, so a restarted follower has lost it. Therefore a member that starts with
+//! a vote in its log neither votes nor campaigns for one whole lease, after which any such promise has expired.
 //!
 //! The hold does not apply to a transfer by the leader that the member follows (`transfer.rs`).
 //!
-//! One member need not wait: the only voter, if its last vote was for itself. Its earlier promises had expired when it
-//! voted for itself, before it ended. A vote for another member may be a promise to a leader whose last change of the
-//! voters has made this member the only one, and is not committed yet.
+//! A sole voter whose last vote was for itself need not wait, because its earlier promises had expired when it cast
+//! that vote. A sole voter that voted for another member must wait: that leader's membership change, which made it the
+//! sole voter, may not be committed yet.
 
 use std::time::Duration;
 
@@ -19,11 +18,11 @@ use tokio::time::Instant;
 
 use crate::{apply::state_machine::Machine, transport::wire::Refusal, types::TypeConfig};
 
-/// Whether a member that has just started with a vote in its log must hold its votes back. openraft's own state
-/// answers, which it has read from log and store; its metrics may lag.
+/// Whether a member that has started with a vote in its log must hold its votes. This asks openraft's internal state,
+/// because its metrics may lag.
 ///
 /// # Errors
-/// When the group has stopped.
+/// If the group has stopped.
 pub(crate) async fn is_needed<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>) -> Result<bool, Fatal<TypeConfig>> {
     let member = *raft.node_id();
     raft.with_raft_state(move |state| {
@@ -34,28 +33,28 @@ pub(crate) async fn is_needed<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>) ->
     .await
 }
 
-/// Until when votes are held back.
+/// The period after startup during which a member does not vote.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VoteHold {
     until: Option<Instant>,
 }
 
 impl VoteHold {
-    /// Holds votes back for `lease`, from now on.
+    /// Holds votes for `lease` from now, or not at all for `None`.
     pub(crate) fn new(lease: Option<Duration>) -> Self {
         Self { until: lease.map(|lease| Instant::now() + lease) }
     }
 
-    /// When campaigning may begin; none when at once.
+    /// Returns the end of the hold, or `None` if there is no hold.
     pub(crate) fn until(&self) -> Option<Instant> {
         self.until
     }
 
-    /// Accepts a request for a vote.
+    /// Checks that the member may answer a vote request.
     ///
     /// # Errors
-    /// While votes are held back. This is a refusal and no answer, since an answer that grants nothing would tell
-    /// openraft of this member's own vote, and there is none to tell.
+    /// A refusal while votes are held. A negative vote response cannot be used instead, because it would have to report
+    /// this member's own vote to openraft.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         match self.until {
             Some(until) if Instant::now() < until => {
@@ -120,7 +119,7 @@ mod tests {
         Entry { log_id: log_id(Position { term: 1, index }), payload }
     }
 
-    /// Whether member 1 waits when its log has these memberships, one after the other, and this vote.
+    /// Whether member 1 holds its votes if its log has these memberships, in order, and this vote.
     async fn waits(memberships: &[&[u64]], voted_for: Option<u64>) -> bool {
         let mut log = MemoryLog::default();
         if let Some(voted_for) = voted_for {
@@ -148,7 +147,7 @@ mod tests {
         assert!(waits(&[], Some(1)).await, "a membership that is not known may have others");
     }
 
-    /// What openraft's metrics show of a group that has just started depends on chance.
+    /// Repeats the start, because openraft's metrics of a new group depend on timing.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_group_of_one_never_waits() {
         for round in 0..50 {

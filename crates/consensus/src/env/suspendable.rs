@@ -1,4 +1,4 @@
-//! The real world, on a machine that a test suspends.
+//! A real environment in which a test can simulate suspending the machine.
 
 use std::{
     io,
@@ -8,7 +8,7 @@ use std::{
 
 use super::{Body, Env, Join, Signal, System};
 
-/// [`System`] with time in which the machine was suspended: [`Env::boottime`] alone counts it.
+/// [`System`] with simulated suspensions, which only [`Env::boottime`] counts.
 #[derive(Debug, Default)]
 pub struct Suspendable {
     system: System,
@@ -16,7 +16,7 @@ pub struct Suspendable {
 }
 
 impl Suspendable {
-    /// Suspends the machine for `time`. It wakes up before this returns.
+    /// Simulates a suspension of length `time`, and returns immediately.
     pub fn suspend(&self, time: Duration) {
         *self.suspended.lock().unwrap_or_else(PoisonError::into_inner) += time;
     }

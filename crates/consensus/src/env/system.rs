@@ -1,4 +1,4 @@
-//! The real world: the operating system's clocks, threads and randomness.
+//! The production environment: the operating system's clocks, threads and randomness.
 
 use std::{
     io,
@@ -11,7 +11,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::{Body, Boot, Env, Join, Signal};
 
-/// The real world.
+/// The [`Env`] that the operating system provides.
 #[derive(Debug)]
 pub struct System {
     started: Instant,
@@ -20,7 +20,7 @@ pub struct System {
 }
 
 impl System {
-    /// The real world, its clocks starting now.
+    /// Creates the environment. Its clocks count from now.
     pub fn new() -> Self {
         Self { started: Instant::now(), started_at_boottime: since_boot(), boot_id: boot_id() }
     }
@@ -43,8 +43,8 @@ impl Env for System {
     }
 
     fn run_in_background(&self, body: Body) {
-        // A thread may not raise its priority again after lowering it, so this is none of the runtime's threads. But
-        // the runtime waits for it as for its own.
+        // A thread cannot raise its priority again after lowering it, so the work gets a thread of its own. A blocking
+        // thread of the runtime joins it, so that the runtime waits for it at shutdown.
         self.run_blocking(Box::new(move || {
             let (sender, receiver) = mpsc::channel::<Body>();
             let low_priority = move || {
@@ -92,14 +92,14 @@ impl Env for System {
     }
 }
 
-/// Linux has a clock of its own that counts suspensions. Elsewhere, as on macOS, the monotonic clock of POSIX counts
-/// them; it is not the one behind [`Instant`].
+/// A clock that counts suspensions. Linux has a separate one. On other systems, such as macOS, the POSIX monotonic
+/// clock counts them, and [`Instant`] uses a different clock.
 #[cfg(target_os = "linux")]
 const BOOT_CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
 const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 
-/// Linux draws a UUID at each boot. Containers see that of their host.
+/// Reads the UUID that Linux generates at each boot. A container sees its host's.
 fn boot_id() -> Option<u128> {
     let uuid = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     u128::from_str_radix(&uuid.trim().replace('-', ""), 16).ok()
@@ -109,13 +109,12 @@ fn since_boot() -> Duration {
     Duration::try_from(clock_gettime(BOOT_CLOCK)).expect("it counts up from zero")
 }
 
-/// The niceness of background threads. Such a thread gets about a tenth of a busy processor's time that another one
-/// gets. With less, the checkpoints of a node that is busy for long would not end before memory is full of what they
-/// have to write.
+/// The niceness of background threads, which gives them about a tenth of a normal thread's share of a busy CPU. With a
+/// smaller share, a persistently busy node would reach its limit of unwritten data before a checkpoint ends.
 #[cfg(target_os = "linux")]
 const BACKGROUND_NICE: i32 = 10;
 
-/// On Linux a thread has a priority of its own.
+/// Lowers the priority of the calling thread only, because on Linux niceness is per thread.
 #[cfg(target_os = "linux")]
 fn lower_priority() {
     if let Err(error) = rustix::process::nice(BACKGROUND_NICE) {
@@ -128,7 +127,7 @@ fn lower_priority() {}
 
 impl Join for thread::JoinHandle<()> {
     fn join(self: Box<Self>) {
-        // A panic has been reported by its own thread's hook; the joining thread only needs to know that it ended.
+        // The panic hook has already reported any panic. The caller only needs to know that the thread ended.
         let _ = thread::JoinHandle::join(*self);
     }
 }
@@ -142,7 +141,7 @@ struct Flag {
 impl Signal for Flag {
     fn raise(&self) {
         let mut raised = self.raised.lock().unwrap_or_else(PoisonError::into_inner);
-        // A wake-up costs a system call: one is enough until the flag has been taken.
+        // A notification costs a system call, so skip it if the flag is already raised.
         if !std::mem::replace(&mut *raised, true) {
             self.wake.notify_one();
         }

@@ -1,13 +1,13 @@
-//! Why a group must stop, when that is not for openraft to say.
+//! Records a fault outside openraft that requires the group to stop.
 
 use tokio::sync::watch;
 
-/// The first reason that was noted. Clones share it.
+/// The message of the first reported fault. Clones share it.
 #[derive(Clone, Default)]
 pub(super) struct FirstFault(watch::Sender<Option<String>>);
 
 impl FirstFault {
-    /// Notes a reason; a later one does not replace it.
+    /// Records `reason`, unless a fault was already reported.
     pub(super) fn note(&self, reason: String) {
         self.0.send_if_modified(|noted| {
             let is_first = noted.is_none();
@@ -18,9 +18,9 @@ impl FirstFault {
         });
     }
 
-    /// Returns the reason once there is one.
+    /// Waits for the first fault, and returns its message.
     pub(super) async fn noted(&self) -> String {
-        // The sender lives in `self`.
+        // The channel cannot close, because `self` holds the sender.
         self.0.subscribe().wait_for(Option::is_some).await.ok().and_then(|fault| fault.clone()).unwrap_or_default()
     }
 }

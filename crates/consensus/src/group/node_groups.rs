@@ -20,7 +20,7 @@ impl Group<DiskEngine> {
     /// [`Group::start`] for a log and a state on disk.
     ///
     /// # Errors
-    /// The same.
+    /// Those of [`Group::start`].
     pub async fn start_on_disk<W: Wire>(
         options: Options,
         log: DiskLog,
@@ -37,7 +37,7 @@ impl Group<MemoryEngine> {
     /// [`Group::start`] for a log and a state in memory.
     ///
     /// # Errors
-    /// The same.
+    /// Those of [`Group::start`].
     pub async fn start_in_memory<W: Wire>(
         options: Options,
         log: MemoryLog,

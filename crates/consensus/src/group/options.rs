@@ -7,30 +7,30 @@ use crate::{
     types::MemberId,
 };
 
-/// What a group is started with.
+/// The settings of one member of a group.
 #[derive(Clone)]
 pub struct Options {
-    /// Which group, and which generation of it.
+    /// Identifies the group and its generation.
     pub group: GroupId,
-    /// Which member this process is.
+    /// This member's id.
     pub member: MemberId,
     /// How often the leader sends heartbeats.
     pub heartbeat: Duration,
-    /// The least time without a leader before an election. The greatest is twice that, and is the leader's lease.
+    /// The minimum election timeout. The maximum is twice as long, and is also the length of the leader's lease.
     pub election_timeout: Duration,
     /// When checkpoints are made.
     pub checkpoints: CheckpointPolicy,
-    /// Whether the log has no room to grow.
+    /// A shared flag that is set while the log has no disk space to grow.
     pub log_disk_full: DiskFull,
-    /// How long after its start this member, when it leads, serves nothing: while a member of an older generation may
-    /// still serve (`ARCHITECTURE.md`, the volatile group, rule 4).
+    /// How long after startup this member serves nothing as the leader, because a member of an older generation may
+    /// still be serving (`ARCHITECTURE.md`, "The volatile group", rule 4).
     pub quiet: Duration,
-    /// The directory in which a snapshot on its way in is kept until it is whole; `None` keeps it in memory.
+    /// The directory that holds an incoming snapshot until it is complete. `None` keeps it in memory.
     pub spool: Option<PathBuf>,
-    /// The most bytes of keys and values that the leader lets the state hold: past it, writes that need room are
-    /// refused. `u64::MAX` is no bound.
+    /// The most bytes of keys and values in the state. Beyond that, the leader refuses writes that need more memory.
+    /// `u64::MAX` means no limit.
     pub state_bytes_max: u64,
-    /// Where the group's time is saved across restarts; `None` for a member that does not survive one.
+    /// The file that keeps the group's time across restarts. `None` for a member that does not survive a restart.
     pub time_file: Option<TimeFile>,
 }
 

@@ -1,12 +1,10 @@
 //! Starts a member of a group.
 //!
-//! 1. Log and state must fit together, and be this member's own (`startup_check`).
-//! 2. The entries that the log knows to be committed, and the state does not hold, are applied again
-//!    (`apply/replay.rs`).
-//! 3. openraft starts over the log, the state machine and the network.
-//! 4. A member that may have promised its vote holds its votes back for one lease (`election/vote_hold.rs`).
-//! 5. The tasks beside openraft start: heartbeats, the disk watchdog, checkpoints, proposals, and the reads of a
-//!    follower.
+//! 1. The log and the state must be consistent with each other, and belong to this member (`startup_check`).
+//! 2. Committed entries that the state lacks are replayed (`apply/replay.rs`).
+//! 3. openraft starts with the log, the state machine and the network.
+//! 4. A member that may have made a lease promise holds its votes for one lease (`election/vote_hold.rs`).
+//! 5. The other tasks start: heartbeats, the disk watchdog, checkpoints, proposals, and follower reads.
 
 use std::{marker::PhantomData, sync::Arc, time::Duration};
 
@@ -49,10 +47,10 @@ use crate::{
     types::TypeConfig,
 };
 
-/// Added to a lease where the different speeds of two clocks must not matter.
+/// The safety margin that is added to a lease to allow for clock drift between members.
 const LEASE_MARGIN: Duration = Duration::from_millis(50);
 
-/// The ways to the other members, whichever wire carries them.
+/// The clients for calls and streams to the other members, with the [`Wire`] type erased.
 pub(super) struct Ways {
     peers: PeerClient,
     streams: CuttableStreams,
@@ -66,10 +64,11 @@ impl Ways {
 }
 
 impl<E: Engine> Group<E> {
-    /// Starts a member on the current runtime, which becomes the group's: nothing else may keep it busy.
+    /// Starts a member on the current runtime. The runtime must be dedicated to the group, so that no other work delays
+    /// it.
     ///
     /// # Errors
-    /// A sentence for people, when the log or the state cannot be read, or do not fit together.
+    /// A message for the operator, if the log or the state cannot be read or they are inconsistent.
     pub async fn start<L, W>(
         options: Options,
         log: L,
@@ -210,7 +209,7 @@ fn raft_config(options: &Options, has_voted: bool) -> Result<Config, String> {
     let election_timeout_min = options.election_timeout.as_millis() as u64;
     let config = Config {
         cluster_name: options.name().to_owned(),
-        // This is not how often heartbeats are sent, but how long their answers may take (`heartbeat.rs`).
+        // This setting acts as the timeout for heartbeat responses. `heartbeat.rs` sets the real interval.
         heartbeat_interval: answer_wait_max.as_millis() as u64,
         election_timeout_min,
         election_timeout_max: election_timeout_min * 2,
@@ -218,11 +217,11 @@ fn raft_config(options: &Options, has_voted: bool) -> Result<Config, String> {
         // The checkpointer decides when to make a checkpoint, and each one becomes a snapshot.
         snapshot_policy: SnapshotPolicy::Never,
         enable_elect: !has_voted,
-        // A leader that restarts is a follower: its lease has ended, and that of another leader may have begun.
+        // A restarted leader must start as a follower, because its lease has ended and another leader's may have begun.
         enable_leader_restore: Some(false),
-        // For heartbeats; `leader_silence.rs` does the same for everything else.
+        // This covers only heartbeats. `leader_silence.rs` applies the same rule to all other messages.
         quorum_loss_probe_interval: Some(leader_silence::turn(options.election_timeout).as_millis() as u64),
-        // The checkpointer also decides what is purged: openraft counts entries, and what matters is bytes.
+        // The checkpointer also decides what to purge, because it bounds the log in bytes and openraft counts entries.
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         ..Config::default()

@@ -1,16 +1,15 @@
-//! Checks at a start that a group's log and its state fit together.
+//! Checks at startup that a group's log and state are consistent.
 //!
-//! 1. The state holds the beginning of a log, up to its applied entry, and the log holds the entries that follow. So
-//!    the log either has the applied entry, or was purged exactly up to it or less far.
-//! 2. A checkpoint becomes durable only when the log is durable up to the same entry (`checkpoint.rs`). Otherwise a
-//!    state could be ahead of its log, since openraft also applies committed entries that this member's own log has not
-//!    synced yet.
-//! 3. The installation of a snapshot puts the state ahead of the log, which is purged afterwards. Before it, the log
-//!    notes that everything up to there is committed. A crash in between leaves either a state ahead of the log
-//!    together with the note that says why, and then the purge is made up for; or the note alone, which then means
-//!    nothing.
-//! 4. In any other case the log or the store was lost, or one of them is an older copy. The log's votes would be lost
-//!    with it, so the start is refused.
+//! 1. The state reflects the log up to its applied entry, and the log must hold all later entries. So the log must
+//!    either contain the applied entry, or be purged exactly up to it.
+//! 2. A checkpoint becomes durable only after the log is durable up to the same entry (`checkpoint.rs`). Otherwise the
+//!    state could be ahead of its log, because openraft applies committed entries before this member's log has synced
+//!    them.
+//! 3. Installing a snapshot puts the state ahead of the log until the log is purged. So the log first records the
+//!    snapshot's position as committed. If a crash leaves the state ahead with that record present, the purge is
+//!    completed now. If it leaves only the record, the record is discarded.
+//! 4. In any other case the log or the store was lost, or one of them is an older copy. Votes may have been lost with
+//!    the log, so the member refuses to start.
 
 use openraft::{
     entry::RaftPayload,
@@ -24,9 +23,9 @@ use crate::{
     types::{MemberId, TypeConfig, Vote, log_id, position},
 };
 
-/// Refuses a store that was copied from another node, in which this member would wait for ever to be elected. A member
-/// that once voted for itself is named by its state or by the log that follows it. The state alone may be a snapshot
-/// from before the member joined.
+/// Refuses a store that was copied from another node, with which this member would wait forever to be elected. A member
+/// that has voted for itself must appear in the membership of its state or of a later log entry. The state alone is not
+/// enough, because it may be a snapshot from before the member joined.
 pub(crate) async fn check_that_state_is_ours<L: RaftLogStorage<TypeConfig>>(
     options: &Options,
     applied: &Applied,
@@ -70,7 +69,7 @@ async fn names<L: RaftLogStorage<TypeConfig>>(log: &mut L, begin: u64, member: M
     Ok(false)
 }
 
-/// Checks that the log goes on where the state ends, and completes an installation that a crash has interrupted.
+/// Checks that the log continues where the state ends, and completes a snapshot installation that a crash interrupted.
 pub(crate) async fn join_log_and_state<L: RaftLogStorage<TypeConfig>>(
     name: &str,
     log: &mut L,
@@ -118,7 +117,7 @@ async fn join<L: RaftLogStorage<TypeConfig>>(log: &mut L, applied: Option<Positi
     if let Some(noted) = noted
         && !holds(log, noted).await?
     {
-        // The note is about a snapshot that was never installed.
+        // The committed position belongs to a snapshot that was never installed, so reset it.
         log.save_committed(applied.map(log_id)).await?;
     }
     Ok(Found::Joined)

@@ -1,4 +1,4 @@
-//! Waiting for what other members do.
+//! Waits for changes of leader, membership or applied index.
 
 use std::time::Duration;
 
@@ -10,25 +10,24 @@ use tokio::time::{Instant, timeout_at};
 use super::Group;
 use crate::types::TypeConfig;
 
-/// How long a member that was told wrongly who leads waits for better news.
+/// The longest wait for a change of leader before a request is retried.
 const NEWS_WAIT_MAX: Duration = Duration::from_millis(20);
 
 impl<E: Engine> Group<E> {
-    /// Waits until something may be new about the group's leader or its members, briefly, and no longer than until the
-    /// moment `until`. What changes with each entry or question does not count: a caller that asks again because of
-    /// that would be woken by its own question, and ask without a pause.
+    /// Waits briefly for a change of leader or membership, and at most until `until`. It ignores the metrics that
+    /// change with every entry or read, because a retrying caller would be woken by its own request and spin.
     pub async fn await_news(&self, until: Instant) {
         let until = until.min(Instant::now() + NEWS_WAIT_MAX);
         let mut news = self.raft().server_metrics();
-        // To a new receiver, the present value is news.
+        // A new receiver reports the current value as a change, so consume that first.
         let _ = news.changed().now_or_never();
-        // A group that has stopped has no more news. The caller finds out by asking it.
+        // The group has stopped. Sleep anyway, and let the caller's next request report it.
         if let Ok(Err(_)) = timeout_at(until, news.changed()).await {
             tokio::time::sleep_until(until).await;
         }
     }
 
-    /// Waits until this member has applied up to `index`; false when the time is up, or the group has stopped, before.
+    /// Waits until this member has applied `index`. Returns false if the deadline passes or the group stops first.
     pub async fn await_applied(&self, index: u64, until: Instant) -> bool {
         let mut metrics = self.raft().metrics();
         let is_applied = |metrics: &openraft::RaftMetrics<TypeConfig>| {

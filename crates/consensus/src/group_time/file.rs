@@ -1,7 +1,7 @@
-//! The file in which a member saves the group's time beside the readings of its own clocks.
+//! The file in which a member saves the group's time together with the readings of its own clocks.
 //!
-//! The file is smaller than a sector and is overwritten in place, so a crash does not tear it and a full disk has space for
-//! it. It holds a CRC-32C of the rest, and a [`Record`] in postcard's encoding, padded with zeros.
+//! The file is smaller than a sector and is overwritten in place, so a crash cannot tear it and a full disk has space
+//! for it. It holds a CRC-32C of the rest, then a [`Record`] in postcard's encoding, padded with zeros.
 
 use std::{
     io,
@@ -19,14 +19,14 @@ use crate::env::{Boot, Env};
 const FILE_BYTES: usize = 128;
 const CHECKSUM_BYTES: usize = 4;
 
-/// Where a durable member saves the group's time, so that it can add its downtime after a restart.
+/// The file in which a durable member saves the group's time, so that it can add its downtime after a restart.
 #[derive(Clone, Debug)]
 pub struct TimeFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
 }
 
-/// A reading, with what this machine's clocks showed at that moment. The order of fields is the file's format.
+/// A reading, with the values of this machine's clocks at that moment. The order of the fields is the file's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) term: u64,
@@ -45,23 +45,24 @@ impl Record {
         Self { term, time_ms, measured_ms, unix_ms, boot }
     }
 
-    /// Stands in for the file of a directory that has none: earlier releases took the wall clock for the group's time.
+    /// Returns the record for a data directory of an earlier release, which has no time file and used the wall clock as
+    /// the group's time.
     pub(super) fn of_earlier_release() -> Self {
         Self { term: 0, time_ms: 0, measured_ms: u64::MAX, unix_ms: 0, boot: None }
     }
 
-    /// The same reading, labelled with no later term than `term`.
+    /// Returns the record with its term capped at `term`.
     pub(super) fn at_most(self, term: u64) -> Self {
         Self { term: self.term.min(term), ..self }
     }
 
-    /// How long ago it was saved; none if the machine has rebooted since.
+    /// Returns the time since the record was saved, or `None` if the machine has rebooted since.
     pub(super) fn since(&self, boot: Boot) -> Option<Duration> {
         let (_, uptime) = self.boot.filter(|(id, _)| *id == boot.id)?;
         boot.uptime.checked_sub(uptime)
     }
 
-    /// The reading, moved on by as much as the wall clock has advanced since.
+    /// Returns the saved reading, advanced by the wall-clock time since it was saved.
     pub(super) fn by_wall_clock(&self, now_unix_ms: u64) -> Reading {
         let time_ms = self.time_ms.saturating_add(now_unix_ms.saturating_sub(self.unix_ms));
         Reading { term: self.term, time_ms, measured_ms: self.measured_ms, source: Source::WallClock }
@@ -73,21 +74,22 @@ impl Record {
 }
 
 impl TimeFile {
-    /// The file at `path`, which need not exist.
+    /// Refers to the file at `path`, which need not exist yet.
     pub fn new(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
         Self { disk, path }
     }
 
-    /// Writes the file for a restored state whose time is `time_ms`, and whose times of day were `unix_offset_ms` later.
+    /// Writes the file for a restored state whose time is `time_ms`. Adding `unix_offset_ms` converts that time into
+    /// Unix time.
     ///
     /// # Errors
-    /// When the disk fails or is full.
+    /// If the disk fails or is full.
     pub fn create(&self, time_ms: u64, unix_offset_ms: i64) -> io::Result<()> {
         let unix_ms = time_ms.saturating_add_signed(unix_offset_ms);
         self.save(&Record { term: 0, time_ms, measured_ms: time_ms, unix_ms, boot: None })
     }
 
-    /// The wall clock minus the group's time, when the file was last saved; none if it is missing or damaged.
+    /// Returns the wall clock minus the group's time as of the last save, or `None` if the file is missing or corrupt.
     pub fn unix_offset_ms(&self) -> Option<i64> {
         self.load().ok()?.map(|record| record.unix_offset_ms())
     }
@@ -96,7 +98,7 @@ impl TimeFile {
         &self.path
     }
 
-    /// None if nothing was ever saved.
+    /// Reads the record, or returns `None` if none was ever saved.
     pub(super) fn load(&self) -> io::Result<Option<Record>> {
         let file = match self.disk.open(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -1,4 +1,5 @@
-//! The task that keeps one member's time: it measures and saves it, and starts it when the member becomes the leader.
+//! The task that maintains one member's time. It measures and saves the time, and starts a term's time when the member
+//! becomes the leader.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -28,14 +29,14 @@ use crate::{
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before a failed measurement or a poll of the voters is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
-/// How long a leader that would have to trust a wall clock waits for silent voters, which may know better.
+/// How long a new leader waits for unresponsive voters before it trusts a wall clock. They may have a better reading.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// How often the time is saved. An older record counts for less (`reading::best`).
+/// How often the time is saved. `reading::best` discounts older records for clock drift.
 const SAVE_INTERVAL_MS: u64 = 10_000;
-/// The time is also saved when the wall clock has been set by this much.
+/// The time is also saved when the wall clock is stepped by this much.
 const CLOCK_STEP_MS: u64 = 100;
 
-/// What the task works with.
+/// The state of the timekeeping task.
 pub(crate) struct Keeper<E: Engine> {
     pub(crate) raft: Raft<TypeConfig, Machine<E>>,
     pub(crate) peers: PeerClient,
@@ -44,7 +45,7 @@ pub(crate) struct Keeper<E: Engine> {
     pub(crate) file: Option<TimeFile>,
 }
 
-/// The readings of a quorum of voters, as of now.
+/// The readings of a quorum of voters, advanced to the present.
 struct Poll {
     readings: Vec<Reading>,
     /// Whether every voter has answered.
@@ -58,7 +59,7 @@ struct Saved {
 }
 
 impl GroupTime {
-    /// Takes up the time that `file` holds, after the log was applied again. `term` is that of the member's vote.
+    /// Resumes from the time saved in `file`. Call it after replaying the log. `term` is the term of the member's vote.
     pub(crate) fn load(&self, file: &TimeFile, term: u64) {
         match file.load() {
             // A recovered directory continues from its last entry, whose term may be older than the record's.
@@ -105,7 +106,8 @@ impl<E: Engine> Keeper<E> {
     /// Asks the leader for the time, as each linearizable read does.
     async fn measure(&self, term: u64) {
         let Ok(read) = self.reads.enqueue() else { return };
-        // A new leader waits for this member, which therefore does not wait until it has applied the log.
+        // A new leader is waiting for this member's measurement, so return as soon as it arrives, without waiting to
+        // apply the log.
         let is_awaited = self.time.progress.borrow().measured < term;
         tokio::select! {
             _ = timeout(ANSWER_WAIT_MAX, read) => {}
@@ -156,9 +158,9 @@ impl<E: Engine> Keeper<E> {
         }
     }
 
-    /// Starts the time of this member's term from what a quorum knows.
+    /// Starts the time of this member's term from the readings of a quorum.
     async fn start_term(&self, term: u64) {
-        // The entries of earlier terms hold the last stamp.
+        // Apply all entries of earlier terms first, because they hold the last timestamp.
         let has_applied = |it: &RaftMetrics<TypeConfig>| it.last_applied.is_some_and(|id| id.leader_id.term >= term);
         if self.raft.wait(None).metrics(has_applied, "an entry of this term").await.is_err() {
             return;
@@ -172,13 +174,14 @@ impl<E: Engine> Keeper<E> {
                 _ => sleep(RETRY_PAUSE).await,
             }
         };
-        // A new group starts at the time of day. Without a reading, any other continues from its last stamp.
+        // Without a reading, a new group starts at the time of day, and an existing group continues from its last
+        // timestamp.
         let otherwise_ms = if last.time_ms == 0 { env.unix_ms() } else { last.time_ms };
         self.time.lead(term, reading::best(&readings, last).map_or(otherwise_ms, |best| best.time_ms));
     }
 
-    /// Asks each voter for its reading, which it gives once it has saved the time of `saved_term`. Returns early when a
-    /// quorum has answered and `is_enough` accepts their readings. None without a quorum.
+    /// Asks each voter for its reading, which it sends once it has saved the time of `saved_term`. Returns early once a
+    /// quorum has responded and `is_enough` accepts the readings. Returns `None` without a quorum.
     async fn poll_voters(&self, saved_term: u64, is_enough: impl Fn(&[Reading]) -> bool) -> Option<Poll> {
         let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let (membership, own) = (stored.membership(), *self.raft.node_id());
@@ -206,7 +209,7 @@ impl<E: Engine> Keeper<E> {
         }
     }
 
-    /// One voter's answer; none if it does not come in time.
+    /// Asks one voter for its reading. Returns `None` if no response arrives in time.
     async fn ask(&self, id: MemberId, peer: &Peer, saved_term: u64) -> Option<(MemberId, Option<Reading>)> {
         let asked_at = self.time.env.boottime();
         let reading = match self.peers.ask(id, peer, &Question::Time { saved_term }, ANSWER_WAIT_MAX).await {
@@ -215,7 +218,7 @@ impl<E: Engine> Keeper<E> {
             Err(WireError::Refused(reason)) if reason.contains(UNDECODABLE) => None,
             Ok(_) | Err(_) => return None,
         };
-        // This process may have been paused while the answer waited for it.
+        // Discard a late response, because this process may have been paused after it arrived.
         (self.time.env.boottime().saturating_sub(asked_at) <= ANSWER_WAIT_MAX).then_some((id, reading))
     }
 }

@@ -1,13 +1,13 @@
-//! What a member knows of the time, and where a new leader starts from the readings of a quorum.
+//! A member's reading of the group's time, and how a new leader chooses its starting time from a quorum's readings.
 
 use serde::{Deserialize, Serialize};
 
 use super::DRIFT_DIVISOR;
 
-/// A reading is ignored if another one was measured so much closer to the last stamp.
+/// A reading is ignored if another one was measured more than this much closer to the last timestamp.
 const STALE_MS: u64 = 60_000;
 
-/// A lower bound on the time of one term's leader. Members send it to each other: the order of fields is a format.
+/// A lower bound on the time of one term's leader. The order of the fields is part of the peer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reading {
     pub(crate) term: u64,
@@ -18,30 +18,32 @@ pub(crate) struct Reading {
     pub(crate) source: Source,
 }
 
-/// Which of the member's clocks has counted the time since its measurement.
+/// The member's clock that has advanced the time since it was measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Source {
     BootClock,
-    /// The machine has rebooted. Somebody may have set this clock meanwhile.
+    /// The wall clock, used after a reboot. It may have been stepped meanwhile.
     WallClock,
 }
 
-/// The time of the last applied entry; 0 in a group that has never stamped one.
+/// The timestamp of the last applied entry, or 0 in a group that has never stamped one.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Stamp {
     pub(super) term: u64,
     pub(super) time_ms: u64,
 }
 
-/// The reading that a new leader starts from.
+/// Chooses the reading that a new leader starts from.
 ///
-/// Readings of the last stamp's term or a later one are lower bounds on the time by which all stored keys expire. Older
-/// terms may be ahead of it, and count only if no member has anything newer. Of boot clocks the greatest is nearest to the
-/// truth. Of wall clocks the least is safest, and they count only if there is no boot clock.
+/// A reading from the last timestamp's term or later is a lower bound on the time by which all stored keys expire. A
+/// reading from an older term may be ahead of that time, and is used only if no member has a newer one. Among
+/// boot-clock readings the greatest is the most accurate. Wall-clock readings are used only if there is no boot-clock
+/// reading, and the smallest is the safest.
 pub(super) fn best(readings: &[Reading], last: Stamp) -> Option<Reading> {
     let term = readings.iter().map(|reading| reading.term).max()?.min(last.term);
     let current = || readings.iter().filter(|reading| reading.term >= term);
-    // Until the last stamp, the member's clock ran beside the leader's without being compared, and may have gained.
+    // From its measurement to the last timestamp, the member's clock was not compared with the leader's, and may have
+    // drifted ahead.
     let unchecked_ms = |reading: &Reading| last.time_ms.saturating_sub(reading.measured_ms);
     let unchecked_max_ms = current().map(unchecked_ms).min()?.saturating_add(STALE_MS);
     let of = |source| {
@@ -54,7 +56,7 @@ pub(super) fn best(readings: &[Reading], last: Stamp) -> Option<Reading> {
     of(Source::BootClock).max_by_key(time_ms).or_else(|| of(Source::WallClock).min_by_key(time_ms))
 }
 
-/// Whether these readings are good enough, or the leader should wait for the voters that have not answered.
+/// Whether the readings are good enough to start from. If not, the leader should wait for the remaining voters.
 pub(super) fn suffice(readings: &[Reading], last: Stamp) -> bool {
     last.time_ms == 0 || best(readings, last).is_some_and(|it| it.source == Source::BootClock && it.term >= last.term)
 }

@@ -1,4 +1,4 @@
-//! A log for tests that holds no entries, and counts how often it is asked to give space back.
+//! A log for tests that holds no entries, and counts the requests to free disk space.
 
 use std::{
     io,
@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::LocalLog;
 
-/// See the module.
+/// Counts the calls of [`LocalLog::release_spare_space`].
 #[derive(Default)]
 pub(crate) struct CountingLog(AtomicUsize);
 

@@ -1,8 +1,8 @@
 //! Frees the memory of purged entries a few at a time.
 //!
-//! A purge removes all entries up to a checkpoint, hundreds of thousands of commands. Freeing them at once would keep
-//! the group from its work for tens of milliseconds, on whichever thread, since all threads share the allocator's
-//! locks. So a few are freed with each entry that is appended.
+//! A purge removes all entries up to a checkpoint, which can be hundreds of thousands of commands. Freeing them at once
+//! would stall the group for tens of milliseconds, even on another thread, because all threads share the allocator's
+//! locks. So a few are freed with each appended entry.
 
 use std::{collections::VecDeque, mem};
 
@@ -12,10 +12,10 @@ pub(super) fn take_front<T>(items: &mut VecDeque<T>, count: usize) -> VecDeque<T
     mem::replace(items, kept)
 }
 
-/// How many are freed when one is appended: more than one, so that all are freed long before the next purge.
+/// The number of items freed for each append. It is more than one so that all are freed long before the next purge.
 const FREED_AT_ONCE: usize = 4;
 
-/// The items that wait to be freed: those of one purge at most.
+/// The items of the last purge that are not freed yet.
 #[derive(Debug)]
 pub(super) struct DeferredFree<T>(VecDeque<T>);
 
@@ -26,13 +26,13 @@ impl<T> Default for DeferredFree<T> {
 }
 
 impl<T> DeferredFree<T> {
-    /// Takes the items that a purge has removed. Those that are left of the purge before are freed at once: where many
-    /// small entries wait and few large ones are appended, they would hold more memory with each purge.
+    /// Takes the items that a purge has removed, and frees the leftovers of the previous purge at once. Otherwise, with
+    /// many small purged entries and few large appends, the leftovers would grow with each purge.
     pub(super) fn take(&mut self, purged: VecDeque<T>) {
         self.0 = purged;
     }
 
-    /// Frees some.
+    /// Frees up to [`FREED_AT_ONCE`] items.
     pub(super) fn free_some(&mut self) {
         self.0.drain(..FREED_AT_ONCE.min(self.0.len()));
         if self.0.is_empty() {

@@ -1,16 +1,16 @@
-//! The `values` group's log, in segments on the disk.
+//! The Raft log of the `values` group, stored in segment files.
 //!
-//! 1. [`DiskLog`] is what openraft appends to and reads from (`raft`). An operation changes the log in memory
-//!    (`shared`, `cache`) at once, and is queued.
-//! 2. The sync thread (`writer`) turns the queued operations into records (`record`). It makes all that have come
-//!    together durable by one `fdatasync`, and then tells those who wait.
-//! 3. Records go into segments of a fixed size (`segment`). A second thread makes segments ahead of need, and removes
-//!    them after a purge (`files`). A third one reads back the entries that memory no longer holds (`reader`).
-//! 4. When the log is opened, `recovery` reads the records again. It tells a tail that a crash has torn, which is cut,
-//!    from damage, which is refused. A file of its own says how far the log certainly was durable (`witness`).
+//! 1. openraft appends to and reads from [`DiskLog`] (`raft`). Each operation updates the in-memory log (`shared`,
+//!    `cache`) immediately, and is queued for writing.
+//! 2. The sync thread (`writer`) encodes the queued operations as records (`record`), makes them durable with one
+//!    `fdatasync` (group commit), and notifies the waiters.
+//! 3. Records go into fixed-size segments (`segment`). A second thread preallocates segments and removes purged ones
+//!    (`files`). A third reads back entries that are no longer cached (`reader`).
+//! 4. When the log is opened, `recovery` reads all records. It truncates a tail that a crash has torn, and refuses a
+//!    corrupt log. To tell the two apart, a separate file records how far the log is known to be durable (`witness`).
 //!
-//! Entries, votes, truncations, purges and committed positions are records of one stream, in the order in which they
-//! were asked for. So whatever is cut off its tail, the rest is a state that the log once had.
+//! Entries, votes, truncations, purges and committed positions are records in one stream, in the order of their
+//! requests. So every prefix of the stream is a state that the log once had.
 
 mod cache;
 mod ended;
@@ -68,39 +68,37 @@ pub const CACHE_BYTES_DEFAULT: usize = 64 << 20;
 /// The default of [`Setup::tail_bytes`].
 pub const TAIL_BYTES_DEFAULT: u64 = 64 << 20;
 
-/// On a full disk this fraction of a segment is kept for vital entries.
+/// On a full disk, one part in this many of a segment is reserved for vital entries.
 const KEPT_FOR_VITAL: u64 = 8;
-/// And this fraction for votes alone.
+/// On a full disk, one part in this many of a segment is reserved for votes alone.
 const KEPT_FOR_VOTES: u64 = 16;
 
-/// Where a log lives, and how large it may be.
+/// The location and limits of a log.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// The disk.
     pub disk: Arc<dyn Disk>,
     /// Threads and time.
     pub env: Arc<dyn Env>,
-    /// Who is told of every sync.
+    /// Receives a notification for every sync.
     pub observer: Arc<dyn Observer>,
-    /// The log's own directory; made when it does not exist.
+    /// The log's directory. It is created if it does not exist.
     pub dir: PathBuf,
-    /// Whose log it is.
+    /// The identity of the log's owner.
     pub identity: Identity,
-    /// The size of new segments, in bytes: see [`segment_bytes`]. A multiple of 4096 from [`SEGMENT_BYTES_MIN`] to
-    /// [`SEGMENT_BYTES_MAX`]. An entry that does not fit a segment ends the log.
+    /// The size of new segments: a multiple of 4096 from [`SEGMENT_BYTES_MIN`] to [`SEGMENT_BYTES_MAX`]. See
+    /// [`segment_bytes`]. An entry that does not fit into a segment stops the log with an error.
     pub segment_bytes: u64,
-    /// The bound on the entries kept in memory, in bytes. Entries that are not durable yet are kept above it.
+    /// The most bytes of entries cached in memory. Entries that are not durable yet are kept even beyond this.
     pub cache_bytes_max: usize,
-    /// How many bytes of entries that a checkpoint holds are kept all the same, for members that lag. The files take
-    /// up to two segments more.
+    /// How many bytes of checkpointed entries are kept for lagging members. The files use up to two segments more.
     pub tail_bytes: u64,
 }
 
-/// The size of a log's segments, in bytes: `least`, and at least four times the most that is written at once. That is
-/// one command of `command_bytes_max`, or several commands in one entry, or several entries that a leader sends
-/// together.
+/// Returns the size for a log's segments: at least `least`, and at least four times the largest single write. That
+/// write is one command of `command_bytes_max`, a batch of commands in one entry, or one append from a leader.
 pub fn segment_bytes(least: u64, command_bytes_max: u64) -> u64 {
-    /// What an entry of several commands takes beside them, and an append beside its entries.
+    /// An allowance for the framing around the commands of an entry, and around the entries of an append.
     const FRAME_BYTES: u64 = 64 << 10;
     let together_bytes = BATCH_BYTES_MAX.max(READ_BYTES_MAX) as u64 + FRAME_BYTES;
     least.max(4 * command_bytes_max.max(together_bytes)).next_multiple_of(segment::PAGE_BYTES)
@@ -118,7 +116,7 @@ pub struct DiskLog {
 
 struct Threads {
     shared: Arc<Shared>,
-    /// The sync thread first: it ends the others.
+    /// The threads to join. The sync thread comes first, because it stops the others.
     running: Mutex<Vec<Box<dyn Join>>>,
 }
 
@@ -129,9 +127,9 @@ impl Drop for Threads {
 }
 
 impl DiskLog {
-    /// Opens the log, or makes an empty one. Blocks: it reads every segment.
+    /// Opens the log, or creates an empty one. Blocks while it reads every segment.
     ///
-    /// Everything that it then holds is durable. The last entries may be ones that were never acknowledged to anybody.
+    /// Everything in the opened log is durable. Its last entries may never have been acknowledged.
     pub fn open(setup: Setup) -> Result<Self, Error> {
         let Setup { disk, env, observer, dir, identity, segment_bytes, cache_bytes_max, tail_bytes } = setup;
         if !segment::is_size(segment_bytes) {
@@ -144,7 +142,7 @@ impl DiskLog {
         };
         let Recovered { state, span, segments, offset, next } = recovered;
         let active = segments.values().next_back().map(Arc::clone).expect("a log has a segment");
-        // A segment that was made for smaller entries is made again, over this one.
+        // Do not use a preallocated segment that is smaller than the configured size. It is created again.
         let next = next.filter(|next| next.bytes >= segment_bytes);
 
         let mut witness = Witness::new(Arc::clone(&disk), &dir, identity.clone());
@@ -197,19 +195,19 @@ impl DiskLog {
         Ok(())
     }
 
-    /// Whether there is no room on the disk for the next segment: no more writes should be accepted. Costs one
-    /// relaxed load. Becomes false by itself, about a second after there is room again.
+    /// Whether the disk has no space for the next segment, in which case no more writes should be accepted. This costs
+    /// one relaxed load. It becomes false about a second after space is freed.
     pub fn disk_full(&self) -> bool {
         self.shared.files.disk_full()
     }
 
-    /// The error that ended the log, when one did: a failed write or sync. The node must stop.
+    /// Returns the write or sync error that stopped the log, if any. The node must then stop.
     pub fn poisoned(&self) -> Option<io::Error> {
         self.shared.live().failure()
     }
 
-    /// Writes what is queued and a last mark, makes it durable, and ends the threads. Blocks meanwhile. Every later
-    /// operation fails. The error is the one that had poisoned the log, or does it now.
+    /// Writes the queued operations and a final sync mark, makes them durable, and joins the threads. Blocks meanwhile.
+    /// Every later operation fails. Returns the error that poisoned the log, before or during the close.
     pub fn close(&self) -> io::Result<()> {
         self.shared.close();
         let threads = std::mem::take(&mut *self.threads.running.lock().unwrap_or_else(PoisonError::into_inner));
@@ -240,16 +238,17 @@ impl LocalLog for DiskLog {
         if self.shared.files.is_starved() {
             return false;
         }
-        // A leader may accept larger values than this node. An entry that no segment has room for would wait for ever.
+        // A leader may accept larger values than this node does. Without this cap, an entry larger than a segment would
+        // wait forever.
         let bytes = bytes.min(self.segment_bytes / 2);
         let kept_bytes = self.segment_bytes / if vital { KEPT_FOR_VOTES } else { KEPT_FOR_VITAL };
         let (free_bytes, queued_bytes) = {
             let live = self.shared.live();
             (live.free_bytes, live.queued_bytes)
         };
-        // That the disk was not found full says nothing about a segment that is not made yet. An entry that does not
-        // fit the rest of the present segment leaves that rest unused, which is no more than the largest entry. This is
-        // looked at second, so that a change of segments in between counts too little room, not too much.
+        // Count the next segment only once it exists, because the disk may turn out to be full. Deduct a quarter, the
+        // size of the largest entry, for the unused end of the current segment. Check it after reading `free_bytes`, so
+        // that a segment switch in between underestimates the space.
         let next_bytes = if self.shared.files.has_next() { self.segment_bytes / 4 * 3 } else { 0 };
         free_bytes.saturating_add(next_bytes) >= queued_bytes.saturating_add(bytes).saturating_add(kept_bytes)
     }
@@ -270,7 +269,7 @@ impl LocalLog for DiskLog {
     fn note_committed(&self, position: Position) -> oneshot::Receiver<io::Result<()>> {
         let (done, noted) = oneshot::channel();
         if let Err((done, error)) = self.shared.note_committed(position, done) {
-            // The receiver is held right here.
+            // The send cannot fail, because this function still holds the receiver.
             let _ = done.send(Err(error));
         }
         noted

@@ -7,7 +7,7 @@ use crate::types::Entry;
 /// The fixed part of an entry or of a member, in bytes, rounded up.
 const FIXED_BYTES: usize = 64;
 
-/// About how many bytes `entry` takes, in the log, in memory and between peers.
+/// Returns the approximate size of `entry`, in the log, in memory and on the wire.
 pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     let payload = match &entry.payload {
         EntryPayload::Blank => 0,

@@ -1,5 +1,5 @@
-//! The `cache` group's log: in memory only. What is appended is as safe as it ever gets at once, so every callback
-//! is completed before the call returns.
+//! The in-memory Raft log of the `cache` group. An append needs no sync, so every callback completes before the call
+//! returns.
 
 use std::{
     fmt::Debug,
@@ -97,7 +97,7 @@ impl LocalLog for MemoryLog {
             live.committed = live.committed.max(Some(log_id(position)));
         }
         let (done, noted) = oneshot::channel();
-        // The receiver is held right here.
+        // The send cannot fail, because this function still holds the receiver.
         let _ = done.send(Ok(()));
         noted
     }

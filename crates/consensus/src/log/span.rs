@@ -6,13 +6,13 @@ use state::ids::Position;
 
 use super::deferred_free;
 
-/// An item of a [`Span`]: an entry, or what stands for it.
+/// An item of a [`Span`]: an entry, or its metadata.
 pub(super) trait Termed {
     /// The entry's term.
     fn term(&self) -> u64;
 }
 
-/// The consecutive items of a log after its purge point. Indexes follow from places: item *i* is at `first + i`.
+/// The consecutive items of a log after its purge point. Item *i* has the log index `first + i`.
 #[derive(Debug)]
 pub(super) struct Span<T> {
     purged: Option<Position>,
@@ -20,7 +20,7 @@ pub(super) struct Span<T> {
     items: VecDeque<T>,
 }
 
-/// An item that would leave a hole.
+/// The error for an item whose index would leave a gap in the log.
 #[derive(Debug, thiserror::Error)]
 #[error("entry {got} would leave a hole: entry {expected} comes next")]
 pub(super) struct Hole {
@@ -29,7 +29,7 @@ pub(super) struct Hole {
 }
 
 impl<T: Termed> Span<T> {
-    /// No items after `purged`.
+    /// Creates an empty span that starts after `purged`.
     pub(super) fn after(purged: Option<Position>) -> Self {
         Self { purged, first: purged.map_or(0, |purged| purged.index + 1), items: VecDeque::new() }
     }
@@ -52,7 +52,7 @@ impl<T: Termed> Span<T> {
         self.items.front()
     }
 
-    /// The indexes there are.
+    /// Returns the range of indexes that the span holds.
     pub(super) fn indexes(&self) -> Range<u64> {
         self.first..self.end()
     }
@@ -63,7 +63,7 @@ impl<T: Termed> Span<T> {
         self.items.get_mut(at)
     }
 
-    /// The items of `range` that there are, with their indexes, in order.
+    /// Returns the items within `range`, in order, with their indexes.
     pub(super) fn range(&self, range: Range<u64>) -> impl Iterator<Item = (u64, &T)> {
         let start = range.start.clamp(self.first, self.end());
         let end = range.end.clamp(start, self.end());
@@ -71,8 +71,8 @@ impl<T: Termed> Span<T> {
         (start..end).zip(self.items.range(at(start)..at(end)))
     }
 
-    /// The first of the newest items that together weigh at most `max`; the index after the last one when that one
-    /// alone weighs more.
+    /// Returns the first index of the longest tail whose total `weight` is at most `max`. If the last item alone weighs
+    /// more, returns the index after it.
     pub(super) fn tail_start(&self, max: u64, weight: impl Fn(u64, &T) -> u64) -> u64 {
         let mut start = self.end();
         let mut left = max;
@@ -86,7 +86,7 @@ impl<T: Termed> Span<T> {
         start
     }
 
-    /// Adds the item at `index`. An empty log that was never purged begins wherever its first entry says.
+    /// Appends the item at `index`. An empty log that was never purged may start at any index.
     pub(super) fn push(&mut self, index: u64, item: T) -> Result<(), Hole> {
         if self.items.is_empty() && self.purged.is_none() {
             self.first = index;

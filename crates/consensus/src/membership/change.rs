@@ -26,17 +26,17 @@ pub enum MemberChange {
     RemoveLearner(MemberId),
 }
 
-/// Why a change of the members was not made, as far as is known.
+/// The reason why a membership change failed, or may have failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// This member does not lead. Nothing was proposed.
     #[error("another node leads")]
     NotLeader,
-    /// An earlier change is not committed yet, or one of the members is not there. Nothing was proposed.
+    /// An earlier change is not committed yet, or the change names an unknown member. Nothing was proposed.
     #[error("another change of the members is under way")]
     UnderWay,
-    /// The leader or the membership is no longer that of the [`Basis`]. Nothing was proposed, or only the first of two
-    /// steps: the membership shows it.
+    /// The leader or the membership no longer matches the [`Basis`]. Either nothing was proposed, or only the joint
+    /// configuration was, which the membership then shows.
     #[error("the members or the leader have changed meanwhile")]
     Overtaken,
     /// It was proposed, and may or may not have taken effect.
@@ -45,12 +45,11 @@ pub enum ChangeError {
 }
 
 impl<E: Engine> Group<E> {
-    /// Makes a change that was decided on `basis`, and returns once it is committed. openraft compares term and
-    /// membership where it appends the entry, so that nothing can come between. Before the second step of a change of
-    /// voters it compares the term once more.
+    /// Makes a change that was decided on `basis`, and returns once it is committed. openraft checks the term and the
+    /// membership atomically with appending the entry. It checks the term again before it leaves a joint configuration.
     ///
     /// # Errors
-    /// See [`ChangeError`]. Dropping the future leaves it open how far the change goes.
+    /// See [`ChangeError`]. If the future is dropped, the change may be complete, partial or not made.
     pub async fn change_members(&self, change: MemberChange, basis: Basis) -> Result<(), ChangeError> {
         let (change, retain) = match change {
             MemberChange::AddLearner(id, peer) => (ChangeMembers::SetNodes([(id, peer)].into()), true),
@@ -101,7 +100,7 @@ impl<E: Engine> Group<E> {
         match self.raft().change_membership(change, retain).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(Error::NoLeader),
-            // Another change is under way, or a member is not there: nothing was proposed.
+            // Another change is in progress, or the change names an unknown member. Nothing was proposed.
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_))) => Err(Error::Overloaded),
             Err(_) => Err(Error::OutcomeUnknown),
         }

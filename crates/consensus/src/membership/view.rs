@@ -16,14 +16,14 @@ use crate::{
     types::{LogId, MemberId, Peer},
 };
 
-/// A group's members, as far as this one has heard.
+/// A group's members, as far as this member knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members {
     /// Every member, voters and learners, by id.
     pub members: Vec<Member>,
-    /// Who votes; in a transition, who will.
+    /// The voters. During joint consensus, this is the new set.
     pub voters: BTreeSet<MemberId>,
-    /// Whether the newest membership is committed, and is no transition between two sets of voters.
+    /// Whether the newest membership is committed and is not a joint configuration.
     pub is_settled: bool,
 }
 
@@ -32,18 +32,18 @@ pub struct Members {
 pub struct Member {
     /// Its id.
     pub id: MemberId,
-    /// Where it is reached.
+    /// Its address.
     pub peer: Peer,
-    /// Whether it votes, in either set of a transition.
+    /// Whether it is a voter, in either set of a joint configuration.
     pub is_voter: bool,
-    /// Up to which index its log is known to match the leader's; known on the leader alone.
+    /// The index up to which its log is known to match the leader's. Only the leader knows this.
     pub matched_index: Option<u64>,
-    /// How long ago it last answered the leader; known on the leader alone.
+    /// How long ago it last responded to the leader. Only the leader knows this.
     pub last_contact: Option<Duration>,
 }
 
-/// The term and the membership that a change of the members was decided on. The change is proposed in that term and on
-/// that membership, or not at all.
+/// The term and the membership on which a membership change was decided. The change is proposed only if both still
+/// hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Basis {
     pub(super) term: u64,
@@ -63,7 +63,7 @@ impl<E: Engine> Group<E> {
         self.membership().0
     }
 
-    /// The group's members, with what a change that is decided on them needs.
+    /// Returns the group's members, and the [`Basis`] for a change that is decided on them.
     pub fn membership(&self) -> (Members, Basis) {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
@@ -94,16 +94,16 @@ impl<E: Engine> Group<E> {
         (Members { members, voters: target, is_settled }, basis)
     }
 
-    /// The voters, confirmed by a quorum. [`Group::members`] may show old ones, since a leader may have been replaced
-    /// without having heard of it.
+    /// Returns the voters, confirmed by a quorum. [`Group::members`] may be stale, because a leader can be deposed
+    /// without knowing it.
     ///
-    /// First a quorum confirms, by a round that begins after the call, that this member leads, and the first entry of
-    /// its own term is committed, so that no entry of an older leader can come into force any more. Then the member
-    /// looks at its log. None when it no longer leads, or a change is under way.
+    /// First a quorum confirms this member's leadership, in a round that begins after the call. The first entry of its
+    /// own term must also be committed, so that no entry of an older leader can still take effect. Then the member
+    /// reads the membership from its log. Returns `None` if it no longer leads, or a change is in progress.
     ///
     /// # Errors
-    /// [`Error::NoLeader`] when this member does not lead; [`Error::NoQuorum`] when no quorum has confirmed by the
-    /// deadline that it does; [`Error::Stopped`].
+    /// [`Error::NoLeader`] if this member does not lead, [`Error::NoQuorum`] if no quorum confirms it by the deadline,
+    /// and [`Error::Stopped`].
     pub async fn confirmed_voters(&self, deadline: Instant) -> Result<Option<BTreeSet<MemberId>>, Error> {
         let raft = self.raft();
         let confirmed = async {
@@ -118,7 +118,7 @@ impl<E: Engine> Group<E> {
             applied.await.map(drop).map_err(|_| Error::Stopped)
         };
         timeout_at(deadline, confirmed).await.unwrap_or(Err(Error::NoQuorum))?;
-        // The core itself answers, after every change that was asked for before.
+        // Ask openraft's core instead of the metrics, so that the result reflects every change requested earlier.
         let looked = raft.with_raft_state(|state| {
             let (effective, committed) = (state.membership_state.effective(), state.membership_state.committed());
             let is_settled =

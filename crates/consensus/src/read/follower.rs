@@ -1,4 +1,4 @@
-//! The reads of one member while another leads.
+//! Linearizable reads on a follower.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,17 +20,18 @@ use crate::{
     types::{MemberId, Peer, TypeConfig, log_id},
 };
 
-/// How long the leader may take to name an index before it is asked again.
+/// The timeout for a read index request to the leader.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(1);
-/// A member that keeps up with its leader has applied the index by then. One with a full disk is not waited for longer.
+/// How long a read waits for a member with a full disk to apply the read index. A member that keeps up with its leader
+/// needs less.
 const FULL_DISK_PATIENCE: Duration = Duration::from_millis(100);
-/// Answers of the leader that may wait until they are applied here, before it is asked again.
+/// The most read indexes that may wait to be applied here. The leader is not asked again until one of them is.
 const ANSWERS_MAX: usize = 16;
 
-/// The entry up to which a read must have applied; none when nothing was ever committed.
+/// The entry that a member must have applied to serve a read, or `None` if nothing was ever committed.
 pub(crate) type ReadIndex = Result<Option<Position>, Error>;
 
-/// A read that waits until its member's state is fit for it.
+/// A read that waits for its member to apply the read index.
 type PendingRead = oneshot::Sender<Result<(), Error>>;
 
 /// The queue of reads that wait for the leader.
@@ -38,7 +39,7 @@ type PendingRead = oneshot::Sender<Result<(), Error>>;
 pub(crate) struct FollowerReads(mpsc::UnboundedSender<PendingRead>);
 
 impl FollowerReads {
-    /// Starts the task that asks the leader, on the current runtime. It ends when nobody can read any more.
+    /// Starts the task that requests read indexes, on the current runtime. It ends when all handles are dropped.
     pub(crate) fn start<E: Engine>(
         raft: Raft<TypeConfig, Machine<E>>,
         peers: PeerClient,
@@ -50,7 +51,7 @@ impl FollowerReads {
         Self(reads)
     }
 
-    /// Queues a read. The receiver is told when the state is fit for it.
+    /// Queues a read. The receiver completes once this member's state is fresh enough for it.
     ///
     /// # Errors
     /// [`Error::Stopped`].
@@ -61,16 +62,16 @@ impl FollowerReads {
     }
 }
 
-/// Asks the leader for all reads of this member, one question at a time.
+/// Requests read indexes from the leader for all reads of this member, one request at a time.
 ///
-/// Whoever gets the answer tells all reads that wait for it. If they took turns instead, each woken by the one before,
-/// the last of a thousand on a busy machine would have waited for a thousand wake-ups.
+/// One task wakes all the reads that share a response. If each read woke the next instead, the last of a thousand would
+/// wait for a thousand wake-ups on a busy machine.
 struct Follower<E: Engine> {
     raft: Raft<TypeConfig, Machine<E>>,
     peers: PeerClient,
     backpressure: Arc<Backpressure>,
     time: Arc<GroupTime>,
-    /// The leader that does not know the question for the time.
+    /// A leader that runs an earlier release, and does not support [`Question::ReadIndexAndTime`].
     of_earlier_release: Option<MemberId>,
 }
 
@@ -83,7 +84,8 @@ impl<E: Engine> Follower<E> {
             if arriving.recv_many(&mut reads, usize::MAX).await == 0 {
                 return;
             }
-            // A read that arrives from here on may have begun after the leader answers. It waits for the next question.
+            // A read that arrives from now on may begin after the leader has responded, so it must wait for the next
+            // request.
             match self.ask().await {
                 Ok(index) => {
                     drop(tokio::spawn(tell(self.raft.clone(), self.backpressure.clone(), index, reads, place)));
@@ -93,7 +95,7 @@ impl<E: Engine> Follower<E> {
         }
     }
 
-    /// The leader with its address; none when it is not known, or is this member.
+    /// Returns the leader and its address, or `None` if the leader is unknown or is this member.
     fn leader(&self) -> Option<(MemberId, Peer)> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -102,7 +104,7 @@ impl<E: Engine> Follower<E> {
         Some((leader, peer.clone()))
     }
 
-    /// Asks the leader up to where the reads that have begun must have applied.
+    /// Asks the leader for a read index, which is valid for all reads that have already begun.
     async fn ask(&mut self) -> ReadIndex {
         let (leader, peer) = self.leader().ok_or(Error::NoLeader)?;
         loop {
@@ -134,7 +136,7 @@ impl<E: Engine> Follower<E> {
     }
 }
 
-/// Tells all reads once this member has applied the index, or cannot.
+/// Wakes all `reads` once this member has applied `index`, or fails them if it cannot.
 async fn tell<E: Engine>(
     raft: Raft<TypeConfig, Machine<E>>,
     backpressure: Arc<Backpressure>,
@@ -161,19 +163,19 @@ fn tell_all(reads: Vec<PendingRead>, done: Result<(), Error>) {
     }
 }
 
-/// Returns once this member no longer takes `leader` for the leader.
+/// Returns once this member no longer considers `leader` the leader.
 async fn deposed<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>, leader: MemberId) {
     let mut metrics = raft.server_metrics();
     while metrics.borrow_watched().current_leader == Some(leader) {
         if metrics.changed().await.is_err() {
-            // The group has stopped; the answer may still come.
+            // The group has stopped, but the leader's response may still arrive.
             return std::future::pending().await;
         }
     }
 }
 
-/// Returns once this member has applied the index, or when `cannot`, which is asked now and then, says why nobody waits
-/// for it.
+/// Waits until this member has applied `index`. `cannot` is polled periodically, and ends the wait by returning an
+/// error.
 pub(super) async fn await_applied<E: Engine>(
     raft: &Raft<TypeConfig, Machine<E>>,
     index: Option<Position>,

@@ -1,18 +1,19 @@
-//! Lets a leader answer reads from its own state, without asking anybody.
+//! Lease reads: lets a leader serve reads from its own state, without contacting openraft or its peers.
 //!
-//! Asking openraft costs two hand-overs between tasks for each read. A member need not ask when its published state
-//! shows all of the following: its applied state then holds everything that was acknowledged before the member looked.
+//! Asking openraft costs two task switches for each read. If a member's published metrics show all of the following,
+//! its applied state contains every write that was acknowledged before the check:
 //!
-//! 1. It leads, and a quorum has answered a message that it sent less than a lease ago. Until the lease has ended, none
-//!    of those who answered helps to elect another leader. The published state may lag; then the lease is older too.
-//!    Time for which the machine was suspended counts (`clock.rs`), since the clocks of the others went on.
-//! 2. It has not begun to hand over its leadership in this term, which would end the lease. A hand-over is noted before
-//!    its message leaves.
-//! 3. It has applied an entry of its own term, and with it everything that earlier leaders acknowledged.
-//! 4. It has applied every index that it has announced as committed: the others may have shown their readers as much.
-//!    An announcement is noted before its message leaves. What the leader itself acknowledges, it has applied already.
+//! 1. It is the leader, and a quorum has acknowledged a message that it sent less than a lease ago. No member of that
+//!    quorum helps to elect another leader until the lease expires. Lagging metrics only make the lease look older.
+//!    Suspensions of the machine count (`clock.rs`), because the other members' clocks kept running.
+//! 2. It has not started a leadership transfer in this term, which would end the lease. A transfer is recorded before
+//!    its message is sent.
+//! 3. It has applied an entry of its own term, and therefore everything that earlier leaders acknowledged.
+//! 4. It has applied every index that it has announced as committed, because followers may already have served those
+//!    entries. An announcement is recorded before its message is sent. The leader itself acknowledges a write only
+//!    after applying it.
 //!
-//! Where one of these is missing, nothing is wrong: openraft is asked.
+//! If any condition fails, the read falls back to asking openraft.
 
 use std::{
     sync::{
@@ -33,21 +34,21 @@ use crate::{
     types::{LogId, TypeConfig, Vote},
 };
 
-/// One member's proof, from what openraft publishes and from the messages that have left the member.
+/// Checks the conditions for a lease read, from openraft's metrics and the messages that this member has sent.
 pub(crate) struct LeaseRead {
     /// How long the leader trusts a quorum's acknowledgement.
     lease: Duration,
     clock: Arc<Clock>,
-    /// Set once the group runs: the network, which needs it, is made before.
+    /// Set once the group is running. The network needs this struct earlier.
     metrics: OnceLock<Metrics>,
     /// The highest index that was announced to others as committed.
     announced_committed: AtomicU64,
-    /// The highest term whose leadership this member has begun to hand over.
+    /// The highest term in which this member has started a leadership transfer.
     handed_over: AtomicU64,
 }
 
 impl LeaseRead {
-    /// For a group whose members elect nobody for `lease` after they have heard from a leader.
+    /// Creates the check for a group whose members elect no other leader for `lease` after hearing from one.
     pub(crate) fn new(lease: Duration, clock: Arc<Clock>) -> Self {
         Self {
             lease: lease.saturating_sub(CREDIT_ERROR_MAX),
@@ -63,26 +64,26 @@ impl LeaseRead {
         self.lease
     }
 
-    /// Takes the running group's metrics.
+    /// Attaches the metrics of the running group.
     pub(crate) fn follow(&self, metrics: Metrics) {
-        // A group starts once.
+        // `set` cannot fail, because a group starts only once.
         let _ = self.metrics.set(metrics);
     }
 
-    /// Notes the index that a message announces as committed. Call it before the message leaves.
+    /// Records the index that a message announces as committed. Call it before sending the message.
     pub(crate) fn announces_committed(&self, committed: Option<&LogId>) {
         if let Some(committed) = committed {
             self.announced_committed.fetch_max(committed.index, Ordering::SeqCst);
         }
     }
 
-    /// Notes that the leader with this vote hands over. Call it before the message leaves.
+    /// Records that the leader with `vote` is transferring leadership. Call it before sending the message.
     pub(crate) fn hands_over(&self, vote: &Vote) {
         self.handed_over.fetch_max(vote.leader_id.term, Ordering::SeqCst);
     }
 
-    /// Whether this member's applied state, looked at from now on, holds everything that was acknowledged before this
-    /// call. `term` is the newest term whose time the member has started (`group_time.rs`).
+    /// Whether any view taken after this call contains every write that was acknowledged before it. `term` is the
+    /// newest term whose time this member has started (`group_time.rs`).
     pub(crate) fn may_answer(&self, term: u64) -> bool {
         let metrics = self.metrics.get().map(|metrics| metrics.borrow_watched());
         metrics.is_some_and(|metrics| metrics.current_term == term && self.proves_it(&metrics))

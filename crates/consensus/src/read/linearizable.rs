@@ -1,4 +1,4 @@
-//! The reads of one member, and the read index that a leader gives to itself and to its followers.
+//! Linearizable reads, and the read index that a leader provides to itself and its followers.
 
 use std::time::Duration;
 
@@ -19,20 +19,21 @@ use crate::{
     types::{TypeConfig, position},
 };
 
-/// How long a read looks for a leader.
+/// How long a read waits for a leader to be elected.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
-/// A follower that has heard of a quorum within this time has a leader: its reads are late because it lags.
+/// If a follower knows of a quorum within this time, its group has a working leader, and its reads time out only
+/// because it lags.
 const QUORUM_AGE_MAX: Duration = Duration::from_secs(1);
 
 impl<E: Engine> Group<E> {
-    /// The state on this member, holding everything that was acknowledged before this call.
+    /// Returns a reader of this member's state that sees every write acknowledged before this call.
     ///
     /// # Errors
-    /// When this member cannot prove by the deadline that its state holds that. [`Error::DiskFull`] comes long before
-    /// the deadline, when this member has no room for the entries that it lacks.
+    /// If this member cannot establish that by the deadline. [`Error::DiskFull`] is returned long before the deadline
+    /// if the member has no disk space for the entries that it lacks.
     pub async fn read(&self, deadline: Instant) -> Result<Reader<E::View>, Error> {
         if !self.may_read_at_once() {
-            // Few reads wait here. Without the box, all of them would carry what it takes.
+            // Few reads take this path. Boxing it keeps its large future out of every other read.
             Box::pin(self.await_linearizable(deadline)).await?;
         }
         Ok(self.local())
@@ -49,13 +50,12 @@ impl<E: Engine> Group<E> {
         self.read(Instant::now() + wait_max).await.map(drop)
     }
 
-    /// Whether this member's state, looked at from now on, holds everything that was acknowledged before this call. It
-    /// is proved here and now, without a question to anybody.
+    /// Whether this member can serve a linearizable read right now under its lease, without any message or wait.
     pub(crate) fn may_read_at_once(&self) -> bool {
         self.quiet_period().is_over() && self.lease_read().may_answer(self.time().leading_term())
     }
 
-    /// Returns once this member's applied state is fit for a linearizable read.
+    /// Waits until this member's applied state is fresh enough for a linearizable read.
     async fn await_linearizable(&self, deadline: Instant) -> Result<(), Error> {
         let leaderless_until = deadline.min(Instant::now() + LEADER_WAIT_MAX);
         loop {
@@ -82,8 +82,8 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// On the leader: the index up to which a read that begins now must have applied. A new leader answers once it knows
-    /// the time, since no reader can tell before whether a key has expired.
+    /// On the leader, returns the index that a read beginning now must wait for. A new leader first waits until it
+    /// knows the group's time, because a reader needs that to tell whether a key has expired.
     pub(crate) async fn read_index(&self) -> ReadIndex {
         let index = self.confirmed_index().await?;
         let term = index.map_or(0, |index| index.term);
@@ -96,7 +96,8 @@ impl<E: Engine> Group<E> {
         let under_lease =
             LinearizerOption::new(Some(self.lease_read().lease()), false).with_wait_timeout(Duration::ZERO);
         let leased = read_index_under(raft, under_lease).await;
-        // openraft counts its lease by a clock that stops during a suspension: it must have begun after the last one.
+        // openraft times its lease with a clock that stops during a suspension, so trust only a lease that began after
+        // the last resume.
         let may_be_over = self.clock().woke_at().is_some_and(|woke_at| asked_at < woke_at + self.lease());
         match leased {
             Err(Error::NoQuorum) => read_index_under(raft, ReadPolicy::ReadIndex.into()).await,

@@ -1,16 +1,16 @@
-//! The time after a start in which a leader serves nothing.
+//! The period after startup in which a leader serves nothing.
 //!
-//! A member of an older generation may still answer reads until its lease has ended (`ARCHITECTURE.md`, the volatile
-//! group, rule 4).
+//! A member of an older generation may still serve reads until its lease expires (`ARCHITECTURE.md`, "The volatile
+//! group", rule 4).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::time::Instant;
 
-/// Ends at a fixed moment.
+/// A period that ends at a fixed instant.
 pub(crate) struct QuietPeriod {
     until: Instant,
-    /// Set once the period is over: from then on a read looks at no clock for it.
+    /// Set once the period is over, so that later reads need not read the clock.
     is_over: AtomicBool,
 }
 
@@ -19,7 +19,7 @@ impl QuietPeriod {
         Self { until, is_over: AtomicBool::new(false) }
     }
 
-    /// When a leader may serve.
+    /// Returns the end of the period.
     pub(crate) fn until(&self) -> Instant {
         self.until
     }

@@ -1,8 +1,8 @@
-//! How long the frames of a stream may stay unanswered.
+//! The timeout for the responses on a stream of entries.
 //!
-//! A peer that is paused, or whose disk is, must be noticed soon. A peer that is still receiving must not be given up:
-//! everything would be sent again, and given up again. From here the two look the same, so the time depends on how many
-//! bytes are under way.
+//! A peer that is paused, or whose disk is stalled, must be detected quickly. A peer that is still receiving must not
+//! time out, because the data would be resent and time out again. The sender cannot tell the two apart, so the timeout
+//! grows with the bytes in flight.
 
 use std::{
     collections::VecDeque,
@@ -12,31 +12,31 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How long a frame may stay unanswered, beside the time that its bytes take.
+/// The base timeout for a response, to which the transfer time of the bytes in flight is added.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// The slowest connection on which bytes still count as flowing, in bytes a second.
+/// The lowest bandwidth that the timeout allows for.
 const BYTES_PER_S_MIN: u64 = 1_000_000;
 
-/// The frames of a stream that have no answer yet.
+/// The frames of a stream that are still in flight.
 #[derive(Debug)]
 pub(crate) struct Unanswered(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// The size of each, the oldest first.
+    /// The size of each frame, oldest first.
     frames: VecDeque<u64>,
     bytes: u64,
-    /// When the oldest was sent, or the last answer came, whichever is later.
+    /// The later of the oldest frame's sending and the last response.
     since: Instant,
 }
 
 impl Unanswered {
-    /// None so far.
+    /// Starts with no frames in flight.
     pub(crate) fn new(now: Instant) -> Self {
         Self(Mutex::new(State { frames: VecDeque::new(), bytes: 0, since: now }))
     }
 
-    /// A frame of so many bytes is on its way.
+    /// Records that a frame of `bytes` was sent.
     pub(crate) fn sent(&self, now: Instant, bytes: usize) {
         let mut state = self.lock();
         if state.frames.is_empty() {
@@ -47,16 +47,16 @@ impl Unanswered {
         state.frames.push_back(bytes);
     }
 
-    /// The oldest frame has its answer.
+    /// Records the response to the oldest frame.
     pub(crate) fn answered(&self, now: Instant) {
         let mut state = self.lock();
-        // The reader refuses an answer to nothing.
+        // A response without a request is ignored here, and refused by the reader of the stream.
         let bytes = state.frames.pop_front().unwrap_or(0);
         state.bytes -= bytes;
         state.since = now;
     }
 
-    /// Until when the next answer is waited for; none while none is due.
+    /// Returns the deadline for the next response, or `None` if no frame is in flight.
     pub(crate) fn patience_ends(&self) -> Option<Instant> {
         let state = self.lock();
         let flowing = Duration::from_millis(state.bytes.saturating_mul(1_000) / BYTES_PER_S_MIN);

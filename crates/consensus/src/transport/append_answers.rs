@@ -1,4 +1,4 @@
-//! A peer's answers to a stream of entries, as openraft takes them.
+//! Converts a peer's responses on a stream of entries into openraft's types.
 
 use std::sync::Arc;
 
@@ -24,8 +24,7 @@ use crate::types::{MemberId, TypeConfig, log_id};
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 pub(super) type AppendResults = BoxStream<'static, AppendResult>;
 
-/// Decodes the answers of a stream to the member `from`. The stream ends after an error, and when a frame stays
-/// unanswered for too long.
+/// Decodes the responses of the member `from`. The stream ends after an error or a timeout.
 pub(super) fn append_results(
     answers: Frames,
     unanswered: Arc<Unanswered>,
@@ -48,7 +47,8 @@ pub(super) fn append_results(
 
 async fn next_answer(answers: &mut Frames, unanswered: &Unanswered) -> Option<AppendResult> {
     loop {
-        // While no answer is due, a frame may be sent at any moment: it is looked at again before its time is up.
+        // With no frame in flight there is no deadline. Wake up anyway, in time for that of a frame that is sent
+        // meanwhile.
         let until = unanswered.patience_ends().unwrap_or_else(|| Instant::now() + SILENCE_MAX);
         match timeout_at(until, answers.next()).await {
             Ok(None) => return None,
@@ -65,8 +65,8 @@ async fn next_answer(answers: &mut Frames, unanswered: &Unanswered) -> Option<Ap
     }
 }
 
-/// openraft cannot work with a log that has lost entries which it had acknowledged: the member counts as one that does
-/// not answer.
+/// Reports a member that has lost acknowledged entries as a network error, because openraft cannot handle a log that
+/// regresses.
 fn refuse_lost_entries(contact: &Contact, from: MemberId, result: AppendResult) -> AppendResult {
     match result {
         Ok(Err(StreamAppendError::Conflict(log_id))) if contact.has_gone_back(from, log_id) => {

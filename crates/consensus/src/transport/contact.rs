@@ -1,9 +1,9 @@
-//! What a member learns of the others from their messages: where they are, whether its leader has a quorum, and whether
-//! a log has lost entries.
+//! Tracks what a member learns about the others: their addresses, whether the leader has a quorum, and whether a log
+//! has lost entries.
 //!
-//! A leader knows when a quorum last answered it, and says so with each append. A follower adds the time since the
-//! append arrived. By this the members of the cache group tell a leader that works from one that is cut off but still
-//! heard (`ARCHITECTURE.md`, the volatile group, rule 6).
+//! A leader includes the age of its last quorum in each append, and a follower adds the time since that append arrived.
+//! This lets the members of the cache group distinguish a working leader from one that can send but has no quorum
+//! (`ARCHITECTURE.md`, "The volatile group", rule 6).
 
 use std::{
     collections::BTreeMap,
@@ -27,21 +27,21 @@ pub(crate) type Metrics = WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>;
 #[derive(Clone, Copy, Debug)]
 struct Heard {
     at: Moment,
-    /// How old, at `at`, the leader's last quorum was at least; none when it never had one.
+    /// A lower bound on the age of the leader's last quorum at `at`, or `None` if it never had one.
     quorum_age: Option<Duration>,
 }
 
 /// One member's knowledge of the others.
 pub(crate) struct Contact {
     clock: Arc<Clock>,
-    /// Set once the group runs: the network, which needs it, is made before.
+    /// Set once the group is running. The network needs this struct earlier.
     metrics: OnceLock<Metrics>,
     heard: Mutex<Option<Heard>>,
-    /// Members whose log has gone back, and when they last showed it.
+    /// The members whose log has lost acknowledged entries, and when that was last seen.
     reverted: Mutex<BTreeMap<MemberId, Moment>>,
 }
 
-/// The changes since the last look.
+/// A subscription to changes of openraft's metrics.
 pub(crate) struct News(Option<Metrics>);
 
 impl News {
@@ -58,7 +58,7 @@ impl News {
 }
 
 impl Contact {
-    /// Of a group that has yet to start.
+    /// Creates the tracker for a group that has not started yet.
     pub(crate) fn new(clock: Arc<Clock>) -> Self {
         Self { clock, metrics: OnceLock::new(), heard: Mutex::default(), reverted: Mutex::default() }
     }
@@ -67,14 +67,14 @@ impl Contact {
         self.clock.clone()
     }
 
-    /// Takes the running group's metrics.
+    /// Attaches the metrics of the running group.
     pub(crate) fn follow(&self, metrics: Metrics) {
-        // A group starts once.
+        // `set` cannot fail, because a group starts only once.
         let _ = self.metrics.set(metrics);
     }
 
-    /// Notes an append that this member took from its leader. A leader that has just begun has had no quorum of its own
-    /// yet: then the last known quorum stays, and ages.
+    /// Records an append from the leader. A new leader has had no quorum yet, in which case the last known quorum is
+    /// kept and continues to age.
     pub(crate) fn heard(&self, quorum_age_ms: Option<u64>) {
         let mut heard = self.lock();
         let known = heard.and_then(|before| before.quorum_age.map(|age| age + self.clock.age_of(before.at)));
@@ -82,8 +82,8 @@ impl Contact {
         *heard = Some(Heard { at: Moment::now(), quorum_age });
     }
 
-    /// How long ago this member last heard from the leader, whose state its own follows. None when it never did. For
-    /// the leader itself this is the age of its last quorum, since it may have been replaced without knowing it.
+    /// Returns how long ago this member last heard from the leader, or `None` if it never did. On the leader this is
+    /// the age of its last quorum, because it may have been deposed without knowing it.
     pub(crate) fn staleness(&self) -> Option<Duration> {
         let as_leader = if self.leads() { self.own_quorum_age() } else { None };
         as_leader.or_else(|| self.lock().map(|heard| self.clock.age_of(heard.at)))
@@ -98,20 +98,20 @@ impl Contact {
         })
     }
 
-    /// What an append of this leader says.
+    /// Returns the quorum age that this leader includes in an append.
     pub(crate) fn quorum_age_ms(&self) -> Option<u64> {
         self.own_quorum_age().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Where the present membership says that a member is reached. openraft keeps its links to a member whose address
-    /// has changed.
+    /// Returns a member's address in the current membership. openraft keeps using its old links after an address
+    /// changes, so they look it up here.
     pub(crate) fn peer(&self, id: MemberId) -> Option<Peer> {
         let metrics = self.metrics.get()?.borrow_watched();
         metrics.membership_config.membership().get_node(&id).cloned()
     }
 
-    /// Notes a member that says it has no entry at `conflict`. True when it had acknowledged that entry to this leader:
-    /// its log has gone back, and so have its promises. openraft relies on this never happening.
+    /// Handles a member's report that it lacks the entry `conflict`. Returns true if the member had acknowledged that
+    /// entry to this leader, which means that its log has regressed. openraft assumes that this never happens.
     pub(crate) fn has_gone_back(&self, id: MemberId, conflict: LogId) -> bool {
         let matched = self.matched(id);
         let has_gone_back = matched.is_some_and(|matched| matched.index >= conflict.index);
@@ -122,7 +122,8 @@ impl Contact {
         has_gone_back
     }
 
-    /// Notes a member that has the entry. If it never acknowledged a later one, its log is whole again.
+    /// Records that a member has the entry `log_id`. Its log no longer counts as regressed if that is the last entry it
+    /// ever acknowledged.
     pub(crate) fn has_it(&self, id: MemberId, log_id: LogId) {
         let mut reverted = self.reverted();
         if reverted.contains_key(&id) && self.matched(id).is_some_and(|matched| matched.index <= log_id.index) {
@@ -135,7 +136,7 @@ impl Contact {
         metrics.replication.as_ref()?.get(&id).copied().flatten()
     }
 
-    /// How long ago a member last showed that its log has gone back.
+    /// Returns how long ago a member's log was last seen to have regressed.
     pub(crate) fn gone_back_age(&self, id: MemberId) -> Option<Duration> {
         self.reverted().get(&id).map(|at| self.clock.age_of(*at))
     }
@@ -148,7 +149,7 @@ impl Contact {
         self.metrics.get().is_some_and(|metrics| metrics.borrow_watched().state == ServerState::Leader)
     }
 
-    /// Tells of changes to what the age of the leader's quorum is derived from.
+    /// Subscribes to the metrics from which the leader's quorum age is derived.
     pub(crate) fn news(&self) -> News {
         News(self.metrics.get().cloned())
     }
@@ -167,7 +168,7 @@ impl Contact {
     }
 }
 
-/// Whether the member is a quorum by itself, in each of the sets of voters that count.
+/// Whether this member is the only voter, in both sets of a joint configuration.
 pub(crate) fn is_alone(metrics: &RaftMetrics<TypeConfig>) -> bool {
     let voters = metrics.membership_config.membership().get_joint_config();
     !voters.is_empty() && voters.iter().all(|voters| voters.len() == 1 && voters.contains(&metrics.id))

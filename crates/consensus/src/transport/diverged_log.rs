@@ -1,18 +1,17 @@
-//! Finds a leader whose log is not the one that this member has applied.
+//! Detects a leader whose log contradicts the entries that this member has committed.
 //!
-//! A leader has every entry that was ever committed. Raft proves it, and openraft relies on it: otherwise it would cut
-//! committed entries off the log, or panic. It is not so where one member was started twice, on a copy of its data
-//! directory or on an older one. Then one of two groups sends to a member of the other, and they have committed
-//! different entries. This member ends before it takes any of them, and says so: only the operator knows which of the
-//! two is the true one.
+//! Raft guarantees that a leader has every committed entry, and openraft relies on it: otherwise it would truncate
+//! committed entries, or panic. The guarantee fails if one member was started twice, from a copy or an older version of
+//! its data directory. Two groups can then commit different entries, and one may send to a member of the other. That
+//! member stops with an error before it accepts any of them, because only the operator knows which history is the right
+//! one.
 //!
-//! 1. Terms only grow along a log. So an entry that is sent, or the one before the first, belongs to another log than
-//!    this member's last applied entry in three cases: it has another term at the same index, a lesser term at a higher
-//!    index, or a greater term at a lower index. Two logs that agree in all terms are not told apart here, but by their
-//!    states' hashes.
-//! 2. That alone proves nothing, since a deposed leader may never have had the entries that were committed afterwards.
-//!    So openraft's core is asked at one moment whether the sender's vote is good, and which entry was committed last.
-//!    Votes only grow.
+//! 1. Terms never decrease along a log. So a received entry, or the one preceding an append, contradicts this member's
+//!    last applied entry in three cases: another term at the same index, a lower term at a higher index, or a higher
+//!    term at a lower index. Logs that agree in all terms are distinguished only by their state hashes.
+//! 2. A contradiction alone proves nothing, because a deposed leader may lack entries that were committed later. So
+//!    openraft's core is asked, atomically, whether the sender's vote is current and which entry was committed last.
+//!    Votes never decrease.
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use state::ids::Position;
@@ -39,8 +38,8 @@ fn first_contradiction(applied: Option<Position>, sent: impl Iterator<Item = Log
 }
 
 impl<E: Engine> Group<E> {
-    /// Whether a leader's log, of which these ids are a part, contradicts what this member has committed. If so, the
-    /// member has been told to end, and must take nothing from that leader.
+    /// Whether the log ids `sent` by a current leader contradict this member's committed entries. If so, the member has
+    /// been told to stop, and must accept nothing from that leader.
     pub(crate) async fn contradicts_committed(&self, vote: &Vote, sent: impl Iterator<Item = LogId>) -> bool {
         let applied = self.raft().metrics().borrow_watched().last_applied.as_ref().map(position);
         let Some(found) = first_contradiction(applied, sent) else { return false };
@@ -49,7 +48,7 @@ impl<E: Engine> Group<E> {
             (vote >= *state.vote_ref(), state.local_committed().copied())
         };
         let known = self.raft().with_raft_state(ask).await;
-        // Where openraft has ended, nobody takes the entries.
+        // If openraft has stopped, it accepts no entries anyway.
         let Ok((is_leader, committed)) = known else { return false };
         let committed = committed.as_ref().map(position).filter(|committed| contradicts(*committed, found));
         let Some(committed) = committed.filter(|_| is_leader) else { return false };

@@ -1,7 +1,7 @@
-//! The harness of what members say to each other; see `state::fuzz`.
+//! The fuzz target for the messages between members. See `state::fuzz`.
 //!
-//! Any bytes, taken as any kind of message, are refused, or are one whose encoding is the same message again and no
-//! longer than they were. Nothing follows a message.
+//! Any input, decoded as any kind of message, must either be refused or encode back to the same message in no more
+//! bytes. Trailing bytes must be refused.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::message::{
 };
 use crate::types::{self, Entry, MemberId, Proposal, SnapshotMeta, Vote};
 
-/// See the module.
+/// The fuzz target for the messages between members.
 pub(crate) const MESSAGE: Target = Target { name: "message", check, seeds };
 
 fn check(input: &[u8]) {

@@ -1,12 +1,12 @@
-//! Receives what peers ask of this member.
+//! Handles the requests of peers.
 //!
-//! 1. A message that is not for this very member of this very group is refused unread.
-//! 2. Raft's own messages go to openraft. A request for a vote first passes the [hold](crate::election::vote_hold) of a
-//!    member that has just started.
-//! 3. Entries wait here until the log has room for them. Inside openraft they would delay the answers to heartbeats and
-//!    votes: a member whose disk is full would count as dead, and two of three would cost the others their leader, and
-//!    with it every read.
-//! 4. Commands that a follower forwards, and its question for a read index, go to the group itself.
+//! 1. A message addressed to another member or group is refused without being decoded.
+//! 2. Raft's own messages go to openraft. A vote request must first pass the [vote hold](crate::election::vote_hold) of
+//!    a member that has just started.
+//! 3. Entries wait here until the log has disk space for them. Inside openraft they would delay the responses to
+//!    heartbeats and votes, so a member with a full disk would appear dead. With two such members out of three, the
+//!    group would lose its leader and serve no reads.
+//! 4. Forwarded commands and read index requests from followers go to the group itself.
 
 use std::time::Duration;
 
@@ -31,10 +31,11 @@ use crate::{
     types::{Entry, TypeConfig},
 };
 
-/// How often to look whether the log has room.
+/// How often to check whether the log has disk space.
 const ROOM_LOOK: Duration = Duration::from_millis(50);
 
-/// Whether a group needs the entry to have a leader, or a node to come up. Such entries are few and small.
+/// Whether the entry is needed to elect a leader or to start a node. Such entries are few and small, and may use
+/// reserved disk space.
 fn is_vital(entry: &Entry) -> bool {
     match &entry.payload {
         EntryPayload::Blank | EntryPayload::Membership(_) => true,
@@ -64,10 +65,10 @@ fn checked(append: Append) -> Result<(AppendEntriesRequest<TypeConfig>, Option<u
 }
 
 impl<E: Engine> Group<E> {
-    /// Answers one message of a peer.
+    /// Handles one request of a peer, and returns the response.
     ///
     /// # Errors
-    /// When the message is not for this member, or of a version that it does not speak; nothing was done.
+    /// If the message is addressed to another member, or has an unknown version. The request then had no effect.
     pub async fn receive(&self, route: &Route, message: Bytes) -> Result<Bytes, Refusal> {
         self.check_route(route)?;
         let answer = match message::decode(&message)? {
@@ -88,10 +89,10 @@ impl<E: Engine> Group<E> {
         Ok(message::encode(&answer))
     }
 
-    /// Answers the stream of a peer, frame by frame.
+    /// Handles a peer's stream, and returns the stream of responses.
     ///
     /// # Errors
-    /// As [`Group::receive`], for the first frame.
+    /// Those of [`Group::receive`], for the first frame.
     pub async fn receive_stream(
         &self,
         route: &Route,
@@ -106,7 +107,7 @@ impl<E: Engine> Group<E> {
     }
 
     async fn vote(&self, mut request: VoteRequest) -> Result<Answer, Refusal> {
-        // A leader that hands over has given up its own lease. Promises to any other leader still hold.
+        // A transferring leader has given up only its own lease. A promise to any other leader still holds.
         request.is_transfer = request.is_transfer && self.follows_leader_before(request.vote.into()).await;
         if !request.is_transfer {
             self.vote_hold().check()?;
@@ -135,8 +136,8 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// Answers appends in their order. Many are under way at a time: openraft takes the next one while earlier ones are
-    /// on their way to the disk.
+    /// Handles a stream of appends, and responds in order. Appends are pipelined: openraft accepts the next one while
+    /// earlier ones are still being synced.
     fn append_stream(&self, frames: Frames) -> BoxStream<'static, Bytes> {
         let group = self.clone();
         let requests = stream::unfold(frames, move |mut frames| {
@@ -157,8 +158,8 @@ impl<E: Engine> Group<E> {
             .boxed()
     }
 
-    /// The next append of a stream. None when the stream ends or breaks, or when a frame is refused: the sender
-    /// then opens another stream.
+    /// Returns the next append of a stream, or `None` if the stream ends, breaks or has an invalid frame. The sender
+    /// then opens a new stream.
     async fn next_append(&self, frames: &mut Frames) -> Option<AppendEntriesRequest<TypeConfig>> {
         let frame = frames.next().await?.ok()?;
         match message::decode(&frame).and_then(checked) {
@@ -180,7 +181,7 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// Returns when the log has room for the entries.
+    /// Waits until the log has disk space for `entries`.
     async fn await_room(&self, entries: &[Entry]) {
         let bytes = entries.iter().map(|entry| entry_bytes(entry) as u64).sum();
         let vital = entries.iter().all(is_vital);

@@ -1,11 +1,11 @@
-//! Receives a snapshot: spools it, checks it, installs it.
+//! Receives a snapshot: spools, verifies and installs it.
 //!
-//! 1. One stream at a time is received, and its turn ends only when its snapshot is installed.
-//! 2. A stream that opens while another is being received takes over, unless its leader is an older one: either the
-//!    other's leader has been deposed, or the same leader has replaced its own stream. The bytes of the interrupted
-//!    stream are kept for the next one. So a stream that has stalled keeps nobody out.
-//! 3. An installation is never disturbed. A stream that waits behind it for too long is told to come again.
-//! 4. What this member has applied already is not received again.
+//! 1. Only one stream is received at a time, and it keeps its turn until its snapshot is installed.
+//! 2. A new stream supersedes the current one, unless it comes from an older leader. Either the current stream's leader
+//!    was deposed, or the same leader has reconnected. The bytes received so far are kept for the new stream. So a
+//!    stalled stream blocks nobody.
+//! 3. An installation is never interrupted. A stream that waits too long for it is told to retry.
+//! 4. A snapshot that this member has already applied is not received again.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -29,16 +29,16 @@ use crate::{
     log::LocalLog,
 };
 
-/// Answers that may wait to be sent: there are two at most.
+/// The capacity of the response queue. A stream has at most two responses.
 const ANSWERS_MAX: usize = 2;
-/// How long a stream waits for its turn: less than its sender waits for the first answer.
+/// How long a stream waits for its turn. It is shorter than the sender's timeout for the first response.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Why a stream brought no whole snapshot.
+/// The reason why a stream ended without a complete snapshot.
 enum Unfinished {
-    /// Its sender is gone, or has opened another stream, and hears nothing any more.
+    /// The sender has disconnected or opened another stream, so it gets no response.
     Left,
-    /// It cannot be taken, with the reason for the sender.
+    /// The snapshot cannot be accepted. The reason is sent to the sender.
     Failed(String),
 }
 
@@ -47,7 +47,7 @@ impl<E: Engine> Group<E> {
     pub(crate) fn receive_snapshot(&self, opening: SnapshotOpening, frames: Frames) -> BoxStream<'static, Bytes> {
         let (answers, queue) = mpsc::channel(ANSWERS_MAX);
         let group = self.clone();
-        // In a task of its own: an installation that has begun goes on, whether or not the sender still listens.
+        // Use a separate task, so that an installation continues even if the sender disconnects.
         tokio::spawn(async move {
             let last = match group.take_snapshot(opening, frames, &answers).await {
                 Ok(answer) => answer,
@@ -57,7 +57,7 @@ impl<E: Engine> Group<E> {
                     SnapshotAnswer::Failed(reason)
                 }
             };
-            // A sender that is gone comes again.
+            // A sender that has disconnected will retry.
             drop(answers.send(message::encode(&last)).await);
         });
         stream::unfold(queue, |mut queue| async move { queue.recv().await.map(|answer| (answer, queue)) }).boxed()
@@ -70,7 +70,7 @@ impl<E: Engine> Group<E> {
         answers: &mpsc::Sender<Bytes>,
     ) -> Result<SnapshotAnswer, Unfinished> {
         if let Some(vote) = self.newer_vote(&opening.vote) {
-            // The sender has been deposed, and learns it from this.
+            // The sender has been deposed, and learns that from the newer vote.
             return Ok(SnapshotAnswer::Done(vote.into()));
         }
         if self.contradicts_committed(&opening.vote, opening.meta.last_log_id.into_iter()).await {
@@ -88,7 +88,7 @@ impl<E: Engine> Group<E> {
             return Err(Unfinished::Failed("another snapshot is being installed".to_owned()));
         };
         if self.has_applied(opening.meta.last_log_id) {
-            // openraft does not read the snapshot, and tells the leader so.
+            // This snapshot is already applied. openraft responds without reading it, so an empty spool is enough.
             let nothing =
                 Spool::new(opening.meta.last_log_id, None, number).map_err(|error| cannot_spool(self.log(), &error))?;
             return Ok(self.install(opening, Arc::new(nothing)).await);
@@ -97,7 +97,7 @@ impl<E: Engine> Group<E> {
         Ok(self.check_and_install(opening, spool).await)
     }
 
-    /// Receives the bytes that are missing.
+    /// Receives the bytes that the spool does not have yet.
     async fn spool(
         &self,
         opening: &SnapshotOpening,
@@ -107,7 +107,7 @@ impl<E: Engine> Group<E> {
     ) -> Result<Spool, Unfinished> {
         let streams = self.snapshot_streams();
         let mut spool = streams.take_spool(opening, number).map_err(|error| cannot_spool(self.log(), &error))?;
-        // The frames show when the sender is gone.
+        // Ignore a send error: the incoming frames will show that the sender is gone.
         drop(answers.send(message::encode(&SnapshotAnswer::Have(spool.bytes()))).await);
         loop {
             let frame = tokio::select! {
@@ -128,7 +128,8 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// Checks the whole snapshot before openraft sees it: to openraft, one that cannot be installed is a failed disk.
+    /// Verifies the whole snapshot before passing it to openraft, which would treat a failed installation as a disk
+    /// failure.
     async fn check_and_install(&self, opening: SnapshotOpening, spool: Spool) -> SnapshotAnswer {
         let keyspace = self.local().keyspace();
         let check = move || {
@@ -160,7 +161,7 @@ impl<E: Engine> Group<E> {
     }
 }
 
-/// On a full disk, the log gives back the space that it can do without: the next stream may find room.
+/// Converts a spool error. On a full disk it also frees the log's spare space, so that a retry may succeed.
 fn cannot_spool(log: &dyn LocalLog, error: &io::Error) -> Unfinished {
     if is_full(error) {
         log.give_back();
@@ -168,7 +169,7 @@ fn cannot_spool(log: &dyn LocalLog, error: &io::Error) -> Unfinished {
     Unfinished::Failed(format!("cannot spool: {error}"))
 }
 
-/// Writes on a thread that may block.
+/// Appends `piece` to the spool on a blocking thread.
 async fn push(env: &dyn Env, mut spool: Spool, piece: Bytes) -> io::Result<Spool> {
     env::blocking(env, move || spool.push(piece).map(|()| spool)).await
 }

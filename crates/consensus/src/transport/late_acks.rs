@@ -28,8 +28,8 @@ use crate::{
     types::{LogId, TypeConfig},
 };
 
-/// How much later than the acknowledged append a lease may be counted from. With zero, many commits of a busy group
-/// would wait for a second round trip.
+/// The most by which the start of a lease may be overestimated. With zero, many commits of a busy group would wait for
+/// a second round trip.
 pub(crate) const CREDIT_ERROR_MAX: Duration = Duration::from_millis(10);
 
 /// Filters the answers of one stream of appends. Clones share its state.

@@ -1,9 +1,8 @@
-//! A wire inside one process, with switches: for tests, and for simulated networks.
+//! An in-process [`Wire`] with fault injection, for tests and simulated networks.
 //!
-//! A direction that is cut swallows what is sent on it: a question waits until its time is up, and a stream stalls and
-//! goes on when the direction is joined again, as TCP would. A frozen stream never goes on, and reports no error, like
-//! a connection whose other end has forgotten it. A member that has left refuses connections. Every direction may have
-//! a delay, and streams may be slow.
+//! A cut direction delivers nothing. A request then times out, and a stream stalls until the direction is healed, as
+//! with TCP. A frozen stream stalls forever without an error, like a half-open connection. A member that has left
+//! refuses connections. Every direction can have a delay, and streams can have a bandwidth limit.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +25,7 @@ use crate::{
     types::MemberId,
 };
 
-/// How many items of a stream are on their way at a time.
+/// The most items of a delayed stream that are in flight at once.
 const DELAYED_MAX: usize = 256;
 
 trait Member: Send + Sync {
@@ -59,13 +58,13 @@ struct State {
     frozen: u64,
     streams: u64,
     stream_bytes: u64,
-    /// How long everything travels, one way.
+    /// The one-way delay of every message.
     delay: Duration,
-    /// How much each direction of a stream carries a second; none when without bounds.
+    /// The bandwidth of each direction of a stream, or `None` for no limit.
     stream_bytes_per_s: Option<u64>,
 }
 
-/// Where the members of one group meet. Clones are the same hub.
+/// Connects the members of one group. Clones share the same hub.
 #[derive(Clone)]
 pub struct Hub {
     state: Arc<Mutex<State>>,
@@ -88,7 +87,7 @@ impl Hub {
         self.changed.send_replace(());
     }
 
-    /// The member is there from now on.
+    /// Makes a member reachable.
     pub fn join<E: Engine>(&self, group: &Group<E>) {
         let member: Arc<dyn Member> = Arc::new(group.clone());
         self.change(|state| {
@@ -96,7 +95,7 @@ impl Hub {
         });
     }
 
-    /// The member has left, and its connections break.
+    /// Removes a member, and breaks all open streams.
     pub fn leave(&self, member: MemberId) {
         self.change(|state| {
             state.members.remove(&member);
@@ -119,27 +118,27 @@ impl Hub {
         }
     }
 
-    /// Everything arrives again.
+    /// Heals all cuts.
     pub fn heal(&self) {
         self.change(|state| state.cut.clear());
     }
 
-    /// Breaks every stream there is; new ones can be opened at once.
+    /// Breaks every open stream. New streams work immediately.
     pub fn break_streams(&self) {
         self.change(|state| state.broken = state.streams + 1);
     }
 
-    /// Halts every stream there is, for ever and without a word; new ones can be opened at once.
+    /// Stalls every open stream forever, without an error. New streams work immediately.
     pub fn freeze_streams(&self) {
         self.change(|state| state.frozen = state.streams + 1);
     }
 
-    /// From now on everything travels for so long, each way. This affects streams that are opened from now on.
+    /// Sets the one-way delay for later requests, and for streams that are opened later.
     pub fn set_delay(&self, delay: Duration) {
         self.change(|state| state.delay = delay);
     }
 
-    /// From now on each direction of a stream carries no more than this.
+    /// Limits the bandwidth of each direction of a stream.
     pub fn set_stream_rate(&self, bytes_per_s: Option<u64>) {
         self.change(|state| state.stream_bytes_per_s = bytes_per_s);
     }
@@ -154,7 +153,7 @@ impl Hub {
         self.state().stream_bytes
     }
 
-    /// Returns once the direction is not cut; false when the stream `number` is broken.
+    /// Waits while the direction is cut. Returns false if the stream `number` is broken.
     async fn passes(&self, from: MemberId, to: MemberId, number: u64) -> bool {
         let mut changed = self.changed.subscribe();
         loop {
@@ -167,12 +166,13 @@ impl Hub {
                     return true;
                 }
             }
-            // The sender lives in `self`.
+            // The channel cannot close, because `self` holds the sender.
             drop(changed.changed().await);
         }
     }
 
-    /// A stream of one direction: each item waits for the direction, and the stream ends with an error when it breaks.
+    /// Carries one direction of a stream. Items wait while the direction is cut, and the stream ends with an error if
+    /// it breaks.
     fn carry(&self, from: MemberId, to: MemberId, number: u64, items: BoxStream<'static, Bytes>) -> Frames {
         let hub = self.clone();
         let items = delayed(items, self.state().delay);
@@ -201,7 +201,7 @@ impl Hub {
         .boxed()
     }
 
-    /// Returns once a stream has carried so many bytes.
+    /// Sleeps for as long as `bytes` take at the configured bandwidth.
     async fn transmit(&self, bytes: usize) {
         let bytes_per_s = self.state().stream_bytes_per_s;
         if let Some(bytes_per_s) = bytes_per_s {
@@ -226,7 +226,7 @@ impl Hub {
     }
 }
 
-/// The same items, each so much later; many are on their way at a time.
+/// Delays each item by `delay`, with many items in flight at once.
 fn delayed(items: BoxStream<'static, Bytes>, delay: Duration) -> BoxStream<'static, Bytes> {
     if delay.is_zero() {
         return items;

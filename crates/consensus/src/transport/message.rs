@@ -1,8 +1,8 @@
-//! What members of one group say to each other.
+//! The messages between the members of one group.
 //!
-//! Each message is a version byte and a postcard encoding. The order of variants and fields **is the format**: new ones
-//! go to the end. A message of a version that this program does not know is refused with both numbers, and so is one
-//! that does not decode.
+//! Each message is a version byte followed by a postcard encoding. The order of variants and fields **is the wire
+//! format**, so new ones go at the end. A message with an unknown version is refused with both version numbers, and a
+//! message that does not decode is refused too.
 
 use bytes::Bytes;
 use openraft::raft::StreamAppendError;
@@ -23,36 +23,36 @@ use crate::{
 /// The version of all messages between members.
 pub const VERSION: u8 = 1;
 
-/// What a refusal says of a message that this release, or an earlier one, does not know.
+/// The text that marks the refusal of an undecodable message. Senders use it to detect peers of an earlier release.
 pub(crate) const UNDECODABLE: &str = "a peer's message cannot be decoded";
 
-/// A question that has one answer.
+/// A request that has one response.
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(Debug))]
 pub(crate) enum Question {
     /// Raft's request for a vote.
     Vote(VoteRequest),
-    /// Would you grant this vote? Changes nothing.
+    /// Asks whether the receiver would grant this vote, without changing its state.
     PreVote(VoteRequest),
     /// Entries, or a heartbeat, outside of a stream.
     Append(Append),
-    /// Take over the leadership.
+    /// Announces a leadership transfer.
     Transfer(TransferRequest),
     /// Commands that a follower forwards, for the leader to propose. They are never forwarded again.
     Propose(Forwarded),
-    /// Up to where must a linearizable read that begins now have applied?
+    /// Asks the leader for the read index of a linearizable read that begins now.
     ReadIndex,
-    /// The same, and what time is it for the group? Releases before feature level 2 do not know this question.
+    /// Asks the leader for the read index and the group's time. Releases before feature level 2 do not support it.
     ReadIndexAndTime,
-    /// What do you know of the group's time? Releases before feature level 6 do not know this question.
+    /// Asks for the member's reading of the group's time. Releases before feature level 6 do not support it.
     Time {
         /// The member first waits briefly until it has saved the time of this term.
         saved_term: u64,
     },
 }
 
-/// Whether a question may be asked twice without doing more. This holds for all questions but those that carry
-/// commands: each of these is sent once, and never again when its answer is missing.
+/// Whether a request is safe to resend. This holds for all except those that carry commands, which are never resent
+/// after a missing response.
 pub fn is_idempotent(question: &[u8]) -> bool {
     matches!(decode::<Question>(question), Ok(question) if !matches!(question, Question::Propose(_)))
 }
@@ -66,7 +66,7 @@ pub fn is_transfer_vote(question: &[u8]) -> bool {
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(Debug))]
 pub(crate) struct Forwarded {
-    /// How long the caller of each still waits, in milliseconds.
+    /// For each command, the time left until its caller's deadline.
     pub(crate) wait_ms: Vec<u64>,
     /// The commands, each answered on its own.
     pub(crate) commands: Vec<Command>,
@@ -80,9 +80,9 @@ pub(crate) enum Answer {
     Vote(VoteResponse),
     /// To [`Question::Append`].
     Appended(AppendResponse),
-    /// To [`Question::Transfer`]: taken, or why not.
+    /// To [`Question::Transfer`]: success, or the reason why the target does not campaign.
     Transfer(Result<(), TransferError>),
-    /// To [`Question::Propose`]: one a command, in order.
+    /// To [`Question::Propose`]: one result for each command, in order.
     Proposed(Vec<Result<Outcome, Error>>),
     /// To [`Question::ReadIndex`]; none when nothing was ever committed.
     ReadIndex(Result<Option<Position>, Error>),
@@ -94,13 +94,13 @@ pub(crate) enum Answer {
     Time(Option<Reading>),
 }
 
-/// The first frame of a stream says which of the two it is.
+/// The first frame of a stream, which selects its kind.
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(Debug))]
 pub(crate) enum Opening {
     /// [`Append`] frames follow, each answered by an [`Appended`].
     Append,
-    /// [`SnapshotFrame`]s follow once the receiver has answered; it speaks in [`SnapshotAnswer`]s.
+    /// [`SnapshotFrame`]s follow the receiver's first response. The responses are [`SnapshotAnswer`]s.
     Snapshot(SnapshotOpening),
 }
 
@@ -110,8 +110,8 @@ pub(crate) enum Opening {
 pub(crate) struct Append {
     /// The entries.
     pub(crate) request: AppendRequest,
-    /// How long before the sending a quorum last acknowledged the leader, in milliseconds; none when it never did. By
-    /// this a follower knows whether its leader has a quorum (`ARCHITECTURE.md`, the volatile group, rule 6).
+    /// The age of the leader's last quorum when this was sent, or `None` if it never had one. It tells a follower
+    /// whether its leader has a quorum (`ARCHITECTURE.md`, "The volatile group", rule 6).
     pub(crate) quorum_age_ms: Option<u64>,
 }
 
@@ -139,14 +139,14 @@ impl From<Result<Option<LogId>, StreamAppendError<TypeConfig>>> for Appended {
     }
 }
 
-/// What the stream of a snapshot begins with.
+/// The first frame of a snapshot stream.
 #[derive(Clone, Serialize, Deserialize)]
 #[cfg_attr(test, derive(Debug))]
 #[serde(from = "(Vote, SnapshotContents)", into = "(Vote, SnapshotContents)")]
 pub(crate) struct SnapshotOpening {
     /// The leader's vote.
     pub(crate) vote: types::Vote,
-    /// What the snapshot covers.
+    /// The snapshot's last entry and membership.
     pub(crate) meta: types::SnapshotMeta,
 }
 
@@ -168,29 +168,29 @@ impl From<(Vote, SnapshotContents)> for SnapshotOpening {
 pub(crate) enum SnapshotFrame {
     /// The bytes that come next.
     Piece(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// That was all of it.
+    /// The end of the snapshot.
     End,
 }
 
-/// What the receiver of a snapshot says.
+/// A response of a snapshot's receiver.
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(Debug))]
 pub(crate) enum SnapshotAnswer {
-    /// So many bytes of it have arrived before: go on after them.
+    /// The receiver already has this many bytes. The sender continues after them.
     Have(u64),
-    /// It is installed, or not wanted. The vote is the receiver's.
+    /// The snapshot is installed, or is not needed. The vote is the receiver's.
     Done(Vote),
-    /// It cannot be taken now, with the reason for a log.
+    /// The snapshot cannot be accepted now. The reason is for the sender's log.
     Failed(String),
 }
 
-/// A message as bytes.
+/// Encodes a message.
 pub(crate) fn encode(message: &impl Serialize) -> Bytes {
     let bytes = postcard::to_extend(message, vec![VERSION]).expect("messages are plain data: encoding cannot fail");
     Bytes::from(bytes)
 }
 
-/// A message from bytes.
+/// Decodes a message, and refuses an unknown version or trailing bytes.
 pub(crate) fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, Refusal> {
     match bytes.split_first() {
         Some((&VERSION, body)) => match postcard::take_from_bytes(body) {

@@ -1,14 +1,13 @@
-//! openraft's way out: its requests as messages over a [`Wire`](super::wire::Wire).
+//! Implements openraft's network traits over a [`Wire`](super::wire::Wire).
 //!
-//! 1. openraft asks [`Network`] for a [`Link`] to a member: one for entries, one for heartbeats, one for snapshots, so
-//!    that none of them waits behind another.
-//! 2. Entries flow as one stream of frames for as long as the connection holds, and each frame is answered in order
-//!    (`append_answers.rs`). Many are under way at a time. Heartbeats and votes are questions with one answer.
-//! 3. A stream is given up when it cannot be opened within [`SILENCE_MAX`], or when its frames stay unanswered for
-//!    longer than their bytes may take (`answer_timeout.rs`). Then the peer or its disk is paused, or the connection is
-//!    dead.
-//! 4. The answer to a question may take as long as openraft waits for it.
-//! 5. A leader without a quorum sends entries and snapshots only at certain times (`leader_silence.rs`).
+//! 1. openraft asks [`Network`] for separate [`Link`]s to a member for entries, heartbeats and snapshots, so that none
+//!    of them blocks another.
+//! 2. Entries are pipelined over one stream for as long as the connection lasts, and each frame is answered in order
+//!    (`append_answers.rs`). Heartbeats and votes are single requests.
+//! 3. A stream is abandoned if it cannot be opened within [`SILENCE_MAX`], or if its responses time out
+//!    (`answer_timeout.rs`). The peer or its disk is then paused, or the connection is dead.
+//! 4. A single request uses openraft's own timeout.
+//! 5. A leader without a quorum sends entries and snapshots only during its sending turns (`leader_silence.rs`).
 
 use std::{future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
@@ -51,7 +50,7 @@ use crate::{
     types::{MemberId, Peer, TypeConfig, Vote},
 };
 
-/// The pause before a peer that was not there is tried again: short, so that one that comes back is found at once.
+/// The delay before an unreachable peer is retried. It is short, so that a returning peer is found quickly.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Makes a [`Link`] for each member that openraft wants to reach.
@@ -96,7 +95,7 @@ impl<E: Engine> RaftNetworkFactory<TypeConfig> for Network<E> {
     }
 }
 
-/// The way to one member.
+/// A connection to one member.
 pub(crate) struct Link<E> {
     route: Route,
     peer: Peer,
@@ -111,13 +110,14 @@ pub(crate) struct Link<E> {
 }
 
 impl<E: Engine> Link<E> {
-    /// Where the member is now; while the membership does not say, where it was when openraft made the link.
+    /// Returns the member's address in the current membership, or else the address that it had when the link was
+    /// created.
     fn peer(&self) -> Peer {
         self.contact.peer(self.route.to).unwrap_or_else(|| self.peer.clone())
     }
 
     async fn ask(&self, question: &Question, option: &RPCOption) -> Result<Answer, RPCError<TypeConfig>> {
-        // Every answer that openraft still waits for is of use; `soft_ttl` would cut off the last quarter.
+        // Use `hard_ttl`, because any response within it is useful. `soft_ttl` would discard the last quarter.
         match self.peers.ask(self.route.to, &self.peer(), question, option.hard_ttl()).await {
             Ok(Answer::Stopped) => Err(broken("the peer's group has stopped").into()),
             Ok(answer) => Ok(answer),
@@ -156,8 +156,8 @@ impl<E: Engine> Link<E> {
             Ok(Err(error)) => rpc_error(error),
             Err(_) => broken("the peer does not take a stream").into(),
         };
-        // openraft pauses where it is asked for a request, and nobody has asked for one yet: it would try again at
-        // once.
+        // openraft backs off only when it is polled for a request, which has not happened yet. Without this sleep it
+        // would retry immediately.
         tokio::time::sleep(RETRY_PAUSE).await;
         Err(error)
     }

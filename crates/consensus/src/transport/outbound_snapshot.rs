@@ -1,11 +1,11 @@
 //! Sends a snapshot.
 //!
-//! 1. The stream opens with what the snapshot covers. The receiver answers how many bytes of it have already arrived.
-//! 2. The bytes from there on follow, as fast as the receiver takes them. The export runs on a thread of its own, and
-//!    waits when a short queue is full. The frames are small, however large a value is, so that each attempt gets
-//!    further than the last.
-//! 3. A stream that breaks, or from which nothing is taken for [`PROGRESS_WAIT_MAX`], is opened again, and goes on
-//!    where it broke. openraft cancels the transfer when the snapshot is no longer wanted.
+//! 1. The stream opens with the snapshot's metadata. The receiver responds with the number of bytes that it already
+//!    has.
+//! 2. The remaining bytes follow as fast as the receiver accepts them. The export runs on its own thread, and blocks on
+//!    a short queue. Frames are small even for large values, so that every attempt makes progress.
+//! 3. A stream that breaks, or makes no progress for [`PROGRESS_WAIT_MAX`], is reopened and resumes where it stopped.
+//!    openraft cancels the transfer if the snapshot is no longer needed.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -44,22 +44,22 @@ const TRIES_MAX: u32 = 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The most bytes that one frame carries.
 const FRAME_BYTES_MAX: usize = 262_144;
-/// How long the wire may take none of the frames that wait.
+/// The longest time in which the wire may accept no frame before the stream is abandoned.
 const PROGRESS_WAIT_MAX: Duration = Duration::from_secs(5);
-/// How long the receiver may take to check and install what it has.
+/// How long the receiver may take to verify and install a complete snapshot.
 const INSTALL_TIME_MAX: Duration = Duration::from_secs(600);
-/// How long the receiver may take to say how much it has. This is longer than it lets a stream wait for its turn.
+/// The timeout for the receiver's first response. It is longer than the receiver lets a stream wait for its turn.
 const OFFSET_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// How one stream ended.
 enum End {
-    /// The receiver has it all, and answers with its vote.
+    /// The receiver is done, and responded with its vote.
     Answered(Vote),
-    /// It broke; `progress` says whether anything new had arrived before.
+    /// The stream broke. `progress` says whether the receiver had new bytes since the previous attempt.
     Broken { progress: bool, error: WireError },
 }
 
-/// When the wire last took a frame of a stream, and whether that was the last one.
+/// When the wire last accepted a frame of the stream, and whether all frames are sent.
 struct Progress(Mutex<(Instant, bool)>);
 
 impl Progress {
@@ -67,19 +67,19 @@ impl Progress {
         Self(Mutex::new((Instant::now(), false)))
     }
 
-    /// The wire has taken a frame, or all of them.
+    /// Records that the wire accepted a frame, or with `is_whole` that all frames are sent.
     fn note(&self, is_whole: bool) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = (Instant::now(), is_whole);
     }
 
-    /// Until when the next answer is waited for.
+    /// Returns the deadline for the next progress or response.
     fn patience_ends(&self) -> Instant {
         let (at, is_whole) = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         at + if is_whole { INSTALL_TIME_MAX } else { PROGRESS_WAIT_MAX }
     }
 }
 
-/// Sends a snapshot, however many streams it takes.
+/// Sends a snapshot, and reopens the stream as long as the attempts make progress.
 pub(crate) async fn send<E: Engine>(
     streams: &CuttableStreams,
     peer: &Peer,
@@ -113,7 +113,7 @@ async fn send_once<E: Engine>(
     let broken = |progress, error| End::Broken { progress, error };
     let (frames, queue) = mpsc::channel::<Bytes>(QUEUED_FRAMES_MAX);
     let opening = Opening::Snapshot(SnapshotOpening { vote, meta: snapshot.meta.clone() });
-    // The queue is empty: there is room.
+    // The queue is still empty, so this cannot fail.
     drop(frames.try_send(message::encode(&opening)));
     let progress = Arc::new(Progress::new());
     let queued = stream::unfold((queue, progress.clone()), |(mut queue, progress)| async move {
@@ -147,7 +147,7 @@ async fn send_once<E: Engine>(
     }
 }
 
-/// The answer to the whole snapshot. It is waited for as long as there is progress towards it.
+/// Waits for the final response, for as long as the transfer makes progress.
 async fn last_answer(answers: &mut Frames, progress: &Progress) -> Result<SnapshotAnswer, WireError> {
     loop {
         if let Ok(answer) = timeout_at(progress.patience_ends(), next_answer(answers)).await {
@@ -171,7 +171,7 @@ fn silent() -> WireError {
     WireError::Broken("the peer does not answer".to_owned())
 }
 
-/// Puts the bytes after `offset` into the queue; ends when the stream does.
+/// Exports the snapshot's bytes from `offset` on into `frames`. Stops early if the stream is closed.
 fn export<E: Engine>(env: &dyn Env, data: SnapshotData<E>, offset: u64, frames: &mpsc::Sender<Bytes>) {
     let mut skip = offset;
     let pieces = match data.pieces() {
@@ -181,7 +181,7 @@ fn export<E: Engine>(env: &dyn Env, data: SnapshotData<E>, offset: u64, frames: 
     for piece in pieces {
         let piece = match piece {
             Ok(piece) => piece,
-            // The receiver takes nothing without the end of the snapshot. The disk is for an operator to look at.
+            // Without the end frame the receiver installs nothing. An operator must check the disk.
             Err(error) => return tracing::error!(%error, "a snapshot cannot be read"),
         };
         let skipped = skip.min(piece.len() as u64);

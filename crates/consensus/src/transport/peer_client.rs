@@ -1,4 +1,4 @@
-//! Asks one question of another member, and waits for one answer.
+//! Sends a single request to another member, and waits for its response.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::types::{MemberId, Peer};
 
 type Call = dyn Fn(String, Route, Bytes, Duration) -> BoxFuture<'static, Result<Bytes, WireError>> + Send + Sync;
 
-/// Asks other members, whichever wire carries the questions.
+/// A client for requests to other members, with the [`Wire`] type erased.
 #[derive(Clone)]
 pub(crate) struct PeerClient {
     group: GroupId,
@@ -42,7 +42,7 @@ impl PeerClient {
     ) -> Result<Answer, WireError> {
         let route = Route { group: self.group, from: self.member, to };
         let answer = (self.call)(peer.address.clone(), route, message::encode(question), wait_max).await?;
-        // The peer may have done what it was asked.
+        // Report `Broken`, because the peer may have executed the request.
         message::decode(&answer).map_err(|refusal| WireError::Broken(refusal.0))
     }
 }

@@ -1,16 +1,16 @@
-//! A wire's errors, as openraft takes them.
+//! Converts wire errors into openraft's error types.
 
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 
 use super::wire::WireError;
 use crate::types::TypeConfig;
 
-/// The peer may have received the message.
+/// Builds the error for a message that the peer may have received.
 pub(super) fn broken(reason: impl ToString) -> NetworkError<TypeConfig> {
     NetworkError::from_string(reason)
 }
 
-/// openraft pauses before it tries an unreachable peer again.
+/// Converts a wire error. openraft backs off after `Unreachable` before it retries.
 pub(super) fn rpc_error(error: WireError) -> RPCError<TypeConfig> {
     match error {
         WireError::Unreachable(_) | WireError::Refused(_) => Unreachable::from_string(error.to_string()).into(),

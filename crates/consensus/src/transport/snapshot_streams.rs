@@ -1,4 +1,4 @@
-//! Which of several streams of snapshots a member receives, and what an interrupted one has left.
+//! Chooses which incoming snapshot stream a member receives, and keeps the bytes of an interrupted one.
 
 use std::{
     io,
@@ -14,7 +14,7 @@ use crate::types::Vote;
 /// The streams of snapshots to one member. One at a time is received and installed.
 pub(crate) struct SnapshotStreams {
     dir: Option<PathBuf>,
-    /// What a stream that ended early has left. There is one at a time: it is taken out while a stream goes on with it.
+    /// The spool of an interrupted stream. The stream that resumes the transfer takes it out.
     left: Mutex<Option<Spool>>,
     /// Held by the stream that is received and installed.
     turn: tokio::sync::Mutex<()>,
@@ -31,10 +31,10 @@ struct Newest {
 }
 
 impl SnapshotStreams {
-    /// Spools below `dir`, or in memory.
+    /// Keeps spools in `dir`, or in memory for `None`.
     ///
     /// # Errors
-    /// When the files of an earlier process cannot be removed.
+    /// If the spool files of an earlier process cannot be removed.
     pub(crate) fn new(dir: Option<PathBuf>) -> io::Result<Self> {
         if let Some(dir) = &dir {
             Spool::remove_stale(dir)?;
@@ -42,7 +42,8 @@ impl SnapshotStreams {
         Ok(Self { dir, left: Mutex::default(), turn: tokio::sync::Mutex::default(), newest: watch::Sender::default() })
     }
 
-    /// Makes a leader's stream the newest, and returns its number; none when a newer leader's stream has opened before.
+    /// Registers a leader's stream as the newest, and returns its number. Returns `None` if a newer leader has already
+    /// opened one.
     pub(super) fn enter(&self, vote: &Vote) -> Option<u64> {
         let mut entered = None;
         self.newest.send_if_modified(|newest| {
@@ -63,11 +64,11 @@ impl SnapshotStreams {
 
     /// Returns once a newer stream than this one has opened.
     pub(super) async fn superseded(&self, number: u64) {
-        // The sender lives in `self`.
+        // The channel cannot close, because `self` holds the sender.
         drop(self.newest.subscribe().wait_for(|newest| newest.number > number).await);
     }
 
-    /// The spool for this snapshot: the one that an interrupted stream has left, or a new one.
+    /// Returns the spool of an interrupted transfer of the same snapshot, or else a new spool.
     pub(super) fn take_spool(&self, opening: &SnapshotOpening, number: u64) -> io::Result<Spool> {
         let left = self.left().take();
         match left.filter(|spool| spool.log_id() == opening.meta.last_log_id) {

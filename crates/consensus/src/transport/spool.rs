@@ -1,11 +1,10 @@
-//! Keeps the bytes of a snapshot that is being received until it is whole: in a file for the durable group, in memory
-//! for the other.
+//! Buffers an incoming snapshot until it is complete: in a file for the durable group, and in memory for the cache
+//! group.
 //!
-//! A transfer that breaks goes on where it broke. A state at one place in the log exports the same bytes everywhere, so
-//! the place names the transfer, and another leader can continue it. As a rule another leader has its own checkpoint,
-//! at another place, and then everything is sent again: two exports of different places have no common beginning, and a
-//! change of leaders in the middle of a transfer is rare. If the bytes differ all the same, the check of the whole
-//! finds it before anything is installed. A spool does not outlive the process.
+//! An interrupted transfer resumes where it stopped. Every member exports the same bytes for the same log position, so
+//! the position identifies the transfer, and another leader can continue it. Usually a new leader's checkpoint is at
+//! another position, and the transfer starts over, but a change of leader during a transfer is rare. If the bytes
+//! differ nevertheless, verification detects it before anything is installed. A spool does not survive a restart.
 
 use std::{
     fs::File,
@@ -18,14 +17,14 @@ use bytes::Bytes;
 
 use crate::types::LogId;
 
-/// The names of the spools' files begin and end with these. Between them is a number, so that the next spool never uses
-/// a file that is removed late, or that an installation still reads.
+/// The prefix and suffix of a spool file's name. A unique number goes between them, so that a new spool never reuses a
+/// file that is still being read or removed.
 const FILE_PREFIX: &str = "snapshot";
 const FILE_SUFFIX: &str = ".part";
 /// How much is read from the spool at a time, in bytes.
 const PIECE_BYTES: usize = 262_144;
 
-/// What has arrived of one snapshot.
+/// The bytes of one snapshot received so far.
 pub(crate) struct Spool {
     log_id: Option<LogId>,
     bytes: u64,
@@ -38,8 +37,8 @@ enum Content {
 }
 
 impl Spool {
-    /// An empty spool for the snapshot at `log_id`, in a file below `dir`, or in memory. No other spool of this process
-    /// has the `number`.
+    /// Creates an empty spool for the snapshot at `log_id`, in a file in `dir` or in memory. `number` must be unique in
+    /// this process.
     pub(crate) fn new(log_id: Option<LogId>, dir: Option<&Path>, number: u64) -> io::Result<Self> {
         let content = match dir {
             None => Content::Memory(Vec::new()),
@@ -87,7 +86,7 @@ impl Spool {
         Ok(())
     }
 
-    /// All of it from the beginning, in pieces. Blocks while the disk reads.
+    /// Returns the spool's bytes from the beginning, in pieces. The iterator blocks on disk reads.
     pub(crate) fn pieces(self: &Arc<Self>) -> io::Result<Pieces> {
         let file = match &self.content {
             Content::Memory(_) => None,
@@ -100,7 +99,7 @@ impl Spool {
 impl Drop for Spool {
     fn drop(&mut self) {
         if let Content::File { path, .. } = &self.content {
-            // A file that stays is removed at the next start.
+            // If the removal fails, the next startup repeats it.
             drop(std::fs::remove_file(path));
         }
     }

@@ -1,4 +1,4 @@
-//! The border to whatever carries messages between members: bytes out, bytes back.
+//! The interface to the network that carries messages between members as opaque bytes.
 
 use std::{future::Future, time::Duration};
 
@@ -20,8 +20,9 @@ pub enum GroupId {
     },
 }
 
-/// The sender and the receiver of a message or a stream. The receiver refuses what is not meant for it. openraft's
-/// append names no receiver, so without this a message to a dead incarnation would count for its successor.
+/// The sender and receiver of a message or stream. The receiver refuses a message addressed to another member.
+/// openraft's appends name no receiver, so without this a new incarnation would accept messages meant for its dead
+/// predecessor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
     /// The group.
@@ -32,22 +33,21 @@ pub struct Route {
     pub to: MemberId,
 }
 
-/// Why a message was not answered. Only [`WireError::Broken`] leaves it open whether it arrived.
+/// The reason why a message got no response. Only after [`WireError::Broken`] may the peer have acted on it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// There was no connection: the message was not sent.
     #[error("{0}")]
     Unreachable(String),
-    /// The peer refused the message without acting on it: another cluster, token or version, or a member that it is
-    /// not.
+    /// The peer refused the message without acting on it, because of a wrong cluster, token, version or receiver.
     #[error("the peer refused: {0}")]
     Refused(String),
-    /// The connection broke, or time was up, after the message may have been sent.
+    /// The connection broke or timed out. The message may have been delivered.
     #[error("{0}")]
     Broken(String),
 }
 
-/// A message that this member does not take, with the reason; nothing was done.
+/// The reason why this member refused a message. The message had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Refusal(pub String);
@@ -56,8 +56,8 @@ pub struct Refusal(pub String);
 /// done.
 pub type Frames = BoxStream<'static, Result<Bytes, WireError>>;
 
-/// Carries messages. It authenticates both ends, and bounds and frames what it carries. It never sends anything twice,
-/// and never delivers a part of a message. Clones share its connections.
+/// The transport for messages. An implementation must authenticate both ends, and bound and frame the messages. It must
+/// never send a message twice or deliver part of one. Clones share its connections.
 pub trait Wire: Clone + Send + Sync + 'static {
     /// Sends one message to the member at `address` (`host:port`), and returns its answer, which must come within
     /// `wait_max`.
@@ -69,8 +69,8 @@ pub trait Wire: Clone + Send + Sync + 'static {
         wait_max: Duration,
     ) -> impl Future<Output = Result<Bytes, WireError>> + Send;
 
-    /// Opens a stream of frames each way. Back-pressure is the wire's: `frames` is polled only as fast as the receiver
-    /// takes them, and dropping the answer's stream ends both.
+    /// Opens a bidirectional stream of frames. The wire provides backpressure: `frames` is polled only as fast as the
+    /// receiver accepts them. Dropping the returned stream closes both directions.
     fn stream(
         &self,
         address: &str,

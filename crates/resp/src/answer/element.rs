@@ -1,25 +1,26 @@
-//! What a line of a reply begins.
+//! Parses the line that starts an element of a reply.
 
 use std::ops::Range;
 
 use super::{Answer, Invalid};
 use crate::{integer, line::END_BYTES};
 
-/// What a text for people begins with: `txt:` or `mkd:`.
+/// The length of the format prefix of a verbatim string: `txt:` or `mkd:`.
 const FORMAT_BYTES: usize = 4;
 
 /// A part of a reply.
 pub(super) enum Element<'a> {
-    /// The line is all of it.
+    /// A value that the line contains completely.
     Answer(Answer<'a>),
-    /// Bytes that follow the line. This is where they are, counted from the line's first byte.
+    /// A bulk string after the line. The range is relative to the start of the line.
     Bytes(Range<usize>),
-    /// As many elements follow.
+    /// An aggregate, followed by this many elements.
     Aggregate(usize),
 }
 
 impl<'a> Element<'a> {
-    /// The element that `line` begins, and how many bytes it has. Those of an aggregate's elements do not count.
+    /// Parses the element that starts with `line`, and returns it with its total length. An aggregate's length excludes
+    /// its elements.
     pub(super) fn parse(line: &'a [u8]) -> Result<(Self, usize), Invalid> {
         let (kind, text) = line.split_first().ok_or(Invalid)?;
         let line_bytes = line.len() + END_BYTES;
@@ -45,7 +46,7 @@ fn length(text: &[u8]) -> Result<usize, Invalid> {
     integer::parse(text).and_then(|length| length.try_into().ok()).ok_or(Invalid)
 }
 
-/// Bytes after a line, the first few of which say only how to show the others.
+/// Returns the bulk string of `length` that follows a line, without its first `format_bytes`.
 fn bytes<'a>(line_bytes: usize, length: usize, format_bytes: usize) -> Result<(Element<'a>, usize), Invalid> {
     let end = line_bytes.checked_add(length).ok_or(Invalid)?;
     let start = line_bytes + format_bytes;

@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
-/// The longest is `-1.2345678901234567e-308`.
+/// An upper bound on the text's length. The longest is `-1.2345678901234567e-308`.
 const BYTES_MAX: usize = 32;
 
-/// The text of a number, which has a length before it is sent.
+/// A formatted number. It is buffered because RESP2 sends its length first.
 pub(super) struct Text {
     bytes: [u8; BYTES_MAX],
     length: usize,
@@ -16,7 +16,7 @@ impl Text {
         let mut bytes = [0; BYTES_MAX];
         let mut rest = &mut bytes[..];
         let written = match value.abs() {
-            // Rust writes `NaN`, and very large and small numbers with all their zeros.
+            // Rust's default format would write `NaN`, and very large or small numbers without an exponent.
             _ if value.is_nan() => write!(rest, "nan"),
             size if size == 0.0 || size.is_infinite() || (1e-5..1e17).contains(&size) => write!(rest, "{value}"),
             _ => write!(rest, "{value:e}"),

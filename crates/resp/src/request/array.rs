@@ -1,13 +1,14 @@
-//! A request as client libraries send it: `*2`, and then for each argument its length and its bytes, `$3` and `GET`.
+//! Parses a request in array form, as client libraries send it: `*2`, then each argument's length and bytes, such as
+//! `$3` and `GET`.
 //!
-//! A request that turns out to be too large is read on in the same way, but its bytes are dropped as they come.
+//! A request that turns out to be too large is parsed to its end, but its bytes are discarded as they arrive.
 
 use std::ops::Range;
 
 use super::{Bounds, Error};
 use crate::line::{END_BYTES, LineSearch, TooLong};
 
-/// What Redis allows to a client that has not authenticated.
+/// The limits of Redis for a client that has not authenticated.
 const UNAUTHENTICATED_ARGS_MAX: usize = 10;
 const UNAUTHENTICATED_ARG_BYTES_MAX: usize = 16 * 1024;
 /// How much of the name of a skipped command is kept.
@@ -16,12 +17,12 @@ const NAME_BYTES_MAX: usize = 128;
 /// How far the current request is parsed.
 #[derive(Debug, Default)]
 pub(super) struct Array {
-    /// Bytes from the request's first on that are done with.
+    /// The number of bytes of the current request that are already parsed.
     parsed: usize,
     line: LineSearch,
     /// Arguments that are still to come.
     args_left: usize,
-    /// Bytes of the next argument that are still to come, with its end; 0 until its length is known.
+    /// The bytes still expected for the next argument, including its CRLF, or 0 until its length is known.
     arg_bytes_left: usize,
     /// Set once the request has turned out to be too large.
     skipped: Option<Skipped>,
@@ -32,7 +33,7 @@ struct Skipped {
     command: Option<Vec<u8>>,
 }
 
-/// What has become of the current request.
+/// The state of the current request after a parsing step.
 pub(super) enum Progress {
     Complete,
     Skipped { command: Option<Vec<u8>> },
@@ -40,16 +41,16 @@ pub(super) enum Progress {
 }
 
 impl Array {
-    /// Whether a request is on its way.
+    /// Whether a request is partly parsed.
     pub(super) fn has_begun(&self) -> bool {
         self.args_left > 0
     }
 
-    /// Reads the count of arguments, if it has arrived. A request without any is taken off `received`: it is nothing.
+    /// Reads the number of arguments, if it has arrived. A request with no arguments is consumed and ignored.
     pub(super) fn begin(&mut self, received: &mut &[u8], bounds: &Bounds) -> Result<bool, Error> {
         let line = self.line.take_integer(received).map_err(|TooLong| Error::ArgCountTooLong)?;
         let Some((count, line_bytes)) = line else { return Ok(false) };
-        // Redis takes a negative count for an empty request.
+        // Redis treats a negative count as an empty request.
         let count = usize::try_from(count.ok_or(Error::InvalidArgCount)?).unwrap_or(0);
         if count > bounds.args_max {
             return Err(Error::InvalidArgCount);
@@ -66,7 +67,7 @@ impl Array {
         Ok(true)
     }
 
-    /// Reads on, and takes what is done with off `received`: a whole request, or what there is of a skipped one.
+    /// Continues parsing. Consumes from `received` either a complete request, or the available bytes of a skipped one.
     pub(super) fn advance(
         &mut self,
         received: &mut &[u8],
@@ -89,7 +90,7 @@ impl Array {
                 if there < self.arg_bytes_left {
                     return Ok(self.pause(received, self.arg_bytes_left - there));
                 }
-                // Like Redis, this does not look at the CRLF after an argument.
+                // Like Redis, this does not verify the CRLF after an argument.
                 let end = self.parsed + self.arg_bytes_left;
                 args.push(self.parsed..end - END_BYTES);
                 self.parsed = end;
@@ -129,7 +130,8 @@ impl Array {
         Ok(true)
     }
 
-    /// Waits for more. Of a request that is skipped nothing has to be kept.
+    /// Reports that more bytes are needed. The parsed bytes of a skipped request are consumed, because they need not be
+    /// kept.
     fn pause(&mut self, received: &mut &[u8], missing_bytes: usize) -> Progress {
         if self.skipped.is_some() {
             *received = &received[std::mem::take(&mut self.parsed)..];

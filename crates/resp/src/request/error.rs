@@ -1,12 +1,13 @@
-//! What ends a connection, in the words of Redis: clients and their tests know them.
+//! The protocol errors that close a connection. Their texts are those of Redis, because clients and their tests match
+//! on them.
 
-/// The client does not speak the protocol, or sent more than may be read.
+/// The client violated the protocol, or exceeded a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The count of arguments is no number, or over the bound.
+    /// The number of arguments is not an integer, or exceeds the limit.
     #[error("Protocol error: invalid multibulk length")]
     InvalidArgCount,
-    /// The length of an argument is no number, or over the bound.
+    /// The length of an argument is not an integer, or exceeds the limit.
     #[error("Protocol error: invalid bulk length")]
     InvalidArgLength,
     /// An argument begins with another byte than `$`.
@@ -18,16 +19,16 @@ pub enum Error {
     /// Too long an argument for a client that has not authenticated.
     #[error("Protocol error: unauthenticated bulk length")]
     UnauthenticatedArgLength,
-    /// The line with the count of arguments does not end.
+    /// The line with the number of arguments is too long.
     #[error("Protocol error: too big mbulk count string")]
     ArgCountTooLong,
-    /// The line with an argument's length does not end.
+    /// The line with an argument's length is too long.
     #[error("Protocol error: too big bulk count string")]
     ArgLengthTooLong,
-    /// The line of an inline command does not end.
+    /// An inline command is too long.
     #[error("Protocol error: too big inline request")]
     InlineTooLong,
-    /// An inline command has a quote that is not closed, or is followed by more than a space.
+    /// An inline command has an unclosed quote, or a closing quote that is followed by something other than whitespace.
     #[error("Protocol error: unbalanced quotes in request")]
     UnbalancedQuotes,
 }

@@ -1,13 +1,14 @@
-//! A request as somebody types it into `telnet` or `nc`: one line, with quotes as `redis-cli` has them.
+//! Parses an inline command, as typed into `telnet` or `nc`: one line, with the quoting rules of `redis-cli`.
 //!
-//! `"..."` knows `\n`, `\r`, `\t`, `\a`, `\b` and `\x41`, and takes the backslash off any other character. `'...'` knows
-//! only `\'`. Both may begin in the middle of an argument, and end it.
+//! `"..."` supports the escapes `\n`, `\r`, `\t`, `\a`, `\b` and `\x41`, and drops the backslash before any other
+//! character. `'...'` supports only `\'`. A quote may open in the middle of an argument, and its closing quote ends the
+//! argument.
 
 use std::ops::Range;
 
 use super::Error;
 
-/// Appends the arguments of `line` to `text`, without quotes, and where they are there to `args`.
+/// Splits `line` into arguments. Appends their unquoted bytes to `text`, and their positions in `text` to `args`.
 pub(super) fn split(mut line: &[u8], text: &mut Vec<u8>, args: &mut Vec<Range<usize>>) -> Result<(), Error> {
     loop {
         while let [first, rest @ ..] = line
@@ -39,7 +40,7 @@ fn argument<'a>(mut line: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], Erro
     }
 }
 
-/// Appends what stands before the closing `"`, and returns what follows it.
+/// Appends the unescaped text up to the closing `"`, and returns the rest of the line.
 fn double_quoted<'a>(mut line: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], Error> {
     loop {
         let (byte, rest) = match line {
@@ -56,7 +57,7 @@ fn double_quoted<'a>(mut line: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8],
     }
 }
 
-/// Appends what stands before the closing `'`, and returns what follows it.
+/// Appends the unescaped text up to the closing `'`, and returns the rest of the line.
 fn single_quoted<'a>(mut line: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], Error> {
     loop {
         let (byte, rest) = match line {
@@ -70,7 +71,7 @@ fn single_quoted<'a>(mut line: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8],
     }
 }
 
-/// Checks that nothing follows a closing quote but a space.
+/// Checks that a closing quote is followed by whitespace or the end of the line.
 fn closed(rest: &[u8]) -> Result<&[u8], Error> {
     match rest {
         [next, ..] if !is_space(*next) => Err(Error::UnbalancedQuotes),
@@ -78,7 +79,7 @@ fn closed(rest: &[u8]) -> Result<&[u8], Error> {
     }
 }
 
-/// What C takes for a space.
+/// Whether `byte` is whitespace according to C's `isspace`.
 fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }

@@ -25,9 +25,9 @@ fn requests_are_read() {
         ("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\na\r\nb\r\n", &[&["SET", "k", "a\r\nb"]]),
         ("*2\r\n$4\r\nECHO\r\n$0\r\n\r\n", &[&["ECHO", ""]]),
         ("*1\r\n$0\r\n\r\n", &[&[""]]),
-        // Nothing is no request.
+        // Empty arrays and blank lines are ignored.
         ("*0\r\n*-1\r\n*-7\r\n\r\n\n \t\r\n\r\r\nPING\r\n", &[&["PING"]]),
-        // Only the CR of a line is looked at, and nothing after an argument.
+        // Only the CR of a line is checked, and the two bytes after an argument are not checked at all.
         ("*1\rx$4\rxPINGxxPING\n", &[&["PING"], &["PING"]]),
         ("*1\n$4\nPING\n", &[]),
         ("*x\r", &[]),
@@ -138,7 +138,7 @@ fn the_parser_says_what_is_missing() {
     }
 }
 
-/// If each piece cost time in proportion to all before it, this would take hours.
+/// With quadratic parsing, this test would take hours.
 #[test]
 fn a_large_request_in_small_pieces_takes_linear_time() {
     const KEYS: usize = 1_000_000;

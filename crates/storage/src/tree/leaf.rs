@@ -144,7 +144,7 @@ impl Leaf {
         Self { page, outside: self.outside_with(slots, None) }
     }
 
-    /// The values outside, with `value` in place of those of `rows`.
+    /// Returns the list of outside values, with those of `rows` replaced by `value`.
     fn outside_with(&self, rows: Range<usize>, value: Option<&Bytes>) -> Option<Arc<Vec<Bytes>>> {
         let (before, until) = (self.outside_before(rows.start), self.outside_before(rows.end));
         let value = value.map_or(&[][..], slice::from_ref);
@@ -154,7 +154,7 @@ impl Leaf {
         list(&[&self.outside()[..before], value, &self.outside()[until..]])
     }
 
-    /// The leaf in as many parts as the bound asks for: one as a rule, two or three after an insert.
+    /// Splits the leaf until all parts are within `bounds`. An insert yields at most three parts.
     pub(super) fn split(self, cut: Cut, bounds: &Bounds) -> Vec<Self> {
         let rows = self.len();
         if rows < 2 || self.bytes() <= bounds.leaf_bytes {
@@ -169,7 +169,7 @@ impl Leaf {
         parts.into_iter().flat_map(|part| part.split(Cut::Middle, bounds)).collect()
     }
 
-    /// The first slot that has half of the bytes before it, or else the last.
+    /// Returns the first slot with at least half of the bytes before it, or else the last slot.
     fn middle(&self) -> usize {
         let cells = self.cells();
         let bytes_before = |slot| cells.bytes_before(slot) + self.outside_before(slot) * OUTSIDE_BYTES;
@@ -183,7 +183,7 @@ impl Leaf {
         Self { page: self.page.part(rows), outside: list(&[outside]) }
     }
 
-    /// These rows and those of `right`, which follow them. Neither is empty.
+    /// Concatenates this leaf and its `right` neighbour. Neither may be empty.
     pub(super) fn join(&self, right: &Self) -> Self {
         Self { page: self.page.join(&right.page), outside: list(&[self.outside(), right.outside()]) }
     }
@@ -194,7 +194,7 @@ fn list(values: &[&[Bytes]]) -> Option<Arc<Vec<Bytes>>> {
     (!values.is_empty()).then(|| Arc::new(values))
 }
 
-/// What stands for `change` among the values.
+/// Encodes `change` as its tag byte and inline value.
 fn encode<'a>(change: Option<&'a [u8]>, bounds: &Bounds) -> Pieces<'a> {
     match change {
         None => [REMOVED, &[]],

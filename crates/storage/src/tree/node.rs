@@ -1,28 +1,28 @@
-//! A node: a leaf or a branch, perhaps shared with other trees. What changes it copies it first, unless it is alone.
+//! A node of the tree: a leaf or a branch. A node that other trees share is copied before it is changed.
 
 use std::sync::Arc;
 
 use super::{Bounds, Cut, branch::Branch, cells::shared_bytes, leaf::Leaf};
 
-/// A clone shares the node.
+/// A leaf or a branch. Clones share the data.
 #[derive(Clone, Debug)]
 pub(super) enum Node {
     Leaf(Leaf),
     Branch(Arc<Branch>),
 }
 
-/// A node that has split off from the one left of it.
+/// A node that a split created to the right of the original node.
 pub(super) struct Sibling {
-    /// Greater than all keys of the node left of it, no greater than any of its own.
+    /// Greater than all keys of the node to the left, and at most the smallest key of `node`.
     pub(super) separator: Vec<u8>,
     pub(super) node: Node,
 }
 
-/// What an insert has done.
+/// The result of an insert.
 pub(super) struct Inserted {
-    /// The length of the value that was there, 0 for a removal.
+    /// The length of the previous value, which is 0 for a tombstone, or `None` if there was no row.
     pub(super) former_bytes: Option<usize>,
-    /// What has split off, for the parent to take up. Empty as a rule.
+    /// Nodes that split off, which the parent must insert. Usually empty.
     pub(super) siblings: Vec<Sibling>,
 }
 
@@ -34,13 +34,13 @@ pub(super) struct Edges {
 }
 
 impl Edges {
-    /// Of the entry at `slot`, out of `count`.
+    /// Returns the edges of the child at `slot`, out of `count` children.
     fn under(self, slot: usize, count: usize) -> Self {
         Self { first: self.first && slot == 0, last: self.last && slot + 1 == count }
     }
 
-    /// Where to cut a node that has grown at such an entry. Who fills a tree in ascending order comes back to the last
-    /// node only: what he leaves behind should be full.
+    /// Chooses where to split a node that grew at this position. Ascending inserts only touch the last node, so
+    /// splitting at its end leaves full nodes behind. The same holds for descending inserts and the first node.
     fn cut(self) -> Cut {
         match self {
             Self { last: true, .. } => Cut::BeforeLast,
@@ -68,7 +68,7 @@ impl Node {
         }
     }
 
-    /// Removes `key`, which is there.
+    /// Removes `key`, which must exist.
     pub(super) fn remove(&mut self, key: &[u8], bounds: &Bounds) {
         match self {
             Self::Leaf(leaf) => {
@@ -86,7 +86,7 @@ impl Node {
         }
     }
 
-    /// Gives its memory back leaf by leaf, with a `rest` behind each.
+    /// Frees the node leaf by leaf, and calls `pause` after each.
     pub(super) fn free(self, rest: &mut impl FnMut()) {
         match self {
             Self::Leaf(leaf) => {
@@ -128,7 +128,7 @@ impl Node {
         }
     }
 
-    /// Whether it is worth a look if a neighbour could take it in.
+    /// Whether the node is less than half full, and so a candidate for joining with a neighbour.
     pub(super) fn is_small(&self, bounds: &Bounds) -> bool {
         match self {
             Self::Leaf(leaf) => leaf.bytes() < bounds.leaf_bytes / 2,
@@ -136,14 +136,14 @@ impl Node {
         }
     }
 
-    /// One node in place of this one and `right`, between which is `separator`. None when that would be more than three
-    /// quarters full, and might have to be split again soon.
+    /// Joins this node with its `right` neighbour, with `separator` between them. Returns `None` if the result would be
+    /// more than three quarters full, because it might soon be split again.
     pub(super) fn join(&self, separator: impl FnOnce() -> Vec<u8>, right: &Self, bounds: &Bounds) -> Option<Self> {
         match (self, right) {
             (Self::Leaf(left), Self::Leaf(right)) => {
                 let bytes_max = bounds.leaf_bytes * 3 / 4;
                 let fits = left.bytes() + right.bytes() <= bytes_max;
-                // Joined keys share less of their begin than before, so that the sum alone does not tell.
+                // The joined keys may have a shorter common prefix, so the result can be larger than the sum.
                 let joined = fits.then(|| left.join(right)).filter(|joined| joined.bytes() <= bytes_max)?;
                 Some(Self::Leaf(joined))
             }
@@ -173,7 +173,7 @@ fn insert_into_leaf(leaf: &mut Leaf, key: &[u8], change: Option<&[u8]>, edges: E
     inserted
 }
 
-/// Leaves in `leaf` as much as it may hold, and answers the rest.
+/// Splits `leaf` if it is too large. It keeps the first part, and the other parts are returned.
 pub(super) fn split_leaf(leaf: &mut Leaf, cut: Cut, bounds: &Bounds) -> Vec<Sibling> {
     if leaf.bytes() <= bounds.leaf_bytes {
         return Vec::new();
@@ -186,7 +186,7 @@ pub(super) fn split_leaf(leaf: &mut Leaf, cut: Cut, bounds: &Bounds) -> Vec<Sibl
     siblings
 }
 
-/// The shortest key that tells the keys of `right` from those of `left`.
+/// Returns the shortest key that separates the keys of `left` from those of `right`.
 fn separator(left: &Leaf, right: &Leaf) -> Vec<u8> {
     let last = left.cells().key(left.len() - 1);
     let mut first = right.cells().key(0);
@@ -204,7 +204,7 @@ pub(super) fn split_branch(branch: &mut Branch, cut: Cut, bounds: &Bounds) -> Ve
     behind.into_iter().map(sibling).collect()
 }
 
-/// The new root, in as many parts as the bounds ask for.
+/// Splits a new root if it exceeds `bounds`. Returns the first part and its siblings.
 pub(super) fn split_root(mut root: Branch, bounds: &Bounds) -> (Node, Vec<Sibling>) {
     let siblings = split_branch(&mut root, Cut::Middle, bounds);
     (Node::Branch(Arc::new(root)), siblings)

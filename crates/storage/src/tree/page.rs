@@ -1,25 +1,27 @@
-//! How pages come to be: ascending keys in one buffer, and in a leaf's page a value for each.
+//! Builds pages: ascending keys in one buffer, with a value for each key in a leaf's page.
 //!
-//! 1. A change makes a new page of exactly the bytes it needs, since slack would cost more memory than it saves time.
-//! 2. What stays is copied in runs, not key by key, unless the prefix changes that all keys share ([`Page::pack`]).
-//! 3. One change is made in place: a value that is as long as the former, when nobody else holds the page.
+//! 1. A change builds a new page of exactly the required size, because spare capacity would cost more memory than it
+//!    saves time.
+//! 2. Unchanged rows are copied in bulk. They are repacked key by key only if the common prefix changes
+//!    ([`Page::pack`]).
+//! 3. Only one change is made in place: overwriting a value with one of equal length in an unshared page.
 
 use std::{iter, mem, ops::Range, sync::Arc};
 
 use super::cells::{Cells, HEAD_BYTES, NUMBER_BYTES, Pieces, len, shared_bytes};
 
-/// Ascending keys, perhaps with values. A clone shares the buffer.
+/// Ascending keys, optionally with values. Clones share the buffer.
 #[derive(Clone, Debug)]
 pub(super) struct Page(Arc<[u8]>);
 
-/// Strings to leave out, and one to write in their place.
+/// Removes a range of strings from a page, and optionally inserts one in their place.
 struct Edit<'a> {
     strings: Range<usize>,
     new: Option<Pieces<'a>>,
 }
 
 impl Page {
-    /// A page of `keys`, to each of which `prefix` belongs, and their `values`.
+    /// Builds a page from the common `prefix`, the key suffixes `keys`, and their `values`.
     fn pack<'a>(
         prefix: Pieces<'a>,
         keys: impl Iterator<Item = Pieces<'a>> + Clone,
@@ -39,7 +41,7 @@ impl Page {
         })
     }
 
-    /// A page of `bytes`, all of which `fill` writes.
+    /// Allocates a page of `bytes`, which `fill` must write completely.
     fn make(bytes: usize, fill: impl FnOnce(&mut Draft<'_>)) -> Self {
         let mut page: Arc<[u8]> = iter::repeat_n(0, bytes).collect();
         let mut draft = Draft(Arc::get_mut(&mut page).expect("nobody else has seen it yet"));
@@ -48,7 +50,7 @@ impl Page {
         Self(page)
     }
 
-    /// Takes the page apart.
+    /// Parses the page for reading.
     pub(super) fn cells(&self) -> Cells<'_> {
         Cells::new(&self.0)
     }
@@ -58,8 +60,8 @@ impl Page {
         self.0.len()
     }
 
-    /// The page with `key` at `slot`, where [`Cells::search`] says that it belongs. All pages of a kind have values, or
-    /// none has.
+    /// Returns a copy of the page with `key` inserted at `slot`, as [`Cells::search`] returned it. `value` must be
+    /// given for a leaf's page, and not for a branch's.
     pub(super) fn insert(&self, slot: usize, key: &[u8], value: Option<Pieces<'_>>) -> Self {
         let cells = self.cells();
         if cells.len() > 0
@@ -76,7 +78,7 @@ impl Page {
         Self::pack([prefix, &[]], keys, values)
     }
 
-    /// The page without the keys at `slots` and their values.
+    /// Returns a copy of the page without the keys at `slots` and their values.
     pub(super) fn remove(&self, slots: Range<usize>) -> Self {
         let cells = self.cells();
         let values = cells.value_at(slots.start)..cells.value_at(slots.end);
@@ -84,7 +86,8 @@ impl Page {
         self.edit(keys, [Edit { strings: slots, new: None }, Edit { strings: values, new: None }])
     }
 
-    /// The page with `keys`, at least one, in place of those at `slots`, and with `value` for each of them.
+    /// Returns a copy of the page in which `keys` replace those at `slots`, each with `value`. `keys` must not be
+    /// empty.
     pub(super) fn splice<K: AsRef<[u8]>>(&self, slots: Range<usize>, keys: &[K], value: Pieces<'_>) -> Self {
         let cells = self.cells();
         let (before, behind) = (0..slots.start, slots.end..cells.len());
@@ -101,7 +104,7 @@ impl Page {
         Self::pack([&first[..shared], &[]], keys_all, values)
     }
 
-    /// The page with another value for the key at `slot`.
+    /// Returns a copy of the page with a new value for the key at `slot`.
     pub(super) fn replace(&self, slot: usize, value: Pieces<'_>) -> Self {
         let cells = self.cells();
         let at = cells.value_at(slot);
@@ -109,7 +112,8 @@ impl Page {
         self.edit(cells.len(), [nothing, Edit { strings: at..at + 1, new: Some(value) }])
     }
 
-    /// Writes `value` over that of the key at `slot`, when it is as long and nobody shares the page.
+    /// Overwrites the value at `slot` in place, and returns true. This requires an unshared page and a value of equal
+    /// length.
     pub(super) fn overwrite(&mut self, slot: usize, value: Pieces<'_>) -> bool {
         let cells = self.cells();
         let at = cells.value_at(slot);
@@ -124,7 +128,7 @@ impl Page {
         true
     }
 
-    /// The page after `edits`, which ascend, with what is then the number of its keys.
+    /// Returns a copy of the page with the ascending `edits` applied. `keys` is the resulting number of keys.
     fn edit(&self, keys: usize, edits: [Edit<'_>; 2]) -> Self {
         let cells = self.cells();
         let removed: usize = edits.iter().map(|edit| edit.strings.len()).sum();
@@ -158,7 +162,7 @@ impl Page {
         })
     }
 
-    /// A page of the keys at `slots`, at least one, and their values.
+    /// Returns a page of the keys at `slots` and their values. `slots` must not be empty.
     pub(super) fn part(&self, slots: Range<usize>) -> Self {
         let cells = self.cells();
         let shared = shared_bytes(&cells.key(slots.start), &cells.key(slots.end - 1));
@@ -166,7 +170,7 @@ impl Page {
         Self::pack(cells.begin(slots.start, shared), keys, cells.values(slots))
     }
 
-    /// A page of these keys, at least one, and those of `right`, which follow them, and their values.
+    /// Concatenates this page, which must not be empty, and its `right` neighbour.
     pub(super) fn join(&self, right: &Self) -> Self {
         let (left, right) = (self.cells(), right.cells());
         let Some(last) = right.len().checked_sub(1) else { return self.clone() };
@@ -183,7 +187,7 @@ impl Default for Page {
     }
 }
 
-/// What is still to be written of a page.
+/// The unwritten rest of a page that is being built.
 struct Draft<'a>(&'a mut [u8]);
 
 impl Draft<'_> {
@@ -194,8 +198,8 @@ impl Draft<'_> {
     }
 
     fn number(&mut self, number: usize) {
-        // A key has some MiB at most. A page of many keys is small, or else its node is split; until then it is larger
-        // by one key, or by its prefix, which is as small, written out for each key.
+        // Offsets fit into 32 bits. A key has at most a few MiB, and a page with many keys is split as soon as it is
+        // too large. Until then it exceeds its bound by one key, or by its short prefix repeated for each key.
         let number = u32::try_from(number).expect("a page is far smaller than 4 GiB");
         self.bytes(&number.to_le_bytes());
     }
@@ -204,7 +208,7 @@ impl Draft<'_> {
         [keys, strings, prefix_bytes].into_iter().for_each(|number| self.number(number));
     }
 
-    /// Where `strings` end, after so many bytes have been added and removed before them.
+    /// Copies the end offsets of `strings`, shifted by the bytes `added` and `removed` before them.
     fn ends(&mut self, cells: Cells<'_>, strings: Range<usize>, added: usize, removed: usize) {
         let old = cells.ends(strings);
         let (new, rest) = mem::take(&mut self.0).split_at_mut(old.len());
@@ -212,7 +216,8 @@ impl Draft<'_> {
         if added == removed {
             return new.copy_from_slice(old);
         }
-        // A leaf of short rows has hundreds. Without a check for each, the compiler moves several at once.
+        // A leaf of short rows has hundreds of offsets. Wrapping arithmetic has no overflow checks, so the loop is
+        // vectorized.
         let shift = added.wrapping_sub(removed) as u32;
         for (new, old) in new.as_chunks_mut().0.iter_mut().zip(old.as_chunks().0) {
             *new = u32::from_le_bytes(*old).wrapping_add(shift).to_le_bytes();

@@ -1,37 +1,37 @@
-//! The part of a tree around a key, for who looks for the next one that lives.
+//! Finds the part of a tree that covers a key, for the search for the next live row.
 
 use super::{Node, Tree, leaf::Leaf};
 use crate::engine::Bytes;
 
-/// The keys that belong to one leaf, or to several nodes side by side that are [cleared](super::cleared).
+/// The key range of one leaf, or of several adjacent nodes that are [cleared](super::cleared).
 pub(crate) struct Part<'a> {
-    /// The least of the keys.
+    /// The start of the range, inclusive.
     pub(crate) start: Bytes,
-    /// The first key behind them; none where nothing is.
+    /// The end of the range, exclusive, or `None` at the end of the tree.
     pub(crate) end: Option<Bytes>,
-    /// None when they are cleared.
+    /// The leaf, or `None` if the range is cleared.
     leaf: Option<&'a Leaf>,
 }
 
 impl Part<'_> {
-    /// Whether it is known that none of the keys lives.
+    /// Whether the range is known to have no live key.
     pub(crate) fn is_cleared(&self) -> bool {
         self.leaf.is_none()
     }
 
-    /// The first key from `from` on that the tree itself has a value for.
+    /// Returns the first key from `from` on that has a value in this tree.
     pub(crate) fn first_value(&self, from: &[u8]) -> Option<Bytes> {
         self.leaf.and_then(|leaf| leaf.first_value(from)).map(Bytes::from)
     }
 
-    /// Whether the tree says that `key` was removed.
+    /// Whether this tree hides `key`, by a tombstone or because the range is cleared.
     pub(crate) fn removes(&self, key: &[u8]) -> bool {
         self.leaf.is_none_or(|leaf| leaf.removes(key))
     }
 }
 
 impl Tree {
-    /// The part to which `key` belongs.
+    /// Returns the part that covers `key`.
     pub(crate) fn part(&self, key: &[u8]) -> Part<'_> {
         let (mut start, mut end) = (Vec::new(), None);
         let mut node = &self.root;
@@ -48,7 +48,7 @@ impl Tree {
             if slot > 0 {
                 start = separators.key(slot - 1);
             }
-            // Where it ends with the branch, the branch's own end holds.
+            // If the part reaches the end of this branch, it keeps the end that the parent set.
             let last = stop.max(slot + 1) - 1;
             if last < separators.len() {
                 end = Some(separators.key(last));
@@ -60,15 +60,16 @@ impl Tree {
         }
     }
 
-    /// Notes that none of the keys lives that belong to the same leaf as `key`, neither here nor below this tree. From no tree
-    /// with such notes may a row be [removed](Tree::remove): its neighbours would take over keys that were never looked at.
+    /// Marks the leaf that covers `key` as having no live key, in this tree or below it. No row may be
+    /// [removed](Tree::remove) from a tree with such marks, because a marked neighbour would take over a key range that
+    /// was never checked.
     pub(crate) fn note_cleared(&self, key: &[u8]) {
         self.root.note_cleared(key);
     }
 }
 
 impl Node {
-    /// Answers whether all that is under this node is cleared.
+    /// Marks the path to `key`, and returns whether this whole node is now cleared.
     fn note_cleared(&self, key: &[u8]) -> bool {
         let Self::Branch(branch) = self else { return true };
         let slot = branch.slot(key);

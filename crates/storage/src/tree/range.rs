@@ -1,21 +1,21 @@
-//! The rows of a range, one after the other.
+//! Iterates over the rows in a key range.
 
 use std::slice;
 
 use super::{Change, Node, cells::Cells, leaf::Leaf};
 use crate::engine::{Bytes, KeyRange};
 
-/// Rows in ascending order of their keys. Finding the first costs a look-up, each of the others a step.
+/// An iterator over rows in ascending key order. The first row costs a lookup, and each later one a step.
 pub(crate) struct Range<'a> {
-    /// Of each branch on the way to the leaf, the children that are still to come.
+    /// For each branch on the path to the current leaf, the children not yet visited.
     way: Vec<slice::Iter<'a, Node>>,
     leaf: &'a Leaf,
     cells: Cells<'a>,
-    /// The rows of `leaf` that are still to come: from `slot` up to `stop`.
+    /// The rows of `leaf` not yet visited are `slot..stop`.
     slot: usize,
     stop: usize,
     end: Option<Bytes>,
-    /// The last row's key. What the keys of a leaf share is written to it once.
+    /// A buffer for the current key. The leaf's common prefix is written to it only once.
     key: Vec<u8>,
 }
 
@@ -41,7 +41,7 @@ impl<'a> Range<'a> {
         }
     }
 
-    /// Leaves out the next rows, so many or as many as there are. Costs a step for each leaf, not for each row.
+    /// Skips up to `rows` rows, at the cost of one step for each leaf.
     pub(crate) fn pass(&mut self, mut rows: u64) {
         loop {
             let here = rows.min(self.stop.saturating_sub(self.slot) as u64);
@@ -62,7 +62,7 @@ impl<'a> Range<'a> {
         self.key.extend_from_slice(cells.prefix());
     }
 
-    /// Goes on to the next leaf. None when there is no other.
+    /// Moves to the next leaf, or returns `None` after the last one.
     fn advance(&mut self) -> Option<()> {
         let mut node = loop {
             match self.way.last_mut()?.next() {
@@ -93,7 +93,7 @@ impl Range<'_> {
         Some(self.key_at(slot))
     }
 
-    /// Goes on to the next row, and answers its slot in `leaf`.
+    /// Moves to the next row, and returns its slot in `leaf`.
     fn step(&mut self) -> Option<usize> {
         while self.slot >= self.stop {
             if self.stop < self.cells.len() {

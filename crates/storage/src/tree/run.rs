@@ -1,4 +1,5 @@
-//! Many rows that are removed or marked at once: each leaf is written once for all that it has of them, not once for each.
+//! Removes or marks a sorted batch of keys. Each affected leaf is rewritten once for adjacent keys, instead of once for
+//! each key.
 
 use std::{ops::Range, sync::Arc};
 
@@ -9,13 +10,13 @@ use super::{
     node::{self, Node, Sibling},
 };
 
-/// A leaf takes fewer keys than this one by one. To take them together it is packed anew, key by key.
+/// Fewer adjacent keys than this are inserted one by one, because splicing them in repacks the whole leaf.
 const SPLICED_KEYS_MIN: usize = 4;
 
-/// What a row holds that takes no bytes.
+/// The content of a row that has no value bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Mark {
-    /// The key is known to be absent.
+    /// A tombstone.
     Removed,
     /// The empty value.
     Empty,
@@ -30,22 +31,22 @@ impl Mark {
     }
 }
 
-/// What was known of the keys.
+/// The number and size of the rows that a batch has overwritten.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Former {
     pub(crate) rows: u64,
-    /// Their keys and values.
+    /// The total size of their keys and values.
     pub(crate) bytes: u64,
 }
 
 impl Tree {
-    /// Forgets what is known of `keys`, which ascend.
+    /// Removes the rows of the ascending `keys`, without leaving tombstones.
     pub(crate) fn remove_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
         self.root.remove_run(keys, self.bounds);
         self.lower();
     }
 
-    /// Gives each of `keys`, which ascend, a row that holds `mark`.
+    /// Sets each of the ascending `keys` to `mark`.
     pub(crate) fn mark_run<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) -> Former {
         let mut former = Former::default();
         let siblings = self.root.mark_run(keys, mark, &mut former, self.bounds);
@@ -77,7 +78,7 @@ impl Node {
         }
     }
 
-    /// Answers what has split off, for the parent to take up.
+    /// Sets each of `keys` to `mark`. Returns the nodes that split off, which the parent must insert.
     fn mark_run<K: AsRef<[u8]>>(
         &mut self,
         mut keys: &[K],
@@ -115,7 +116,8 @@ impl Node {
     }
 }
 
-/// The child that the last of `keys` belongs to, with the keys that belong to others, and its own.
+/// Returns the slot of the child that the last of `keys` belongs to, the keys of earlier children, and that child's
+/// keys.
 fn last_child<'a, K: AsRef<[u8]>>(branch: &Branch, keys: &'a [K]) -> Option<(usize, &'a [K], &'a [K])> {
     let slot = branch.slot(keys.last()?.as_ref());
     let start = slot.checked_sub(1).map(|slot| branch.separators.cells().key(slot)).unwrap_or_default();
@@ -123,7 +125,7 @@ fn last_child<'a, K: AsRef<[u8]>>(branch: &Branch, keys: &'a [K]) -> Option<(usi
     Some((slot, others, own))
 }
 
-/// Keys with no other row of the leaf between them, and the slots of those that it has.
+/// Consecutive keys of a batch with no other row of the leaf between them, and the slots of those that the leaf has.
 struct Stretch {
     slots: Range<usize>,
     keys: Range<usize>,

@@ -1,5 +1,5 @@
-//! Single cases, with small nodes as a rule so that few rows make a deep tree. Random histories are in [`model`], and
-//! what must hold of every tree in [`shape`].
+//! Example-based tests of the tree. Most use small nodes, so that few rows make a deep tree. [`model`] has random
+//! histories, and [`shape`] checks the invariants.
 
 mod model;
 mod shape;
@@ -100,7 +100,7 @@ fn fills_without_order_leave_leaves_half_full_at_least() {
 
 #[test]
 fn a_fill_between_two_rows_leaves_leaves_half_full_at_least() {
-    // Each of these is the least under the one right of it, which must not make a leaf of its own of each.
+    // Descending inserts in the middle of the tree must not create one leaf for each key.
     let mut tree = filled([0, 90_000].into_iter());
     for number in (1..2000).rev() {
         tree.insert(&key(number), value(10).as_deref());
@@ -224,7 +224,7 @@ fn ranges_end_where_they_say() {
     }
 }
 
-/// Two that differ only at their end have a separator as long as they are, wherever the branches are split.
+/// Two keys that differ only in their last byte need a separator as long as they are, wherever the branches are split.
 #[test]
 fn long_keys_that_are_gone_leave_no_separators() {
     const LONG: usize = 2000;
@@ -251,7 +251,7 @@ fn what_is_freed_rests_behind_each_leaf_and_leaves_clones_alone() {
     let mut tree = filled(0..2_000);
     let clone = tree.clone();
     let leaves = check(&tree).leaves;
-    // Of the two trees one leaf differs now, and the branches above it.
+    // After this insert the two trees differ in one leaf and the branches above it.
     assert_eq!(tree.insert(&key(1_000), value(11).as_deref()), Some(10));
     let rests = |tree: Tree| {
         let mut rests = 0;

@@ -11,15 +11,16 @@ use crate::{
     types::Entry,
 };
 
-/// Entries that are kept however large they are, within the cache's own bound. Followers that keep pace and the state
-/// machine are about to read them. A command's memory comes from the thread of its connection, which gets it back when
-/// the entry is dropped. If entries were kept for seconds, all of that memory would be cold by then, in the processor's
-/// caches and in the allocator's.
+/// The number of newest entries that stay cached whatever their size, within the cache's overall limit. The state
+/// machine and up-to-date followers are about to read them.
+///
+/// Older entries are dropped early. A command's memory was allocated by its connection's thread and returns there.
+/// After seconds in this cache it would be cold in the CPU caches and in the allocator.
 const RECENT_ENTRIES: usize = 16;
-/// Bytes of entries that are kept however many they are.
+/// The newest entries also stay cached up to this size, whatever their number.
 const RECENT_BYTES: usize = 128 << 10;
 
-/// The newest entries: always the last ones of the log, without a hole, bounded in bytes.
+/// A contiguous suffix of the log, bounded in bytes.
 pub(super) struct Cache {
     entries: VecDeque<Cached>,
     bytes: usize,
@@ -49,36 +50,36 @@ impl Cache {
         self.entries.front().map(Cached::index)
     }
 
-    /// The entry at `index`, with its size in bytes.
+    /// Returns the entry at `index` and its size.
     pub(super) fn get(&self, index: u64) -> Option<(&Entry, usize)> {
         let cached = self.entries.get(usize::try_from(index.checked_sub(self.first()?)?).ok()?)?;
         Some((&cached.entry, cached.bytes))
     }
 
-    /// Adds the log's new last entry, of a size of `bytes`.
+    /// Appends the log's new last entry, whose size is `bytes`.
     pub(super) fn push(&mut self, entry: Entry, bytes: usize) {
         self.bytes += bytes;
         self.entries.push_back(Cached { entry, bytes });
         self.purged.free_some();
     }
 
-    /// Follows a truncation.
+    /// Drops the entries after `last`, to mirror a truncation of the log.
     pub(super) fn truncate_after(&mut self, last: Option<u64>) {
         while let Some(cached) = self.entries.pop_back_if(|cached| Some(cached.index()) > last) {
             self.bytes -= cached.bytes;
         }
     }
 
-    /// Follows a purge.
+    /// Drops the entries up to `upto`, to mirror a purge of the log.
     pub(super) fn purge(&mut self, upto: u64) {
         let count = self.entries.partition_point(|cached| cached.index() <= upto);
         self.bytes -= self.entries.range(..count).map(|cached| cached.bytes).sum::<usize>();
         self.purged.take(deferred_free::take_front(&mut self.entries, count));
     }
 
-    /// Removes the oldest entries that can be read from the disk, until the rest is within the bounds. The entries from
-    /// `new` on have just been written: the state machine reads them next, so only the cache's own bound counts for
-    /// them. The caller frees the removed entries when nobody waits for it.
+    /// Evicts the oldest durable entries until the cache is within its limits. Entries from index `new` on were just
+    /// written and the state machine reads them next, so only the overall limit evicts them. Returns the evicted
+    /// entries, so that the caller can free them after it has notified the waiters.
     pub(super) fn shrink(&mut self, span: &mut Span<Slot>, new: Option<u64>) -> Vec<Entry> {
         let mut old = Vec::new();
         let is_read = |first: Option<u64>| new.is_none_or(|new| first.is_some_and(|first| first < new));

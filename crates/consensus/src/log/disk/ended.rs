@@ -1,13 +1,13 @@
-//! What those get who ask a log that has ended.
+//! The errors that a closed or failed log returns.
 
 use std::io;
 
-/// What operations on a closed log get.
+/// Returns the error for an operation on a closed log.
 pub(super) fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the log is closed")
 }
 
-/// The same error once more: the operating system's cannot be cloned.
+/// Copies an error, because `io::Error` is not `Clone`.
 pub(super) fn again(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }

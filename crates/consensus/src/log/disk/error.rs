@@ -1,45 +1,45 @@
-//! Why a log cannot be opened.
+//! The errors of opening a log.
 
 use std::{
     io,
     path::{Path, PathBuf},
 };
 
-/// Why a log cannot be opened.
+/// The reason why a log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The operating system failed a file operation.
     #[error("cannot {what} {path}: {source}")]
     Io {
-        /// What was being done, as a phrase that reads before the path.
+        /// The failed operation, as a phrase that precedes the path.
         what: &'static str,
         /// The file or directory.
         path: PathBuf,
         /// The operating system's own error.
         source: io::Error,
     },
-    /// What was durable is damaged. The node must not vote or serve with it; it can be rebuilt from its peers.
+    /// Durable records are corrupt. The node must not vote or serve with this log, but can be rebuilt from its peers.
     #[error("the log is damaged: {path} at offset {offset}: {detail}")]
     Corrupt {
         /// The damaged segment.
         path: PathBuf,
-        /// Where in it, in bytes.
+        /// The byte offset in the segment.
         offset: u64,
-        /// What was found.
+        /// A description of the damage.
         detail: String,
     },
-    /// A segment between others is gone. As bad as [`Error::Corrupt`].
+    /// A segment in the middle of the log is missing. Treat it like [`Error::Corrupt`].
     #[error("the log is damaged: {path} is missing")]
     Missing {
         /// The missing segment.
         path: PathBuf,
     },
-    /// A file of another log lies in the directory.
+    /// The directory contains a file of another log.
     #[error("{path} does not belong here: {reason}")]
     Foreign {
         /// The file.
         path: PathBuf,
-        /// What it says it is.
+        /// Why the file does not belong to this log.
         reason: String,
     },
     /// A later version of this program has written the log.
@@ -55,7 +55,7 @@ pub enum Error {
     RecordVersion {
         /// The segment.
         path: PathBuf,
-        /// Where in it, in bytes.
+        /// The record's byte offset in the segment.
         offset: u64,
         /// The record's format version.
         version: u8,

@@ -1,17 +1,18 @@
-//! The segments ahead and behind: a thread that makes the next one before it is needed, and takes the old ones away.
+//! The segment pool: a thread that preallocates the next segment, and recycles or removes purged ones.
 //!
-//! 1. The sync thread takes the next segment when the present one is full, and then orders one more.
-//! 2. A segment whose entries are all purged is handed over, oldest first. It becomes a spare, or, when there are as many
-//!    as the last purges have brought, is removed: so many were filled between two purges, and as many will be before the next. Each
-//!    that brings fewer makes it one spare less. A segment that a reader still holds is always removed: only a file that
-//!    nobody reads is overwritten.
-//! 3. A spare, renamed, is the next segment. Its old content does no harm: the CRC of every record covers the
-//!    segment's number. Without a spare, the next segment is filled with zeros: as much to write again as its entries.
-//! 4. When the disk has no room for it, [`Files::disk_full`] tells those who accept writes, and it is tried again
-//!    every second. What was accepted already has the rest of the present segment. Where the store lacks room, the spares are
-//!    given back.
-//! 5. A file system that copies on write may have no room for the present segment either. The next one is then given up for
-//!    it: what was accepted is written, and votes are. It is made again once there is room for two.
+//! 1. When the current segment is full, the sync thread takes the next one and requests another.
+//! 2. Segments whose entries are all purged are retired, oldest first. A retired segment becomes a spare, or is removed
+//!    if there are enough spares. The target is the number of segments that recent purges retired, because as many will
+//!    be filled before the next purge. Each smaller purge lowers the target by one. A segment that a reader still holds
+//!    is always removed, so that it is never overwritten during a read.
+//! 3. A spare becomes the next segment by a rename. Its old records are invalid, because each record's CRC covers the
+//!    segment's number. Without a spare, a new file is filled with zeros, which doubles the bytes written.
+//! 4. If the disk has no space for the next segment, [`Files::disk_full`] tells the write path, and the allocation is
+//!    retried every second. Writes that were already accepted use the rest of the current segment. If the store runs
+//!    out of space, the spares are removed.
+//! 5. On a copy-on-write file system, even a write to the current segment can fail for lack of space. The next segment
+//!    is then removed, so that accepted writes and votes can be written. It is created again once there is space for
+//!    two segments.
 
 use std::{
     collections::VecDeque,
@@ -33,20 +34,20 @@ use super::{
 };
 use crate::env::Signal;
 
-/// How long after the disk was found full it is tried again.
+/// The delay before retrying on a full disk.
 const FULL_RETRY: Duration = Duration::from_secs(1);
 
-/// How many bytes of spares are kept at most, or one segment.
+/// The maximum total size of the spare segments. One spare is always allowed.
 const SPARE_BYTES_MAX: u64 = 256 << 20;
 
-/// The segments that are not in use.
+/// Manages the segments that are not in use: the next one, the spares and the retired ones.
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     identity: Identity,
     segment_bytes: u64,
     full: AtomicBool,
-    /// Whether the sync thread has found no room for what it writes.
+    /// Whether a write of the sync thread has failed for lack of disk space.
     starved: AtomicBool,
     yard: Mutex<Yard>,
     /// Wakes this module's thread.
@@ -58,30 +59,31 @@ pub(super) struct Files {
 #[derive(Default)]
 struct Yard {
     next: Option<Segment>,
-    /// The number of the segment to make; none while `next` waits to be taken.
+    /// The number of the segment to create, or `None` while `next` is ready.
     wanted: Option<u64>,
     spares: Vec<Segment>,
-    /// How many spares are kept.
+    /// The target number of spares.
     spares_wanted: usize,
-    /// Whether the next segment was given up for the present one.
+    /// Whether the next segment was removed to free space for the current one.
     gave_up: bool,
     retired: VecDeque<Arc<Segment>>,
     closing: bool,
     stopped: bool,
 }
 
-/// What the thread does next.
+/// The next task of the pool's thread.
 enum Task {
     Make(u64),
     Retire(Arc<Segment>),
-    /// A spare too many.
+    /// Remove a surplus spare.
     Remove(Segment),
     Wait,
     Stop,
 }
 
 impl Files {
-    /// What goes on behind the segment `active`, when `next` was found prepared.
+    /// Creates the pool for a log whose current segment is `active`. `next` is the following segment, if recovery found
+    /// it.
     pub(super) fn new(
         (disk, dir, identity): (Arc<dyn Disk>, PathBuf, Identity),
         segment_bytes: u64,
@@ -95,17 +97,18 @@ impl Files {
         Self { disk, dir, identity, segment_bytes, full, starved, yard, work, ready }
     }
 
-    /// Whether there is no room for the next segment.
+    /// Whether the disk has no space for the next segment.
     pub(super) fn disk_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
     }
 
-    /// Whether there is none even for what the log was given already.
+    /// Whether the disk has no space even for the records that the log has already accepted.
     pub(super) fn is_starved(&self) -> bool {
         self.starved.load(Ordering::Relaxed)
     }
 
-    /// Makes room for what the sync thread could not write, with this `error`, or waits a while. Fails when the log ends.
+    /// Handles a write of the sync thread that failed with a full disk: frees the spares and the next segment, or waits
+    /// before the retry. Fails if the log is closing.
     pub(super) fn await_room(&self, error: &io::Error) -> io::Result<()> {
         self.starved.store(true, Ordering::Relaxed);
         if !self.full.swap(true, Ordering::Relaxed) {
@@ -121,7 +124,7 @@ impl Files {
             (next, yard.stopped || yard.closing)
         };
         match next {
-            // Should that fail, it is written over.
+            // If the removal fails, the file is overwritten when the segment is created again.
             Some(next) if self.disk.remove(&next.path).is_ok() => Ok(()),
             Some(_) | None if ends => Err(closed()),
             Some(_) | None => {
@@ -131,30 +134,30 @@ impl Files {
         }
     }
 
-    /// Notes that the sync thread has found room.
+    /// Records that the sync thread's write has succeeded.
     pub(super) fn found_room(&self) {
         if self.starved.swap(false, Ordering::Relaxed) {
             self.work.raise();
         }
     }
 
-    /// Takes the next segment. None when it is not made yet.
+    /// Takes the next segment, or returns `None` if it is not ready.
     pub(super) fn try_next(&self) -> Option<Segment> {
         self.yard().next.take()
     }
 
-    /// Whether the next segment is made.
+    /// Whether the next segment is ready.
     pub(super) fn has_next(&self) -> bool {
         self.yard().next.is_some()
     }
 
-    /// Orders the segment `seq` to be the next.
+    /// Asks the pool's thread to prepare `seq` as the next segment.
     pub(super) fn order(&self, seq: u64) {
         self.yard().wanted = Some(seq);
         self.work.raise();
     }
 
-    /// As [`Files::try_next`], but waits for it. Fails only when the log ends.
+    /// Like [`Files::try_next`], but waits for the segment. Fails only if the log is closing.
     pub(super) fn wait_next(&self) -> io::Result<Segment> {
         loop {
             if let Some(next) = self.try_next() {
@@ -169,7 +172,7 @@ impl Files {
         }
     }
 
-    /// Takes segments away that hold nothing live, oldest first.
+    /// Queues fully purged segments for recycling or removal. They must be ordered oldest first.
     pub(super) fn retire(&self, segments: Vec<Arc<Segment>>) {
         let spares_max = usize::try_from(SPARE_BYTES_MAX / self.segment_bytes).unwrap_or(usize::MAX).max(1);
         let mut yard = self.yard();
@@ -179,19 +182,19 @@ impl Files {
         self.work.raise();
     }
 
-    /// Gives the disk back what the spares take.
+    /// Removes all spares, to free their disk space.
     pub(super) fn give_back(&self) {
         self.yard().spares_wanted = 0;
         self.work.raise();
     }
 
-    /// From now on nobody waits for room on a full disk.
+    /// Makes waits for disk space fail from now on.
     pub(super) fn close(&self) {
         self.yard().closing = true;
         self.ready.raise();
     }
 
-    /// Ends the thread after what it is at.
+    /// Stops the thread after its current task.
     pub(super) fn stop(&self) {
         self.yard().stopped = true;
         self.work.raise();
@@ -208,7 +211,8 @@ impl Files {
             return Task::Stop;
         }
         match yard.wanted {
-            // A spare is the next segment at the cost of a rename: when there can be one, that comes first.
+            // Retire a segment first if that yields a spare, because a spare becomes the next segment with just a
+            // rename.
             Some(seq) if !self.is_starved() && (!yard.spares.is_empty() || yard.retired.is_empty()) => Task::Make(seq),
             Some(_) | None => match yard.retired.pop_front() {
                 Some(retired) => Task::Retire(retired),
@@ -253,7 +257,8 @@ impl Files {
         let path = retired.path.clone();
         let is_wanted = {
             let yard = self.yard();
-            // One that is wanted at once spares the disk the zeros, also where none is to be kept.
+            // If the next segment is needed now, recycle this one even when no spares are wanted. That avoids writing
+            // zeros.
             yard.spares.len() < yard.spares_wanted || (yard.wanted.is_some() && yard.spares.is_empty())
         };
         match Arc::try_unwrap(retired) {
@@ -264,11 +269,11 @@ impl Files {
             }
             Ok(_) | Err(_) => self.outlast_full_disk(|| self.disk.remove(&path))?,
         }
-        // One after another, so that a crash never leaves an older one without a newer.
+        // Sync after each segment, so that a crash never keeps an older segment while a newer one is gone.
         self.outlast_full_disk(|| self.disk.sync_dir(&self.dir))
     }
 
-    /// Tries until the disk has room: where a file system copies on write, a directory needs some to change.
+    /// Retries `attempt` while the disk is full. On a copy-on-write file system, even a directory change needs space.
     fn outlast_full_disk(&self, attempt: impl Fn() -> io::Result<()>) -> io::Result<()> {
         loop {
             match attempt() {
@@ -281,7 +286,7 @@ impl Files {
     }
 }
 
-/// The thread. It ends with an error when the files cannot be changed.
+/// The body of the pool's thread. Returns an error if a file operation fails for a reason other than a full disk.
 pub(super) fn run(files: &Files) -> io::Result<()> {
     loop {
         let done = match files.task() {
@@ -292,7 +297,7 @@ pub(super) fn run(files: &Files) -> io::Result<()> {
             }
             Task::Retire(retired) => files.retire_one(retired),
             Task::Remove(spare) => match files.disk.remove(&spare.path) {
-                // Somebody who needed room took it first.
+                // The file was already removed to free disk space.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 done => done,
             },

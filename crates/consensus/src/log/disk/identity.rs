@@ -1,10 +1,10 @@
-//! Whose log it is, and what that makes of its checksums.
+//! The identity of a log, and the checksum seed derived from it.
 
 const IDENTITY_BYTES_MAX: usize = 64;
 
-/// Whose log it is: written into every segment, so that the files of two logs, nodes or clusters cannot be mixed.
-/// It should hold something that tenants do not know (the data directory's random id), since it is also what
-/// keeps a tenant from forging a record inside a value.
+/// Identifies a log's owner. It is written into every segment, so that the files of two logs, nodes or clusters cannot
+/// be mixed up. It should include something that tenants do not know, such as the data directory's random id, because
+/// it also keeps a tenant from forging a record inside a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity(Vec<u8>);
 
@@ -20,12 +20,12 @@ impl Identity {
     }
 }
 
-/// What the CRCs of a segment start from: the log's identity and the segment's sequence number.
+/// The seed of a segment's CRCs, derived from the log's identity and the segment's sequence number.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Life(u32);
 
 impl Life {
-    /// The life of `segment` in the log of `identity`.
+    /// Returns the seed for `segment` in the log of `identity`.
     pub(super) fn new(identity: &Identity, segment: u64) -> Self {
         Self(crc32c::crc32c_append(crc32c::crc32c(identity.as_bytes()), &segment.to_le_bytes()))
     }

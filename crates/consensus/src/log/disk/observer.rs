@@ -1,8 +1,8 @@
-//! How the metrics learn of the log's syncs.
+//! Reports the log's syncs to the metrics.
 
 use std::{fmt, time::Duration};
 
-/// Is told of every sync, for the metrics. Called on the sync thread: it must be quick.
+/// Receives every sync of the log, for the metrics. It is called on the sync thread, so it must be fast.
 pub trait Observer: Send + Sync + fmt::Debug + 'static {
     /// A batch of `records` and `bytes` (padding included) is durable; writing and syncing it took `took`.
     fn synced(&self, took: Duration, bytes: usize, records: usize);

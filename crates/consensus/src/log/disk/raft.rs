@@ -41,7 +41,7 @@ impl DiskLog {
         Ok(entries)
     }
 
-    /// Queues an operation that nobody waits for.
+    /// Queues an operation that nobody waits for. It is written with the next batch, or when the log becomes idle.
     fn queue_lazily(&self, change: impl FnOnce(&mut Live)) -> io::Result<()> {
         let asleep = {
             let mut live = self.shared.live();
@@ -97,7 +97,7 @@ impl RaftLogReader<TypeConfig> for DiskLog {
         self.read(start..end, READ_BYTES_MAX).await
     }
 
-    /// In pieces of [`READ_BYTES_MAX`], so that applying a long log does not hold all of it.
+    /// Reads in pieces of [`READ_BYTES_MAX`], so that a long range is never in memory at once.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -162,7 +162,7 @@ impl RaftLogStorage<TypeConfig> for DiskLog {
         I::IntoIter: OptionalSend,
     {
         let queued = self.queue_entries(entries.into_iter().collect(), callback);
-        // An append that would leave a hole ends the log here, rather than on the disk.
+        // An append that would leave a gap poisons the log before it reaches the disk.
         queued.inspect_err(|error| self.shared.poison(error))
     }
 

@@ -1,4 +1,4 @@
-//! Reads entries that memory no longer holds, on a thread of its own: a cold disk must not block the tasks that ask.
+//! Reads uncached entries from the disk. It has its own thread, so that a slow read does not block async tasks.
 
 use std::{
     collections::VecDeque,
@@ -17,10 +17,10 @@ use super::{
 };
 use crate::{env::Signal, types::Entry};
 
-/// An entry on the disk. The segment in it keeps the file from being used again until it has been read.
+/// The location of an entry on the disk. Holding the segment keeps its file from being recycled during the read.
 pub(super) type Frame = (Arc<Segment>, Location, Position);
 
-/// The reads that wait for the disk.
+/// The queue of reads from the disk.
 pub(super) struct Reader {
     jobs: Mutex<Jobs>,
     work: Arc<dyn Signal>,
@@ -38,7 +38,7 @@ struct Job {
 }
 
 impl Reader {
-    /// No reads yet; `work` wakes the thread.
+    /// Creates an empty queue. `work` wakes the reader thread.
     pub(super) fn new(work: Arc<dyn Signal>) -> Self {
         Self { jobs: Mutex::default(), work }
     }
@@ -57,7 +57,7 @@ impl Reader {
         read.await.unwrap_or_else(|_| Err(closed()))
     }
 
-    /// Ends the thread, and every read that waits.
+    /// Stops the thread, and fails all queued reads.
     pub(super) fn stop(&self) {
         let waiting = {
             let mut jobs = self.jobs();
@@ -73,7 +73,7 @@ impl Reader {
     }
 }
 
-/// The thread.
+/// The body of the reader thread.
 pub(super) fn run(reader: &Reader) {
     loop {
         let (job, stopped) = {
@@ -83,7 +83,7 @@ pub(super) fn run(reader: &Reader) {
         match job {
             Some(job) => {
                 let read = job.frames.iter().map(load).collect();
-                // Whoever asked may have gone away.
+                // The requester may have stopped waiting.
                 let _ = job.done.send(read);
             }
             None if stopped => return,

@@ -1,11 +1,11 @@
-//! The records of the log's stream, as bytes.
+//! The encoding of the log's records.
 //!
-//! A frame is `length: u32 LE`, `CRC-32C: u32 LE`, then `length` bytes: the kind, the format version, the content. The
-//! CRC covers the [`Life`] of the segment, the frame's offset in it, and everything but itself. So neither a leftover
-//! of the segment's former life nor a frame that was copied to another place (inside a stored value, say) is ever taken
-//! for a record.
+//! A frame is `length: u32 LE`, `CRC-32C: u32 LE`, then `length` bytes: the kind, the format version and the content.
+//! The CRC covers the segment's [`ChecksumSeed`], the frame's offset, its length and its body. So neither a leftover
+//! frame in a recycled segment nor a frame copied to another offset, for example inside a stored value, is ever
+//! accepted as a record.
 //!
-//! The numbers of the kinds, and the order of variants and fields of what is stored here, **are the format**.
+//! The kind numbers, and the order of the variants and fields stored here, **are the disk format**.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,13 @@ use state::{command::Batch, ids::Position};
 use super::identity::Life;
 use crate::types::{self, Entry, MemberId, Peer, Proposal, Vote};
 
-/// Length and CRC.
+/// The size of a frame's length and CRC.
 pub(super) const FRAME_HEAD_BYTES: usize = 8;
-/// A frame of the kind [`Record::Sealed`].
+/// The size of a [`Record::Sealed`] frame.
 pub(super) const SEALED_FRAME_BYTES: usize = FRAME_HEAD_BYTES + 2;
-/// What follows the length and the CRC of a frame of the kind [`Record::Synced`].
+/// The size of a [`Record::Synced`] frame without its length and CRC.
 const SYNCED_BODY_BYTES: usize = 2 + 16;
-/// A frame of the kind [`Record::Synced`].
+/// The size of a [`Record::Synced`] frame.
 pub(super) const SYNCED_FRAME_BYTES: usize = FRAME_HEAD_BYTES + SYNCED_BODY_BYTES;
 
 const VERSION: u8 = 1;
@@ -36,12 +36,12 @@ const SYNCED: u8 = 6;
 const STATE: u8 = 7;
 const SEALED: u8 = 8;
 
-/// A place in the log's stream of bytes.
+/// A byte position in the log, across segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     /// The segment's sequence number.
     pub(super) segment: u64,
-    /// The offset in it, in bytes.
+    /// The byte offset in the segment.
     pub(super) offset: u64,
 }
 
@@ -66,7 +66,7 @@ impl From<StoredVote> for Vote {
     }
 }
 
-/// What is in force at a place of the stream: all that the removal of older segments must not lose.
+/// The log's metadata at one position. Each segment starts with it, so that older segments can be removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct State {
     /// The vote.
@@ -75,12 +75,12 @@ pub(super) struct State {
     pub(super) purged: Option<Position>,
     /// The last entry that is known to be committed.
     pub(super) committed: Option<Position>,
-    /// The last entry, or the purge point: what the last truncation, or the last append since, has left.
+    /// The last entry, or the purge point if the log has no entries.
     pub(super) last: Option<Position>,
 }
 
 impl State {
-    /// An entry was purged with all before it.
+    /// Records a purge up to and including `upto`.
     pub(super) fn purge(&mut self, upto: Position) {
         if self.purged.is_none_or(|purged| purged.index < upto.index) {
             self.purged = Some(upto);
@@ -104,11 +104,11 @@ pub(super) enum Record<'a> {
     Purged(Position),
     /// All entries up to this one are committed.
     Committed(Option<Position>),
-    /// All before this place was durable when this record was written.
+    /// A sync mark: everything before this position was durable when the record was written.
     Synced(Place),
-    /// What was in force when the segment began; always its first record.
+    /// The log's metadata at the start of the segment. It is always the segment's first record.
     State(State),
-    /// The segment ends here; the stream goes on in the next one.
+    /// The end of the segment. The log continues in the next one.
     Sealed,
 }
 
@@ -116,16 +116,16 @@ pub(super) enum Record<'a> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Encoded<'a>(&'a [u8]);
 
-/// A frame that is whole, but whose content this version cannot read.
+/// An intact frame whose content this version cannot read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Malformed {
-    /// The kind is none of ours.
+    /// The record's kind is unknown.
     #[error("a record of the unknown kind {0}")]
     Kind(u8),
     /// A later version wrote it.
     #[error("a record of the unknown format version {0}")]
     Version(u8),
-    /// The content ends early, goes on too long, or breaks a rule.
+    /// The content is too short, too long or invalid.
     #[error("a record of kind {kind} with unreadable content")]
     Content {
         /// The record's kind.
@@ -147,14 +147,14 @@ enum Payload {
     Membership { configs: Vec<BTreeSet<MemberId>>, peers: BTreeMap<MemberId, Peer> },
 }
 
-/// Opens a frame at the end of `out`, and answers where it begins. [`close`] ends it.
+/// Starts a frame at the end of `out`, and returns its start. [`close`] completes it.
 pub(super) fn open(out: &mut Vec<u8>) -> usize {
     let begin = out.len();
     out.extend_from_slice(&[0; FRAME_HEAD_BYTES]);
     begin
 }
 
-/// Ends the frame that begins at `begin` of `out` and goes to its end, and will lie at `offset` of its segment.
+/// Fills in the length and CRC of the frame `out[begin..]`, which will be stored at `offset` in its segment.
 pub(super) fn close(out: &mut [u8], begin: usize, life: Life, offset: u64) {
     let (head, body) = out[begin..].split_at_mut(FRAME_HEAD_BYTES);
     let length = u32::try_from(body.len()).expect("a frame fits a segment, and a segment 32 bits").to_le_bytes();
@@ -223,8 +223,8 @@ fn put<T: Serialize>(out: &mut Vec<u8>, value: &T) {
     postcard::to_io(value, out).expect("every stored type has an encoding, and memory takes it");
 }
 
-/// The frame at `at` of `bytes`, which lies at `offset` of its segment: its record and where it ends in `bytes`.
-/// None when there is no whole, undamaged frame.
+/// Parses the frame at index `at` of `bytes`, whose offset in its segment is `offset`. Returns the record and the
+/// frame's end in `bytes`, or `None` if there is no complete, intact frame.
 pub(super) fn parse(
     bytes: &[u8],
     at: usize,
@@ -235,7 +235,8 @@ pub(super) fn parse(
     Ok(Some((record(body)?, end)))
 }
 
-/// The furthest place that a [`Record::Synced`] anywhere in the `bytes` of a segment at or after `from` names.
+/// Searches a segment's `bytes` from `from` on for sync marks at any offset, and returns the highest position that they
+/// name.
 pub(super) fn furthest_synced(bytes: &[u8], from: usize, life: Life) -> Option<Place> {
     const SYNCED_LENGTH: [u8; 4] = (SYNCED_BODY_BYTES as u32).to_le_bytes();
     let mut furthest = None;
@@ -289,7 +290,7 @@ fn record(body: &[u8]) -> Result<Record<'_>, Malformed> {
 }
 
 impl Encoded<'_> {
-    /// The entry at `position` with this payload.
+    /// Decodes this payload into the entry at `position`.
     pub(super) fn decode(self, position: Position) -> Result<Entry, Malformed> {
         let payload = match (Content { kind: ENTRY, bytes: self.0 }).all()? {
             Payload::Blank => EntryPayload::Blank,
@@ -303,7 +304,7 @@ impl Encoded<'_> {
     }
 }
 
-/// What is left of a record's content to be read.
+/// The unread rest of a record's content.
 struct Content<'a> {
     kind: u8,
     bytes: &'a [u8],

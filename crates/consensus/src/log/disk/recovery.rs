@@ -1,22 +1,21 @@
-//! Reads the log's files when it is opened.
+//! Recovers the log from its files when it is opened.
 //!
-//! 1. The segments are read in order. Every record changes the picture: entries, truncations, purges, votes.
-//! 2. Reading ends at the first frame that is not whole and undamaged. That is either the **tail**, torn by a crash in
-//!    the middle of a batch that was not acknowledged to anybody, or **damage** to records that were once durable.
-//! 3. Only the bytes *after* the frame can tell which of the two it is. Every batch opens with a mark that says up to
-//!    where the log was durable when the batch was written, and a segment begins only when everything before it is
-//!    durable. A mark after the bad frame that covers the frame proves damage, and the log is refused. Without such a
-//!    mark it is the tail. The witness (`witness`) says the same from another file, which damage to the last sectors of
-//!    the log cannot reach.
-//! 4. The tail is cut: it is overwritten with zeros, so that a frame of the torn batch that did reach the disk can
-//!    never be taken for one of a later batch.
-//! 5. What was read need not be on the disk. After a failed sync the operating system goes on showing data that the
-//!    disk has not taken, and no later sync writes it. Whoever wrote a mark knew, so everything before the furthest
-//!    mark is durable. What follows it is written again and synced.
+//! 1. The segments are read in order, and their records are replayed: entries, truncations, purges and votes.
+//! 2. Reading stops at the first incomplete or invalid frame. That is either a **torn tail**, left by a crash during a
+//!    batch that was never acknowledged, or **corruption** of records that were durable.
+//! 3. Only the bytes *after* the frame can tell which. Every batch starts with a sync mark that says how far the log
+//!    was durable when the batch was written, and a segment is started only once all earlier ones are durable. A later
+//!    mark that covers the bad frame proves corruption, and the log is refused. Without such a mark it is a torn tail.
+//!    The witness file (`witness`) gives the same proof even if the log's last sectors are damaged.
+//! 4. A torn tail is overwritten with zeros, so that a surviving frame of the torn batch is never mistaken for part of
+//!    a later batch.
+//! 5. Data that can be read is not necessarily on the disk. After a failed sync, the page cache still returns data that
+//!    no later sync will write. A mark is written only after a successful sync, so everything before the highest mark
+//!    is durable. The records after it are written again and synced.
 //!
-//! One thing cannot be seen here: damage to the very last batch before a crash, when the mark that follows the batch
-//! did not reach the disk, or was lost with the batch before the witness was told. That mark is the next batch's, or
-//! the one written some milliseconds later when the log falls idle. Such a batch looks torn, and is cut.
+//! One case cannot be detected: corruption of the last batch before a crash, if the mark after it never reached the
+//! disk, or was destroyed with the batch before the witness was updated. That mark is written with the next batch, or
+//! shortly after the log becomes idle. Such a batch looks torn, and is truncated.
 
 use std::{cmp::Ordering, collections::BTreeMap, io, path::Path, sync::Arc};
 
@@ -33,32 +32,33 @@ use super::{
 };
 use crate::log::span::Span;
 
-/// So many segments may hold bytes that are not durable: the one that is written to, and the one made to be the next.
+/// The number of segments that can hold unsynced bytes: the active one and the preallocated next one.
 const WRITTEN_SEGMENTS_MAX: usize = 2;
 
-/// The log as its files tell it.
+/// The log as recovered from its files.
 #[derive(Debug)]
 pub(super) struct Recovered {
-    /// What is in force at the end.
+    /// The metadata at the end of the log.
     pub(super) state: State,
-    /// The entries there are.
+    /// The log's entries.
     pub(super) span: Span<Slot>,
-    /// The segments that hold them, by number; the last one is written to.
+    /// The segments, by number. The last one is the active segment.
     pub(super) segments: BTreeMap<u64, Arc<Segment>>,
-    /// Where in the last segment to write: 0 when it has not begun yet.
+    /// The offset for the next write in the active segment, or 0 if it has no header yet.
     pub(super) offset: u64,
-    /// The segment that was prepared to be the next.
+    /// The preallocated next segment, if there is one.
     pub(super) next: Option<Segment>,
 }
 
-/// Reads the log in `dir`, cuts its torn tail, and makes durable what is left. None when there is no log yet.
+/// Reads the log in `dir`, truncates a torn tail, and makes the rest durable. Returns `None` if there is no log yet.
 pub(super) fn recover(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Result<Option<Recovered>, Error> {
     let names = disk.list(dir).map_err(|source| Error::io("list", dir, source))?;
     let mut segments = Vec::new();
     for name in names.iter().filter_map(|name| Name::parse(name)) {
         match name {
             Name::Segment(seq) => segments.push(open(disk, dir, identity, name, seq)?),
-            // A crash in the middle of a rename may have left a spare that is also a segment, so none is used again.
+            // Spares are removed instead of reused, because a crash during a rename can leave one file under both
+            // names.
             Name::Spare(_) | Name::Unfinished(_) => {
                 let path = name.path(dir);
                 disk.remove(&path).map_err(|source| Error::io("remove", &path, source))?;
@@ -78,13 +78,14 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Resul
         }
     }
     for (newer, segment) in segments.iter().rev().enumerate() {
-        // The zeros after the records may be only in memory too. There are too many to write all of them again.
+        // The zeros after the records may also exist only in the page cache. They are too many to rewrite, so drop the
+        // cache and read what is on the disk.
         let reload = || if newer < WRITTEN_SEGMENTS_MAX { segment.file.drop_cache() } else { Ok(()) };
         let synced = sync_found(&*segment.file).and_then(|()| reload());
         synced.map_err(|source| Error::io("sync", &segment.path, source))?;
     }
     let (replay, tail) = replay(dir, identity, &segments)?;
-    // This comes first: a purge after the damage would seem to be missing.
+    // Check for corruption first. Otherwise a purge record after the damage would be reported as missing segments.
     check_tail(&segments, &tail, identity, witnessed)?;
     let marked = replay.marked;
     let (state, span) = replay.finish(first)?;
@@ -94,7 +95,8 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Resul
     if matches!(&made, Err(Error::Io { source, .. }) if is_full(source))
         && let Some(Segment { path, file, .. }) = next.take()
     {
-        // Where writing over the tail needs new room, this segment gives some: it is made again when there is more.
+        // On a copy-on-write file system, overwriting the tail needs free space. Remove the next segment to get some.
+        // It is created again later.
         drop(file);
         disk.remove(&path).map_err(|source| Error::io("remove", &path, source))?;
         made = make_durable(disk, dir, &segments, &tail, marked);
@@ -122,21 +124,21 @@ fn read(segment: &Segment) -> Result<Vec<u8>, Error> {
     Ok(content)
 }
 
-/// Where the records end.
+/// The end of the valid records.
 struct Tail {
-    /// In which of the segments.
+    /// The index of the segment in which they end.
     at: usize,
     /// All bytes of that segment.
     content: Vec<u8>,
-    /// Where in it.
+    /// The offset at which they end.
     offset: usize,
-    /// The records of the segment before it.
+    /// The records of the previous, sealed segment.
     sealed: Vec<u8>,
 }
 
 impl Tail {
-    /// Where the next batch begins in the segment `seq`. It overwrites the last record when that is only a mark, since
-    /// the batch begins with a mark of its own.
+    /// Returns the offset of the next batch in the segment `seq`. If the last record is a sync mark, the batch
+    /// overwrites it, because the batch starts with a mark of its own.
     fn next_batch_at(&self, seq: u64, marked: Place) -> usize {
         let is_last = marked.segment == seq && marked.offset as usize + SYNCED_FRAME_BYTES == self.offset;
         if is_last { marked.offset as usize } else { self.offset }
@@ -161,7 +163,7 @@ fn replay(dir: &Path, identity: &Identity, segments: &[Segment]) -> Result<(Repl
     Err(Error::Missing { path: Name::Segment(next).path(dir) })
 }
 
-/// Refuses a log whose records end at `tail`, when it was once durable past that.
+/// Refuses the log if a sync mark, a later segment or the witness proves that it was durable beyond `tail`.
 fn check_tail(segments: &[Segment], tail: &Tail, identity: &Identity, witnessed: Option<Place>) -> Result<(), Error> {
     let ended = &segments[tail.at];
     let end = Place { segment: ended.seq, offset: tail.offset as u64 };
@@ -180,7 +182,8 @@ fn check_tail(segments: &[Segment], tail: &Tail, identity: &Identity, witnessed:
             let begun = begins(next, &content, identity)?.then_some(Place { segment: next.seq, offset: 0 });
             proof = proof.max(begun).max(record::furthest_synced(&content, 0, next.life));
         }
-        // A segment is prepared only while the one before it is in use.
+        // A segment is preallocated only while its predecessor is active, so the log must have continued beyond the
+        // tail.
         [_, .., newest] => proof = proof.max(Some(Place { segment: newest.seq, offset: 0 })),
     }
     if let Some(proof) = proof.filter(|proof| *proof > end) {
@@ -193,8 +196,8 @@ fn check_tail(segments: &[Segment], tail: &Tail, identity: &Identity, witnessed:
     Ok(())
 }
 
-/// Whether the segment has begun its present life. Fails for a segment of another log or of a later version, and for
-/// one that was cut.
+/// Whether the segment has a header with its current sequence number. Fails if the segment is truncated, belongs to
+/// another log, or has a later format version.
 fn begins(segment: &Segment, content: &[u8], identity: &Identity) -> Result<bool, Error> {
     let Some(header) = Header::parse(content) else {
         if segment::is_size(segment.bytes) {
@@ -214,7 +217,7 @@ fn begins(segment: &Segment, content: &[u8], identity: &Identity) -> Result<bool
         let reason = format!("its header says segment {:016x}: it was renamed", header.seq);
         return Err(Error::Foreign { path: segment.path.clone(), reason });
     }
-    // A lower number is the former life of a segment that was to be used again.
+    // A lower number is the old header of a recycled segment.
     if header.seq == segment.seq && header.bytes != segment.bytes {
         let detail = format!("the file has {} bytes, its header says {}", segment.bytes, header.bytes);
         return Err(Error::corrupt(&segment.path, segment.bytes.min(header.bytes), detail));
@@ -227,7 +230,7 @@ fn make_durable(disk: &dyn Disk, dir: &Path, segments: &[Segment], tail: &Tail, 
     zero_from(active, &tail.content, tail.offset)
         .map_err(|source| Error::io("cut the torn tail of", &active.path, source))?;
     if let Some(sealed) = tail.at.checked_sub(1) {
-        // The active segment may not have begun. Then it is not certain that this one is durable to its end.
+        // If the active segment has no header yet, nothing proves that the sealed one is durable to its end.
         write_again(&segments[sealed], &tail.sealed, marked)?;
     }
     write_again(active, &tail.content[..tail.next_batch_at(active.seq, marked)], marked)?;
@@ -235,7 +238,7 @@ fn make_durable(disk: &dyn Disk, dir: &Path, segments: &[Segment], tail: &Tail, 
     disk.sync_dir(dir).map_err(|source| Error::io("sync", dir, source))
 }
 
-/// Writes what follows the place `marked` of a segment's `records` once more, and syncs it.
+/// Rewrites and syncs the part of a segment's `records` that follows the position `marked`.
 fn write_again(segment: &Segment, records: &[u8], marked: Place) -> Result<(), Error> {
     let begin = match marked.segment.cmp(&segment.seq) {
         Ordering::Less => 0,
@@ -244,7 +247,8 @@ fn write_again(segment: &Segment, records: &[u8], marked: Place) -> Result<(), E
     };
     let Some(unproven @ [_, ..]) = records.get(begin..) else { return Ok(()) };
     match segment.file.write_all_at(unproven, begin as u64) {
-        // Where a write needs new room and there is none, it must suffice that these records were read from the disk.
+        // On a full copy-on-write file system the rewrite is impossible. Rely on these records having been read from
+        // the disk.
         Err(error) if is_full(&error) => Ok(()),
         Err(source) => Err(Error::io("write to", &segment.path, source)),
         Ok(()) => segment.file.sync_data().map_err(|source| Error::io("sync", &segment.path, source)),
@@ -254,7 +258,7 @@ fn write_again(segment: &Segment, records: &[u8], marked: Place) -> Result<(), E
 fn zero_from(segment: &Segment, content: &[u8], offset: usize) -> io::Result<()> {
     const ZEROS: [u8; PAGE_BYTES as usize] = [0; PAGE_BYTES as usize];
     let mut at = offset;
-    // Page by page: one that need not be written may find no room.
+    // Write only the pages that are not zero already, because an unnecessary write could fail on a full disk.
     while at < content.len() {
         let end = (at + 1).next_multiple_of(ZEROS.len()).min(content.len());
         if content[at..end].iter().any(|byte| *byte != 0) {
@@ -265,20 +269,20 @@ fn zero_from(segment: &Segment, content: &[u8], offset: usize) -> io::Result<()>
     Ok(())
 }
 
-/// Where the records of a segment end.
+/// The offset at which a segment's records end, and whether the segment is sealed.
 enum End {
     Sealed(usize),
     At(usize),
 }
 
-/// The picture while records change it.
+/// The log's state while its records are replayed.
 struct Replay {
-    /// None before the first segment's state.
+    /// `None` until the first segment's state record is read.
     state: Option<State>,
-    /// Behind the first segment's last entry at its start, even where its purge point is lower: what lies between
-    /// is missing, and must turn out to be purged or truncated.
+    /// The entries so far. The span starts after the last entry that preceded the first segment, even if the purge
+    /// point is lower. The entries in between are missing, so later records must purge or truncate them.
     span: Span<Slot>,
-    /// The furthest place up to which a mark says that the log is durable.
+    /// The highest position that a sync mark has confirmed as durable.
     marked: Place,
 }
 
@@ -292,7 +296,7 @@ impl Replay {
             let parsed = record::parse(content, at, segment.life, at as u64);
             let parsed = parsed.map_err(|error| unreadable(segment, at as u64, &error))?;
             let Some((record, end)) = parsed else {
-                // Without its state a segment has not begun: header and state are written again.
+                // A segment without its state record counts as unused. Its header and state are written again.
                 return Ok(End::At(if at == HEADER_BYTES { 0 } else { at }));
             };
             if record == Record::Sealed {
@@ -349,7 +353,7 @@ impl Replay {
         }
     }
 
-    /// The picture, when nothing that it needs was in segments before the first.
+    /// Returns the recovered state and entries. Fails if live entries were in a segment before `first`.
     fn finish(self, first: &Segment) -> Result<(State, Span<Slot>), Error> {
         let state = self.state.unwrap_or_default();
         if self.span.purged() == state.purged {
@@ -366,7 +370,7 @@ impl Replay {
     }
 }
 
-/// A whole frame that cannot be read is a later version's, or damaged.
+/// Converts the error of an intact but unreadable frame. It has a later format version, or else is corrupt.
 fn unreadable(segment: &Segment, offset: u64, error: &Malformed) -> Error {
     match error {
         Malformed::Version(version) => Error::RecordVersion { path: segment.path.clone(), offset, version: *version },

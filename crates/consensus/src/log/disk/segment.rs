@@ -1,7 +1,7 @@
-//! A segment: one file of the log, of a fixed size, and its header.
+//! A segment: one fixed-size file of the log, and its header.
 //!
-//! A segment is made whole before it is named: zeros under a temporary name, synced, renamed. So no write to it
-//! ever changes the file system's own records, and a sync costs one write of the disk.
+//! A segment is filled with zeros under a temporary name, synced, and then renamed. So later writes never change the
+//! file system's metadata, and a sync costs one disk write.
 
 use std::{
     io,
@@ -20,16 +20,16 @@ pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// The number of a new log's first segment.
 pub(super) const FIRST_SEGMENT: u64 = 1;
 
-/// What the header takes at the start of a segment.
+/// The size of the header at the start of a segment.
 pub(super) const HEADER_BYTES: usize = 128;
-/// Segments are multiples of this, and batches are padded to it: pages of the operating system's cache.
+/// The page size of the operating system's cache. Segment sizes are multiples of it, and batches are padded to it.
 pub(super) const PAGE_BYTES: u64 = 4096;
 
 const MAGIC: [u8; 8] = *b"INSIDLOG";
 const VERSION: u32 = 1;
 const ZEROS: &[u8] = &[0; UNSYNCED_BYTES_MAX as usize];
 
-/// Whether a segment may have so many bytes.
+/// Whether `bytes` is a valid segment size.
 pub(super) fn is_size(bytes: u64) -> bool {
     (SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX).contains(&bytes) && bytes.is_multiple_of(PAGE_BYTES)
 }
@@ -37,31 +37,31 @@ pub(super) fn is_size(bytes: u64) -> bool {
 /// An open segment.
 #[derive(Debug)]
 pub(super) struct Segment {
-    /// Its sequence number: never used twice by one log.
+    /// The sequence number, which a log never reuses.
     pub(super) seq: u64,
-    /// What its CRCs start from.
+    /// The seed of the segment's CRCs.
     pub(super) life: Life,
     /// Its size.
     pub(super) bytes: u64,
-    /// Its name, for errors and for the end of its life.
+    /// The file's path, for error messages and for recycling or removing it.
     pub(super) path: PathBuf,
-    /// Its content.
+    /// The open file.
     pub(super) file: Arc<dyn File>,
 }
 
-/// What a file's name in the log's directory says it is.
+/// The role of a file in the log's directory, according to its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Name {
     /// The segment of this number, in use or next to be used.
     Segment(u64),
-    /// A segment that has been, kept to be used again.
+    /// A purged segment that is kept for reuse.
     Spare(u64),
-    /// A segment that was not whole yet.
+    /// A segment that is still being filled with zeros.
     Unfinished(u64),
 }
 
 impl Name {
-    /// What `name` says; none for a name that is not the log's.
+    /// Parses a file name. Returns `None` if the name does not belong to the log.
     pub(super) fn parse(name: &str) -> Option<Self> {
         let (number, kind) = name.split_once('.')?;
         let seq = u64::from_str_radix(number, 16).ok().filter(|seq| format!("{seq:016x}") == number)?;
@@ -83,12 +83,13 @@ impl Name {
     }
 }
 
-/// Makes the segment `seq` of `bytes` zeros. When it fails, nothing is left of it.
+/// Creates the segment `seq`, filled with `bytes` zeros. A failed attempt removes its file.
 pub(super) fn create(disk: &dyn Disk, dir: &Path, identity: &Identity, seq: u64, bytes: u64) -> io::Result<Segment> {
     let unfinished = Name::Unfinished(seq).path(dir);
     let filled = fill(disk, &unfinished, bytes);
     let file = filled.inspect_err(|_| {
-        // The space may be what others wait for. When even this fails, the next start removes the file.
+        // Free the space, because other writers may be waiting for it. If that fails too, the next startup removes the
+        // file.
         let _ = disk.remove(&unfinished);
     })?;
     let path = Name::Segment(seq).path(dir);
@@ -97,7 +98,7 @@ pub(super) fn create(disk: &dyn Disk, dir: &Path, identity: &Identity, seq: u64,
     Ok(Segment { seq, life: Life::new(identity, seq), bytes, path, file })
 }
 
-/// Looks whether the disk has room for `bytes` more.
+/// Checks that the disk has space for `bytes`, by writing and removing a temporary file.
 pub(super) fn probe(disk: &dyn Disk, dir: &Path, seq: u64, bytes: u64) -> io::Result<()> {
     let unfinished = Name::Unfinished(seq).path(dir);
     let filled = fill(disk, &unfinished, bytes);
@@ -117,21 +118,21 @@ fn fill(disk: &dyn Disk, path: &Path, bytes: u64) -> io::Result<Arc<dyn File>> {
     Ok(file)
 }
 
-/// What a header says.
+/// A segment's header.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Header {
     /// The format version.
     pub(super) version: u32,
-    /// The sequence number of the segment's present life.
+    /// The segment's sequence number when the header was written.
     pub(super) seq: u64,
     /// The segment's size.
     pub(super) bytes: u64,
-    /// Whose log it is.
+    /// The identity of the log's owner.
     pub(super) identity: Identity,
 }
 
 impl Header {
-    /// The header of a segment that begins now.
+    /// Builds the header for a segment that is about to be used.
     pub(super) fn new(segment: &Segment, identity: &Identity) -> Self {
         Self { version: VERSION, seq: segment.seq, bytes: segment.bytes, identity: identity.clone() }
     }
@@ -141,7 +142,8 @@ impl Header {
         self.version == VERSION
     }
 
-    /// Its bytes: magic, version, identity's length, sequence number, size, identity, zeros, CRC-32C of the rest.
+    /// Encodes the header: magic, version, identity's length, sequence number, size, identity, zeros, and a CRC-32C of
+    /// all these.
     pub(super) fn encode(&self) -> [u8; HEADER_BYTES] {
         let identity = self.identity.as_bytes();
         let length = u32::try_from(identity.len()).expect("an identity is short");
@@ -157,7 +159,7 @@ impl Header {
         out
     }
 
-    /// The header at the start of `content`; none when there is no whole, undamaged one.
+    /// Parses the header at the start of `content`. Returns `None` if it is incomplete or invalid.
     pub(super) fn parse(content: &[u8]) -> Option<Self> {
         let header = content.first_chunk::<HEADER_BYTES>()?;
         let (fields, crc) = header.split_last_chunk::<4>()?;

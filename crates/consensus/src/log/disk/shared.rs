@@ -1,4 +1,4 @@
-//! What the log's threads and its callers share: the log in memory, and the operations that wait to be written.
+//! The state that the log's threads and callers share: the in-memory log, and the queue of operations to write.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -30,9 +30,9 @@ use crate::{
     types::{Entry, TypeConfig},
 };
 
-/// Something to be written, in order.
+/// An operation that is queued for writing.
 pub(super) enum Op {
-    /// Entries, together of a size of `bytes`; their tickets count up from the first one's.
+    /// Entries with a total size of `bytes`. They have consecutive tickets, starting at `ticket`.
     Append { entries: Vec<Entry>, bytes: u64, ticket: u64, done: IOFlushed<TypeConfig> },
     /// A vote.
     Vote(StoredVote, oneshot::Sender<io::Result<()>>),
@@ -40,17 +40,18 @@ pub(super) enum Op {
     Truncate(Option<Position>),
     /// The removal of all entries up to this one.
     Purge(Position),
-    /// Everything up to this entry, which need not be in the log, is committed. Somebody waits for that to be durable.
+    /// Records that everything up to this entry is committed, even if the log lacks the entry. The sender is notified
+    /// once the record is durable.
     Committed(Position, oneshot::Sender<io::Result<()>>),
 }
 
 impl Op {
-    /// Tells those who wait that it will never be durable.
+    /// Tells the operation's waiter that it has failed.
     pub(super) fn fail(self, error: io::Error) {
         match self {
             Self::Append { done, .. } => done.io_completed(Err(error)),
             Self::Vote(_, done) | Self::Committed(_, done) => {
-                // Whoever asked may have gone away.
+                // The requester may have stopped waiting.
                 let _ = done.send(Err(error));
             }
             Self::Truncate(_) | Self::Purge(_) => {}
@@ -58,25 +59,26 @@ impl Op {
     }
 }
 
-/// Whoever waits for a note to be durable.
+/// Notifies the caller that waits for a committed position to become durable.
 pub(super) type Noted = oneshot::Sender<io::Result<()>>;
 
-/// What waits to be written.
+/// The operations that wait to be written.
 #[derive(Default)]
 pub(super) struct Queue {
-    /// In order.
+    /// The operations, in the order of their requests.
     pub(super) ops: VecDeque<Op>,
-    /// The newest committed entry that is not in the log yet. A hint for the next start that nobody waits for.
+    /// The newest committed position that is not written yet. It is only a hint for the next startup, so nobody waits
+    /// for it.
     pub(super) committed: Option<Option<Position>>,
-    /// Whether anybody waits for a sync of what is queued.
+    /// Whether a caller is waiting for a queued operation to be synced.
     pub(super) urgent: bool,
 }
 
 /// The log in memory.
 pub(super) struct Live {
-    /// The entries there are.
+    /// The term and location of every entry.
     pub(super) span: Span<Slot>,
-    /// The newest of them.
+    /// The newest entries themselves.
     pub(super) cache: Cache,
     /// The vote.
     pub(super) vote: Option<StoredVote>,
@@ -84,15 +86,15 @@ pub(super) struct Live {
     pub(super) committed: Option<Position>,
     /// The segments, by number.
     pub(super) segments: BTreeMap<u64, Arc<Segment>>,
-    /// What waits to be written.
+    /// The operations that wait to be written.
     pub(super) queue: Queue,
     /// The ticket of the next entry.
     pub(super) ticket: u64,
-    /// The room that is left in the present segment after the durable records.
+    /// The bytes left in the active segment after the durable records.
     pub(super) free_bytes: u64,
-    /// About how many bytes the entries take that are not durable yet.
+    /// The approximate size of the entries that are not durable yet.
     pub(super) queued_bytes: u64,
-    /// Whether the sync thread sleeps until it is told to wake.
+    /// Whether the sync thread is waiting without a timeout, and must be woken for new work.
     pub(super) asleep: bool,
     /// Whether the log is being closed.
     pub(super) closing: bool,
@@ -100,7 +102,7 @@ pub(super) struct Live {
 }
 
 impl Live {
-    /// The log as it was found.
+    /// Creates the in-memory log from the recovered state.
     pub(super) fn new(
         state: super::record::State,
         span: Span<Slot>,
@@ -123,7 +125,7 @@ impl Live {
         }
     }
 
-    /// What poisoned the log.
+    /// Returns the error that poisoned the log, if any.
     pub(super) fn failure(&self) -> Option<io::Error> {
         self.failure.as_ref().map(|(kind, what)| io::Error::new(*kind, what.clone()))
     }
@@ -137,7 +139,7 @@ impl Live {
         }
     }
 
-    /// How many bytes the entry at `index` takes, in `slot`.
+    /// Returns the size of the entry at `index`, whose slot is `slot`.
     pub(super) fn entry_bytes(&self, index: u64, slot: &Slot) -> u64 {
         match slot.place {
             EntryPlace::Written(location) => u64::from(location.length),
@@ -145,8 +147,8 @@ impl Live {
         }
     }
 
-    /// The entries of `range` from memory where they are there, from the disk where not, as many as fit in
-    /// `bytes_max`, but at least one.
+    /// Selects the entries of `range` that fit into `bytes_max`, and at least one. Cached entries are cloned, and the
+    /// others are returned as locations on the disk.
     pub(super) fn pick(&self, range: Range<u64>, bytes_max: usize) -> Picked {
         let mut picked = Picked { frames: Vec::new(), entries: Vec::new() };
         let mut bytes = 0;
@@ -175,18 +177,18 @@ impl Live {
 
 /// The entries of a read: the first ones come from the disk, the rest from memory.
 pub(super) struct Picked {
-    /// Where older entries lie.
+    /// The locations of the older entries on the disk.
     pub(super) frames: Vec<Frame>,
-    /// Newer entries.
+    /// The newer entries, from the cache.
     pub(super) entries: Vec<Entry>,
 }
 
-/// Since when the sync thread has been busy with one write or one sync, or has waited for its next segment.
+/// The start time of the sync thread's current write, sync, or wait for the next segment.
 #[derive(Default)]
 pub(super) struct Busy(AtomicU64);
 
 impl Busy {
-    /// An operation begins now, at `at` on the environment's clock.
+    /// Records that an operation starts at `at`, by the environment's monotonic clock.
     pub(super) fn begin(&self, at: Duration) {
         self.0.store(u64::try_from(at.as_micros()).unwrap_or(u64::MAX).saturating_add(1), Ordering::Relaxed);
     }
@@ -196,16 +198,16 @@ impl Busy {
         self.0.store(0, Ordering::Relaxed);
     }
 
-    /// When the present operation began, on the environment's clock.
+    /// Returns the start time of the current operation, if there is one.
     pub(super) fn since(&self) -> Option<Duration> {
         self.0.load(Ordering::Relaxed).checked_sub(1).map(Duration::from_micros)
     }
 }
 
-/// What all handles of one log, and its threads, hold.
+/// The state that all handles and threads of one log share.
 pub(super) struct Shared {
     live: Mutex<Live>,
-    /// What the watchdog looks at.
+    /// The sync thread's current operation, for the disk watchdog.
     pub(super) busy: Busy,
     /// Wakes the sync thread.
     pub(super) work: Arc<dyn Signal>,
@@ -223,11 +225,12 @@ impl Shared {
 
     /// The log in memory.
     pub(super) fn live(&self) -> MutexGuard<'_, Live> {
-        // A panic elsewhere has poisoned the log itself: see `poison_on_panic`.
+        // Ignore mutex poisoning, because [`PoisonOnPanic`] has already poisoned the log itself.
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues a note that somebody waits for; gives `done` back when the log has ended.
+    /// Queues a record of the committed `position`, and notifies `done` once it is durable. Returns `done` with the
+    /// error if the log has stopped.
     pub(super) fn note_committed(&self, position: Position, done: Noted) -> Result<(), (Noted, io::Error)> {
         {
             let mut live = self.live();
@@ -236,7 +239,7 @@ impl Shared {
             }
             live.committed = live.committed.max(Some(position));
             let committed = live.committed.unwrap_or(position);
-            // The hint holds no more than this note, and would be written after it.
+            // Drop the pending hint. It is no newer than this record, and would be written after it.
             live.queue.committed = None;
             live.queue.ops.push_back(Op::Committed(committed, done));
             live.queue.urgent = true;
@@ -245,7 +248,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Ends the log: from now on every operation fails with `error`. Only the first one counts.
+    /// Stops the log, and makes every queued and later operation fail. Only the first `error` is kept.
     pub(super) fn poison(&self, error: &io::Error) {
         let ops = {
             let mut live = self.live();
@@ -265,7 +268,7 @@ impl Shared {
         self.files.close();
     }
 
-    /// Asks all threads to end as they are.
+    /// Tells all threads to stop without waiting for queued work.
     pub(super) fn stop(&self) {
         self.live().closing = true;
         self.work.raise();
@@ -282,7 +285,7 @@ pub(super) fn run_thread(shared: &Shared, work: impl FnOnce(&Shared) -> io::Resu
     }
 }
 
-/// Poisons the log when the thread that holds this panics: nobody may wait for a thread that is gone.
+/// Poisons the log if the thread that holds this guard panics, so that no caller waits forever for that thread.
 pub(super) struct PoisonOnPanic<'a>(pub(super) &'a Shared);
 
 impl Drop for PoisonOnPanic<'_> {

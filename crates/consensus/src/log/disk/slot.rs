@@ -1,13 +1,13 @@
-//! An entry as the log in memory knows it: its term, and where the entry itself is.
+//! The in-memory index of the log: each entry's term and location.
 
 use crate::log::span::Termed;
 
-/// What the log in memory holds for each entry.
+/// The log's in-memory metadata for one entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
     /// The entry's term.
     pub(super) term: u64,
-    /// Where the entry is.
+    /// Whether the entry is queued or written.
     pub(super) place: EntryPlace,
 }
 
@@ -17,22 +17,23 @@ impl Termed for Slot {
     }
 }
 
-/// Where an entry is.
+/// Whether an entry is still queued or already written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EntryPlace {
-    /// In the queue and in the cache. The ticket tells it from another entry that had its index before a truncation.
+    /// The entry is in the queue and in the cache. The ticket distinguishes it from a truncated entry with the same
+    /// index.
     Queued(u64),
     /// In a segment, and durable.
     Written(Location),
 }
 
-/// Where an entry's frame lies.
+/// The location of an entry's frame on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Location {
     /// The segment's number.
     pub(super) segment: u64,
-    /// The frame's offset in it.
+    /// The frame's offset in the segment.
     pub(super) offset: u32,
-    /// The frame's bytes.
+    /// The frame's length.
     pub(super) length: u32,
 }

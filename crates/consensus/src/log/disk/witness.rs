@@ -1,12 +1,12 @@
-//! The witness: a small file beside the segments that says up to where the log certainly was durable.
+//! The witness: a small file next to the segments that records how far the log is known to be durable.
 //!
-//! The marks in the log's own stream prove that everything before them was durable. But the last mark lies right after
-//! the last batch, as a rule in the same sector. One sector that goes bad, or an older copy of the newest segment,
-//! takes both. So the witness repeats what the last mark says, when the log falls idle and when it is closed. A log
-//! that ends before that is refused.
+//! A sync mark in the log proves that everything before it was durable. But the last mark directly follows the last
+//! batch, usually in the same sector. One bad sector, or an older copy of the newest segment, loses both. So the
+//! witness repeats the last mark's position whenever the log becomes idle or is closed. Recovery refuses a log that
+//! ends before that position.
 //!
-//! The witness is written in place, in one sector. A witness that is torn, damaged, lost, older, or another log's
-//! proves nothing, and does no harm: it is never needed to read the log.
+//! The witness is overwritten in place, within one sector. It is never needed to read the log, so a torn, corrupt,
+//! missing, outdated or foreign witness is harmless: it only proves less.
 
 use std::{
     io,
@@ -21,10 +21,10 @@ use super::{error::Error, identity::Identity, record::Place};
 const NAME: &str = "witness";
 const MAGIC: [u8; 8] = *b"INSIDWIT";
 const VERSION: u32 = 1;
-/// Magic, version, segment, offset, CRC-32C.
+/// The file's size: magic, version, segment, offset and CRC-32C.
 const BYTES: usize = 8 + 4 + 8 + 8 + 4;
 
-/// The witness as the sync thread tells it.
+/// The sync thread's writer for the witness file.
 pub(super) struct Witness {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -34,13 +34,13 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    /// Writes nothing yet.
+    /// Creates the writer without touching the disk.
     pub(super) fn new(disk: Arc<dyn Disk>, dir: &Path, identity: Identity) -> Self {
         Self { disk, dir: dir.to_owned(), identity, file: None, told: Place::default() }
     }
 
-    /// Makes the file while there is room, for the day when there is none. It says nothing yet. On a full disk it is
-    /// left out.
+    /// Creates an empty witness file in advance, because the disk may be full when it is needed. Does nothing if the
+    /// disk is already full.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
         if self.disk.list(&self.dir)?.iter().any(|name| name == NAME) {
             return Ok(());
@@ -64,13 +64,12 @@ impl Witness {
         Ok(())
     }
 
-    /// Whether it has not been told of `place` yet.
+    /// Whether the witness records an earlier position than `position`.
     pub(super) fn has_news(&self, place: Place) -> bool {
         self.told < place
     }
 
-    /// Makes durable that the log is durable up to `place`. On a full disk, where the file cannot be made, it is left
-    /// out.
+    /// Durably records that the log is durable up to `position`. Does nothing if the disk is full.
     pub(super) fn tell(&mut self, place: Place) -> io::Result<()> {
         match self.write(place) {
             Err(error) if fs::is_full(&error) => Ok(()),
@@ -95,8 +94,7 @@ impl Witness {
     }
 }
 
-/// What the witness in `dir`, which holds files of these `names`, says; none when it says nothing that can be relied
-/// on.
+/// Reads the witness in `dir`, whose files are `names`. Returns `None` if it is missing or invalid.
 pub(super) fn read(disk: &dyn Disk, dir: &Path, names: &[String], identity: &Identity) -> Result<Option<Place>, Error> {
     if !names.iter().any(|name| name == NAME) {
         return Ok(None);
@@ -129,7 +127,7 @@ fn decode(content: &[u8; BYTES], identity: &Identity) -> Option<Place> {
     if is_ours { Some(Place { segment: number(12)?, offset: number(20)? }) } else { None }
 }
 
-/// Over the identity too, so that another log's witness proves nothing about this one.
+/// The checksum covers the identity too, so that another log's witness is invalid for this one.
 fn checksum(fields: &[u8], identity: &Identity) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(identity.as_bytes()), fields)
 }

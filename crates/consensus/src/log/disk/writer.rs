@@ -1,17 +1,17 @@
-//! The sync thread: the only one that writes records.
+//! The sync thread, which writes all of the log's records.
 //!
-//! 1. It takes everything that is queued, and puts it into one buffer after a mark that says up to where the log is
-//!    durable now. Each batch is one write and one `fdatasync`. What is queued meanwhile is the next batch.
-//! 2. Then readers learn where the entries lie, and those who wait are told.
-//! 3. A batch that reaches the end of its segment is cut there. The rest goes into the next segment, which opens with
-//!    its header and the state in force, and only when the full segment is durable.
-//! 4. Nobody waits for purges and truncations, and hardly anybody for committed positions. They go with the next batch,
-//!    or with one that is written when the log falls idle. So does the last mark. Until that is durable, the last batch
-//!    looks like a torn one, and may be cut if it is damaged. Therefore segments below a purge are given away only when
-//!    a durable mark covers the purge. When a last mark is durable, the witness is told what it says.
-//! 5. A full disk is waited out: the batch is written again, and then synced. Any other error ends the log. A failed
-//!    sync is never repeated by itself: the operating system may have dropped what it failed to write, and a second
-//!    sync would report success.
+//! 1. It encodes everything that is queued into one batch, which starts with a sync mark that says how far the log is
+//!    durable. Each batch costs one write and one `fdatasync`. Operations queued meanwhile form the next batch.
+//! 2. It then publishes the entries' locations to readers, and notifies the waiters.
+//! 3. A batch that reaches the end of its segment is split. The rest goes into the next segment, which starts with its
+//!    header and the log's metadata, and only after the full segment is durable.
+//! 4. Nobody waits for purges, truncations or most committed positions. They are written with the next batch, or when
+//!    the log becomes idle, as is the final sync mark. Until a mark covers a batch, recovery cannot tell corruption of
+//!    that batch from a torn write, and may truncate it. So purged segments are retired only once a durable mark covers
+//!    the purge. A durable final mark is also copied to the witness.
+//! 5. On a full disk, the write and its sync are retried until they succeed. Any other error stops the log. A failed
+//!    sync is never retried without the write, because the kernel may have dropped the data, and a second sync would
+//!    falsely succeed.
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
@@ -35,7 +35,7 @@ use crate::{
     types::{Entry, TypeConfig},
 };
 
-/// How long the log is quiet before operations that nobody waits for are written.
+/// How long the log must be idle before it writes the operations that nobody waits for.
 const IDLE: Duration = Duration::from_millis(100);
 
 /// The sync thread's own state.
@@ -47,34 +47,34 @@ pub(super) struct Writer {
     witness: Witness,
     /// The segment that is written to.
     active: Arc<Segment>,
-    /// Up to where the log is durable; the batch in `buffer` will lie there.
+    /// The position up to which the log is durable. The batch in `buffer` will be written there.
     synced: Place,
-    /// What the last durable mark says.
+    /// The position that the last durable sync mark confirms.
     marked: Place,
-    /// Whether records are durable that no durable mark covers.
+    /// Whether there are durable records that no durable sync mark covers.
     unmarked: bool,
-    /// Where the newest durable purge lies, until the segments below it are given away.
+    /// The position of the newest durable purge, until the segments below it are retired.
     purge: Option<Place>,
-    /// The state in force after the last record of `buffer`.
+    /// The log's metadata after the last record in `buffer`.
     state: State,
     buffer: Vec<u8>,
     batch: Batch,
 }
 
-/// What the records in the buffer mean to others.
+/// The bookkeeping for the records in the buffer, published once they are durable.
 #[derive(Default)]
 struct Batch {
     mark: Option<Place>,
     records: usize,
     purges: bool,
-    /// What [`Live::queued_bytes`] counts of it.
+    /// The batch's share of [`Live::queued_bytes`].
     queued_bytes: u64,
-    /// Entries, by index and ticket, and where they will be.
+    /// The index, ticket and future location of each entry.
     entries: Vec<(u64, u64, Location)>,
     waiting: Vec<Waiting>,
 }
 
-/// Somebody who is told when the batch is durable.
+/// A caller to notify once the batch is durable.
 enum Waiting {
     Append(IOFlushed<TypeConfig>),
     Other(oneshot::Sender<io::Result<()>>),
@@ -85,7 +85,7 @@ impl Waiting {
         match self {
             Self::Append(done) => done.io_completed(result),
             Self::Other(done) => {
-                // Whoever asked may have gone away.
+                // The requester may have stopped waiting.
                 let _ = done.send(result);
             }
         }
@@ -93,7 +93,7 @@ impl Waiting {
 }
 
 impl Writer {
-    /// A writer that goes on at `offset` of `active`, where `state` is in force.
+    /// Creates a writer that continues at `offset` of the `active` segment, with the log's metadata `state`.
     pub(super) fn new(
         shared: Arc<Shared>,
         (env, observer): (Arc<dyn Env>, Arc<dyn Observer>),
@@ -112,7 +112,7 @@ impl Writer {
             synced,
             marked: Place::default(),
             unmarked: offset > 0,
-            // The last run may have ended before it had given all segments away.
+            // The previous process may have stopped before it retired all purged segments.
             purge: state.purged.map(|_| synced),
             state,
             buffer: Vec::new(),
@@ -120,7 +120,7 @@ impl Writer {
         }
     }
 
-    /// The thread.
+    /// The body of the sync thread.
     pub(super) fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         let _guard = PoisonOnPanic(&shared);
@@ -141,7 +141,7 @@ impl Writer {
         }
     }
 
-    /// Waits until somebody waits for a sync, or the log falls idle with something left to write, or it closes.
+    /// Waits until a caller needs a sync, the log becomes idle with unwritten operations, or the log is closed.
     fn await_work(&self) -> (Queue, bool) {
         loop {
             let timeout = {
@@ -161,7 +161,7 @@ impl Writer {
         }
     }
 
-    /// Writes what is queued, and makes it durable. What it has not come to when it fails is left in the queue.
+    /// Writes the queued operations and makes them durable. After an error, the unprocessed ones remain in `queue`.
     fn write(&mut self, queue: &mut Queue) -> io::Result<()> {
         self.begin()?;
         while let Some(op) = queue.ops.pop_front() {
@@ -174,7 +174,7 @@ impl Writer {
         self.flush()
     }
 
-    /// Tells the witness how far the log is durable, once nothing was written since that no mark covers.
+    /// Updates the witness, if a sync mark covers all records and the witness is behind that mark.
     fn witness(&mut self) -> io::Result<()> {
         if self.unmarked || !self.witness.has_news(self.marked) {
             return Ok(());
@@ -224,7 +224,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Tells `waiting` at the next flush; or now, that it failed.
+    /// Registers `waiting` for the next flush if its record was buffered, and fails it immediately otherwise.
     fn settle(&mut self, pushed: io::Result<()>, waiting: Waiting) -> io::Result<()> {
         match pushed {
             Ok(()) => {
@@ -238,7 +238,7 @@ impl Writer {
         }
     }
 
-    /// Puts what a batch begins with into the buffer: in a fresh segment the header and the state; then the mark.
+    /// Starts a batch with a sync mark, preceded in a new segment by the header and the log's metadata.
     fn begin(&mut self) -> io::Result<()> {
         if self.synced.offset > 0 || !self.buffer.is_empty() {
             return self.mark(self.synced);
@@ -260,7 +260,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Puts one record into the buffer; before that goes to the next segment when this one has no room for it.
+    /// Appends one record to the buffer. Switches to the next segment first if the record does not fit into this one.
     fn push(&mut self, body: impl FnOnce(&mut Vec<u8>)) -> io::Result<Location> {
         let mut begin = record::open(&mut self.buffer);
         body(&mut self.buffer);
@@ -285,17 +285,18 @@ impl Writer {
         })
     }
 
-    /// Whether the segment has room for the buffer and, after it, the record that seals the segment.
+    /// Whether the buffer and a sealing record fit into the rest of the segment.
     fn fits(&self) -> bool {
         self.synced.offset + (self.buffer.len() + SEALED_FRAME_BYTES) as u64 <= self.active.bytes
     }
 
-    /// Seals the segment, makes all of it durable, and opens the next one. A sealed segment always has a next one.
+    /// Seals and syncs the active segment, and starts the next one. It seals only once the next segment exists.
     fn rotate(&mut self) -> io::Result<()> {
         let next = match self.shared.files.try_next() {
             Some(next) => next,
             None => {
-                // That may take until the disk has room. Nobody whose records are in the buffer need wait for it.
+                // The wait can last until disk space is freed, so first flush the buffered records and notify their
+                // waiters.
                 self.flush()?;
                 self.shared.busy.begin(self.env.monotonic());
                 let next = self.shared.files.wait_next();
@@ -309,7 +310,7 @@ impl Writer {
         self.batch.records += 1;
         self.flush()?;
 
-        // Not before: recovery relies on there never being two segments after one that is not sealed.
+        // Request another segment only now, because recovery relies on at most one segment following an unsealed one.
         self.shared.files.order(next.seq + 1);
         let sealed = self.synced;
         self.active = Arc::new(next);
@@ -322,10 +323,10 @@ impl Writer {
         self.open_segment(sealed)
     }
 
-    /// Writes the buffer, makes it durable, and tells everybody.
+    /// Writes and syncs the buffer, then notifies the waiters.
     fn flush(&mut self) -> io::Result<()> {
         let end = self.synced.offset + self.buffer.len() as u64;
-        // Whole pages, so that the operating system never has to read one to change a part of it.
+        // Pad to whole pages, so that the kernel never has to read a page in order to modify it.
         let padded = end.next_multiple_of(PAGE_BYTES).min(self.active.bytes);
         let bytes = usize::try_from(padded - self.synced.offset).expect("a segment fits memory");
         self.buffer.resize(bytes, 0);
@@ -357,7 +358,7 @@ impl Writer {
         file.sync_data().map_err(|error| named("sync", error))
     }
 
-    /// Makes known what has just become durable.
+    /// Publishes the batch that has just become durable to readers and waiters.
     fn publish(&mut self) {
         let batch = std::mem::take(&mut self.batch);
         self.marked = self.marked.max(batch.mark.unwrap_or_default());
@@ -389,9 +390,9 @@ impl Writer {
         drop(old_entries); // not before: it takes a while
     }
 
-    /// The segments without live entries, when a durable mark covers the purge that made them so.
+    /// Removes and returns the fully purged segments, once a durable sync mark covers the purge.
     fn retire(&mut self, live: &mut Live) -> Vec<Arc<Segment>> {
-        // A newer purge that is still queued has already moved the first entry, but is not durable.
+        // Also wait if a newer purge is still queued: it has moved the first entry in memory, but is not durable.
         if self.purge.is_none_or(|purge| purge > self.marked) || live.span.purged() != self.state.purged {
             return Vec::new();
         }

@@ -1,4 +1,4 @@
-//! Streams of snapshots that halt, overlap and come again.
+//! Tests of snapshot streams that stall, overlap and are retried.
 
 #![allow(clippy::unwrap_used)]
 
@@ -48,7 +48,7 @@ async fn start(id: u64, spool: Option<PathBuf>) -> Member {
     Group::start(options, MemoryLog::default(), Solitary, machine, Arc::new(System::new())).await.unwrap()
 }
 
-/// A leader, and what its snapshot of so many values of 100 kB is.
+/// A leader with a snapshot of some values of 100 kB each.
 struct Source {
     leader: Member,
     meta: SnapshotMeta,
@@ -214,7 +214,7 @@ async fn an_older_leaders_stream_disturbs_no_newer_ones() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_stream_does_no_harm_to_what_is_being_installed() {
     let dir = tempfile::tempdir().unwrap();
-    // Large enough to be still under check when the second stream opens.
+    // The snapshot is large enough that it is still being verified when the second stream opens.
     let source = Source::new(300).await;
     let receiver = start(2, Some(dir.path().to_owned())).await;
     let mut first = source.open(&receiver, source.vote());
@@ -226,7 +226,7 @@ async fn a_second_stream_does_no_harm_to_what_is_being_installed() {
     let answer = second.answer().await;
     first.done().await;
     match answer {
-        // As a rule the second has nothing more to bring.
+        // Usually the snapshot is already installed, and the second stream is not needed.
         Some(SnapshotAnswer::Done(_)) => {}
         // openraft's metrics may show the applied entry a moment after the installation.
         Some(SnapshotAnswer::Have(0)) => {
@@ -250,7 +250,7 @@ async fn what_is_applied_is_not_received_again() {
     first.end().await;
     first.done().await;
     eventually(|| receiver.has_applied(source.meta.last_log_id)).await;
-    // Its answer was lost: the leader sends it again.
+    // The leader sends the snapshot again, as if the response had been lost.
     let mut again = source.open(&receiver, source.vote());
     assert_eq!(again.done().await, source.vote());
     assert!(source.is_equal(&receiver));

@@ -1,4 +1,5 @@
-//! Random histories of a tree beside a plain map, with nodes so small that nearly each step splits or joins some.
+//! Compares the tree with a plain map over random histories. The nodes are so small that nearly every step splits or
+//! joins some.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use super::{
 
 type Model = BTreeMap<Bytes, Change>;
 
-/// Two rows to a leaf, and branches that are full by their children; or by the bytes of their separators.
+/// Bounds with two rows in a leaf. In the first, the number of children limits a branch, and in the second the size of
+/// its separators.
 const TINY: [Bounds; 2] = [
     Bounds { leaf_bytes: 64, inline_bytes: 8, branch_children: 4, branch_bytes: 4096 },
     Bounds { leaf_bytes: 100, inline_bytes: 8, branch_children: 20, branch_bytes: 90 },
@@ -22,12 +24,12 @@ enum Step {
     Insert(Bytes, Change),
     Remove(Bytes),
     RemoveRange(KeyRange),
-    /// Removes so many rows at once, beside keys that are not there.
+    /// Removes a sorted batch of keys, some of which may not exist.
     RemoveRun(Vec<Bytes>),
     MarkRun(Vec<Bytes>, Mark),
-    /// Remembers a clone, which must stay as it is.
+    /// Keeps a clone, which must never change.
     Keep,
-    /// Goes on from the oldest clone, if there is one, and forgets it.
+    /// Continues from the oldest kept clone, if there is one.
     Return,
     Range(KeyRange),
 }

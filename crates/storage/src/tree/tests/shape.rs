@@ -1,4 +1,4 @@
-//! What must hold of every tree.
+//! Checks the invariants of a tree.
 
 use std::collections::HashSet;
 
@@ -9,17 +9,17 @@ use super::super::{
     leaf::{Leaf, OUTSIDE_BYTES},
 };
 
-/// How a tree looks.
+/// The depth and size of a tree.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Shape {
     pub(super) depth: usize,
     pub(super) leaves: usize,
     pub(super) rows: usize,
-    /// Of all leaves, as [`Bounds::leaf_bytes`] counts them.
+    /// The total size of all leaves, as [`Bounds::leaf_bytes`] counts it.
     pub(super) bytes: usize,
 }
 
-/// The keys that may be under a node: from the first one, and before the second.
+/// The key range allowed under a node: an inclusive start and an exclusive end.
 #[derive(Clone, Copy)]
 struct Between<'a>(&'a [u8], Option<&'a [u8]>);
 
@@ -75,7 +75,7 @@ fn check_keys(cells: Cells<'_>, between: Between<'_>) {
     keys.iter().for_each(|key| between.check(key));
 }
 
-/// What the keys of a page need of it: the head, where they end, and what they are.
+/// Returns the bytes that a page's keys need: the head, the prefix, the end offsets and the suffixes.
 fn keys_bytes(cells: Cells<'_>) -> usize {
     12 + cells.prefix().len() + (0..cells.len()).map(|slot| 4 + cells.suffix(slot).len()).sum::<usize>()
 }

@@ -1,8 +1,8 @@
-//! The harness of the log's records; see `state::fuzz`.
+//! The fuzz target for the log's records. See `state::fuzz`.
 //!
-//! The input is taken as bytes of a segment, which are read to their end as recovery does. Then as the body of one
-//! record, put into a frame whose checksum is right: it is refused, or is a record that is written as the same record
-//! again. Nothing but the whole frame, in its own place and its segment's own life, is a record.
+//! The input is first parsed as a segment, as recovery does. It is then wrapped as one record's body in a frame with a
+//! valid checksum. That frame must either be refused or encode back to the same record. A frame must be accepted only
+//! when it is complete, at its own offset and with its own segment's seed.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use state::{
 use super::{super::identity::Identity, *};
 use crate::log::disk::segment::Header;
 
-/// See the module.
+/// The fuzz target for the log's records.
 pub(crate) const LOG_RECORD: Target = Target { name: "log_record", check, seeds };
 
 const OFFSET: u64 = 4_096;

@@ -42,7 +42,7 @@ fn entry() -> Entry {
     Entry { log_id: types::log_id(position), payload: EntryPayload::Normal(Proposal(Arc::new(batch))) }
 }
 
-/// One frame of every kind, in life 4, from offset 0.
+/// One frame of every kind, for segment 4, starting at offset 0.
 fn stream() -> Vec<u8> {
     let position = Position { term: 3, index: 8 };
     let vote = StoredVote { term: 3, voted_for: MemberId::from(1), committed: true };
@@ -69,7 +69,7 @@ fn records(bytes: &[u8], life: Life) -> Vec<Record<'_>> {
     let mut records = Vec::new();
     while let Ok(Some((record, end))) = parse(bytes, at, life, at as u64) {
         if let Record::Entry(position, payload) = record {
-            // Whatever the payload is, decoding it ends, and ends well.
+            // Decoding any payload must terminate without a panic.
             let _ = payload.decode(position);
         }
         records.push(record);
