@@ -1,4 +1,4 @@
-//! What a leader may say of the voters, and what it may not.
+//! Tests of when a leader may confirm its voters.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -28,7 +28,7 @@ async fn the_leader_and_nobody_else_confirms_the_voters() {
     assert_eq!(cluster.member(leader).confirmed_voters(soon()).await, Ok(Some(ids(&[A, B, C, D]))));
 }
 
-/// It leads, as far as it knows, and its voters are settled: both are wrong soon, and both may be wrong now.
+/// The old leader still believes that it leads and that its voters are settled. Both beliefs may already be wrong.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_was_replaced_without_having_heard_of_it_confirms_nothing() {
     let mut cluster = Cluster::start(3).await;

@@ -1,4 +1,4 @@
-//! Members with a log and a store on disks in memory, which crash, stall, and start again.
+//! Test members whose log and store are on simulated disks, so that they can crash, stall and restart.
 
 #![allow(clippy::unwrap_used, dead_code, unreachable_pub, missing_docs)]
 
@@ -25,9 +25,9 @@ use crate::{
     members::{self, eventually},
 };
 
-/// One life of a member.
+/// A member, from one start until its crash or shutdown.
 pub struct Member {
-    /// The disk below it; syncs that are held are the log's.
+    /// The member's access to its disk. Holding its syncs stalls only the log.
     pub session: Session,
     pub log: DiskLog,
     pub group: Group<DiskEngine>,
@@ -41,12 +41,12 @@ pub struct Durable {
     pub running: BTreeMap<u64, Member>,
 }
 
-/// What a member on a disk is started with.
+/// Returns the options of a durable member.
 pub fn options(id: u64) -> Options {
     Options { group: GroupId::Values, ..members::options(id) }
 }
 
-/// Starts a member on its disk, on whose wire you like.
+/// Starts a member on `disk`, connected through `wire`.
 pub async fn start(disk: &FaultyDisk, options: Options, tail_bytes: u64, wire: impl Wire) -> Result<Member, String> {
     let session = Session::new(disk);
     let engine_options = storage::disk::Options { cache_bytes: 1 << 20 };
@@ -78,7 +78,7 @@ impl Durable {
         Self { hub: Hub::default(), tail_bytes, election_timeout, disks: BTreeMap::new(), running: BTreeMap::new() }
     }
 
-    /// Members whose elections take their time, for tests in which nothing but what they test may move the leadership.
+    /// Starts members with a long election timeout, for tests in which no incidental election may happen.
     pub async fn start_with(count: u64, tail_bytes: u64, election_timeout: Duration) -> Self {
         let mut durable = Self { election_timeout, ..Self::without_members(tail_bytes) };
         for id in 1..=count {
@@ -106,7 +106,7 @@ impl Durable {
         self.running.insert(id, member);
     }
 
-    /// Kills the process and the machine in one moment; what was not synced is lost, or torn by a seed.
+    /// Simulates a power loss. Unsynced data is lost, or partly kept according to the seed `torn`.
     pub async fn crash(&mut self, id: u64, torn: Option<u64>) {
         self.hub.leave(MemberId::from(id));
         let member = self.running.remove(&id).unwrap();
@@ -148,7 +148,7 @@ impl Durable {
             let states: Vec<_> = applied.map(|applied| (applied.position, applied.state_hash)).collect();
             let same_place = states.windows(2).all(|pair| pair[0].0 == pair[1].0);
             assert!(!same_place || states.windows(2).all(|pair| pair[0] == pair[1]), "{states:?}");
-            // What a member says of itself comes a moment behind its state.
+            // A member's status lags slightly behind its state.
             let place = states[0].0.map(|position| position.index);
             same_place && self.running.values().all(|member| Some(member.group.status().applied_index) == place)
         })
@@ -163,11 +163,11 @@ impl Durable {
 }
 
 impl Member {
-    /// Ends this life as a power cut does.
+    /// Simulates a power loss on this member's machine.
     pub async fn crash(self, torn: Option<u64>) {
         self.session.crash(torn);
         self.group.shutdown().await;
-        // It reports what the crash did to it.
+        // `close` returns the error that the crash caused, which is expected.
         drop(self.log.close());
     }
 }

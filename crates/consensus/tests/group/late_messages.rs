@@ -72,7 +72,7 @@ async fn start(delays: &Arc<Delays>) -> (Cluster, u64, [u64; 2]) {
     // A new leader must be elected within the second for which a stream waits for an answer.
     let options = |id| Options { election_timeout: Duration::from_millis(100), ..members::options(id) };
     let cluster = Cluster::start_over(3, |hub| Delaying(hub.clone(), delays.clone()), options).await;
-    // A member takes it for a suspension when the real clock runs ahead of the paused one.
+    // Advance the paused clock, because a member treats a real clock that runs ahead of it as a suspension.
     advance(Duration::from_secs(600)).await;
     sleep(Duration::from_secs(2)).await;
     let leader = cluster.leader().await;

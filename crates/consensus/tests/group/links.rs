@@ -1,4 +1,4 @@
-//! Three members over ways that are long, slow, or dead without a word.
+//! Tests of three members over links that are distant, slow, or silently dead.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ async fn a_leader_keeps_its_lease_over_a_long_way() {
         let read = cluster.member(leader).read(within(Duration::from_secs(1))).await.map(drop);
         assert_eq!(read, Ok(()), "after {reads} reads");
         reads += 1;
-        // Under the lease nobody is asked.
+        // A read under the lease needs no round trip.
         rounds += u32::from(began.elapsed() >= 2 * ONE_WAY);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -87,7 +87,7 @@ async fn a_connection_that_dies_while_it_is_opened_is_replaced() {
     cluster.hub.break_streams();
     cluster.member(other).submit(set("k", "w"), soon()).await.unwrap();
     eventually("both streams to be opened anew", || async { cluster.hub.streams() >= opened + 2 }).await;
-    // What has been opened by now is dead; what is opened from now on works.
+    // Existing streams stay dead, and new ones work.
     cluster.hub.freeze_streams();
     cluster.hub.heal();
     let healed = Instant::now();
@@ -116,8 +116,8 @@ async fn a_snapshot_goes_on_when_its_connection_has_died_without_a_word() {
     assert!(sent < 13_000_000, "a resumed transfer of 10 MB took {sent} bytes");
 }
 
-/// How long behind the news of another leader a read ends that was with the old one, which is cut off. None when the
-/// machine was so slow that the old one was replaced before it could be asked.
+/// Measures how long a read that was waiting for the isolated old leader takes to finish after the reader learns of the
+/// new one. Returns `None` if the old leader was replaced before it could be asked.
 async fn lateness_of_a_read(cluster: &Cluster) -> Option<Duration> {
     let old = cluster.leader().await;
     let reader = cluster.member(followers(old).0).clone();

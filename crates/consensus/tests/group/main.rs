@@ -1,5 +1,5 @@
-//! Raft groups over a wire inside the process: what one member acknowledges, all have, whatever happens to links, disks and
-//! members.
+//! Tests of Raft groups over an in-process wire. Every acknowledged write must reach all members, despite faults of
+//! links, disks and members.
 
 #![allow(clippy::unwrap_used, missing_docs)]
 

@@ -1,4 +1,4 @@
-//! What the tests of several members share.
+//! Helpers for the tests with several members.
 
 #![allow(clippy::unwrap_used, dead_code, unreachable_pub, missing_docs)]
 
@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 /// How long a condition may take to come true.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// The pause between two looks at a condition.
+/// The interval at which a condition is polled.
 const PAUSE: Duration = Duration::from_millis(5);
 
 pub struct Cluster {
@@ -63,7 +63,7 @@ pub async fn start_over(hub: &Hub, wire: impl Wire, options: Options) -> Group<M
     start_in(Arc::new(System::new()), hub, wire, options).await
 }
 
-/// The same, in a world of its own.
+/// Like [`start_over`], with a custom environment.
 pub async fn start_in(env: Arc<dyn Env>, hub: &Hub, wire: impl Wire, options: Options) -> Group<MemoryEngine> {
     let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Cache).unwrap();
     let group = Group::start_in_memory(options, MemoryLog::default(), wire, machine, env).await.unwrap();
@@ -77,12 +77,12 @@ impl Cluster {
         Self::start_with(count, options).await
     }
 
-    /// The same, with options for each of them.
+    /// Like [`Cluster::start`], with options for each member.
     pub async fn start_with(count: u64, options: impl Fn(u64) -> Options) -> Self {
         Self::start_over(count, Hub::clone, options).await
     }
 
-    /// The same, over a wire of their own.
+    /// Like [`Cluster::start_with`], over a custom wire.
     pub async fn start_over<W: Wire>(count: u64, wire: impl Fn(&Hub) -> W, options: impl Fn(u64) -> Options) -> Self {
         let hub = Hub::default();
         let mut groups = BTreeMap::new();
@@ -111,7 +111,7 @@ impl Cluster {
         *self.groups.iter().find(|(_, group)| group.status().is_leader).unwrap().0
     }
 
-    /// Ends a member, with all it knew.
+    /// Stops a member and discards its state.
     pub async fn stop(&mut self, id: u64) {
         self.hub.leave(MemberId::from(id));
         self.groups.remove(&id).unwrap().shutdown().await;
@@ -130,12 +130,13 @@ impl Cluster {
         self.member(id).local().applied().unwrap().state_hash
     }
 
-    /// Waits until all have applied all that the leader has in its log, and say so; their states must be equal then.
+    /// Waits until every member has applied the leader's whole log and reports that in its status. Then asserts that
+    /// their states are equal.
     pub async fn await_equal_states(&self) {
         let mut states = Vec::new();
         eventually("all members to have applied the same", || {
-            // Position and hash of one view: what a member says of itself elsewhere comes a moment behind its state, and how many
-            // snapshots it has installed with it.
+            // Take the position and the hash from one view. A member's status, including its count of installed
+            // snapshots, lags slightly behind its state.
             states = self.groups.values().map(|group| group.local().applied().unwrap()).collect();
             let last = self.groups.values().map(|group| group.status().last_index).max();
             let reached = |applied: &Applied| applied.position.map(|position| position.index) == last;
@@ -149,7 +150,7 @@ impl Cluster {
     }
 }
 
-/// Looks at a condition until it holds.
+/// Polls a condition until it holds.
 pub async fn eventually<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
     let until = Instant::now() + WAIT_MAX;
     while !holds().await {

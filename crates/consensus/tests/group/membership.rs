@@ -1,4 +1,4 @@
-//! Changes of the members are bound to what they were decided on.
+//! Tests that a membership change is refused if its basis has changed.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ async fn a_change_decided_in_another_term_is_not_made_by_the_same_leader() {
     let other = (1..=3).find(|id| *id != first).unwrap();
     let group = cluster.member(first);
     let (_, old) = group.membership();
-    // It leads again, and the membership is the same: only the term tells.
+    // The first member leads again with the same membership, so only the term differs from the basis.
     group.transfer(MemberId::from(other), Duration::from_secs(10)).await.unwrap();
     let back = cluster.member(other);
     members::eventually("the other to lead", || async { back.status().is_leader }).await;

@@ -1,4 +1,4 @@
-//! Where log and state stand after a crash, and which of it a group starts on.
+//! Tests of which combinations of log and state a member starts from after a crash.
 
 use std::{
     path::Path,
@@ -38,11 +38,12 @@ fn is_caught_up(durable: &Durable, leader: u64) -> bool {
     applied(NEWCOMER) == applied(leader)
 }
 
-/// Writes what the newcomer, which is cut off, needs a snapshot for.
+/// Isolates the newcomer, then writes and purges enough that it needs a snapshot.
 async fn write_out_of_reach(durable: &Durable, leader: u64) {
     durable.isolate(NEWCOMER);
     write_and_purge(durable, leader, "k").await;
-    // openraft purges nothing that it is just sending, even to one that cannot be reached: with that, no snapshot were needed.
+    // openraft does not purge entries that it is sending, even to an unreachable member. Until they are purged, no
+    // snapshot is needed.
     let last = durable.group(NEWCOMER).status().last_index;
     eventually("the leader's log to begin behind what the member has", || async {
         durable.group(leader).checkpoint().await.unwrap();
@@ -52,15 +53,15 @@ async fn write_out_of_reach(durable: &Durable, leader: u64) {
     .await;
 }
 
-/// A member that needs a snapshot gets one, and crashes instead of the operation that comes after so many; then it
-/// starts again, and comes to the others' state. Answers how many operations there were, and whether it crashed.
+/// Sends a snapshot to a member that crashes after `operations` disk operations, then restarts it and waits for it to
+/// catch up. Returns the number of operations, and whether it crashed.
 async fn install_and_crash(durable: &mut Durable, leader: u64, operations: u64) -> (u64, bool) {
     let torn = (!operations.is_multiple_of(3)).then_some(operations);
     durable.disks.insert(NEWCOMER, FaultyDisk::new());
     durable.restart(NEWCOMER).await;
     durable.group(leader).add_learner(MemberId::from(NEWCOMER), Peer::default()).await.unwrap();
     await_caught_up(durable, leader).await;
-    // Some entries of its own behind the first snapshot, then some that it needs another snapshot for.
+    // Give the member some entries after its first snapshot, then write more so that it needs a second snapshot.
     durable.group(leader).submit(bump("n"), soon()).await.unwrap();
     await_caught_up(durable, leader).await;
     let done = loop {
@@ -72,13 +73,15 @@ async fn install_and_crash(durable: &mut Durable, leader: u64, operations: u64) 
         durable.hub.heal();
         let gone_on = || async {
             let purged = member.log.clone().get_log_state().await.ok().and_then(|state| state.last_purged_log_id);
-            // The snapshot is behind all that it had. More may follow it already: the first entry of another leader, say.
+            // The snapshot is newer than the member's whole log. Entries may already follow it, such as a new leader's
+            // first one.
             let installed = member.group.installs() > installs && purged.is_some_and(|purged| purged.index > last);
             let is_late = member.group.installs() == installs && is_caught_up(durable, leader);
             (member.session.has_crashed() || installed, is_late)
         };
         eventually("the snapshot to be installed, or the crash", || async { gone_on().await != (false, false) }).await;
-        // What the leader had in its hands when the member was cut off may still arrive, and be all that it lacks: again, then.
+        // Entries that were in flight when the member was isolated may let it catch up without a snapshot. Try again in
+        // that case.
         if gone_on().await.0 {
             break (member.session.operations() - before, member.session.has_crashed());
         }
@@ -120,7 +123,7 @@ async fn a_voter_that_came_by_a_snapshot_and_has_led_starts_again_after_a_crash(
     durable.group(1).set_voters([MemberId::from(1), newcomer].into()).await.unwrap();
     durable.group(1).transfer(newcomer, Duration::from_secs(5)).await.unwrap();
     durable.group(NEWCOMER).submit(set("k", "v"), soon()).await.unwrap();
-    // Its state is durable up to the snapshot, from before it was taken in; the log knows better.
+    // The durable state is a snapshot from before the member joined. Only its log has the newer membership.
     durable.crash(NEWCOMER, None).await;
     durable.restart(NEWCOMER).await;
     durable.await_equal_states().await;
@@ -151,7 +154,7 @@ async fn a_checkpoint_does_not_come_ahead_of_a_log_whose_disk_is_slow() {
     durable.stop().await;
 }
 
-/// What a member has promised a leader it forgets when it ends: so it waits until that has run out.
+/// A member forgets its lease promise when it stops, so after a restart it must wait for that promise to expire.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_start_again_elect_nobody_within_a_lease() {
     let election_timeout = Duration::from_secs(1);
@@ -182,7 +185,7 @@ async fn a_lost_log_and_a_lost_store_are_refused() {
 
     let mut durable = Durable::start(1, 0).await;
     write_and_purge(&durable, 1, "k").await;
-    // With this the purge is durable: before, the log alone would bring everything back.
+    // This write makes the purge durable. Until then the log alone could rebuild the state.
     durable.group(1).submit(bump("n"), soon()).await.unwrap();
     durable.crash(1, None).await;
     let disk = durable.disks[&1].clone();
@@ -191,8 +194,8 @@ async fn a_lost_log_and_a_lost_store_are_refused() {
     assert!(refused.contains("begins behind what the store holds"), "{refused}");
 }
 
-/// A member that founded a second group on a copy of its permission meets the first one, which has entries for it, or
-/// only a snapshot.
+/// A member that founded a second group from a copy of its directory is contacted by the first group, with entries or
+/// with a snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_has_committed_something_else_ends_before_it_takes_anything() {
     for tail_bytes in [1 << 20, 0] {

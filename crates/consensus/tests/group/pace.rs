@@ -1,4 +1,5 @@
-//! Who writes faster than the disk takes it waits for the checkpoint to go on, not for its end.
+//! Tests that a client that writes faster than the disk is paced by the checkpoint's progress, instead of waiting for
+//! its end.
 
 use std::{
     sync::{Arc, Mutex, mpsc},
@@ -26,12 +27,12 @@ enum End {
     DiskFull,
 }
 
-/// What an engine would say whose checkpoint takes as long as the test likes.
+/// An engine whose backlog and checkpoint duration the test controls.
 struct Slow {
     rows: MemoryEngine,
     backlog: Arc<Mutex<Backlog>>,
     began: mpsc::Sender<()>,
-    /// How it ends: with room or without.
+    /// Ends the running checkpoint, with success or with a full disk.
     goes_on: Mutex<mpsc::Receiver<End>>,
 }
 
@@ -58,7 +59,7 @@ impl Engine for Slow {
     ) -> storage::Result<Self::View> {
         let view = self.rows.checkpoint_when(ready, pause)?;
         *self.backlog.lock().unwrap() = Backlog { active_bytes: 50_000, frozen_bytes: 600_000, ..Backlog::default() };
-        // The test may not look any more.
+        // The test may have dropped the receiver.
         let _ = self.began.send(());
         match self.goes_on.lock().unwrap().recv() {
             Ok(End::Written) => {
@@ -90,8 +91,8 @@ fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
 
-/// A group over an engine, and what that says it holds, at first `backlog`; who is told that a checkpoint has begun, and
-/// lets it go on.
+/// Starts a group over a [`Slow`] engine. Returns the group, the engine's backlog, a receiver for the start of a
+/// checkpoint, and a sender that ends it.
 async fn start(
     backlog: Backlog,
     applied_bytes: u64,
@@ -123,24 +124,24 @@ async fn start(
     (group, backlog, has_begun, go_on)
 }
 
-/// As [`start`], in the middle of a checkpoint. Beside the 600,000 that it is writing there is room for 100,000, and as they are written
-/// for 400,000; 300,000 are there.
+/// Like [`start`], in the middle of a checkpoint of 600,000 bytes. The allowance for new writes grows from 100,000 to
+/// 400,000 bytes with its progress, and 300,000 are used.
 async fn start_filled() -> (Group<Slow>, Arc<Mutex<Backlog>>, mpsc::Sender<End>) {
     let begin = Backlog { active_bytes: 400_000, ..Backlog::default() };
     let (group, backlog, has_begun, go_on) = start(begin, 300_000).await;
     tokio::task::spawn_blocking(move || has_begun.recv_timeout(Duration::from_secs(10))).await.unwrap().unwrap();
     backlog.lock().unwrap().active_bytes = 300_000;
-    // It is let in before the gate knows.
+    // This write is admitted, because backpressure has not seen the new backlog yet.
     group.submit(bump(), soon()).await.unwrap();
     (group, backlog, go_on)
 }
 
-/// As where what was applied is told a moment after the checkpoint has ended that made room.
+/// Covers the race in which applied bytes are reported just after a checkpoint has released backpressure.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_go_on_when_there_is_room_though_no_checkpoint_is_made() {
     let (group, backlog, _has_begun, _go_on) = start(Backlog::default(), u64::MAX).await;
     *backlog.lock().unwrap() = Backlog { active_bytes: 500_000, frozen_bytes: 100_000, ..Backlog::default() };
-    // It is let in before the gate knows.
+    // This write is admitted, because backpressure has not seen the new backlog yet.
     group.submit(bump(), soon()).await.unwrap();
     let mut waits = Box::pin(group.submit(bump(), soon()));
     assert!(timeout(Duration::from_millis(100), &mut waits).await.is_err(), "there is no room");
@@ -174,11 +175,11 @@ async fn on_a_full_disk_what_waits_for_room_is_refused_and_what_needs_none_goes_
     go_on.send(End::DiskFull).unwrap();
     let refused = timeout(Duration::from_secs(10), waits).await.expect("it need not wait for the disk");
     assert_eq!(refused, Err(Error::DiskFull));
-    // What a node needs to come up.
+    // A registration is vital, because a node needs it to start.
     let register = Command::Registry(Registry::Register { node: NodeId(1), previous: None, nonce: 7 });
     timeout(Duration::from_secs(10), group.submit(register, soon())).await.expect("it needs no room").unwrap();
 
-    // It is tried again each second.
+    // The checkpoint is retried every second.
     go_on.send(End::Written).unwrap();
     let mut done = Err(Error::DiskFull);
     while done == Err(Error::DiskFull) {

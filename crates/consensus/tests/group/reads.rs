@@ -31,7 +31,7 @@ use tokio::sync::watch;
 
 use crate::members::{self, Cluster, eventually, get, set, setnx, soon};
 
-/// A hub that holds back, while it is told to, the answers to one member's questions, and the entries that it is sent.
+/// A hub that can delay the responses to one member's requests, and the entries sent to that member.
 #[derive(Clone)]
 struct Holding {
     hub: Hub,
@@ -72,7 +72,7 @@ impl Wire for Holding {
     }
 }
 
-/// No election comes while a member hears nothing for a moment.
+/// Returns options with an election timeout long enough that a short delay causes no election.
 fn patient(id: u64) -> Options {
     Options { election_timeout: Duration::from_millis(800), ..members::options(id) }
 }
@@ -108,7 +108,7 @@ async fn a_read_that_begins_while_the_leader_is_asked_does_not_take_that_answer(
     let first = read();
     eventually("an answer to be held back", || async { held.load(Ordering::SeqCst) > 0 }).await;
     cluster.member(leader).submit(set("k", "new"), soon()).await.unwrap();
-    // All is on one thread: when it has had its turn, it waits.
+    // The test runs on one thread, so after this yield the second read is waiting.
     let second = read();
     tokio::task::yield_now().await;
     hold_answers.send_replace(false);
@@ -117,7 +117,8 @@ async fn a_read_that_begins_while_the_leader_is_asked_does_not_take_that_answer(
     assert_eq!(second.await.unwrap().as_deref(), Some(&b"new"[..]), "it began behind the acknowledgement");
 }
 
-/// On a busy node each wake-up stands in a queue: were they to take turns, the last of many would wait for as many queues.
+/// On a busy node every wake-up waits in the run queue. If each read woke the next, the last would wait once for every
+/// read.
 #[tokio::test]
 async fn all_who_read_on_a_follower_meanwhile_are_told_together() {
     const READS: usize = 500;
@@ -127,7 +128,7 @@ async fn all_who_read_on_a_follower_meanwhile_are_told_together() {
     cluster.hub.set_delay(Duration::from_millis(20));
     let turns = Arc::new(AtomicU64::new(0));
     let counted = turns.clone();
-    // Always ready: it counts how often each task could have had its turn.
+    // This task is always ready, so it counts the scheduler's rounds.
     let counting = tokio::spawn(poll_fn(move |context| {
         counted.fetch_add(1, Ordering::Relaxed);
         context.waker().wake_by_ref();
@@ -147,12 +148,12 @@ async fn all_who_read_on_a_follower_meanwhile_are_told_together() {
     }
     counting.abort();
     ends.sort_unstable();
-    // Some may have gone with an earlier question.
+    // Some reads may have shared an earlier request to the leader.
     let took = ends[READS - 1] - ends[READS / 2];
     assert!(took < 50, "{took} turns between the middle one and the last");
 }
 
-/// A hub that loses all questions of one member, while it is told to.
+/// A hub that can drop all requests of one member.
 #[derive(Clone)]
 struct Mute {
     hub: Hub,
@@ -173,8 +174,8 @@ impl Wire for Mute {
     }
 }
 
-/// A cluster whose first member leads, under a lease that is longer than any test, and holds one value; what it says is heard by
-/// nobody while it is told to be mute.
+/// Starts a cluster with one value, whose first member leads under a lease that outlasts any test. The returned sender
+/// makes the hub drop that leader's requests.
 async fn led_for_long() -> (Cluster, watch::Sender<bool>, Arc<Suspendable>) {
     let env = Arc::new(Suspendable::default());
     let (muting, is_mute) = watch::channel(false);
@@ -199,7 +200,7 @@ fn reads_at_once(leader: &Group<MemoryEngine>) -> bool {
     leader.read(soon()).now_or_never().is_some_and(|read| read.is_ok())
 }
 
-/// Nobody hears of the transfer: the leader's own word is all that ends its reads.
+/// No other member hears of the transfer, so only the leader's own record of it can stop its lease reads.
 #[tokio::test]
 async fn a_leader_answers_at_once_under_its_lease_and_not_once_it_hands_over() {
     let (cluster, muting, _) = led_for_long().await;
@@ -210,7 +211,7 @@ async fn a_leader_answers_at_once_under_its_lease_and_not_once_it_hands_over() {
     assert!(leader.read(soon()).await.is_err());
 }
 
-/// It is answered as a read is, and never more boldly.
+/// A refused condition is answered without the log only when a read could be answered under the lease.
 #[tokio::test]
 async fn what_a_condition_refuses_goes_through_no_log_while_reads_need_no_question() {
     let (cluster, muting, _) = led_for_long().await;
@@ -227,7 +228,7 @@ async fn what_a_condition_refuses_goes_through_no_log_while_reads_need_no_questi
     assert!(at_once().is_none_or(|answer| answer.is_err()));
 }
 
-/// The others have elected somebody else meanwhile, for all that it knows.
+/// The other members may have elected a new leader during the suspension.
 #[tokio::test]
 async fn a_leader_that_was_suspended_answers_nothing_before_a_quorum_has_confirmed_it() {
     let (cluster, muting, env) = led_for_long().await;

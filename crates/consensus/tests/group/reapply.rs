@@ -1,4 +1,4 @@
-//! What a start re-applies comes to what was applied before, whatever was looked up ahead.
+//! Tests that replaying the log at startup reproduces the earlier state, whichever rows were prefetched.
 
 use consensus::log::{LocalLog, READ_BYTES_MAX};
 use openraft::storage::RaftLogStorage as _;
@@ -10,11 +10,11 @@ use crate::{
 
 /// Shares no divisor with the kinds of writes, so that each key gets each of them.
 const KEYS: u32 = 41;
-/// Some tens to a piece of the log.
+/// A size at which one piece of the replay holds a few dozen values.
 const VALUE_BYTES: usize = 20_000;
 
-/// Everything that a write may be about: keys that the checkpoint holds, that it does not, that an earlier piece or the same one
-/// has changed or removed.
+/// Writes keys in every state that matters for prefetching: present in the checkpoint, absent from it, and changed or
+/// removed by an earlier piece or the same one.
 async fn write(durable: &Durable, from: u32, to: u32) {
     for n in from..to {
         let key = format!("k{:02}", n * 7 % KEYS);
@@ -55,7 +55,7 @@ async fn a_start_comes_to_the_state_that_was_there_before_the_crash() {
     assert!(changes(Option::is_some, Option::is_none) && changes(Option::is_none, Option::is_some));
     assert!(checkpointed_values.iter().zip(&values_before).any(|(before, after)| before.is_some() && before != after));
 
-    // What the log does not know to be committed is left to openraft.
+    // Record the position as committed, because the replay leaves all later entries to openraft.
     let position = before.position.unwrap();
     durable.running[&1].log.note_committed(position).await.unwrap().unwrap();
     let tail = durable.running[&1].log.tail_start(3 * READ_BYTES_MAX as u64);

@@ -1,4 +1,4 @@
-//! The bound on what a group's state holds in memory: the leader's to keep, whoever takes the writes.
+//! Tests the limit on a group's state in memory. The leader enforces it, whichever member receives the writes.
 
 use std::collections::BTreeMap;
 

@@ -160,7 +160,7 @@ async fn a_member_that_starts_again_on_its_log_has_everything() {
         group.submit(bump("n"), soon()).await.unwrap();
     }
     group.shutdown().await;
-    // A new, empty engine: the log alone brings it all back, and a new leader's read waits for that.
+    // Restart with an empty engine. The log alone restores the state, and the new leader's read waits for that.
     let group = start(options(rarely()), log).await;
     let reader = group.read(soon()).await.unwrap();
     assert_eq!(reader.get(ScopeId::ROOT, &key("n")).unwrap().unwrap().value(), b"100");

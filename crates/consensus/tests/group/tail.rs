@@ -1,5 +1,5 @@
-//! What stays of the log behind a checkpoint, and whom it helps: members that lag a little, and members that were sent a
-//! snapshot while the others wrote on.
+//! Tests of the log entries that are kept after a checkpoint, for members that lag and for members that are receiving a
+//! snapshot.
 
 use std::{
     collections::BTreeMap,
@@ -74,7 +74,7 @@ impl Tailed {
         Self { cluster, logs }
     }
 
-    /// The leader, which is made another one than this.
+    /// Returns the leader, after moving leadership away from `id` if necessary.
     async fn leader_other_than(&self, id: u64) -> u64 {
         let leader = self.cluster.leader().await;
         if leader != id {
@@ -97,7 +97,7 @@ impl Tailed {
         self.cluster.hub.isolate(MemberId::from(id), &all);
     }
 
-    /// What the member's log holds: its first index, and about how many bytes of values.
+    /// Returns the first index of the member's log, and the approximate size of its values.
     async fn held(&self, id: u64) -> (u64, usize) {
         let entries = self.logs[&id].clone().try_get_log_entries(..).await.unwrap();
         (entries.first().map_or(0, |entry| entry.log_id.index), entries.len() * VALUE_BYTES)
@@ -151,7 +151,7 @@ async fn a_snapshot_that_finds_the_disk_full_is_installed_when_there_is_room() {
     }
     durable.group(leader).checkpoint().await.unwrap();
     let disk = durable.disks[&away].clone();
-    // Room for another segment of the log, and not for the state.
+    // Leave disk space for another log segment, but not for the state.
     disk.set_capacity(Some(disk.used_bytes() + 1_500_000));
     durable.restart(away).await;
     eventually("the member to find its disk full", || async { durable.group(away).is_disk_full() }).await;
@@ -179,7 +179,7 @@ async fn a_tail_that_fills_the_disk_makes_room_for_new_entries() {
     durable.await_equal_states().await;
     durable.group(full).checkpoint().await.unwrap();
     assert_eq!(durable.running[&full].log.tail_start(100 * SEGMENT_BYTES), 0, "all of the log is within its tail");
-    // The next segment may be there; the one after it has no room.
+    // The next segment may already exist, but the one after it does not fit.
     let disk = durable.disks[&full].clone();
     disk.set_capacity(Some(disk.used_bytes() + SEGMENT_BYTES / 2));
     write(400).await;
@@ -225,17 +225,17 @@ async fn a_learner_gets_a_snapshot_once_and_then_the_log() {
         tailed.cluster.await_equal_states().await;
     }
     assert_eq!(tailed.cluster.member(4).installs(), 1);
-    // Its own log is as long as the others': it may lead one day.
+    // The new member keeps a tail like the others, because it may become the leader.
     tailed.cluster.member(4).checkpoint().await.unwrap();
     assert!(tailed.held(4).await.1 <= TAIL_BYTES as usize);
 }
 
-/// A wire on which large frames take their time.
+/// A wire that delays large frames.
 #[derive(Clone)]
 struct Slow {
     hub: Hub,
     pause: Duration,
-    /// To this member alone.
+    /// Only frames to this member are delayed.
     to: u64,
 }
 
@@ -312,8 +312,8 @@ async fn a_follower_slower_than_the_others_does_not_make_their_logs_grow_without
     for n in 0..60 {
         tailed.cluster.member(leader).submit(set(&format!("k{}", n % 3), &large), soon()).await.unwrap();
     }
-    // No checkpoint before: it waits for the log to be purged, and so for the slow one.
-    // Behind the bound it takes a snapshot, while it would still be sent the first of the entries.
+    // Make no checkpoint earlier, because it would wait for the purge and so for the slow member. Once that member is
+    // beyond the bound, it gets a snapshot instead of the oldest entries.
     eventually("the log to be purged past the slow one", || async {
         tailed.cluster.member(leader).checkpoint().await.unwrap();
         tailed.held(leader).await.1 / VALUE_BYTES * LARGE_BYTES < (18 << 20)
@@ -350,7 +350,7 @@ async fn members_that_crash_start_again_on_logs_with_a_tail() {
     assert!(durable.running[&leader].log.tail_start(300_000) > 10);
     assert_eq!(durable.group(lost).installs(), 0, "it was away for less than the tail");
 
-    // All of them at once: each is what its checkpoint left, and the log from there on.
+    // Crash all members at once. Each recovers from its checkpoint and the log after it.
     durable.group(leader).submit(bump("n"), soon()).await.unwrap();
     let hash = durable.hash(leader);
     for id in [1, 2, 3] {

@@ -1,4 +1,4 @@
-//! A disk that stands still below a log: its member stops leading, and nothing is lost by it.
+//! Tests that a leader with a stalled disk gives up leadership without losing a write.
 
 use std::{
     sync::{
@@ -73,7 +73,7 @@ async fn a_leader_whose_disk_stalls_is_followed_by_another_and_nothing_is_lost()
     let led_for = stalled_at.elapsed();
     assert!(led_for < Duration::from_secs(2), "the old leader stayed for {led_for:?}");
 
-    // Under the new one writes go on; what the old one still answered would be stale.
+    // Writes continue under the new leader, so a read from the old leader's own state would be stale.
     durable.group(other).submit(set("k", "new"), soon()).await.unwrap();
     if let Ok(reader) = durable.group(old).read(within(Duration::from_millis(500))).await {
         let stored = reader.get(ScopeId::ROOT, &Key::new("k", 100).unwrap()).unwrap();
@@ -88,7 +88,7 @@ async fn a_leader_whose_disk_stalls_is_followed_by_another_and_nothing_is_lost()
     let sum = number(get(durable.group(other), "n").await);
     assert!((seen.acknowledged..=seen.acknowledged + seen.unknown).contains(&sum), "{sum} of {}", seen.acknowledged);
 
-    // It takes part again.
+    // The old leader can be elected again.
     let leader = durable.leader().await;
     durable.group(leader).transfer(MemberId::from(old), Duration::from_secs(5)).await.unwrap();
     durable.group(other).submit(bump("n"), soon()).await.unwrap();
@@ -97,7 +97,7 @@ async fn a_leader_whose_disk_stalls_is_followed_by_another_and_nothing_is_lost()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn when_every_disk_stalls_nobody_is_better_off_and_the_leader_stays() {
-    // Members that cannot write do not answer either: by its usual time-outs another might well be elected behind the stall.
+    // Members that cannot write do not respond either. With the usual timeouts, the stall could cause an election.
     let durable = Durable::start_with(3, 1 << 20, Duration::from_secs(3)).await;
     let leader = durable.leader().await;
     durable.group(leader).submit(bump("n"), soon()).await.unwrap();
@@ -111,7 +111,8 @@ async fn when_every_disk_stalls_nobody_is_better_off_and_the_leader_stays() {
     let log = durable.running[&leader].log.clone();
     eventually("a long stall", || async { log.stalled_for() > Duration::from_secs(2) }).await;
     assert!(!write.is_finished(), "no disk has it");
-    // The leader's first: while another's disk works and its own does not, it would rightly hand over.
+    // Release the leader's disk first. If another disk recovered before it, the leader would correctly transfer
+    // leadership.
     durable.running[&leader].session.release_syncs();
     eventually("the leader's disk to work", || async { log.stalled_for() == Duration::ZERO }).await;
     for member in durable.running.values() {

@@ -1,4 +1,4 @@
-//! Three members over a wire inside the process: what one acknowledges, all have.
+//! Tests that every write acknowledged by one of three members reaches all of them.
 
 use std::{
     sync::{
@@ -98,7 +98,7 @@ async fn a_leader_that_is_cut_off_serves_nothing_and_its_followers_go_on() {
     let other = [A, B, C].into_iter().find(|id| *id != old).unwrap();
     cluster.member(old).submit(set("k", "before"), soon()).await.unwrap();
     cluster.hub.isolate(MemberId::from(old), &[A, B, C].map(MemberId::from));
-    // A write that went to the old one is lost, and said to be unknown.
+    // A write that was forwarded to the old leader is lost, and its outcome is reported as unknown.
     members::eventually("a write under another leader", || async {
         match cluster.member(other).submit(set("k", "after"), soon()).await {
             Ok(_) => true,
@@ -109,7 +109,7 @@ async fn a_leader_that_is_cut_off_serves_nothing_and_its_followers_go_on() {
         }
     })
     .await;
-    // What the old one still answered would be stale.
+    // A read from the old leader would be stale.
     let refused = cluster.member(old).read(within(Duration::from_millis(500))).await.map(drop);
     assert!(matches!(refused, Err(Error::NoLeader | Error::NoQuorum)), "{refused:?}");
     let unheard = cluster.member(old).submit(set("k", "lost"), within(Duration::from_millis(500))).await;
@@ -143,19 +143,20 @@ async fn a_read_through_a_leader_that_has_stopped_waits_for_the_next() {
     let cluster = Cluster::start(3).await;
     let old = cluster.leader().await;
     cluster.member(old).submit(set("k", "v"), soon()).await.unwrap();
-    // It answers its peers for as long as its process lives.
+    // The old leader responds to its peers until it is shut down.
     cluster.member(old).shutdown().await;
     let other = [A, B, C].into_iter().find(|id| *id != old).unwrap();
     assert_eq!(get(cluster.member(other), "k").await.as_deref(), Some(&b"v"[..]));
     assert_ne!(cluster.member(other).status().leader, Some(MemberId::from(old)));
 }
 
-/// An election takes silence. Entries that nobody acknowledges would break it about once a second.
+/// Followers start an election only if the leader is silent. Resending unacknowledged entries would break that silence
+/// about once a second.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_quorum_sends_no_entries_in_its_silence() {
     let election_timeout = Duration::from_millis(500);
     let (lease, turn) = (2 * election_timeout, 6 * election_timeout);
-    // The followers stand by it: only its own silence is looked at.
+    // The followers never time out, so the test observes only the leader's own silence.
     let timing = |id| match id {
         A => Options { election_timeout, ..members::options(id) },
         _ => Options { election_timeout: Duration::from_secs(60), ..members::options(id) },
@@ -194,7 +195,7 @@ async fn a_member_that_was_away_for_long_disturbs_nobody_when_it_returns() {
     let away = [A, B, C].into_iter().find(|id| *id != leader).unwrap();
     let term = cluster.member(leader).status().term;
     cluster.hub.isolate(MemberId::from(away), &[A, B, C].map(MemberId::from));
-    // Many elections long, by the clock that times them.
+    // Wait for many election timeouts, by the member's own clock.
     members::eventually("the member to have heard nothing for long", || async {
         cluster.member(away).staleness().is_some_and(|age| age > 16 * members::options(away).election_timeout)
     })
@@ -219,7 +220,7 @@ async fn a_member_that_lost_everything_behind_a_purged_log_gets_a_snapshot() {
     cluster.member(leader).checkpoint().await.unwrap();
     let before = cluster.hub.stream_bytes();
     let newcomer = cluster.add(4).await;
-    // Break the transfer in its middle, twice: it goes on where it broke.
+    // Interrupt the transfer twice. It must resume where it stopped.
     for share in [1, 2] {
         let hub = cluster.hub.clone();
         members::eventually("a part of the snapshot", || {

@@ -1,4 +1,4 @@
-//! What an append promises, when it is synced, and what ends the log.
+//! Tests of when an append is durable, and of the errors that stop the log.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -20,7 +20,7 @@ fn a_failed_sync_ends_the_log() {
         let disk = FaultyDisk::new();
         let (session, mut log) = session_log(&disk);
         logs::append(&mut log, vec![logs::entry(1, 0, 10)]).await.unwrap();
-        // Its making syncs, too.
+        // Wait for the next segment first, because creating it also syncs.
         eventually("the next segment is there", || segments(&disk).len() == 2).await;
         session.fail_syncs(true);
         let error = logs::append(&mut log, vec![logs::entry(1, 1, 10)]).await.unwrap_err();

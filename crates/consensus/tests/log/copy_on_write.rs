@@ -1,4 +1,4 @@
-//! What the log does after a sync that has failed, and where a file system copies on write.
+//! Tests of the log after a failed sync, and on a copy-on-write file system.
 
 use std::{io::ErrorKind, time::Duration};
 
@@ -15,7 +15,7 @@ async fn holdings(log: &mut DiskLog) -> (Vec<(u64, u64)>, Option<u64>) {
     (entries.iter().map(|entry| (entry.log_id.leader_id.term, entry.log_id.index)).collect(), vote)
 }
 
-/// The next process reads what the disk does not hold, and answers for it.
+/// After a failed sync, the next process can read data that is not on the disk. Recovery must make that data durable.
 #[test]
 fn what_a_start_finds_after_a_failed_sync_outlives_the_power() {
     for keeps_caches in [false, true] {
@@ -26,7 +26,7 @@ fn what_a_start_finds_after_a_failed_sync_outlives_the_power() {
             }
             let mut log = logs::open(&disk).unwrap();
             logs::append(&mut log, vec![logs::entry(1, 0, 5_000)]).await.unwrap();
-            // Where others sync too, any of them may be the one that fails: either way the log ends.
+            // The failure may hit a sync of another of the log's threads. The log stops in either case.
             let mut index = 0;
             disk.fail_sync_at(disk.syncs(), ErrorKind::Other);
             while log.poisoned().is_none() {
@@ -49,7 +49,7 @@ fn what_a_start_finds_after_a_failed_sync_outlives_the_power() {
     }
 }
 
-/// Neither a write nor a sync that finds no room ends the log, or is taken for done.
+/// A write or sync that fails for lack of space must neither stop the log nor count as done.
 #[test]
 fn a_disk_that_copies_on_write_and_is_full_is_waited_for() {
     logs::runtime().block_on(async {
@@ -77,7 +77,7 @@ fn a_disk_that_copies_on_write_and_is_full_is_waited_for() {
     });
 }
 
-/// It was made ahead, and its room is all that is left.
+/// The preallocated next segment holds the only disk space that can still be freed.
 #[test]
 fn the_next_segment_makes_room_for_what_was_accepted_and_for_votes() {
     logs::runtime().block_on(async {

@@ -1,5 +1,6 @@
-//! A log whose files were damaged while nobody had it open: bytes flipped, sectors zeroed, files cut, lost, or put back as
-//! they once were. Each time it is refused with the file named, or holds exactly what it held: entries, vote, purge point.
+//! Tests of a closed log whose files are damaged: bytes flipped, sectors zeroed, and files truncated, lost or replaced
+//! by older versions. The log must either be refused with the file's name, or recover exactly its entries, vote and
+//! purge point.
 
 use std::{
     collections::BTreeMap,
@@ -61,7 +62,7 @@ async fn held(log: &mut DiskLog) -> Held {
     }
 }
 
-/// What the log in these files holds, or the file that its refusal names.
+/// Opens the log in `files`, and returns its contents, or the error and the file that it names.
 async fn read(files: &Files) -> Result<Held, (PathBuf, Error)> {
     let opened = logs::open(&disk_with(files));
     let mut log = match opened {
@@ -87,8 +88,8 @@ fn used(content: &[u8]) -> usize {
     content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
-/// The log after each of several runs, the last one as it is: with everything that a log can hold, in segments that have
-/// been others before. Each run but the first ends with a vote.
+/// Builds a log over several sessions, with every kind of record and with recycled segments. Returns the files after
+/// each session, and the final contents. Each session after the first ends with a vote.
 async fn made() -> (Vec<Files>, Held) {
     let disk = FaultyDisk::new();
     let mut runs = Vec::new();
@@ -96,13 +97,13 @@ async fn made() -> (Vec<Files>, Held) {
     let mut last = None;
     for run in 0..6 {
         let mut log = logs::open(&disk).unwrap();
-        // The last run is a short one: it goes on in the segment of the one before.
+        // The last session is short, so that it continues in the previous session's segment.
         for _ in 0..if run == 5 { 2 } else { 60 } {
             logs::append(&mut log, vec![logs::entry(term, index, 2_000)]).await.unwrap();
             index += 1;
         }
         log.save_committed(Some(logs::log_id(term, index - 1))).await.unwrap();
-        // A new leader's entries in place of the last three, and a purge far behind.
+        // A new leader replaces the last three entries, and older entries are purged.
         log.truncate_after(Some(logs::log_id(term, index - 4))).await.unwrap();
         index -= 3;
         term += 1;
@@ -123,7 +124,7 @@ async fn made() -> (Vec<Files>, Held) {
     (runs, last.unwrap())
 }
 
-/// Counts what was noticed and what was harmless; panics for what was neither.
+/// Counts the damage that was detected or harmless, and panics on any other.
 #[derive(Debug, Default)]
 struct Tally {
     noticed: usize,
@@ -228,7 +229,7 @@ fn a_file_as_it_once_was_is_noticed_or_harmless() {
     });
 }
 
-/// A log that was idle knows from its witness what it held, also when its process was killed.
+/// The witness of an idle log records its end, even if the process is then killed.
 #[test]
 fn an_idle_log_that_was_killed_loses_nothing_unnoticed() {
     logs::runtime().block_on(async {
@@ -248,7 +249,7 @@ fn an_idle_log_that_was_killed_loses_nothing_unnoticed() {
 
         let mut tally = Tally::default();
         let first = good.keys().next().unwrap().clone();
-        // All of the log lies in two sectors: with them go the entry, the vote, and all marks.
+        // The whole log fits into two sectors, so zeroing them destroys the entry, the vote and all sync marks.
         let mut damaged = good.clone();
         damaged.get_mut(&first).unwrap().fill(0);
         assert_eq!(tally.take(&damaged, &expected, "all zeroed").await.as_ref(), Some(&first));
@@ -257,7 +258,7 @@ fn an_idle_log_that_was_killed_loses_nothing_unnoticed() {
     });
 }
 
-/// A log that was killed at its busiest: the last batch looks torn when it is damaged, and that batch alone is cut.
+/// If a busy log is killed, damage to its last batch looks like a torn write. Only that batch may be truncated.
 #[test]
 fn of_a_busy_log_that_was_killed_only_the_last_batch_may_be_cut() {
     logs::runtime().block_on(async {

@@ -44,7 +44,7 @@ fn a_flipped_bit_before_the_mark_is_refused_with_its_place() {
     });
 }
 
-/// Length, CRC, kind, version, and a place.
+/// The size of a sync mark: length, CRC, kind, version and position.
 const MARK_FRAME_BYTES: usize = 26;
 
 #[test]

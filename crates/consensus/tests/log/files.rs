@@ -14,7 +14,7 @@ use storage::fs::{Disk as _, faulty::FaultyDisk};
 
 use crate::logs::{self, session::Session};
 
-/// A log that is never idle: it writes no mark before its next batch.
+/// Opens a log that never becomes idle, so it writes a sync mark only with its next batch.
 pub(crate) fn session_log(disk: &FaultyDisk) -> (Session, DiskLog) {
     let session = Session::new(disk);
     let log = DiskLog::open(patient(&session)).unwrap();

@@ -1,4 +1,4 @@
-//! A full disk: what the log says ahead, what it still takes, and what it never loses.
+//! Tests of the log on a full disk: it reports the condition early, still accepts vital records, and loses nothing.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ const WITNESS_BYTES: u64 = 4_096;
 /// How long anything may take before the test fails.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A log whose second segment is made, on a disk that has no room for a third.
+/// Opens a log with its second segment preallocated, on a disk that has no space for a third.
 async fn with_room_for_two_segments() -> (FaultyDisk, DiskLog) {
     let disk = FaultyDisk::new();
     let log = logs::open(&disk).unwrap();
@@ -39,12 +39,13 @@ fn a_full_disk_is_told_ahead_and_loses_nothing() {
             all.push(logs::entry(1, index, 12_000));
             vec![all.last().unwrap().clone()]
         };
-        // The first segment holds five of these; the sixth opens the second, and there is no room for a third.
+        // The first segment holds five of these entries. The sixth starts the second segment, and there is no space for
+        // a third.
         for index in 0..6 {
             logs::append(&mut log, append(index)).await.unwrap();
         }
         eventually("the disk is full", || log.disk_full()).await;
-        // A whole segment was ready: what is in flight has room.
+        // A whole segment was preallocated, so the writes in flight still fit.
         for index in 6..10 {
             logs::append(&mut log, append(index)).await.unwrap();
         }
@@ -80,7 +81,7 @@ fn on_a_full_disk_the_rest_of_the_segment_is_for_votes_and_what_is_vital() {
             append(&mut log, 1_000).await;
             taken += 1;
         }
-        // About 52 KiB were left, of which an eighth of the 64 is kept.
+        // About 52 KiB of the 64 KiB segment were left, and an eighth of the segment is reserved.
         assert!((35..52).contains(&taken), "{taken}");
         let mut vital = 0;
         while log.has_room_for(200, true) {
@@ -88,7 +89,7 @@ fn on_a_full_disk_the_rest_of_the_segment_is_for_votes_and_what_is_vital() {
             vital += 1;
         }
         assert!(vital > 10, "{vital}");
-        // A vote has what is left after that.
+        // The rest of the segment is reserved for votes.
         log.save_vote(&logs::vote(2)).await.unwrap();
         assert!(log.disk_full() && log.poisoned().is_none());
 

@@ -1,4 +1,4 @@
-//! The logs by themselves, most of all the one on disk: what it promises, and what it does when the disk does not do its part.
+//! Tests of the logs in isolation, mainly of the disk log's guarantees under disk faults.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs)]
 

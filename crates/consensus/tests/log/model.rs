@@ -1,7 +1,7 @@
-//! Random histories of the disk log beside a plain model, with crashes that lose and tear what was not synced.
+//! Compares the disk log with a plain model over random histories, with crashes that lose or tear unsynced data.
 //!
-//! All that the log does is one stream. So after a crash it must hold what the model held at some moment: none
-//! earlier than the last that anybody was promised, none that never was.
+//! The log writes all operations to one stream. So after a crash it must equal the model at some past moment, no
+//! earlier than the last acknowledged operation.
 
 use std::{collections::BTreeMap, io::ErrorKind};
 
@@ -31,13 +31,13 @@ enum Step {
     Commit(u64),
     /// Reads a range, so many entries from the end.
     Read(u64),
-    /// Ends in good order, and begins again.
+    /// Closes the log cleanly, and opens it again.
     Reopen,
     /// Loses what was not synced; keeps a random part of it with a seed.
     Crash(Option<u64>),
-    /// A sync fails, and the process ends. The machine does not: it goes on showing what the disk does not hold.
+    /// A sync fails and the process exits. The page cache survives, and still shows data that is not on the disk.
     FailSync,
-    /// A crash, and then starts of which each has the next sync fail.
+    /// A crash, followed by several starts in each of which a sync fails.
     FailStarts(u64, u64),
 }
 
@@ -58,7 +58,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a log holds, save the committed position: that is a hint, and may be any that was saved.
+/// A log's contents, except for the committed position. That is only a hint, and may be any value that was saved.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Picture {
     purged: Option<LogId>,
@@ -91,7 +91,7 @@ impl Picture {
 /// Every moment since the log was opened, oldest first.
 struct History {
     moments: Vec<Picture>,
-    /// The last moment that somebody was promised.
+    /// The last moment that was acknowledged as durable.
     promised: usize,
     committed: Vec<Option<LogId>>,
     term: u64,
@@ -147,7 +147,7 @@ impl History {
         Some(log_id)
     }
 
-    /// Everything is promised.
+    /// Marks every moment so far as acknowledged.
     fn promise_all(&mut self) {
         self.promised = self.moments.len() - 1;
     }
@@ -160,7 +160,7 @@ impl History {
         self.moments = vec![found];
         self.promised = 0;
         self.committed = vec![committed];
-        // Entries of the lost part may come again, but never as the same term's: so Raft has it, too.
+        // Lost indexes may be written again, but as in Raft, only in a new term.
         self.term += 1;
     }
 }
@@ -228,7 +228,7 @@ impl Run {
             }
             Step::Crash(torn) => {
                 self.session.crash(torn);
-                // The threads of the dead process may take a moment to find out.
+                // The crashed session's threads may take a moment to notice the crash.
                 let _ = self.log.close();
                 self.open().await;
             }

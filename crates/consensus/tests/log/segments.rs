@@ -34,7 +34,7 @@ fn purged_segments_are_used_again_and_bring_nothing_back() {
                 kept.push(entry);
             }
         }
-        // In use, the next one, the spare, and one on its way.
+        // At most four segments remain: the active one, the next one, a spare, and one being retired.
         eventually("old segments are gone", || disk.used_bytes() <= 4 * logs::SEGMENT_BYTES).await;
         session.crash(Some(1));
         let _ = log.close();
@@ -58,7 +58,7 @@ fn segments_are_kept_until_a_durable_mark_covers_their_purge() {
         }
         log.purge(logs::log_id(1, 11)).await.unwrap();
         logs::append(&mut log, vec![logs::entry(1, 12, 10)]).await.unwrap();
-        // A log that gave them away too early would do it about now.
+        // A log that retired the segments too early would do so within this time.
         let oldest = segments(&disk)[0].clone();
         let watched = Instant::now();
         while watched.elapsed() < Duration::from_millis(50) {
@@ -96,7 +96,7 @@ fn larger_segments_are_in_use_at_the_first_start_that_asks_for_them() {
     });
 }
 
-/// The segment that is written to would wait for all of it.
+/// One large sync of a preallocated segment would delay the syncs of the active segment.
 #[test]
 fn a_segment_that_is_made_ahead_is_synced_bit_by_bit() {
     logs::runtime().block_on(async {
@@ -130,7 +130,7 @@ fn a_purge_leaves_as_many_spares_as_it_brought_until_the_room_is_needed() {
         let mut index = 0;
         append_many(&mut log, &mut index, 50).await;
         log.purge(logs::log_id(1, index - 1)).await.unwrap();
-        // What comes next makes the purge durable, and then marks it so.
+        // The next two batches make the purge durable, and cover it with a sync mark.
         append_many(&mut log, &mut index, 2).await;
         eventually("there are spares", || spares() >= 9).await;
 

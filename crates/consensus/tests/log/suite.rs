@@ -20,7 +20,7 @@ use storage::fs::OsDisk;
 
 use crate::logs;
 
-/// The least that the suite needs beside a log: it remembers what was applied, not what it did.
+/// The minimal state machine that the suite needs. It tracks the applied position, and ignores the commands.
 #[derive(Clone, Debug, Default)]
 struct Machine {
     applied: Option<LogId>,

@@ -1,4 +1,4 @@
-//! What the tests of the logs share.
+//! Helpers for the tests of the logs.
 
 #![allow(clippy::unwrap_used, dead_code, unreachable_pub, missing_docs)]
 
@@ -45,7 +45,7 @@ impl disk::Observer for Counter {
     }
 }
 
-/// The real world, but in it no time-out ever passes: a log is never idle.
+/// A real environment in which timeouts never fire, so a log never becomes idle.
 #[derive(Debug, Default)]
 pub struct Patient(env::System);
 
@@ -143,7 +143,7 @@ pub fn vote(term: u64) -> Vote {
     Vote { leader_id: openraft::vote::leader_id_std::LeaderId { term, voted_for: MemberId::from(1) }, committed: true }
 }
 
-/// An entry whose value has `bytes` bytes that tell it from the entries before and behind it.
+/// Returns an entry with a value of `bytes` bytes, which differs from those of its neighbours.
 pub fn entry(term: u64, index: u64, bytes: usize) -> Entry {
     let tag = (term * 31 + index) as u8;
     let write = Write::Put {

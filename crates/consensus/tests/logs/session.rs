@@ -1,4 +1,4 @@
-//! One life of a process on a disk: its files, until it is killed. The disk beneath stays.
+//! One process's access to a simulated disk. A crash ends the session, and the disk survives it.
 
 use std::{
     io,
@@ -11,7 +11,7 @@ use std::{
 
 use storage::fs::{Disk, File, faulty::FaultyDisk};
 
-/// A disk that can be taken away, and whose syncs can fail or be held up.
+/// A disk handle that a crash invalidates, and whose syncs can be failed or held.
 #[derive(Clone, Debug)]
 pub struct Session {
     disk: FaultyDisk,
@@ -21,7 +21,7 @@ pub struct Session {
     syncs: Arc<Syncs>,
 }
 
-/// A crash to come.
+/// A crash that is scheduled after a number of operations.
 #[derive(Debug)]
 struct Fuse {
     operations_left: u64,
@@ -52,12 +52,12 @@ impl Session {
         }
     }
 
-    /// The same life of the same process, with syncs of its own to hold up: for what lies on another disk of the machine.
+    /// Returns a handle of the same session whose syncs are held separately, as if on a second disk of the machine.
     pub fn beside(&self) -> Self {
         Self { syncs: Arc::default(), ..self.clone() }
     }
 
-    /// Ends the process and the machine in the same moment, whatever its threads are at.
+    /// Simulates a power loss, regardless of what the process's threads are doing.
     pub fn crash(&self, torn: Option<u64>) {
         let mut alive = self.alive.write().unwrap();
         *alive = false;

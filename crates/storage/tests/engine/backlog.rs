@@ -1,4 +1,4 @@
-//! What an engine says of a checkpoint while it writes.
+//! Tests of the backlog that an engine reports during a checkpoint.
 
 use std::{
     io,
@@ -17,7 +17,7 @@ const ROW_BYTES: u64 = 4 + 100;
 
 type Seen = Arc<Mutex<Vec<Backlog>>>;
 
-/// Looks at the engine's backlog with each sync.
+/// Records the engine's backlog at each sync.
 #[derive(Debug, Default)]
 struct Watch {
     engine: Mutex<Weak<DiskEngine>>,
@@ -139,7 +139,7 @@ fn a_checkpoint_tells_how_far_it_has_come() {
         assert!(halfway > 3, "round {round}: {written:?}");
     }
 
-    // More than the file has room for.
+    // Write more than the disk has space for.
     let mut transaction = engine.begin();
     (0..40_u8).for_each(|number| transaction.put(&[number], &vec![7; 1 << 20]));
     transaction.commit().unwrap();

@@ -1,6 +1,5 @@
-//! A store whose files were damaged while nobody had it open: every sector of them is flipped or zeroed, and they are cut,
-//! removed or exchanged. Each time the damage is told, or the store shows exactly what the last checkpoint wrote, and goes
-//! on from there.
+//! Tests of a closed store whose files are damaged: each sector flipped or zeroed, and files truncated, removed or
+//! swapped. The store must either report the damage, or return exactly the last checkpoint's rows and keep working.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
@@ -44,8 +43,8 @@ fn disk_with(files: &Files) -> FaultyDisk {
     disk
 }
 
-/// A store of several checkpoints: rows written, written again, removed, some of them compacted. Its files, closed or as a
-/// crash leaves them, and what is in it.
+/// Builds a store with several checkpoints of inserts, overwrites and deletes, partly compacted. Returns its files,
+/// after a clean close or a crash, and its rows.
 fn made(crashed: bool) -> (Files, Rows) {
     let disk = FaultyDisk::new();
     let engine = open(&disk).unwrap();
@@ -133,7 +132,7 @@ fn damage_sectors(crashed: bool, step: usize) {
         if (number / step).is_multiple_of(2) {
             content[sector..end].fill(0);
         } else {
-            // Another place and bit in each.
+            // Flip a different byte and bit in each sector.
             content[sector + number * 97 % (end - sector)] ^= 1 << (number % 8);
         }
         if damaged != good {
@@ -142,7 +141,7 @@ fn damage_sectors(crashed: bool, step: usize) {
         }
     }
     println!("{damaged_count} sectors damaged, {noticed} times noticed, else harmless");
-    // A store holds little that nothing reads.
+    // Nearly every byte of a store is covered by a checksum that a full read verifies.
     assert!(noticed * 10 > damaged_count * 9, "noticed only {noticed} of {damaged_count}");
 }
 

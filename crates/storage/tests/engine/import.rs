@@ -8,7 +8,7 @@ use storage::{
     fs::{Disk, faulty::FaultyDisk},
 };
 
-/// So 32 of them fill a run of the bottom.
+/// A size at which 32 values fill a bottom run.
 const VALUE_BYTES: usize = 1 << 20;
 
 /// The byte that each key's value consists of.
@@ -42,7 +42,7 @@ fn assert_has(engine: &DiskEngine, model: &Model) {
     }
 }
 
-/// How many upper runs the manifest names, and how many of the bottom.
+/// Returns the numbers of upper runs and bottom runs in the manifest.
 fn runs(disk: &FaultyDisk) -> [usize; 2] {
     let file = disk.open(Path::new("/store/manifest")).unwrap();
     let mut bytes = vec![0; file.len().unwrap() as usize];
@@ -50,7 +50,7 @@ fn runs(disk: &FaultyDisk) -> [usize; 2] {
     ["\nupper ", "\nbottom "].map(|line| String::from_utf8_lossy(&bytes).matches(line).count())
 }
 
-/// Imports 140 values beside those of `former_keys`. Answers the runs after the first step.
+/// Imports 140 values next to those of `former_keys`. Returns the numbers of runs after the first compaction step.
 fn import_beside(former_keys: &[u8]) -> [usize; 2] {
     let (disk, mut model) = (FaultyDisk::new(), Model::new());
     let engine = open(&disk);

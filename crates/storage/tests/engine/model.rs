@@ -22,12 +22,12 @@ enum Phase {
     Compact(u8),
     Replace(Model),
     HoldView,
-    /// Looks up rows for the next transaction, which may come behind anything.
+    /// Prefetches rows for the next transaction. Any other phases may come before that transaction.
     LookAhead(Vec<Bytes>),
     Close,
-    /// Dies; the seed chooses what of the unsynced survives, none keeps nothing.
+    /// Crashes. The seed chooses which unsynced data survives, and with `None` nothing does.
     Crash(Option<u64>),
-    /// The disk operation of this number fails during a checkpoint, and the machine dies of it.
+    /// The disk operation with this number fails during a checkpoint, and the machine then crashes.
     CrashInCheckpoint(u64, Option<u64>),
     CrashInReplace(Model, u64, Option<u64>),
     CrashInCompaction(u64, Option<u64>),
@@ -47,7 +47,7 @@ enum Step {
 }
 
 fn keys() -> impl Strategy<Value = Bytes> {
-    // Few and alike, so that histories meet their own keys again; some long ones, to deepen the tree.
+    // Keys are few and similar, so that a history touches the same keys again. Some are long, to deepen the tree.
     prop_oneof![
         8 => vec(prop_oneof![Just(0), Just(b'a'), Just(b'b'), Just(255)], 0..4).prop_map(|key| Bytes::from(key.as_slice())),
         1 => (0u8..4).prop_map(|last| Bytes::from([vec![b'k'; 1500], vec![last]].concat())),
@@ -201,7 +201,7 @@ impl<E: Engine> History<E> {
         }
     }
 
-    /// The phases that every engine knows; for the others, `false`.
+    /// Runs a phase that every engine supports. Returns false for the other phases.
     fn run(&mut self, phase: &Phase) -> bool {
         match phase {
             Phase::Transaction { steps, commit } => self.transaction(steps, *commit),
@@ -242,12 +242,12 @@ impl<E: Engine> History<E> {
 }
 
 fn open(disk: &FaultyDisk) -> DiskEngine {
-    // Only a store that is larger than its cache prefetches, so some lives have none.
+    // Only a store that is larger than its cache prefetches, so about half of the starts get no cache.
     let cache_bytes = if disk.syncs().is_multiple_of(2) { 0 } else { 256 << 10 };
     DiskEngine::open(Arc::new(disk.clone()), Path::new("/store"), Options { cache_bytes }).unwrap()
 }
 
-/// A disk engine, which may die and come back.
+/// A disk engine that can crash and restart.
 struct Mortal {
     disk: FaultyDisk,
     history: History<DiskEngine>,
@@ -293,7 +293,7 @@ impl Mortal {
         }
     }
 
-    /// Comes back after an operation that did not end: with its effect or without, never with a part of it.
+    /// Crashes after a failed operation and restarts. The operation must have taken effect completely or not at all.
     fn die(mut self, error: &Error, seed: Option<u64>, after: &Model) -> Self {
         assert!(matches!(error, Error::Io { .. }), "{error}");
         let before = self.history.durable.clone();

@@ -6,7 +6,7 @@ use storage::{Bytes, DiskEngine, Engine, Read, Transaction, View, disk::Options,
 
 const ROWS: u32 = 3_000;
 
-/// Three runs above each other: all rows, new values for each second, and removals of each third.
+/// Builds three runs: all rows, then new values for every second key, then tombstones for every third.
 fn layered(disk: &FaultyDisk) -> DiskEngine {
     let engine = DiskEngine::open(Arc::new(disk.clone()), Path::new("/store"), Options { cache_bytes: 0 }).unwrap();
     for run in 1..=3 {

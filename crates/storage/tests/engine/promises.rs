@@ -1,4 +1,4 @@
-//! What every engine promises, over every engine.
+//! Runs the suite of engine guarantees over every engine.
 
 use std::{path::Path, sync::Arc};
 

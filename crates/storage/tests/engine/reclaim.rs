@@ -9,7 +9,7 @@ use storage::{
 };
 
 const MIB: u64 = 1 << 20;
-/// A value that is just too long to lie in a run.
+/// A length just above the limit for inline values.
 const LONG_BYTES: usize = 5_000;
 
 /// An engine, and the rows that its last checkpoint holds.
@@ -28,7 +28,7 @@ impl Store {
         store
     }
 
-    /// The engine reads every row of a small store when it opens it, hidden rows too.
+    /// Opens the store. For a small store this also verifies every row, including shadowed ones.
     fn open(disk: FaultyDisk, rows: BTreeMap<Bytes, Bytes>) -> Self {
         let engine = DiskEngine::open(Arc::new(disk.clone()), Path::new("/store"), Options::default()).unwrap();
         Self { disk, engine, rows }
@@ -153,7 +153,7 @@ fn the_space_of_removed_and_shortened_values_returns() {
         // A merge of upper runs comes first.
         |store, count| (0..8).for_each(|part| store.delete("large", part * count / 8..(part + 1) * count / 8)),
     ];
-    // The second kind of value lies in the runs.
+    // Values of the second size are stored inline.
     for (count, value_bytes) in [(16, 256 << 10), (1_000, 4_000)] {
         for (shrink, restarts) in ways.iter().flat_map(|shrink| [(shrink, false), (shrink, true)]) {
             let mut store = Store::with_short_rows(10_000);

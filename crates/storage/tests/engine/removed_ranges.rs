@@ -1,4 +1,4 @@
-//! Many rows that were removed beside each other, as a queue leaves them at its front.
+//! Tests of long sequences of adjacent tombstones, as a queue leaves them at its front.
 
 use std::{collections::BTreeMap, ops::Bound, path::Path, sync::Arc};
 
@@ -32,10 +32,10 @@ fn a_page_after_many_removals_reads_little() {
         assert_eq!(found, (ROWS - 100..ROWS - 90).map(key).collect::<Vec<_>>());
         disk.operations() - before
     };
-    // In two checkpoints: the second one's gaps hide the first one's.
+    // Delete in two checkpoints, so that the second run's range tombstones shadow the first's.
     commit(&|rows| (0..ROWS / 3).for_each(|number| rows.delete(&key(number))));
     commit(&|rows| (0..ROWS - 100).for_each(|number| rows.delete(&key(number))));
-    // All of them are some 2,000 blocks in the bottom, and 500 in the runs above.
+    // Reading all rows would take about 2,000 blocks of the bottom level and 500 of the upper runs.
     assert!(reads(0) < 600, "{}", reads(0));
     assert!(reads(ROWS - 2_000) < 150, "{}", reads(ROWS - 2_000));
 }

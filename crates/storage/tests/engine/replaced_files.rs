@@ -1,4 +1,4 @@
-//! What becomes of the files that compaction has replaced.
+//! Tests that the files which compaction has replaced are freed safely.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -15,7 +15,7 @@ fn open(disk: impl Disk, dir: &Path) -> DiskEngine {
     DiskEngine::open(Arc::new(disk), dir, Options { cache_bytes: 0 }).unwrap()
 }
 
-/// Some 9 MB of short and long values, all telling the `round`.
+/// Writes about 9 MB of short and long values, each filled with `round`, and compacts them.
 fn write_and_compact(engine: &DiskEngine, round: u8) {
     let mut transaction = engine.begin();
     (0..ROWS).for_each(|number| transaction.put(&number.to_be_bytes(), &vec![round; 3_000 << (number % 2)]));
@@ -54,7 +54,7 @@ fn they_stay_whole_for_their_readers_and_are_then_freed_a_mib_at_a_time() {
     assert_round(&open(disk, Path::new("/store")).view(), 2);
 }
 
-/// As `cp -al` makes it before an upgrade.
+/// Operators make such a copy with `cp -al` before an upgrade.
 #[test]
 fn a_copy_made_of_hard_links_stays_whole() {
     let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

@@ -1,4 +1,4 @@
-//! The disk engine on disks that are full, that fail, and that hold something else.
+//! Tests of the disk engine on disks that are full, fail, or hold unexpected content.
 
 use std::{io::ErrorKind, path::Path, sync::Arc};
 
@@ -9,7 +9,7 @@ use storage::{
 };
 
 const BLOCK_BYTES: u64 = 4096;
-/// What compaction leaves for the log and for checkpoints.
+/// The disk space that compaction leaves free for the log and for checkpoints.
 const KEPT_FREE_BYTES: u64 = 128 << 20;
 
 fn open(disk: &FaultyDisk) -> Result<DiskEngine, Error> {
@@ -20,7 +20,7 @@ fn key(number: u32) -> Bytes {
     number.to_be_bytes().as_slice().into()
 }
 
-/// Writes `value_bytes` bytes to each key, all telling the `round`.
+/// Sets each key to `value_bytes` bytes of `round`.
 fn put(engine: &DiskEngine, keys: std::ops::Range<u32>, round: u8, value_bytes: usize) {
     let mut transaction = engine.begin();
     for number in keys {
@@ -41,7 +41,7 @@ fn assert_round(read: &impl Read, keys: std::ops::Range<u32>, round: u8) {
     assert_eq!(found.filter(|(_, value)| value[0] == round).count(), keys.len());
 }
 
-/// Gives the disk one block more at a time until a checkpoint succeeds. Answers how often it was refused.
+/// Grows the disk one block at a time until a checkpoint succeeds. Returns the number of refused attempts.
 fn checkpoint_as_space_comes_back(disk: &FaultyDisk, engine: &DiskEngine, keys: u32, round: u8) -> u32 {
     let durable = engine.checkpointed();
     let dirty_bytes = engine.dirty_bytes();
@@ -59,7 +59,7 @@ fn checkpoint_as_space_comes_back(disk: &FaultyDisk, engine: &DiskEngine, keys: 
         refusals += 1;
         capacity += BLOCK_BYTES;
         assert_eq!(engine.dirty_bytes(), dirty_bytes);
-        // All reads at every capacity would take minutes: one of each layer does.
+        // Reading all rows at every capacity would take minutes, so read one from each layer.
         assert_eq!(engine.view().get(&key(keys - 1)).unwrap().unwrap()[0], round);
         assert_eq!(durable.get(&key(0)).unwrap().unwrap()[0], round - 1);
     }
@@ -98,7 +98,7 @@ fn a_full_disk_refuses_even_with_a_cache_too_small_for_the_checkpoint() {
     assert_round(&open().view(), 0..40, 2);
 }
 
-/// A write there needs new room also where there was some, so that even the manifest may find none.
+/// With copy-on-write, even a write to allocated space needs new blocks, so even the manifest can fail to be written.
 #[test]
 fn a_full_disk_that_copies_on_write_refuses_until_there_is_room() {
     let disk = FaultyDisk::new();
@@ -110,7 +110,7 @@ fn a_full_disk_that_copies_on_write_refuses_until_there_is_room() {
         put(&engine, 0..1000, round, 100);
         let refusals = checkpoint_as_space_comes_back(&disk, &engine, 1000, round);
         assert!(refusals > 0);
-        // A start there writes, too: it serves what the last checkpoint has left.
+        // Opening the store must work on the full disk too, and serve the last checkpoint.
         disk.set_capacity(Some(0));
         if round % 2 == 0 {
             disk.crash();
@@ -243,7 +243,8 @@ fn a_failed_operation_stops_the_engine_and_the_last_checkpoint_is_found_again() 
     assert!(failures > 5);
 }
 
-/// The next process reads what the disk does not hold. The log is purged up to what it finds.
+/// After a failed sync, the next process can read data that is not on the disk. The log is then purged up to that
+/// state, so opening the store must make it durable.
 #[test]
 fn what_a_start_finds_after_a_failed_sync_outlives_the_power() {
     let restart = |disk: &FaultyDisk, engine: DiskEngine| {
@@ -275,7 +276,7 @@ fn what_a_start_finds_after_a_failed_sync_outlives_the_power() {
     }
 }
 
-/// As a backup that was copied back: nobody has synced it, and the disk does not take all of it.
+/// Models a restored copy of the directory that was never synced, and whose sync then fails.
 #[test]
 fn a_copy_that_the_disk_has_not_taken_is_not_served_from_memory() {
     let disk = FaultyDisk::new();
@@ -331,7 +332,7 @@ fn a_value_whose_bytes_went_bad_is_never_served() {
         transaction.commit().unwrap();
         engine.checkpoint().unwrap();
         drop(engine);
-        // It goes bad while the store is open, and has not been read.
+        // Corrupt the value while the store is open, before it is first read.
         let engine = open(&disk).unwrap();
         let mut places = 0;
         for name in disk.list(Path::new("/store")).unwrap() {
@@ -346,13 +347,13 @@ fn a_value_whose_bytes_went_bad_is_never_served() {
         assert_eq!(places, value.len() / MARK.len());
         assert!(matches!(engine.view().get(b"key"), Err(Error::Corrupt { .. })));
         assert_round(&engine.view(), 0..1000, 1);
-        // The next start finds it before anybody asks.
+        // The next startup detects the corruption before any read.
         drop(engine);
         assert!(matches!(open(&disk), Err(Error::Corrupt { .. })));
     }
 }
 
-/// A start reads only a part of a large store. The rest is read beside everything else.
+/// Startup verifies only part of a large store. Compaction verifies the rest in the background.
 #[test]
 fn damage_in_a_large_store_is_found_soon_after_a_start() {
     let disk = FaultyDisk::new();
@@ -386,7 +387,7 @@ fn a_store_larger_than_its_cache_works() {
     assert_round(&open(&disk).unwrap().view(), 0..20_000, 3);
 }
 
-/// What a log beside it writes would wait for all of it.
+/// One large sync would delay the syncs of a log on the same disk.
 #[test]
 fn a_checkpoint_syncs_what_it_writes_bit_by_bit() {
     const VALUE_BYTES: usize = 1000;
@@ -399,7 +400,8 @@ fn a_checkpoint_syncs_what_it_writes_bit_by_bit() {
     assert_eq!(disk.unsynced_bytes_most(), UNSYNCED_BYTES_MAX);
 }
 
-/// Compaction needs room to free some. It takes none that the log and the next checkpoint may need.
+/// Compaction needs disk space in order to free some. It must not use the space that the log and the next checkpoint
+/// may need.
 #[test]
 fn compaction_rests_on_a_nearly_full_disk_unless_it_frees_room() {
     let disk = FaultyDisk::new();

@@ -1,5 +1,5 @@
-//! The promises of [`storage::Engine`], each a function over any engine. Checkpoints are sprinkled in between: an
-//! engine without a disk answers its newest view.
+//! The guarantees of [`storage::Engine`], each as a test function over any engine. The tests also make checkpoints, for
+//! which an engine without a disk returns its newest view.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -60,7 +60,7 @@ pub(crate) fn keys_from_an_offset_begin_behind_so_many(engine: impl Engine) {
     };
     put(&mut (0..3_000).step_by(2), "below");
     engine.checkpoint().unwrap();
-    // Above what a checkpoint has written lie rows of their own, rows in place of others, and removals; and nothing at the end.
+    // On top of the checkpoint, add new rows, overwrites and deletes. The end of the key range stays untouched.
     put(&mut (100..1_000).step_by(5), "above");
     let mut transaction = engine.begin();
     (500..1_500).step_by(3).for_each(|number| transaction.delete(&key(number)));

@@ -1,4 +1,5 @@
-//! A store of an earlier version: it is served at once, converted while it is served, and no crash costs anything.
+//! Tests of a store in the legacy redb format. It is served immediately and migrated in the background, and no crash
+//! loses data.
 
 use std::{collections::BTreeMap, io::ErrorKind, path::Path, sync::Arc};
 
@@ -20,7 +21,7 @@ fn key(number: u32) -> Bytes {
     format!("key {number:05}").as_bytes().into()
 }
 
-/// So much that it is copied in several steps.
+/// Builds a legacy store that is large enough to need several migration steps.
 fn earlier() -> (FaultyDisk, Rows) {
     let value = |number: u32| vec![number as u8; if number.is_multiple_of(15) { 300_000 } else { 100 }];
     let rows: Rows = (0..3_000).map(|number| (key(number), value(number).into())).collect();
@@ -120,7 +121,7 @@ fn a_full_disk_keeps_it_as_it_is_until_there_is_room() {
     while engine.compact(&mut |_| true).unwrap() {}
     assert!(is_there());
     assert_rows(&engine.view(), &rows);
-    // The room that was there is taken by others meanwhile.
+    // Another writer uses up the free disk space during the step.
     disk.set_capacity(None);
     disk.fail_sync_at(disk.syncs() + 20, ErrorKind::StorageFull);
     assert!(matches!(engine.compact(&mut |_| true), Err(Error::DiskFull { .. })));
@@ -130,7 +131,7 @@ fn a_full_disk_keeps_it_as_it_is_until_there_is_room() {
     assert_rows(&engine.view(), &rows);
 }
 
-/// A directory that an older program has begun to write anew after it failed.
+/// An earlier release crashed while it was rewriting its file.
 #[test]
 fn what_an_earlier_version_left_unfinished_is_removed() {
     let (disk, rows) = earlier();
