@@ -15,6 +15,7 @@
 //!
 //! The Raft log is the store's write-ahead log, so a write reaches the disk only once before its checkpoint.
 
+pub(crate) mod cancellation;
 pub(crate) mod checkpointer;
 pub(crate) mod compactor;
 pub(crate) mod log_pins;
@@ -22,5 +23,4 @@ pub(crate) mod policy;
 mod purge;
 pub(crate) mod slow_follower;
 pub(crate) mod source;
-pub(crate) mod stop;
 mod throttle;

@@ -48,7 +48,7 @@ impl Clock {
 
     /// Returns the time since `at`. The result may be too large if the machine was suspended meanwhile.
     pub(crate) fn age_of(&self, at: Moment) -> Duration {
-        let (now, woke_at) = self.look();
+        let (now, woke_at) = self.read_clocks();
         let is_awake_since = woke_at.is_none_or(|woke_at| at > woke_at);
         let suspended_ns = if is_awake_since { 0 } else { self.suspended_ns.load(Ordering::Relaxed) };
         now.saturating_duration_since(at) + Duration::from_nanos(suspended_ns)
@@ -56,11 +56,11 @@ impl Clock {
 
     /// Returns when the last resume from a suspension was detected, or `None` if there was none.
     pub(crate) fn woke_at(&self) -> Option<Moment> {
-        self.look().1
+        self.read_clocks().1
     }
 
     /// Reads both clocks to detect a suspension. Returns the current moment, and that of the last detected resume.
-    fn look(&self) -> (Moment, Option<Moment>) {
+    fn read_clocks(&self) -> (Moment, Option<Moment>) {
         // Read the boot clock first, so that a delay between the two reads does not look like a suspension.
         let boottime = self.env.boottime();
         let now = Moment::now();

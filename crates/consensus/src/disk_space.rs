@@ -60,7 +60,7 @@ impl StoreError for storage::Error {
     fn full_disk(&self) -> Option<&str> {
         match self {
             Self::DiskFull { path } => Some(path),
-            Self::Io { .. } | Self::Corrupt { .. } | Self::GivenUp => None,
+            Self::Io { .. } | Self::Corrupt { .. } | Self::Cancelled => None,
         }
     }
 }
@@ -130,7 +130,7 @@ impl DiskSpace {
                 tracing::error!(path, "disk full: writes are refused until there is room for {what}");
                 on_full();
             }
-            log.give_back();
+            log.release_spare_space();
             tokio::time::sleep(DISK_FULL_RETRY).await;
         }
     }

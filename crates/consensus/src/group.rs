@@ -202,8 +202,8 @@ impl<E: Engine> Group<E> {
     /// Returns how long ago this leader last saw that `member` had lost entries that it had acknowledged. Such a member
     /// has broken Raft's durability assumption, and must not continue under its identity. `None` if that never
     /// happened, or if it has all entries again.
-    pub fn gone_back_age(&self, member: MemberId) -> Option<Duration> {
-        self.inner.contact.gone_back_age(member)
+    pub fn log_regression_age(&self, member: MemberId) -> Option<Duration> {
+        self.inner.contact.log_regression_age(member)
     }
 
     /// Whether writes are refused because the disk is full.
@@ -213,9 +213,9 @@ impl<E: Engine> Group<E> {
 
     /// Records whether no majority can commit new data, because too many voters have full disks, or are unreachable
     /// while another has a full disk. While this holds, a leader immediately refuses commands that need disk space.
-    pub fn note_majority(&self, lacks_room: bool) {
-        if self.disk_space().note_majority(lacks_room) {
-            if lacks_room {
+    pub fn note_majority(&self, lacks_disk_space: bool) {
+        if self.disk_space().note_majority(lacks_disk_space) {
+            if lacks_disk_space {
                 tracing::error!("no majority has room on its disks: writes are refused until there is room");
             } else {
                 tracing::info!("a majority has room again: writes go on");
@@ -245,8 +245,8 @@ impl<E: Engine> Group<E> {
     async fn raft_fault(&self) -> String {
         // Watch the server metrics, which rarely change and close with the group. The full metrics change with every
         // entry and read.
-        let mut news = self.inner.raft.server_metrics();
-        while news.changed().await.is_ok() {}
+        let mut changes = self.inner.raft.server_metrics();
+        while changes.changed().await.is_ok() {}
         let metrics = self.inner.raft.metrics();
         match &metrics.borrow_watched().running_state {
             Err(fault) => fault.to_string(),
@@ -261,12 +261,12 @@ impl<E: Engine> Group<E> {
     /// The engine's errors. [`storage::Error::DiskFull`] and [`storage::Error::Cancelled`] lose nothing, because the
     /// next startup replays the log.
     pub async fn checkpoint(&self) -> Result<(), storage::Error> {
-        self.inner.source.stop.compaction();
+        self.inner.source.cancellation.cancel_compaction();
         let mut checkpoint = pin!(self.inner.source.checkpoint_at_once());
         if let Ok(checkpoint) = timeout(LAST_CHECKPOINT_MAX, &mut checkpoint).await {
             checkpoint?;
         } else {
-            self.inner.source.stop.all();
+            self.inner.source.cancellation.cancel_all();
             checkpoint.await?;
         }
         // If the purge times out, the log only keeps some entries that the next startup does not need.
@@ -281,7 +281,7 @@ impl<E: Engine> Group<E> {
 
     /// Stops the member: it takes no more proposals, and openraft ends its tasks.
     pub async fn shutdown(&self) {
-        self.inner.source.stop.all();
+        self.inner.source.cancellation.cancel_all();
         for task in &self.inner.tasks {
             task.abort();
         }

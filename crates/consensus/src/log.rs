@@ -32,11 +32,11 @@ pub trait LocalLog: Send + Sync + 'static {
 
     /// Whether entries of `bytes` can be written now. While the disk has no space for the next segment, the rest of the
     /// current one is reserved for `vital` entries and for votes.
-    fn has_room_for(&self, bytes: u64, vital: bool) -> bool;
+    fn has_space_for(&self, bytes: u64, vital: bool) -> bool;
 
     /// Frees the disk space that the log has preallocated only for speed. Called when another writer finds the disk
     /// full.
-    fn give_back(&self);
+    fn release_spare_space(&self);
 
     /// Returns how many bytes of checkpointed entries the log keeps for lagging members.
     fn tail_bytes(&self) -> u64;

@@ -121,9 +121,9 @@ impl<T: Transaction> Rows<T> {
     }
 
     /// Removes the rows at the ascending `keys`. `old` must yield their current values.
-    pub(crate) fn remove_run<'a, K: AsRef<[u8]>>(&mut self, keys: &[K], old: impl Iterator<Item = &'a [u8]>) {
+    pub(crate) fn remove_sorted<'a, K: AsRef<[u8]>>(&mut self, keys: &[K], old: impl Iterator<Item = &'a [u8]>) {
         keys.iter().zip(old).for_each(|(key, old)| self.hash.remove(key.as_ref(), old));
-        self.transaction.delete_run(keys);
+        self.transaction.delete_sorted(keys);
     }
 
     /// Inserts or overwrites a record.

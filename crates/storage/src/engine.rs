@@ -46,8 +46,8 @@ pub enum Error {
         detail: String,
     },
     /// A [`Pause`] callback cancelled the checkpoint or compaction. Nothing was changed.
-    #[error("the work was given up")]
-    GivenUp,
+    #[error("the work was cancelled")]
+    Cancelled,
 }
 
 /// The result of an engine's operation.
@@ -140,7 +140,7 @@ pub trait Transaction: Read + Send {
     fn put(&mut self, key: &[u8], value: &[u8]);
 
     /// Sets each of the ascending `keys` to the empty value, as in the rows of an index. Fast for adjacent keys.
-    fn put_empty_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+    fn put_empty_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
         keys.iter().for_each(|key| self.put(key.as_ref(), &[]));
     }
 
@@ -148,7 +148,7 @@ pub trait Transaction: Read + Send {
     fn delete(&mut self, key: &[u8]);
 
     /// Removes each of the ascending `keys`. Fast for adjacent keys.
-    fn delete_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+    fn delete_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
         keys.iter().for_each(|key| self.delete(key.as_ref()));
     }
 

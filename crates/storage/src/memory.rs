@@ -37,8 +37,8 @@ impl Engine for MemoryEngine {
     }
 
     fn begin(&self) -> MemoryTransaction<'_> {
-        let turn = self.writer.take();
-        MemoryTransaction { rows: Tree::clone(&self.published.load()), published: &self.published, _turn: turn }
+        let guard = self.writer.take();
+        MemoryTransaction { rows: Tree::clone(&self.published.load()), published: &self.published, _guard: guard }
     }
 
     fn replace<E: From<Error>>(
@@ -50,7 +50,7 @@ impl Engine for MemoryEngine {
             let (key, value) = row?;
             tree.insert(&key, Some(&value));
         }
-        let _turn = self.writer.take();
+        let _guard = self.writer.take();
         self.published.store(Arc::new(tree));
         Ok(())
     }
@@ -89,7 +89,7 @@ impl Read for MemoryView {
 impl View for MemoryView {
     fn keys(&self, range: KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + Send + '_ {
         let mut rows = self.rows.range(&range);
-        rows.pass(offset);
+        rows.skip_rows(offset);
         std::iter::from_fn(move || rows.next_key().map(Ok))
     }
 }
@@ -99,7 +99,7 @@ impl View for MemoryView {
 pub struct MemoryTransaction<'a> {
     rows: Tree,
     published: &'a ArcSwap<Tree>,
-    _turn: MovableGuard<'a>,
+    _guard: MovableGuard<'a>,
 }
 
 /// A savepoint of a [`MemoryTransaction`].
@@ -123,16 +123,16 @@ impl Transaction for MemoryTransaction<'_> {
         self.rows.insert(key, Some(value));
     }
 
-    fn put_empty_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
-        self.rows.mark_run(keys, Mark::Empty);
+    fn put_empty_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        self.rows.mark_sorted(keys, Mark::Empty);
     }
 
     fn delete(&mut self, key: &[u8]) {
         self.rows.remove(key);
     }
 
-    fn delete_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
-        self.rows.remove_run(keys);
+    fn delete_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        self.rows.remove_sorted(keys);
     }
 
     fn savepoint(&self) -> MemorySavepoint {

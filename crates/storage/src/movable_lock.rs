@@ -8,7 +8,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 #[derive(Debug, Default)]
 pub(crate) struct MovableLock {
     queue: Mutex<Queue>,
-    given_back: Condvar,
+    released: Condvar,
 }
 
 #[derive(Debug, Default)]
@@ -23,11 +23,11 @@ impl MovableLock {
         let mut queue = self.lock();
         queue.waiting += 1;
         while queue.taken {
-            queue = self.given_back.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            queue = self.released.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
         queue.waiting -= 1;
         queue.taken = true;
-        MovableGuard { turn: self }
+        MovableGuard { lock: self }
     }
 
     /// Whether another thread is waiting for the lock.
@@ -43,12 +43,12 @@ impl MovableLock {
 /// Releases the lock when dropped.
 #[derive(Debug)]
 pub(crate) struct MovableGuard<'a> {
-    turn: &'a MovableLock,
+    lock: &'a MovableLock,
 }
 
 impl Drop for MovableGuard<'_> {
     fn drop(&mut self) {
-        self.turn.lock().taken = false;
-        self.turn.given_back.notify_one();
+        self.lock.lock().taken = false;
+        self.lock.released.notify_one();
     }
 }

@@ -25,14 +25,14 @@ impl<V: View> Prefetched<V> {
     /// The error of the first lookup that fails.
     pub fn look_up(durable: V, keys: impl Iterator<Item = Vec<u8>>, bytes_max: usize) -> Result<Self> {
         let (mut rows, mut pending, mut bytes) = (HashMap::with_capacity(ROWS_EXPECTED), Vec::new(), 0);
-        let mut has_room = |key: &[u8], value: &Option<Bytes>| {
+        let mut fits = |key: &[u8], value: &Option<Bytes>| {
             bytes += key.len() + value.as_ref().map_or(0, |value| value.len());
             bytes <= bytes_max
         };
         for key in keys {
             let Entry::Vacant(row) = rows.entry(key) else { continue };
             match durable.poll_get(row.key())? {
-                Poll::Ready(value) if has_room(row.key(), &value) => _ = row.insert(value),
+                Poll::Ready(value) if fits(row.key(), &value) => _ = row.insert(value),
                 Poll::Ready(_) => break,
                 Poll::Pending => pending.push(row.into_key()),
             }
@@ -40,7 +40,7 @@ impl<V: View> Prefetched<V> {
         for key in pending {
             let Entry::Vacant(row) = rows.entry(key) else { continue };
             let value = durable.get(row.key())?;
-            if !has_room(row.key(), &value) {
+            if !fits(row.key(), &value) {
                 break;
             }
             row.insert(value);

@@ -17,6 +17,7 @@
 //! All leaves are at the same depth, and only the root may be an empty leaf. The node sizes ([`Bounds`]) bound the cost
 //! of a change, whatever the order of insertions and removals.
 
+mod batch;
 mod branch;
 mod cells;
 mod cleared;
@@ -25,18 +26,17 @@ mod node;
 mod page;
 mod part;
 mod range;
-mod run;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 
+pub(crate) use self::{batch::Mark, part::Part, range::Range};
 use self::{
     branch::Branch,
     leaf::Leaf,
     node::{Edges, Node, Sibling},
 };
-pub(crate) use self::{part::Part, range::Range, run::Mark};
 use crate::engine::{Bytes, KeyRange};
 
 /// The content of a row: a value, or `None` for a tombstone.
@@ -128,7 +128,7 @@ impl Tree {
     /// Removes the row of `key`, without leaving a tombstone.
     pub(crate) fn remove(&mut self, key: &[u8]) {
         if !self.contains(key) {
-            return; // else all nodes on the way would be copied for nothing
+            return; // avoids copying the nodes on the path
         }
         self.root.remove(key, self.bounds);
         self.lower();
@@ -148,8 +148,8 @@ impl Tree {
 
     /// Frees the tree leaf by leaf, and calls `pause` after each. Freeing a million rows at once would block other
     /// threads in the allocator. Nodes that a clone still shares are not freed.
-    pub(crate) fn free(self, rest: &mut impl FnMut()) {
-        self.root.free(rest);
+    pub(crate) fn free(self, pause: &mut impl FnMut()) {
+        self.root.free(pause);
     }
 
     /// All rows.

@@ -26,8 +26,8 @@ impl RecentHashes {
     /// Returns the hash after the entry at `index`, if it is still kept.
     pub(crate) fn at(&self, index: u64) -> Option<StateHash> {
         let hashes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = hashes.binary_search_by_key(&index, |(index, _)| *index).ok()?;
-        Some(hashes[place].1)
+        let at = hashes.binary_search_by_key(&index, |(index, _)| *index).ok()?;
+        Some(hashes[at].1)
     }
 
     /// Drops all hashes, because a snapshot replaces the state.

@@ -71,7 +71,7 @@ impl<E: Engine> Checkpointer<E> {
             Ok(())
         };
         self.backpressure.retry_while_disk_full("a checkpoint", &*self.source.log, attempt).await?;
-        self.backpressure.update_room(&self.source.engine.backlog());
+        self.backpressure.update_capacity(&self.source.engine.backlog());
         self.status.send_modify(|status| {
             *status = CheckpointStatus { at: Instant::now(), took: began.elapsed(), count: status.count + 1 };
         });
@@ -99,7 +99,7 @@ impl<E: Engine> Checkpointer<E> {
         loop {
             self.backpressure.closed().await;
             tokio::time::sleep(PACE).await;
-            self.backpressure.update_room(&self.source.engine.backlog());
+            self.backpressure.update_capacity(&self.source.engine.backlog());
         }
     }
 }

@@ -54,7 +54,7 @@ impl<E: Engine> CheckpointSource<E> {
             let mut throttle = Throttle::begin(source.env.clone());
             let mut pause = |urgency| {
                 throttle.pause(|| urgency == Urgency::Low);
-                !source.stop.ends_compaction()
+                !source.cancellation.is_compaction_cancelled()
             };
             while source.engine.compact(&mut pause)? {}
             Ok(())

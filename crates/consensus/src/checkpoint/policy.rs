@@ -22,7 +22,7 @@ impl CheckpointPolicy {
     /// meanwhile, so that the next checkpoint also leaves memory for new writes. A quarter of that allowance is
     /// available at once, and the rest is released in proportion to the checkpoint's progress. So a client that writes
     /// faster than the disk is slowed a little on each write, instead of stalling for seconds.
-    pub(crate) fn has_room(&self, backlog: &Backlog) -> bool {
+    pub(crate) fn has_capacity(&self, backlog: &Backlog) -> bool {
         let Backlog { active_bytes, frozen_bytes, written_bytes, .. } = *backlog;
         let half_bytes = self.dirty_bytes_max / 2;
         if frozen_bytes == 0 {
@@ -60,8 +60,9 @@ mod tests {
 
     /// Returns the smallest size of the active layer at which proposals must wait.
     fn most(policy: &CheckpointPolicy, frozen_bytes: u64, written_bytes: u64) -> u64 {
-        let has_room = |active_bytes: &u64| policy.has_room(&backlog(*active_bytes, frozen_bytes, written_bytes));
-        (0..2_000).find(|active_bytes| !has_room(active_bytes)).unwrap_or(u64::MAX)
+        let has_capacity =
+            |active_bytes: &u64| policy.has_capacity(&backlog(*active_bytes, frozen_bytes, written_bytes));
+        (0..2_000).find(|active_bytes| !has_capacity(active_bytes)).unwrap_or(u64::MAX)
     }
 
     #[test]
@@ -74,7 +75,7 @@ mod tests {
         let late = CheckpointPolicy { applied_bytes: 1_000, ..policy };
         assert_eq!(most(&late, 0, 0), 1_000, "proposals that waited before a checkpoint is due would wait for ever");
         let unbounded = CheckpointPolicy { dirty_bytes_max: u64::MAX, ..policy };
-        assert!(unbounded.has_room(&backlog(1 << 50, 1 << 50, 0)));
+        assert!(unbounded.has_capacity(&backlog(1 << 50, 1 << 50, 0)));
     }
 
     #[test]

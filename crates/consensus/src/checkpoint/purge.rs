@@ -27,7 +27,7 @@ const TAILS_MAX: u64 = 16;
 /// A member may always lag by this many bytes before its replication stream is cut, however short the tail is.
 const LAG_BYTES_MIN: u64 = 16 << 20;
 /// How long to wait for openraft to register a checkpoint. It does so between two entries.
-const NEWS_WAIT_MAX: Duration = Duration::from_secs(2);
+const REGISTER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl<E: Engine> CheckpointSource<E> {
     /// Purges the log up to the newest checkpoint, except for its tail. On a full disk the tail is purged too. Returns
@@ -61,7 +61,7 @@ async fn purge<E: Engine>(
         metrics.snapshot.as_ref().is_some_and(|last| last.index >= checkpointed)
     };
     // After a timeout, the next checkpoint purges these entries.
-    raft.wait(Some(NEWS_WAIT_MAX)).metrics(known, "openraft to know of the checkpoint").await.ok()?;
+    raft.wait(Some(REGISTER_WAIT_MAX)).metrics(known, "openraft to know of the checkpoint").await.ok()?;
     let is_alone = raft.metrics().borrow_watched().membership_config.membership().nodes().count() <= 1;
     let upto = if is_alone {
         checkpointed
@@ -105,11 +105,11 @@ mod tests {
     struct Bytes;
 
     impl LocalLog for Bytes {
-        fn has_room_for(&self, _: u64, _: bool) -> bool {
+        fn has_space_for(&self, _: u64, _: bool) -> bool {
             unreachable!("nobody asks here")
         }
 
-        fn give_back(&self) {
+        fn release_spare_space(&self) {
             unreachable!("a purge asks for no room")
         }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use state::{apply::Shared, outcome::Fault};
 use storage::{Backlog, Engine, Urgency};
 
-use super::{log_pins::LogPins, slow_follower::StreamCutter, stop::Stop, throttle::Throttle};
+use super::{cancellation::Cancellation, log_pins::LogPins, slow_follower::StreamCutter, throttle::Throttle};
 use crate::{
     env::{self, Env},
     log::{LocalLog, noted},
@@ -19,7 +19,7 @@ pub(crate) struct CheckpointSource<E: Engine> {
     pub(crate) env: Arc<dyn Env>,
     pub(crate) pins: LogPins,
     pub(crate) stream_cutter: StreamCutter,
-    pub(crate) stop: Stop,
+    pub(crate) cancellation: Cancellation,
 }
 
 // `derive(Clone)` would require `E: Clone`.
@@ -32,7 +32,7 @@ impl<E: Engine> Clone for CheckpointSource<E> {
             env: self.env.clone(),
             pins: self.pins.clone(),
             stream_cutter: self.stream_cutter.clone(),
-            stop: self.stop.clone(),
+            cancellation: self.cancellation.clone(),
         }
     }
 }
@@ -48,7 +48,7 @@ impl<E: Engine> CheckpointSource<E> {
             let mut throttle = Throttle::begin(source.env.clone());
             let mut pause = |urgency| {
                 throttle.pause(|| urgency == Urgency::Low && has_time(&source.engine.backlog()));
-                !source.stop.ends_checkpoints()
+                !source.cancellation.are_checkpoints_cancelled()
             };
             source.engine.checkpoint_when(|upcoming| source.await_log(upcoming), &mut pause).map(drop)
         };

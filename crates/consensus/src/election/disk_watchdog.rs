@@ -30,7 +30,7 @@ use crate::{
 /// slow disk needs as long for a whole segment. A transfer delays clients about as much as waiting for that.
 const STALL_MAX: Duration = Duration::from_secs(1);
 /// How often the watchdog checks the disk.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay before a failed transfer is retried.
 const TRANSFER_EVERY: Duration = Duration::from_secs(1);
 /// A voter that has not responded for this long is not chosen as the successor.
@@ -70,16 +70,16 @@ impl<E: Engine> DiskWatchdog<E> {
     /// Runs until the task is aborted.
     pub(crate) async fn run(mut self) {
         loop {
-            self.look();
+            self.check_disk();
             self.allow_campaigns();
             self.hand_over().await;
-            let next = Instant::now() + LOOK_EVERY;
+            let next = Instant::now() + POLL_INTERVAL;
             let held = self.vote_hold.until().filter(|until| *until > Instant::now());
             tokio::time::sleep_until(held.map_or(next, |until| next.min(until))).await;
         }
     }
 
-    fn look(&mut self) {
+    fn check_disk(&mut self) {
         let (group, stalled_for) = (self.group, self.log.stalled_for());
         if stalled_for < STALL_MAX {
             if self.stall.take().is_some() {
@@ -108,7 +108,7 @@ impl<E: Engine> DiskWatchdog<E> {
         tracing::warn!(group = self.group, to = %successor, "handing the leadership over, for the disk's sake");
         // openraft's core task may itself be blocked on the disk. It then stops leading anyway, so a timeout is
         // harmless.
-        drop(tokio::time::timeout(LOOK_EVERY, self.raft.trigger().transfer_leader(successor)).await);
+        drop(tokio::time::timeout(POLL_INTERVAL, self.raft.trigger().transfer_leader(successor)).await);
     }
 }
 

@@ -64,12 +64,12 @@ impl SendTurns {
 
     /// Returns when the leader may send.
     pub(crate) async fn await_turn(&self) {
-        let mut news = self.contact.news();
+        let mut changes = self.contact.changes();
         loop {
             let quorum_age = self.contact.own_quorum_age().unwrap_or_else(|| self.since.elapsed());
             let Some(remaining) = self.silence.remaining(quorum_age) else { return };
             // Regaining a quorum ends the silence early.
-            drop(timeout(remaining, news.changed()).await);
+            drop(timeout(remaining, changes.changed()).await);
         }
     }
 }

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use state::apply::StateMachine;
 use storage::{disk::DiskEngine, memory::MemoryEngine};
 
-use super::{Group, options::Options, start::Ways};
+use super::{Group, options::Options, start::PeerClients};
 use crate::{
     env::Env,
     log::{disk::DiskLog, memory::MemoryLog},
@@ -28,8 +28,8 @@ impl Group<DiskEngine> {
         machine: StateMachine<DiskEngine>,
         env: Arc<dyn Env>,
     ) -> Result<Self, String> {
-        let ways = Ways::over(&options, wire);
-        start_on_disk(options, log, ways, machine, env).await
+        let clients = PeerClients::over(&options, wire);
+        start_on_disk(options, log, clients, machine, env).await
     }
 }
 
@@ -45,27 +45,27 @@ impl Group<MemoryEngine> {
         machine: StateMachine<MemoryEngine>,
         env: Arc<dyn Env>,
     ) -> Result<Self, String> {
-        let ways = Ways::over(&options, wire);
-        start_in_memory(options, log, ways, machine, env).await
+        let clients = PeerClients::over(&options, wire);
+        start_in_memory(options, log, clients, machine, env).await
     }
 }
 
 fn start_on_disk(
     options: Options,
     log: DiskLog,
-    ways: Ways,
+    clients: PeerClients,
     machine: StateMachine<DiskEngine>,
     env: Arc<dyn Env>,
 ) -> BoxFuture<'static, Result<Group<DiskEngine>, String>> {
-    Box::pin(Group::start_with(options, log, ways, machine, env))
+    Box::pin(Group::start_with(options, log, clients, machine, env))
 }
 
 fn start_in_memory(
     options: Options,
     log: MemoryLog,
-    ways: Ways,
+    clients: PeerClients,
     machine: StateMachine<MemoryEngine>,
     env: Arc<dyn Env>,
 ) -> BoxFuture<'static, Result<Group<MemoryEngine>, String>> {
-    Box::pin(Group::start_with(options, log, ways, machine, env))
+    Box::pin(Group::start_with(options, log, clients, machine, env))
 }

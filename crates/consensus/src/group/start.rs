@@ -22,12 +22,12 @@ use super::{
 use crate::{
     apply::{replay::replay, state_machine::Machine},
     checkpoint::{
+        cancellation::Cancellation,
         checkpointer::{CheckpointStatus, Checkpointer},
         compactor::Compactor,
         log_pins::LogPins,
         slow_follower::CuttableStreams,
         source::CheckpointSource,
-        stop::Stop,
     },
     clock::Clock,
     election::{
@@ -51,12 +51,12 @@ use crate::{
 const LEASE_MARGIN: Duration = Duration::from_millis(50);
 
 /// The clients for calls and streams to the other members, with the [`Wire`] type erased.
-pub(super) struct Ways {
+pub(super) struct PeerClients {
     peers: PeerClient,
     streams: CuttableStreams,
 }
 
-impl Ways {
+impl PeerClients {
     pub(super) fn over<W: Wire>(options: &Options, wire: W) -> Self {
         let peers = PeerClient::new(options.group, options.member, wire.clone());
         Self { peers, streams: CuttableStreams::new(wire) }
@@ -80,21 +80,21 @@ impl<E: Engine> Group<E> {
         L: RaftLogStorage<TypeConfig> + LocalLog + Clone,
         W: Wire,
     {
-        let ways = Ways::over(&options, wire);
-        Self::start_with(options, log, ways, machine, env).await
+        let clients = PeerClients::over(&options, wire);
+        Self::start_with(options, log, clients, machine, env).await
     }
 
     pub(super) async fn start_with<L>(
         options: Options,
         mut log: L,
-        ways: Ways,
+        clients: PeerClients,
         machine: StateMachine<E>,
         env: Arc<dyn Env>,
     ) -> Result<Self, String>
     where
         L: RaftLogStorage<TypeConfig> + LocalLog + Clone,
     {
-        let Ways { peers, streams } = ways;
+        let PeerClients { peers, streams } = clients;
         let vote = startup_check::vote(&options, &mut log).await?;
         check_that_state_is_ours(&options, machine.applied(), vote.as_ref(), &mut log).await?;
         join_log_and_state(options.name(), &mut log, machine.applied().position).await?;
@@ -109,7 +109,7 @@ impl<E: Engine> Group<E> {
             env: env.clone(),
             pins: LogPins::default(),
             stream_cutter: streams.stream_cutter.clone(),
-            stop: Stop::default(),
+            cancellation: Cancellation::default(),
         };
         let mut machine =
             Machine::new(machine, backpressure.clone(), local_log.clone(), source.pins.clone(), env.clone());

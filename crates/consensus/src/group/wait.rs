@@ -11,18 +11,18 @@ use super::Group;
 use crate::types::TypeConfig;
 
 /// The longest wait for a change of leader before a request is retried.
-const NEWS_WAIT_MAX: Duration = Duration::from_millis(20);
+const LEADER_CHANGE_WAIT_MAX: Duration = Duration::from_millis(20);
 
 impl<E: Engine> Group<E> {
     /// Waits briefly for a change of leader or membership, and at most until `until`. It ignores the metrics that
     /// change with every entry or read, because a retrying caller would be woken by its own request and spin.
-    pub async fn await_news(&self, until: Instant) {
-        let until = until.min(Instant::now() + NEWS_WAIT_MAX);
-        let mut news = self.raft().server_metrics();
+    pub async fn await_leader_change(&self, until: Instant) {
+        let until = until.min(Instant::now() + LEADER_CHANGE_WAIT_MAX);
+        let mut changes = self.raft().server_metrics();
         // A new receiver reports the current value as a change, so consume that first.
-        let _ = news.changed().now_or_never();
+        let _ = changes.changed().now_or_never();
         // The group has stopped. Sleep anyway, and let the caller's next request report it.
-        if let Ok(Err(_)) = timeout_at(until, news.changed()).await {
+        if let Ok(Err(_)) = timeout_at(until, changes.changed()).await {
             tokio::time::sleep_until(until).await;
         }
     }

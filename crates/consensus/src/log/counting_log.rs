@@ -26,11 +26,11 @@ impl LocalLog for CountingLog {
         Duration::ZERO
     }
 
-    fn has_room_for(&self, _: u64, _: bool) -> bool {
+    fn has_space_for(&self, _: u64, _: bool) -> bool {
         true
     }
 
-    fn give_back(&self) {
+    fn release_spare_space(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 

@@ -234,7 +234,7 @@ impl LocalLog for DiskLog {
         }
     }
 
-    fn has_room_for(&self, bytes: u64, vital: bool) -> bool {
+    fn has_space_for(&self, bytes: u64, vital: bool) -> bool {
         if self.shared.files.is_starved() {
             return false;
         }
@@ -253,8 +253,8 @@ impl LocalLog for DiskLog {
         free_bytes.saturating_add(next_bytes) >= queued_bytes.saturating_add(bytes).saturating_add(kept_bytes)
     }
 
-    fn give_back(&self) {
-        self.shared.files.give_back();
+    fn release_spare_space(&self) {
+        self.shared.files.release_spare_space();
     }
 
     fn tail_bytes(&self) -> u64 {

@@ -21,7 +21,7 @@ use super::{
     LocalLog, READ_BYTES_MAX,
     deferred_free::DeferredFree,
     entry_size, half_open,
-    span::{Span, Termed},
+    span::{HasTerm, Span},
 };
 use crate::types::{Entry, LogId, TypeConfig, Vote, log_id, position};
 
@@ -34,20 +34,20 @@ pub struct MemoryLog {
 
 #[derive(Debug)]
 struct Live {
-    span: Span<Held>,
-    purged: DeferredFree<Held>,
+    span: Span<SizedEntry>,
+    purged: DeferredFree<SizedEntry>,
     vote: Option<Vote>,
     committed: Option<LogId>,
 }
 
 /// An entry with its [size](entry_size::entry_bytes).
 #[derive(Debug)]
-struct Held {
+struct SizedEntry {
     entry: Entry,
     bytes: usize,
 }
 
-impl Termed for Held {
+impl HasTerm for SizedEntry {
     fn term(&self) -> u64 {
         self.entry.log_id.leader_id.term
     }
@@ -77,18 +77,18 @@ impl LocalLog for MemoryLog {
         Duration::ZERO
     }
 
-    fn has_room_for(&self, _: u64, _: bool) -> bool {
+    fn has_space_for(&self, _: u64, _: bool) -> bool {
         true
     }
 
-    fn give_back(&self) {}
+    fn release_spare_space(&self) {}
 
     fn tail_bytes(&self) -> u64 {
         self.tail_bytes
     }
 
     fn tail_start(&self, bytes: u64) -> u64 {
-        self.live().span.tail_start(bytes, |_, held| held.bytes as u64)
+        self.live().span.tail_start(bytes, |_, sized| sized.bytes as u64)
     }
 
     fn note_committed(&self, position: Position) -> oneshot::Receiver<io::Result<()>> {
@@ -108,7 +108,7 @@ impl RaftLogReader<TypeConfig> for MemoryLog {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        Ok(self.live().span.range(half_open(&range)).map(|(_, held)| held.entry.clone()).collect())
+        Ok(self.live().span.range(half_open(&range)).map(|(_, sized)| sized.entry.clone()).collect())
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -119,12 +119,12 @@ impl RaftLogReader<TypeConfig> for MemoryLog {
         let live = self.live();
         let mut entries = Vec::new();
         let mut bytes = 0;
-        for (_, held) in live.span.range(start..end) {
-            bytes += held.bytes;
+        for (_, sized) in live.span.range(start..end) {
+            bytes += sized.bytes;
             if bytes > READ_BYTES_MAX && !entries.is_empty() {
                 break;
             }
-            entries.push(held.entry.clone());
+            entries.push(sized.entry.clone());
         }
         Ok(entries)
     }
@@ -165,7 +165,7 @@ impl RaftLogStorage<TypeConfig> for MemoryLog {
             let mut live = self.live();
             for entry in entries {
                 let bytes = entry_size::entry_bytes(&entry);
-                live.span.push(entry.log_id.index, Held { entry, bytes }).map_err(io::Error::other)?;
+                live.span.push(entry.log_id.index, SizedEntry { entry, bytes }).map_err(io::Error::other)?;
                 live.purged.free_some();
             }
         }

@@ -7,7 +7,7 @@ use state::ids::Position;
 use super::deferred_free;
 
 /// An item of a [`Span`]: an entry, or its metadata.
-pub(super) trait Termed {
+pub(super) trait HasTerm {
     /// The entry's term.
     fn term(&self) -> u64;
 }
@@ -28,7 +28,7 @@ pub(super) struct Hole {
     got: u64,
 }
 
-impl<T: Termed> Span<T> {
+impl<T: HasTerm> Span<T> {
     /// Creates an empty span that starts after `purged`.
     pub(super) fn after(purged: Option<Position>) -> Self {
         Self { purged, first: purged.map_or(0, |purged| purged.index + 1), items: VecDeque::new() }

@@ -119,12 +119,12 @@ impl<E: Engine> Group<E> {
         };
         timeout_at(deadline, confirmed).await.unwrap_or(Err(Error::NoQuorum))?;
         // Ask openraft's core instead of the metrics, so that the result reflects every change requested earlier.
-        let looked = raft.with_raft_state(|state| {
+        let voters = raft.with_raft_state(|state| {
             let (effective, committed) = (state.membership_state.effective(), state.membership_state.committed());
             let is_settled =
                 effective.log_id() == committed.log_id() && effective.membership().get_joint_config().len() == 1;
             (state.server_state.is_leader() && is_settled).then(|| effective.membership().voter_ids().collect())
         });
-        looked.await.map_err(|_| Error::Stopped)
+        voters.await.map_err(|_| Error::Stopped)
     }
 }

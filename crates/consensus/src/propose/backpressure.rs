@@ -6,7 +6,7 @@
 //!    scopes take turns then too (`fair_queue.rs`).
 //! 3. As the checkpoint proceeds, proposals go on.
 //! 4. Where the disk is full, waiting does not help, since no checkpoint can finish. Then the waiting proposals are
-//!    told ([`EngineRoom::DiskFull`]): those that need disk space are refused, the others go on.
+//!    told ([`EngineCapacity::DiskFull`]): those that need disk space are refused, the others go on.
 
 use std::{
     future::Future,
@@ -24,7 +24,7 @@ use crate::{
 
 /// What a proposal that waits for room in the engine's memory is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EngineRoom {
+pub(crate) enum EngineCapacity {
     /// There is room.
     Free,
     /// There is none, and no checkpoint can make any before the disk has space.
@@ -77,9 +77,9 @@ impl Backpressure {
     }
 
     /// Waits while the engine holds as much as it may, but not for a full disk.
-    pub(crate) async fn await_room(&self) -> EngineRoom {
+    pub(crate) async fn await_capacity(&self) -> EngineCapacity {
         let free = self.until(|open| open || self.disk_space.is_store_full()).await;
-        if free { EngineRoom::Free } else { EngineRoom::DiskFull }
+        if free { EngineCapacity::Free } else { EngineCapacity::DiskFull }
     }
 
     /// Returns when the engine holds as much as it may.
@@ -104,7 +104,7 @@ impl Backpressure {
         if self.is_due(backlog) {
             self.due.notify_one();
         }
-        self.update_room(backlog);
+        self.update_capacity(backlog);
     }
 
     /// Makes the checkpointer look whether a checkpoint is due.
@@ -138,12 +138,12 @@ impl Backpressure {
     /// for its end, or are refused until it has made room.
     pub(crate) fn has_time(&self, covered: u64, backlog: &Backlog) -> bool {
         let new_bytes = self.applied_bytes().saturating_sub(covered).max(backlog.active_bytes);
-        !self.disk_space.is_full() && self.policy.has_room(backlog) && self.policy.has_time(new_bytes, backlog)
+        !self.disk_space.is_full() && self.policy.has_capacity(backlog) && self.policy.has_time(new_bytes, backlog)
     }
 
     /// Lets proposals go on, or makes them wait, depending on what the engine holds.
-    pub(crate) fn update_room(&self, backlog: &Backlog) {
-        let open = self.policy.has_room(backlog);
+    pub(crate) fn update_capacity(&self, backlog: &Backlog) {
+        let open = self.policy.has_capacity(backlog);
         self.open.send_if_modified(|current| std::mem::replace(current, open) != open);
     }
 }
@@ -178,7 +178,7 @@ mod tests {
         let policy = CheckpointPolicy { applied_bytes: 100, interval: Duration::MAX, dirty_bytes_max: 130 };
         let backpressure = Backpressure::new(policy, Arc::new(|| false));
         let waits = backlog(20, 100, 50);
-        assert!(policy.has_time(20, &waits) && !policy.has_room(&waits) && !backpressure.has_time(0, &waits));
+        assert!(policy.has_time(20, &waits) && !policy.has_capacity(&waits) && !backpressure.has_time(0, &waits));
         let open = backlog(17, 100, 50);
         assert!(backpressure.has_time(0, &open));
         let full = Backpressure::new(policy, Arc::new(|| true));

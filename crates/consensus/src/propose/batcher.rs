@@ -14,7 +14,7 @@ use storage::Engine;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::{
-    backpressure::{Backpressure, EngineRoom},
+    backpressure::{Backpressure, EngineCapacity},
     fair_queue::FairQueue,
     pending_command::{CommandResult, Failed, PendingCommand},
 };
@@ -41,11 +41,11 @@ impl<E: Engine> Batcher<E> {
     pub(crate) async fn run(mut self) {
         while self.queue.wait().await {
             let permit = self.in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
-            let room = self.backpressure.await_room().await;
+            let capacity = self.backpressure.await_capacity().await;
             let term = self.stamping_term().await;
             let mut entry = self.queue.take();
-            if room == EngineRoom::DiskFull {
-                entry = refuse_what_needs_room(entry);
+            if capacity == EngineCapacity::DiskFull {
+                entry = refuse_unless_vital(entry);
             }
             match term {
                 Some(term) => self.propose(term, entry, permit).await,
@@ -91,7 +91,7 @@ impl<E: Engine> Batcher<E> {
 }
 
 /// Refuses the commands that need disk space, none of which was proposed, and returns the others.
-fn refuse_what_needs_room(entry: Vec<PendingCommand>) -> Vec<PendingCommand> {
+fn refuse_unless_vital(entry: Vec<PendingCommand>) -> Vec<PendingCommand> {
     let (rest, refused): (Vec<_>, Vec<_>) = entry.into_iter().partition(|pending| is_vital(&pending.command));
     for pending in refused {
         // A receiver that is gone gave up waiting.

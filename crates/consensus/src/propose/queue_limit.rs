@@ -24,7 +24,7 @@ struct QueuedBytes {
 }
 
 /// Bytes that count as waiting until this is dropped.
-pub(crate) struct QueuePlace<'a> {
+pub(crate) struct QueueSlot<'a> {
     limit: &'a QueueLimit,
     /// The scope that the bytes count against, if any.
     scope: Option<ScopeId>,
@@ -36,7 +36,7 @@ impl QueueLimit {
     /// one tenant alone gets half of the queue, two get a third each, and there is always room for the next one. A
     /// node's requests keep to the same rule among themselves (`http/in_flight.rs`); here the requests of all nodes
     /// meet.
-    pub(crate) fn take(&self, scope: Option<ScopeId>, bytes: usize) -> Option<QueuePlace<'_>> {
+    pub(crate) fn take(&self, scope: Option<ScopeId>, bytes: usize) -> Option<QueueSlot<'_>> {
         let scope = scope.filter(|_| CommandSize::of(bytes) == CommandSize::Large);
         let mut queued = self.lock();
         let left = QUEUED_BYTES_MAX.checked_sub(queued.all + bytes)?;
@@ -48,7 +48,7 @@ impl QueueLimit {
             queued.of_scopes.insert(scope, of_scope);
         }
         queued.all += bytes;
-        Some(QueuePlace { limit: self, scope, bytes })
+        Some(QueueSlot { limit: self, scope, bytes })
     }
 
     fn lock(&self) -> MutexGuard<'_, QueuedBytes> {
@@ -56,7 +56,7 @@ impl QueueLimit {
     }
 }
 
-impl Drop for QueuePlace<'_> {
+impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
         let mut queued = self.limit.lock();
         queued.all -= self.bytes;
@@ -82,7 +82,7 @@ mod tests {
         const LARGE: usize = 1 << 20;
         let limit = QueueLimit::default();
         let scope = |number: u128| Some(ScopeId(Uuid::from_u128(number)));
-        let fill = |scope: Option<ScopeId>, bytes: usize| -> Vec<QueuePlace<'_>> {
+        let fill = |scope: Option<ScopeId>, bytes: usize| -> Vec<QueueSlot<'_>> {
             std::iter::from_fn(|| limit.take(scope, bytes)).collect()
         };
         let alone = fill(scope(1), LARGE);

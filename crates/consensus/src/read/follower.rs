@@ -24,7 +24,7 @@ use crate::{
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long a read waits for a member with a full disk to apply the read index. A member that keeps up with its leader
 /// needs less.
-const FULL_DISK_PATIENCE: Duration = Duration::from_millis(100);
+const FULL_DISK_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The most read indexes that may wait to be applied here. The leader is not asked again until one of them is.
 const ANSWERS_MAX: usize = 16;
 
@@ -79,7 +79,7 @@ impl<E: Engine> Follower<E> {
     async fn run(mut self, mut arriving: mpsc::UnboundedReceiver<PendingRead>) {
         let answers = Arc::new(Semaphore::new(ANSWERS_MAX));
         loop {
-            let place = answers.clone().acquire_owned().await.expect("the semaphore is never closed");
+            let permit = answers.clone().acquire_owned().await.expect("the semaphore is never closed");
             let mut reads = Vec::new();
             if arriving.recv_many(&mut reads, usize::MAX).await == 0 {
                 return;
@@ -88,7 +88,7 @@ impl<E: Engine> Follower<E> {
             // request.
             match self.ask().await {
                 Ok(index) => {
-                    drop(tokio::spawn(tell(self.raft.clone(), self.backpressure.clone(), index, reads, place)));
+                    drop(tokio::spawn(tell(self.raft.clone(), self.backpressure.clone(), index, reads, permit)));
                 }
                 Err(error) => tell_all(reads, Err(error)),
             }
@@ -142,7 +142,7 @@ async fn tell<E: Engine>(
     backpressure: Arc<Backpressure>,
     index: Option<Position>,
     reads: Vec<PendingRead>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 ) {
     let cannot = || {
         let is_needless = reads.iter().all(PendingRead::is_closed);
@@ -186,7 +186,7 @@ pub(super) async fn await_applied<E: Engine>(
         return Ok(());
     }
     loop {
-        let wait = raft.wait(Some(FULL_DISK_PATIENCE));
+        let wait = raft.wait(Some(FULL_DISK_WAIT_MAX));
         match wait.metrics(|metrics| metrics.last_applied >= index, "the read index to be applied").await {
             Ok(_) => return Ok(()),
             Err(WaitError::ShuttingDown) => return Err(Error::Stopped),

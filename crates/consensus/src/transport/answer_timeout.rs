@@ -57,7 +57,7 @@ impl Unanswered {
     }
 
     /// Returns the deadline for the next response, or `None` if no frame is in flight.
-    pub(crate) fn patience_ends(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let state = self.lock();
         let flowing = Duration::from_millis(state.bytes.saturating_mul(1_000) / BYTES_PER_S_MIN);
         (!state.frames.is_empty()).then(|| state.since + SILENCE_MAX + flowing)
@@ -80,22 +80,22 @@ mod tests {
         let begin = Instant::now();
         let after = |ms| begin + Duration::from_millis(ms);
         let unanswered = Unanswered::new(begin);
-        assert_eq!(unanswered.patience_ends(), None);
+        assert_eq!(unanswered.deadline(), None);
 
         unanswered.sent(after(500), 100);
-        assert_eq!(unanswered.patience_ends(), Some(after(1_500)), "a second after the sending, not the last answer");
+        assert_eq!(unanswered.deadline(), Some(after(1_500)), "a second after the sending, not the last answer");
         unanswered.sent(after(600), 10 * MB);
         unanswered.sent(after(700), 5 * MB);
-        assert_eq!(unanswered.patience_ends(), Some(after(500 + 1_000 + 15_000)));
+        assert_eq!(unanswered.deadline(), Some(after(500 + 1_000 + 15_000)));
 
         unanswered.answered(after(900));
-        assert_eq!(unanswered.patience_ends(), Some(after(900 + 1_000 + 15_000)));
+        assert_eq!(unanswered.deadline(), Some(after(900 + 1_000 + 15_000)));
         unanswered.answered(after(4_000));
-        assert_eq!(unanswered.patience_ends(), Some(after(4_000 + 1_000 + 5_000)), "what arrived does not count");
+        assert_eq!(unanswered.deadline(), Some(after(4_000 + 1_000 + 5_000)), "what arrived does not count");
         unanswered.answered(after(5_000));
-        assert_eq!(unanswered.patience_ends(), None);
+        assert_eq!(unanswered.deadline(), None);
         unanswered.answered(after(6_000));
         unanswered.sent(after(9_000), 100);
-        assert_eq!(unanswered.patience_ends(), Some(after(10_000)));
+        assert_eq!(unanswered.deadline(), Some(after(10_000)));
     }
 }

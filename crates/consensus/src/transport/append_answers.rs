@@ -49,7 +49,7 @@ async fn next_answer(answers: &mut Frames, unanswered: &Unanswered) -> Option<Ap
     loop {
         // With no frame in flight there is no deadline. Wake up anyway, in time for that of a frame that is sent
         // meanwhile.
-        let until = unanswered.patience_ends().unwrap_or_else(|| Instant::now() + SILENCE_MAX);
+        let until = unanswered.deadline().unwrap_or_else(|| Instant::now() + SILENCE_MAX);
         match timeout_at(until, answers.next()).await {
             Ok(None) => return None,
             Ok(Some(Ok(frame))) => {
@@ -59,7 +59,7 @@ async fn next_answer(answers: &mut Frames, unanswered: &Unanswered) -> Option<Ap
             Ok(Some(Err(error))) => return Some(Err(rpc_error(error))),
             Err(_) => {}
         }
-        if unanswered.patience_ends().is_some_and(|end| end <= Instant::now()) {
+        if unanswered.deadline().is_some_and(|end| end <= Instant::now()) {
             return Some(Err(broken("the peer does not answer").into()));
         }
     }
@@ -69,7 +69,7 @@ async fn next_answer(answers: &mut Frames, unanswered: &Unanswered) -> Option<Ap
 /// regresses.
 fn refuse_lost_entries(contact: &Contact, from: MemberId, result: AppendResult) -> AppendResult {
     match result {
-        Ok(Err(StreamAppendError::Conflict(log_id))) if contact.has_gone_back(from, log_id) => {
+        Ok(Err(StreamAppendError::Conflict(log_id))) if contact.has_regressed(from, log_id) => {
             Err(broken("the peer's log has gone back").into())
         }
         Ok(Ok(Some(log_id))) => {

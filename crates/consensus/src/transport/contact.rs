@@ -42,9 +42,9 @@ pub(crate) struct Contact {
 }
 
 /// A subscription to changes of openraft's metrics.
-pub(crate) struct News(Option<Metrics>);
+pub(crate) struct MetricsChanges(Option<Metrics>);
 
-impl News {
+impl MetricsChanges {
     /// Returns after a change since the last call. The first call may return at once.
     pub(crate) async fn changed(&mut self) {
         if let Some(metrics) = &mut self.0
@@ -112,14 +112,14 @@ impl Contact {
 
     /// Handles a member's report that it lacks the entry `conflict`. Returns true if the member had acknowledged that
     /// entry to this leader, which means that its log has regressed. openraft assumes that this never happens.
-    pub(crate) fn has_gone_back(&self, id: MemberId, conflict: LogId) -> bool {
+    pub(crate) fn has_regressed(&self, id: MemberId, conflict: LogId) -> bool {
         let matched = self.matched(id);
-        let has_gone_back = matched.is_some_and(|matched| matched.index >= conflict.index);
-        if has_gone_back && self.reverted().insert(id, Moment::now()).is_none() {
+        let has_regressed = matched.is_some_and(|matched| matched.index >= conflict.index);
+        if has_regressed && self.reverted().insert(id, Moment::now()).is_none() {
             tracing::error!(member = %id, acknowledged = matched.map(|log_id| log_id.index), missing = conflict.index,
                 "a member's log has lost what it had acknowledged: an old copy of its directory, or a disk that lost writes");
         }
-        has_gone_back
+        has_regressed
     }
 
     /// Records that a member has the entry `log_id`. Its log no longer counts as regressed if that is the last entry it
@@ -137,7 +137,7 @@ impl Contact {
     }
 
     /// Returns how long ago a member's log was last seen to have regressed.
-    pub(crate) fn gone_back_age(&self, id: MemberId) -> Option<Duration> {
+    pub(crate) fn log_regression_age(&self, id: MemberId) -> Option<Duration> {
         self.reverted().get(&id).map(|at| self.clock.age_of(*at))
     }
 
@@ -150,8 +150,8 @@ impl Contact {
     }
 
     /// Subscribes to the metrics from which the leader's quorum age is derived.
-    pub(crate) fn news(&self) -> News {
-        News(self.metrics.get().cloned())
+    pub(crate) fn changes(&self) -> MetricsChanges {
+        MetricsChanges(self.metrics.get().cloned())
     }
 
     /// How long ago this member, as the leader, last had a quorum.

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// How often to check whether the log has disk space.
-const ROOM_LOOK: Duration = Duration::from_millis(50);
+const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether the entry is needed to elect a leader or to start a node. Such entries are few and small, and may use
 /// reserved disk space.
@@ -124,7 +124,7 @@ impl<E: Engine> Group<E> {
         if self.has_diverged(&request).await {
             return Answer::Stopped;
         }
-        self.await_room(&request.entries).await;
+        self.await_disk_space(&request.entries).await;
         match self.raft().append_entries(request).await.map(AppendResponse::from) {
             Ok(response) => {
                 if !matches!(response, AppendResponse::HigherVote(_)) {
@@ -171,7 +171,7 @@ impl<E: Engine> Group<E> {
                 if self.knows_as_leader(&request.vote) {
                     self.contact().heard(quorum_age_ms);
                 }
-                self.await_room(&request.entries).await;
+                self.await_disk_space(&request.entries).await;
                 Some(request)
             }
             Err(refusal) => {
@@ -182,11 +182,11 @@ impl<E: Engine> Group<E> {
     }
 
     /// Waits until the log has disk space for `entries`.
-    async fn await_room(&self, entries: &[Entry]) {
+    async fn await_disk_space(&self, entries: &[Entry]) {
         let bytes = entries.iter().map(|entry| entry_bytes(entry) as u64).sum();
         let vital = entries.iter().all(is_vital);
-        while !entries.is_empty() && !self.log().has_room_for(bytes, vital) {
-            sleep(ROOM_LOOK).await;
+        while !entries.is_empty() && !self.log().has_space_for(bytes, vital) {
+            sleep(DISK_SPACE_POLL_INTERVAL).await;
         }
     }
 

@@ -164,7 +164,7 @@ impl<E: Engine> Group<E> {
 /// Converts a spool error. On a full disk it also frees the log's spare space, so that a retry may succeed.
 fn cannot_spool(log: &dyn LocalLog, error: &io::Error) -> Unfinished {
     if is_full(error) {
-        log.give_back();
+        log.release_spare_space();
     }
     Unfinished::Failed(format!("cannot spool: {error}"))
 }

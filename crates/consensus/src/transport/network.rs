@@ -176,7 +176,7 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         let append = Append { request: request.into(), quorum_age_ms: self.contact.quorum_age_ms() };
         match self.ask(&Question::Append(append), &option).await? {
             Answer::Appended(AppendResponse::Conflict)
-                if before.is_some_and(|before| self.contact.has_gone_back(self.route.to, before)) =>
+                if before.is_some_and(|before| self.contact.has_regressed(self.route.to, before)) =>
             {
                 Err(broken("the peer's log has gone back").into())
             }

@@ -73,7 +73,7 @@ impl Progress {
     }
 
     /// Returns the deadline for the next progress or response.
-    fn patience_ends(&self) -> Instant {
+    fn deadline(&self) -> Instant {
         let (at, is_whole) = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         at + if is_whole { INSTALL_TIME_MAX } else { PROGRESS_WAIT_MAX }
     }
@@ -150,10 +150,10 @@ async fn send_once<E: Engine>(
 /// Waits for the final response, for as long as the transfer makes progress.
 async fn last_answer(answers: &mut Frames, progress: &Progress) -> Result<SnapshotAnswer, WireError> {
     loop {
-        if let Ok(answer) = timeout_at(progress.patience_ends(), next_answer(answers)).await {
+        if let Ok(answer) = timeout_at(progress.deadline(), next_answer(answers)).await {
             return answer;
         }
-        if progress.patience_ends() <= Instant::now() {
+        if progress.deadline() <= Instant::now() {
             return Err(silent());
         }
     }

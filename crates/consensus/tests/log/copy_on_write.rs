@@ -57,11 +57,11 @@ fn a_disk_that_copies_on_write_and_is_full_is_waited_for() {
         disk.copy_on_write();
         let mut log = logs::open(&disk).unwrap();
         logs::append(&mut log, vec![logs::entry(1, 0, 1_000)]).await.unwrap();
-        assert!(log.has_room_for(1_000, false));
+        assert!(log.has_space_for(1_000, false));
 
         disk.set_capacity(Some(0));
         let mut waiting = logs::start_append(&mut log, vec![logs::entry(1, 1, 1_000)]).await.unwrap();
-        eventually("the log lacks room", || !log.has_room_for(10, true)).await;
+        eventually("the log lacks room", || !log.has_space_for(10, true)).await;
         assert!(log.disk_full() && log.poisoned().is_none());
         assert_eq!(log.stalled_for(), Duration::ZERO, "the disk is not to blame");
         assert!(waiting.try_recv().is_err(), "there is no room, and yet it is durable");

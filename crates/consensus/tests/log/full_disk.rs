@@ -18,10 +18,10 @@ use crate::{
 /// The block that the witness takes.
 const WITNESS_BYTES: u64 = 4_096;
 /// How long anything may take before the test fails.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Opens a log with its second segment preallocated, on a disk that has no space for a third.
-async fn with_room_for_two_segments() -> (FaultyDisk, DiskLog) {
+async fn with_space_for_two_segments() -> (FaultyDisk, DiskLog) {
     let disk = FaultyDisk::new();
     let log = logs::open(&disk).unwrap();
     let used = 2 * logs::SEGMENT_BYTES + WITNESS_BYTES;
@@ -33,7 +33,7 @@ async fn with_room_for_two_segments() -> (FaultyDisk, DiskLog) {
 #[test]
 fn a_full_disk_is_told_ahead_and_loses_nothing() {
     logs::runtime().block_on(async {
-        let (disk, mut log) = with_room_for_two_segments().await;
+        let (disk, mut log) = with_space_for_two_segments().await;
         let mut all = Vec::new();
         let mut append = |index| {
             all.push(logs::entry(1, index, 12_000));
@@ -66,7 +66,7 @@ fn a_full_disk_is_told_ahead_and_loses_nothing() {
 #[test]
 fn on_a_full_disk_the_rest_of_the_segment_is_for_votes_and_what_is_vital() {
     logs::runtime().block_on(async {
-        let (disk, mut log) = with_room_for_two_segments().await;
+        let (disk, mut log) = with_space_for_two_segments().await;
         let mut index = 0;
         let mut append = async |log: &mut DiskLog, bytes: usize| {
             logs::append(log, vec![logs::entry(1, index, bytes)]).await.unwrap();
@@ -77,14 +77,14 @@ fn on_a_full_disk_the_rest_of_the_segment_is_for_votes_and_what_is_vital() {
         }
         eventually("the disk is full", || log.disk_full()).await;
         let mut taken = 0;
-        while log.has_room_for(1_200, false) {
+        while log.has_space_for(1_200, false) {
             append(&mut log, 1_000).await;
             taken += 1;
         }
         // About 52 KiB of the 64 KiB segment were left, and an eighth of the segment is reserved.
         assert!((35..52).contains(&taken), "{taken}");
         let mut vital = 0;
-        while log.has_room_for(200, true) {
+        while log.has_space_for(200, true) {
             append(&mut log, 50).await;
             vital += 1;
         }
@@ -94,7 +94,7 @@ fn on_a_full_disk_the_rest_of_the_segment_is_for_votes_and_what_is_vital() {
         assert!(log.disk_full() && log.poisoned().is_none());
 
         disk.set_capacity(None);
-        eventually("the disk has room", || log.has_room_for(12_000, false)).await;
+        eventually("the disk has room", || log.has_space_for(12_000, false)).await;
         append(&mut log, 12_000).await;
         log.close().unwrap();
     });
@@ -103,21 +103,21 @@ fn on_a_full_disk_the_rest_of_the_segment_is_for_votes_and_what_is_vital() {
 #[test]
 fn what_there_is_room_for_is_written_however_fast_it_comes_and_the_disk_fills() {
     logs::runtime().block_on(async {
-        let (disk, mut log) = with_room_for_two_segments().await;
+        let (disk, mut log) = with_space_for_two_segments().await;
         let mut waiting = Vec::new();
         let begin = Instant::now();
-        while !log.disk_full() || log.has_room_for(12_300, false) {
-            if log.has_room_for(12_300, false) {
+        while !log.disk_full() || log.has_space_for(12_300, false) {
+            if log.has_space_for(12_300, false) {
                 let entry = logs::entry(1, waiting.len() as u64, 12_000);
                 waiting.push(logs::start_append(&mut log, vec![entry]).await.unwrap());
             } else {
                 tokio::task::yield_now().await;
             }
-            assert!(begin.elapsed() < PATIENCE, "the disk does not fill");
+            assert!(begin.elapsed() < WAIT_MAX, "the disk does not fill");
         }
         assert!(waiting.len() > 4, "{}", waiting.len());
         for written in waiting {
-            tokio::time::timeout(PATIENCE, written).await.expect("it was let in without room").unwrap().unwrap();
+            tokio::time::timeout(WAIT_MAX, written).await.expect("it was let in without room").unwrap().unwrap();
         }
         disk.set_capacity(None);
         log.close().unwrap();
@@ -127,7 +127,7 @@ fn what_there_is_room_for_is_written_however_fast_it_comes_and_the_disk_fills() 
 #[test]
 fn a_log_that_waits_for_room_can_be_closed() {
     logs::runtime().block_on(async {
-        let (disk, mut log) = with_room_for_two_segments().await;
+        let (disk, mut log) = with_space_for_two_segments().await;
         for index in 0..10 {
             logs::append(&mut log, vec![logs::entry(1, index, 12_000)]).await.unwrap();
         }
@@ -148,7 +148,7 @@ fn no_append_waits_for_more_room_than_there_can_be() {
         for index in 0..5 {
             logs::append(&mut log, vec![logs::entry(1, index, 12_000)]).await.unwrap();
         }
-        eventually("there is room", || log.has_room_for(10 * logs::SEGMENT_BYTES, false)).await;
+        eventually("there is room", || log.has_space_for(10 * logs::SEGMENT_BYTES, false)).await;
 
         let mib = 1 << 20;
         for (least, command_bytes_max) in [(mib, 1_000), (mib, 3 * mib), (16 * mib, 3 * mib)] {

@@ -165,7 +165,7 @@ impl History {
     }
 }
 
-struct Run {
+struct Simulation {
     disk: FaultyDisk,
     session: Session,
     log: DiskLog,
@@ -173,7 +173,7 @@ struct Run {
     waiting: Option<(Synced, usize)>,
 }
 
-impl Run {
+impl Simulation {
     fn start(keeps_caches: bool) -> Self {
         let disk = FaultyDisk::new();
         if keeps_caches {
@@ -290,7 +290,7 @@ proptest! {
         keeps_caches: bool,
     ) {
         logs::runtime().block_on(async {
-            let mut run = Run::start(keeps_caches);
+            let mut run = Simulation::start(keeps_caches);
             for step in steps {
                 run.step(step).await;
             }

@@ -149,7 +149,7 @@ fn a_purge_leaves_as_many_spares_as_it_brought_until_the_room_is_needed() {
         log.purge(logs::log_id(1, index - 1)).await.unwrap();
         append_many(&mut log, &mut index, 2).await;
         eventually("there are some again", || spares() >= 5).await;
-        log.give_back();
+        log.release_spare_space();
         eventually("all were given back", || spares() == 0).await;
         assert!(disk.used_bytes() <= 3 * logs::SEGMENT_BYTES);
     });

@@ -226,7 +226,7 @@ fn forget_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), 
 fn find_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId, EntityRow), Stop> {
     let id = match key {
         KeyRef::Id(id) => *id,
-        KeyRef::Hash(hash) => credential(rows, hash)?.id, // an alias's id finds no entity
+        KeyRef::Hash(hash) => credential(rows, hash)?.id, // for an alias, the lookup below finds no entity
     };
     let entity = rows.load(&layout::entity_key(id))?.ok_or(Rejection::NoSuchKey)?;
     Ok((id, entity))

@@ -72,7 +72,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
                 deletion.cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();
             }
             let (keys, values): (Vec<_>, Vec<_>) = taken.into_iter().unzip();
-            rows.remove_run(&keys, values.iter().map(|value| &**value));
+            rows.remove_sorted(&keys, values.iter().map(|value| &**value));
             if done { opened.remove(rows)? } else { opened.store(rows)? }
         }
         None if taken.is_empty() => {} // a scope that the cache never saw

@@ -88,8 +88,8 @@ impl Writer {
         rows.store(&layout::expiry_cursor_key(self.scope), &ExpiryCursor::at(last))?;
         values.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         let (value_keys, values): (Vec<_>, Vec<_>) = values.into_iter().unzip();
-        rows.remove_run(&value_keys, values.iter().map(|value| &**value));
-        rows.remove_run(&due, iter::repeat(&[][..]));
+        rows.remove_sorted(&value_keys, values.iter().map(|value| &**value));
+        rows.remove_sorted(&due, iter::repeat(&[][..]));
         self.settled = self.usage;
         Ok((u32::try_from(due.len()).unwrap_or(u32::MAX), is_done))
     }

@@ -15,7 +15,7 @@ use crate::{
 
 /// The jump in revisions at a recovery. It exceeds what a scope can have written since the state was saved. It is small
 /// enough that a revision is still exact as a JSON number after a million recoveries.
-const REVISIONS_LEFT_OUT: u64 = 1 << 32;
+const RECOVERY_REVISION_GAP: u64 = 1 << 32;
 
 impl<E: Engine> StateMachine<E> {
     /// Hands the state to a new group whose only member is `node`, with the encoded `membership`, in one transaction.
@@ -48,7 +48,7 @@ fn raise_revisions<T: Transaction, R: Record>(
 ) -> Result<(), Fault> {
     for (key, row) in rows.scan(KeyRange::prefix(prefix)).collect::<Result<Vec<_>, _>>()? {
         let mut record: R = layout::decode(&row)?;
-        *revision(&mut record) += REVISIONS_LEFT_OUT;
+        *revision(&mut record) += RECOVERY_REVISION_GAP;
         rows.replace(&key, Some(&row), &layout::encode(&record));
     }
     Ok(())

@@ -70,8 +70,8 @@ impl Deadlines {
         for last in queued.chunk_by(|a, b| a.row_key == b.row_key).filter_map(<[_]>::last) {
             if last.exists { &mut added } else { &mut removed }.push(&last.row_key);
         }
-        transaction.delete_run(&removed);
-        transaction.put_empty_run(&added);
+        transaction.delete_sorted(&removed);
+        transaction.put_empty_sorted(&added);
         (self.queue.start, self.queue.bytes) = (end, 0);
     }
 }

@@ -3,20 +3,20 @@
 
 use std::{iter::Peekable, sync::Arc, task::Poll};
 
-use super::floor::{Floor, FloorScan, Found, Held};
+use super::lsm::{Found, Levels, LevelsScan, ValueRef};
 use crate::{
     engine::{Bytes, Error, KeyRange, Read, Result, Row, View},
     tree::{Change, Mark, Range, Tree},
 };
 
 mod key_filter;
-mod living;
+mod live;
 use key_filter::KeyFilter;
-use living::next_living;
+use live::next_live;
 
 /// A scan skips up to this many consecutive tombstones one by one. After that it is cheaper to [search for the next
 /// live row](live).
-const REMOVALS_MAX: usize = 64;
+const TOMBSTONES_MAX: usize = 64;
 
 /// A memtable: in-memory changes that shadow the layers below it. Clones share all data.
 #[derive(Clone, Debug, Default)]
@@ -54,11 +54,11 @@ impl Layer {
     }
 
     /// Sets each of the ascending `keys` to `mark`.
-    pub(super) fn mark_run<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) {
+    pub(super) fn mark_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) {
         if let Some(filter) = &self.filter {
             keys.iter().for_each(|key| filter.insert(key.as_ref()));
         }
-        let former = self.changes.mark_run(keys, mark);
+        let former = self.changes.mark_sorted(keys, mark);
         self.bytes += keys.iter().map(|key| key.as_ref().len() as u64).sum::<u64>();
         self.bytes -= former.bytes;
         self.rows += keys.len() as u64 - former.rows;
@@ -85,8 +85,8 @@ impl Layer {
     }
 
     /// Frees the layer's memory in pieces, and calls `pause` after each piece.
-    pub(super) fn free(self, rest: &mut impl FnMut()) {
-        self.changes.free(rest);
+    pub(super) fn free(self, pause: &mut impl FnMut()) {
+        self.changes.free(pause);
     }
 }
 
@@ -98,12 +98,12 @@ pub(super) struct Layers {
     /// Changes that a checkpoint is writing.
     pub(super) frozen: Option<Layer>,
     /// The durable rows.
-    pub(super) floor: Arc<Floor>,
+    pub(super) levels: Arc<Levels>,
 }
 
 impl Layers {
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.change(key).map_or_else(|| self.floor.get(key), Ok)
+        self.change(key).map_or_else(|| self.levels.get(key), Ok)
     }
 
     /// Looks up `key` in the in-memory layers only.
@@ -116,8 +116,8 @@ impl Layers {
     pub(super) fn scan<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = Result<Row>> + Send + use<'a> {
         let mut rows = self.merge(range, 0);
         std::iter::from_fn(move || {
-            let row = rows.next()?.and_then(|(key, held)| {
-                let value = self.floor.whole(&key, &held)?;
+            let row = rows.next()?.and_then(|(key, value_ref)| {
+                let value = self.levels.read_value(&key, &value_ref)?;
                 Ok((key, value))
             });
             Some(row.inspect_err(|_| rows.end()))
@@ -127,14 +127,14 @@ impl Layers {
     /// Merges all layers over `range`, and skips the first `offset` rows. Long values are not read.
     fn merge(&self, range: &KeyRange, offset: u64) -> Merge<'_> {
         let (layers, range_end) = (self, range.end.clone());
-        let nothing = Merge { layers, range_end, active: None, frozen: None, floor: None, offset: 0, removals: 0 };
+        let nothing = Merge { layers, range_end, active: None, frozen: None, levels: None, offset: 0, removals: 0 };
         if range.is_empty() {
             return nothing;
         }
         Merge {
             active: Some(self.active.scan(range)),
             frozen: self.frozen.as_ref().map(|frozen| frozen.scan(range)),
-            floor: Some(self.floor.scan(range)),
+            levels: Some(self.levels.scan(range)),
             offset,
             ..nothing
         }
@@ -150,8 +150,8 @@ pub struct DiskView(pub(super) Arc<Layers>);
 
 impl DiskView {
     /// Whether the view shows exactly the rows of `levels`, with no changes in memory.
-    pub(super) fn is_of_floor(&self, floor: &Floor) -> bool {
-        self.0.floor.has_same_rows(floor) && self.0.frozen.is_none() && self.0.active.is_empty()
+    pub(super) fn shows_only(&self, levels: &Levels) -> bool {
+        self.0.levels.has_same_rows(levels) && self.0.frozen.is_none() && self.0.active.is_empty()
     }
 }
 
@@ -167,7 +167,7 @@ impl Read for DiskView {
 
 impl View for DiskView {
     fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
-        self.0.change(key).map_or_else(|| self.0.floor.poll_get(key), |change| Ok(Poll::Ready(change)))
+        self.0.change(key).map_or_else(|| self.0.levels.poll_get(key), |change| Ok(Poll::Ready(change)))
     }
 
     fn keys(&self, range: KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + Send + '_ {
@@ -183,7 +183,7 @@ struct Merge<'a> {
     range_end: Option<Bytes>,
     active: Option<LayerScan<'a>>,
     frozen: Option<LayerScan<'a>>,
-    floor: Option<FloorScan<'a>>,
+    levels: Option<LevelsScan<'a>>,
     /// The number of rows still to skip.
     offset: u64,
     /// The number of tombstones skipped so far in the search for the next live row.
@@ -195,7 +195,7 @@ impl Iterator for Merge<'_> {
 
     fn next(&mut self) -> Option<Result<Found>> {
         while self.offset > 0 {
-            match self.pass() {
+            match self.skip_rows() {
                 Ok(0) => return None,
                 Ok(passed) => self.offset -= passed,
                 Err(error) => return self.fail(error),
@@ -209,9 +209,9 @@ impl Merge<'_> {
     fn step(&mut self) -> Option<Result<Found>> {
         self.removals = 0;
         loop {
-            let floor = match self.floor.as_mut().and_then(FloorScan::peek) {
+            let levels = match self.levels.as_mut().and_then(LevelsScan::peek) {
                 Some(Err(_)) => {
-                    let error = self.floor.take()?.next()?.err()?;
+                    let error = self.levels.take()?.next()?.err()?;
                     return self.fail(error);
                 }
                 Some(Ok((key, _))) => Some(key),
@@ -219,13 +219,13 @@ impl Merge<'_> {
             };
             let active = self.active.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
             let frozen = self.frozen.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
-            let least = [active, frozen, floor].into_iter().flatten().min()?.clone();
-            if let Some(held) = self.take(&least) {
-                return Some(Ok((least, held)));
+            let least = [active, frozen, levels].into_iter().flatten().min()?.clone();
+            if let Some(value_ref) = self.take(&least) {
+                return Some(Ok((least, value_ref)));
             }
             self.removals += 1;
-            if self.removals == REMOVALS_MAX
-                && let Err(error) = self.leap(&least)
+            if self.removals == TOMBSTONES_MAX
+                && let Err(error) = self.seek_live(&least)
             {
                 return self.fail(error);
             }
@@ -233,11 +233,11 @@ impl Merge<'_> {
     }
 
     /// Repositions all layers at the first live row after the key `removed`.
-    fn leap(&mut self, removed: &Bytes) -> Result<()> {
+    fn seek_live(&mut self, removed: &Bytes) -> Result<()> {
         let mut rest = KeyRange { start: [&**removed, &[0]].concat().into(), end: self.range_end.take() };
-        match next_living(self.layers, &rest)? {
-            Some(living) => {
-                rest.start = living;
+        match next_live(self.layers, &rest)? {
+            Some(live) => {
+                rest.start = live;
                 *self = self.layers.merge(&rest, self.offset);
             }
             None => self.end(),
@@ -247,12 +247,12 @@ impl Merge<'_> {
 
     /// Skips up to `offset` rows and returns their number, which is 0 at the end. Rows on disk that precede the next
     /// in-memory row are skipped in bulk.
-    fn pass(&mut self) -> Result<u64> {
+    fn skip_rows(&mut self) -> Result<u64> {
         let active = self.active.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
         let frozen = self.frozen.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
         let above = [active, frozen].into_iter().flatten().min();
-        let passed = match &mut self.floor {
-            Some(floor) => floor.pass(self.offset, above.map(|key| &**key))?,
+        let passed = match &mut self.levels {
+            Some(levels) => levels.skip_rows(self.offset, above.map(|key| &**key))?,
             None => 0,
         };
         match passed {
@@ -263,16 +263,16 @@ impl Merge<'_> {
 
     /// Advances every layer past `key`, and returns the value from the highest layer that has it, or `None` for a
     /// tombstone.
-    fn take(&mut self, key: &Bytes) -> Option<Held> {
-        let floor = self.floor.as_mut().and_then(|rows| match rows.peek() {
+    fn take(&mut self, key: &Bytes) -> Option<ValueRef> {
+        let levels = self.levels.as_mut().and_then(|rows| match rows.peek() {
             Some(Ok((at, _))) if at == key => rows.next(),
             _ => None,
         });
         let frozen = self.frozen.as_mut().and_then(|rows| rows.next_if(|(at, _)| at == key));
         let active = self.active.as_mut().and_then(|rows| rows.next_if(|(at, _)| at == key));
         match active.or(frozen) {
-            Some((_, change)) => change.map(Held::Whole),
-            None => floor.and_then(Result::ok).map(|(_, held)| held),
+            Some((_, change)) => change.map(ValueRef::InMemory),
+            None => levels.and_then(Result::ok).map(|(_, value_ref)| value_ref),
         }
     }
 
@@ -283,6 +283,6 @@ impl Merge<'_> {
     }
 
     fn end(&mut self) {
-        (self.active, self.frozen, self.floor, self.offset) = (None, None, None, 0);
+        (self.active, self.frozen, self.levels, self.offset) = (None, None, None, 0);
     }
 }

@@ -14,11 +14,11 @@
 //! error the node must stop, because the state of the disk after a failed sync is unknown.
 
 mod error;
-mod floor;
 mod layers;
+mod lsm;
 mod pace;
 mod progress;
-mod redb_floor;
+mod redb_reader;
 mod transaction;
 
 use std::{
@@ -29,20 +29,20 @@ use std::{
 use arc_swap::ArcSwap;
 
 #[cfg(any(test, feature = "testing"))]
-pub use self::redb_floor::write_redb;
-use self::{
-    floor::{
-        Floor, Store,
-        compaction::{self, Compaction},
-        store::Change,
-    },
-    layers::{Layer, Layers},
-    pace::Pace,
-    progress::Progress,
-};
+pub use self::redb_reader::write_redb;
 pub use self::{
     layers::DiskView,
     transaction::{DiskSavepoint, DiskTransaction},
+};
+use self::{
+    layers::{Layer, Layers},
+    lsm::{
+        Levels, Store,
+        compaction::{self, Compaction},
+        store::Change,
+    },
+    pace::Pace,
+    progress::Progress,
 };
 use crate::{
     engine::{Backlog, Engine, Error, Pause, Result, Row, Urgency},
@@ -61,12 +61,12 @@ pub struct Options {
 impl Options {
     /// Whether `levels` is larger than the block cache. Only then are prefetching and a Bloom filter for the layers
     /// worth their cost.
-    fn is_large(&self, floor: &Floor) -> bool {
-        !floor.fits_into(self.cache_bytes as u64)
+    fn is_large(&self, levels: &Levels) -> bool {
+        !levels.fits_into(self.cache_bytes as u64)
     }
 
-    fn empty_layer_above(&self, floor: &Floor) -> Layer {
-        if self.is_large(floor) { Layer::filtered() } else { Layer::default() }
+    fn empty_layer_above(&self, levels: &Levels) -> Layer {
+        if self.is_large(levels) { Layer::filtered() } else { Layer::default() }
     }
 }
 
@@ -83,9 +83,9 @@ pub struct DiskEngine {
     options: Options,
     published: ArcSwap<Layers>,
     writer: MovableLock,
-    /// Held during a checkpoint or a replacement of the whole content.
+    /// ValueRef during a checkpoint or a replacement of the whole content.
     checkpointer: Arc<MovableLock>,
-    /// Held while new levels are committed and published. Lock it before `writer`.
+    /// ValueRef while new levels are committed and published. Lock it before `writer`.
     installer: Mutex<()>,
     compaction: Compaction,
     progress: Progress,
@@ -95,13 +95,17 @@ impl DiskEngine {
     /// Opens the store in `dir` at its last checkpoint, or creates an empty one. The caller must sync the parent
     /// directory of `dir`.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<Self> {
-        let (store, floor) = Store::open(disk, dir, options.cache_bytes)?;
-        let floor = Arc::new(floor);
+        let (store, levels) = Store::open(disk, dir, options.cache_bytes)?;
+        let levels = Arc::new(levels);
         Ok(Self {
-            compaction: Compaction::new(floor.clone())?,
+            compaction: Compaction::new(levels.clone())?,
             store,
             options,
-            published: ArcSwap::from_pointee(Layers { active: options.empty_layer_above(&floor), frozen: None, floor }),
+            published: ArcSwap::from_pointee(Layers {
+                active: options.empty_layer_above(&levels),
+                frozen: None,
+                levels,
+            }),
             writer: MovableLock::default(),
             checkpointer: Arc::default(),
             installer: Mutex::default(),
@@ -111,28 +115,28 @@ impl DiskEngine {
 
     /// Freezes the active layer for a checkpoint and returns it. Returns `None` if the layer is empty.
     fn freeze(&self) -> Option<Layer> {
-        let active = self.options.empty_layer_above(&self.published.load().floor);
-        let _turn = self.writer.take();
+        let active = self.options.empty_layer_above(&self.published.load().levels);
+        let _guard = self.writer.take();
         let now = self.published.load();
         if now.active.is_empty() {
             return None;
         }
         let frozen = now.active.clone();
         self.progress.begin();
-        let layers = Layers { active, frozen: Some(frozen.clone()), floor: now.floor.clone() };
+        let layers = Layers { active, frozen: Some(frozen.clone()), levels: now.levels.clone() };
         self.published.store(Arc::new(layers));
         Some(frozen)
     }
 
     /// Undoes `freeze` after a failed checkpoint, by merging the frozen and active layers into a new active layer.
     fn thaw(&self) {
-        let _turn = self.writer.take();
+        let _guard = self.writer.take();
         let now = self.published.load();
         let mut active = now.frozen.clone().unwrap_or_default();
         for (key, change) in now.active.changes() {
             active.set(&key, change.as_deref());
         }
-        self.published.store(Arc::new(Layers { active, frozen: None, floor: now.floor.clone() }));
+        self.published.store(Arc::new(Layers { active, frozen: None, levels: now.levels.clone() }));
     }
 
     /// Makes a change of the LSM tree durable, and publishes it together with the in-memory layers that `above`
@@ -141,26 +145,26 @@ impl DiskEngine {
         &self,
         Change { mut files, apply }: Change,
         above: impl FnOnce(&Layers) -> (Layer, Option<Layer>),
-    ) -> Result<Option<Arc<Floor>>> {
+    ) -> Result<Option<Arc<Levels>>> {
         let _one_at_a_time = self.installer.lock().unwrap_or_else(PoisonError::into_inner);
-        let former = self.published.load().floor.clone();
-        let Some(floor) = apply(&former).map(Arc::new) else { return Ok(None) };
-        self.store.commit(&former, &floor, &mut files)?;
-        let _turn = self.writer.take();
+        let former = self.published.load().levels.clone();
+        let Some(levels) = apply(&former).map(Arc::new) else { return Ok(None) };
+        self.store.commit(&former, &levels, &mut files)?;
+        let _guard = self.writer.take();
         let (active, frozen) = above(&self.published.load());
-        self.published.store(Arc::new(Layers { active, frozen, floor: floor.clone() }));
-        Ok(Some(floor))
+        self.published.store(Arc::new(Layers { active, frozen, levels: levels.clone() }));
+        Ok(Some(levels))
     }
 
     fn is_compaction_overdue(&self) -> bool {
-        compaction::is_overdue(&self.published.load().floor)
+        compaction::is_overdue(&self.published.load().levels)
     }
 
     /// Writes the frozen layer as a new run, and publishes the result.
-    fn write(&self, frozen: &Layer, below: &Floor, pace: &mut Pace<'_>) -> Result<Arc<Floor>> {
+    fn write(&self, frozen: &Layer, below: &Levels, pace: &mut Pace<'_>) -> Result<Arc<Levels>> {
         let change = self.store.write_layer(frozen, below, &self.progress, pace)?;
-        let floor = self.install(change, |now| (now.active.clone(), None))?;
-        Ok(floor.expect("a run can always be put on top"))
+        let levels = self.install(change, |now| (now.active.clone(), None))?;
+        Ok(levels.expect("a run can always be put on top"))
     }
 }
 
@@ -203,16 +207,16 @@ impl Engine for DiskEngine {
         let Some(frozen) = self.freeze() else {
             return Ok(self.checkpointed());
         };
-        let floor = self.published.load().floor.clone();
-        let upcoming = Layers { active: Layer::default(), frozen: Some(frozen.clone()), floor: floor.clone() };
+        let levels = self.published.load().levels.clone();
+        let upcoming = Layers { active: Layer::default(), frozen: Some(frozen.clone()), levels: levels.clone() };
         let is_ready = ready(&DiskView(Arc::new(upcoming)));
         // Do not throttle while another thread waits for the lock: it may be installing a snapshot or shutting down.
         let urgency = || if self.checkpointer.is_awaited() { Urgency::High } else { Urgency::Low };
         let mut pace = Pace::new(pause, &urgency);
-        match is_ready.and_then(|()| self.write(&frozen, &floor, &mut pace)) {
-            Ok(floor) => {
+        match is_ready.and_then(|()| self.write(&frozen, &levels, &mut pace)) {
+            Ok(levels) => {
                 frozen.free(&mut || pace.pause());
-                Ok(DiskView(Arc::new(durable(floor))))
+                Ok(DiskView(Arc::new(durable(levels))))
             }
             Err(error) => {
                 self.thaw();
@@ -222,16 +226,16 @@ impl Engine for DiskEngine {
     }
 
     fn checkpointed(&self) -> DiskView {
-        DiskView(Arc::new(durable(self.published.load().floor.clone())))
+        DiskView(Arc::new(durable(self.published.load().levels.clone())))
     }
 
     fn compact(&self, pause: Pause<'_>) -> Result<bool> {
-        let floor = || self.published.load().floor.clone();
+        let levels = || self.published.load().levels.clone();
         let install = |change| self.install(change, |now| (now.active.clone(), now.frozen.clone()));
-        let is_late = compaction::is_late(&floor());
+        let is_late = compaction::is_late(&levels());
         let urgency = || if is_late || self.is_compaction_overdue() { Urgency::High } else { Urgency::Low };
-        match self.compaction.step(&self.store, floor, install, &mut Pace::new(pause, &urgency)) {
-            Err(Error::GivenUp) => Ok(false),
+        match self.compaction.step(&self.store, levels, install, &mut Pace::new(pause, &urgency)) {
+            Err(Error::Cancelled) => Ok(false),
             done => done,
         }
     }
@@ -249,8 +253,8 @@ impl Engine for DiskEngine {
 }
 
 /// Returns layers that consist of `levels` alone, with nothing in memory.
-fn durable(floor: Arc<Floor>) -> Layers {
-    Layers { active: Layer::default(), frozen: None, floor }
+fn durable(levels: Arc<Levels>) -> Layers {
+    Layers { active: Layer::default(), frozen: None, levels }
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The writer's transaction: a clone of the active layer, over what was published when it began.
+//! The writer's transaction: a private clone of the active layer, on top of the layers that were published when it
+//! began.
 
 use std::sync::Arc;
 
@@ -18,21 +19,22 @@ use crate::{
 pub struct DiskTransaction<'a> {
     engine: &'a DiskEngine,
     layers: Layers,
-    /// Rows of the floor that need not be looked up.
+    /// Prefetched rows of the LSM tree, which spare the transaction a lookup.
     ahead: Option<Prefetched<DiskView>>,
-    _turn: MovableGuard<'a>,
+    _guard: MovableGuard<'a>,
 }
 
-/// A point of a [`DiskTransaction`] to come back to.
+/// A savepoint of a [`DiskTransaction`].
 #[derive(Debug)]
 pub struct DiskSavepoint(Layer);
 
 impl<'a> DiskTransaction<'a> {
-    pub(super) fn new(engine: &'a DiskEngine, turn: MovableGuard<'a>, ahead: Option<Prefetched<DiskView>>) -> Self {
-        // Whoever changes the published layers takes the turn first: they stand still until the commit.
+    pub(super) fn new(engine: &'a DiskEngine, guard: MovableGuard<'a>, ahead: Option<Prefetched<DiskView>>) -> Self {
+        // Publishing layers requires the writer's lock, which this transaction holds, so they cannot change before the
+        // commit.
         let layers = Layers::clone(&engine.published.load());
-        let ahead = ahead.filter(|ahead| ahead.durable().is_of_floor(&layers.floor));
-        Self { engine, layers, ahead, _turn: turn }
+        let ahead = ahead.filter(|ahead| ahead.durable().shows_only(&layers.levels));
+        Self { engine, layers, ahead, _guard: guard }
     }
 }
 
@@ -43,7 +45,7 @@ impl Read for DiskTransaction<'_> {
         }
         match self.ahead.as_ref().and_then(|ahead| ahead.get(key)) {
             Some(value) => Ok(value.clone()),
-            None => self.layers.floor.get(key),
+            None => self.layers.levels.get(key),
         }
     }
 
@@ -56,12 +58,12 @@ impl Transaction for DiskTransaction<'_> {
     type Savepoint = DiskSavepoint;
 
     fn prefetch(&mut self, keys: impl Iterator<Item = Vec<u8>>, bytes_max: usize) -> Result<()> {
-        if !self.engine.options.is_large(&self.layers.floor) {
+        if !self.engine.options.is_large(&self.layers.levels) {
             return Ok(());
         }
-        let floor = DiskView(Arc::new(durable(self.layers.floor.clone())));
+        let levels = DiskView(Arc::new(durable(self.layers.levels.clone())));
         let unchanged = keys.filter(|key| self.layers.change(key).is_none());
-        self.ahead = Some(Prefetched::look_up(floor, unchanged, bytes_max)?);
+        self.ahead = Some(Prefetched::look_up(levels, unchanged, bytes_max)?);
         Ok(())
     }
 
@@ -69,16 +71,16 @@ impl Transaction for DiskTransaction<'_> {
         self.layers.active.set(key, Some(value));
     }
 
-    fn put_empty_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
-        self.layers.active.mark_run(keys, Mark::Empty);
+    fn put_empty_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        self.layers.active.mark_sorted(keys, Mark::Empty);
     }
 
     fn delete(&mut self, key: &[u8]) {
         self.layers.active.set(key, None);
     }
 
-    fn delete_run<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
-        self.layers.active.mark_run(keys, Mark::Removed);
+    fn delete_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        self.layers.active.mark_sorted(keys, Mark::Removed);
     }
 
     fn savepoint(&self) -> DiskSavepoint {

@@ -273,12 +273,12 @@ impl State {
     /// Allocates the blocks of `start..end` to a file, atomically.
     fn claim(&mut self, number: u64, start: u64, end: u64) -> io::Result<()> {
         let missing = self.inode(number).missing_blocks(start, end);
-        self.expect_room(missing.len() as u64)?;
+        self.expect_free_blocks(missing.len() as u64)?;
         self.inode(number).give_blocks(missing);
         Ok(())
     }
 
-    fn expect_room(&self, blocks: u64) -> io::Result<()> {
+    fn expect_free_blocks(&self, blocks: u64) -> io::Result<()> {
         match self.capacity_bytes {
             Some(bytes) if blocks > 0 && self.used_bytes() + blocks * BLOCK_BYTES > bytes => {
                 Err(ErrorKind::StorageFull.into())
@@ -347,7 +347,7 @@ impl File for FaultyFile {
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.begin()?;
         if state.copies_on_write {
-            state.expect_room(inode::pages(offset, data.len()).count() as u64)?;
+            state.expect_free_blocks(inode::pages(offset, data.len()).count() as u64)?;
         }
         state.claim(self.number, offset, offset + data.len() as u64)?;
         let unsynced_bytes = state.inode(self.number).write(data, offset);

@@ -59,7 +59,7 @@ impl Branch {
         for (at, sibling) in (slot..).zip(&siblings) {
             self.separators = self.separators.insert(at, &sibling.separator, None);
         }
-        self.cleared.make_room(slot + 1, siblings.len());
+        self.cleared.insert_unmarked(slot + 1, siblings.len());
         self.splice(slot + 1..slot + 1, siblings.into_iter().map(|sibling| sibling.node));
     }
 

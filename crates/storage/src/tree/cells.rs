@@ -50,7 +50,7 @@ impl<'a> Cells<'a> {
     /// The key at `slot` without the prefix.
     #[inline]
     pub(super) fn suffix(self, slot: usize) -> &'a [u8] {
-        self.run(slot..slot + 1)
+        self.bytes_of(slot..slot + 1)
     }
 
     /// The length of the whole key at `slot`.
@@ -66,7 +66,7 @@ impl<'a> Cells<'a> {
     /// The value of the key at `slot`, in a page that has values.
     #[inline]
     pub(super) fn value(self, slot: usize) -> &'a [u8] {
-        self.run(self.value_at(slot)..self.value_at(slot + 1))
+        self.bytes_of(self.value_at(slot)..self.value_at(slot + 1))
     }
 
     /// Returns the size of the keys before `slot` and their values, excluding the prefix.
@@ -121,7 +121,7 @@ impl<'a> Cells<'a> {
 
     /// Returns the bytes of consecutive strings.
     #[inline]
-    pub(super) fn run(self, strings: Range<usize>) -> &'a [u8] {
+    pub(super) fn bytes_of(self, strings: Range<usize>) -> &'a [u8] {
         &self.strings[self.offset(strings.start)..self.offset(strings.end)]
     }
 
@@ -132,7 +132,7 @@ impl<'a> Cells<'a> {
     }
 
     /// Returns the keys at `slots` without their first `bytes`, which must be the same in all of them.
-    pub(super) fn behind(self, slots: Range<usize>, bytes: usize) -> impl Iterator<Item = Pieces<'a>> + Clone {
+    pub(super) fn suffixes(self, slots: Range<usize>, bytes: usize) -> impl Iterator<Item = Pieces<'a>> + Clone {
         let back = &self.prefix[bytes.min(self.prefix.len())..];
         let more = bytes.saturating_sub(self.prefix.len());
         slots.map(move |slot| [back, &self.suffix(slot)[more..]])
@@ -140,7 +140,8 @@ impl<'a> Cells<'a> {
 
     /// The values of the keys at `slots`, if the page has any.
     pub(super) fn values(self, slots: Range<usize>) -> impl Iterator<Item = Pieces<'a>> + Clone {
-        (self.value_at(slots.start)..self.value_at(slots.end)).map(move |string| [self.run(string..string + 1), &[]])
+        (self.value_at(slots.start)..self.value_at(slots.end))
+            .map(move |string| [self.bytes_of(string..string + 1), &[]])
     }
 }
 

@@ -35,7 +35,7 @@ impl Cleared {
     }
 
     /// Shifts the marks to account for `count` new, unmarked children at `slot`.
-    pub(super) fn make_room(&mut self, slot: usize, count: usize) {
+    pub(super) fn insert_unmarked(&mut self, slot: usize, count: usize) {
         let before = bits(0..slot);
         let behind = (self.bits() & !before).checked_shl(count as u32).unwrap_or(0);
         *self.0.get_mut() = (self.bits() & before) | behind;

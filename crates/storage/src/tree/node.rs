@@ -87,15 +87,15 @@ impl Node {
     }
 
     /// Frees the node leaf by leaf, and calls `pause` after each.
-    pub(super) fn free(self, rest: &mut impl FnMut()) {
+    pub(super) fn free(self, pause: &mut impl FnMut()) {
         match self {
             Self::Leaf(leaf) => {
                 drop(leaf);
-                rest();
+                pause();
             }
             Self::Branch(branch) => {
                 let children = Arc::into_inner(branch).map(Branch::into_children).unwrap_or_default();
-                children.into_iter().for_each(|child| child.free(rest));
+                children.into_iter().for_each(|child| child.free(pause));
             }
         }
     }

@@ -73,7 +73,8 @@ impl Page {
         }
         let shared = if cells.len() > 0 { shared_bytes(key, cells.prefix()) } else { key.len() };
         let (prefix, suffix) = key.split_at(shared);
-        let keys = cells.behind(0..slot, shared).chain([[suffix, &[]]]).chain(cells.behind(slot..cells.len(), shared));
+        let keys =
+            cells.suffixes(0..slot, shared).chain([[suffix, &[]]]).chain(cells.suffixes(slot..cells.len(), shared));
         let values = cells.values(0..slot).chain(value).chain(cells.values(slot..cells.len()));
         Self::pack([prefix, &[]], keys, values)
     }
@@ -98,7 +99,7 @@ impl Page {
         let first = end_of(&before, 0, keys.first());
         let shared = shared_bytes(&first, &end_of(&behind, cells.len().saturating_sub(1), keys.last()));
         let new = keys.iter().map(|key| [&key.as_ref()[shared..], &[]]);
-        let keys_all = cells.behind(before.clone(), shared).chain(new).chain(cells.behind(behind.clone(), shared));
+        let keys_all = cells.suffixes(before.clone(), shared).chain(new).chain(cells.suffixes(behind.clone(), shared));
         let new = iter::repeat_n(value, keys.len());
         let values = cells.values(before).chain(new).chain(cells.values(behind));
         Self::pack([&first[..shared], &[]], keys_all, values)
@@ -132,7 +133,7 @@ impl Page {
     fn edit(&self, keys: usize, edits: [Edit<'_>; 2]) -> Self {
         let cells = self.cells();
         let removed: usize = edits.iter().map(|edit| edit.strings.len()).sum();
-        let removed_bytes: usize = edits.iter().map(|edit| cells.run(edit.strings.clone()).len()).sum();
+        let removed_bytes: usize = edits.iter().map(|edit| cells.bytes_of(edit.strings.clone()).len()).sum();
         let added = edits.iter().filter_map(|edit| edit.new);
         let added_bytes: usize = added.clone().map(len).sum();
         let count = cells.strings() + added.count() - removed;
@@ -146,7 +147,7 @@ impl Page {
                     added += len(new);
                     draft.number(cells.offset(edit.strings.start) + added - removed);
                 }
-                removed += cells.run(edit.strings.clone()).len();
+                removed += cells.bytes_of(edit.strings.clone()).len();
                 next = edit.strings.end;
             }
             draft.ends(cells, next..cells.strings(), added, removed);
@@ -154,11 +155,11 @@ impl Page {
             draft.bytes(cells.prefix());
             next = 0;
             for edit in &edits {
-                draft.bytes(cells.run(next..edit.strings.start));
+                draft.bytes(cells.bytes_of(next..edit.strings.start));
                 edit.new.into_iter().flatten().for_each(|piece| draft.bytes(piece));
                 next = edit.strings.end;
             }
-            draft.bytes(cells.run(next..cells.strings()));
+            draft.bytes(cells.bytes_of(next..cells.strings()));
         })
     }
 
@@ -166,7 +167,7 @@ impl Page {
     pub(super) fn part(&self, slots: Range<usize>) -> Self {
         let cells = self.cells();
         let shared = shared_bytes(&cells.key(slots.start), &cells.key(slots.end - 1));
-        let keys = cells.behind(slots.clone(), shared);
+        let keys = cells.suffixes(slots.clone(), shared);
         Self::pack(cells.begin(slots.start, shared), keys, cells.values(slots))
     }
 
@@ -175,7 +176,7 @@ impl Page {
         let (left, right) = (self.cells(), right.cells());
         let Some(last) = right.len().checked_sub(1) else { return self.clone() };
         let shared = shared_bytes(&left.key(0), &right.key(last));
-        let keys = left.behind(0..left.len(), shared).chain(right.behind(0..right.len(), shared));
+        let keys = left.suffixes(0..left.len(), shared).chain(right.suffixes(0..right.len(), shared));
         let values = left.values(0..left.len()).chain(right.values(0..right.len()));
         Self::pack(left.begin(0, shared), keys, values)
     }

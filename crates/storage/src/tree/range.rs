@@ -8,7 +8,7 @@ use crate::engine::{Bytes, KeyRange};
 /// An iterator over rows in ascending key order. The first row costs a lookup, and each later one a step.
 pub(crate) struct Range<'a> {
     /// For each branch on the path to the current leaf, the children not yet visited.
-    way: Vec<slice::Iter<'a, Node>>,
+    path: Vec<slice::Iter<'a, Node>>,
     leaf: &'a Leaf,
     cells: Cells<'a>,
     /// The rows of `leaf` not yet visited are `slot..stop`.
@@ -21,19 +21,19 @@ pub(crate) struct Range<'a> {
 
 impl<'a> Range<'a> {
     pub(super) fn new(root: &'a Node, range: &KeyRange) -> Self {
-        let mut way = Vec::new();
+        let mut path = Vec::new();
         let mut node = root;
         loop {
             match node {
                 Node::Branch(branch) => {
                     let (before, behind) = branch.children().split_at(branch.slot(&range.start) + 1);
                     node = before.last().expect("a key belongs to one of the children");
-                    way.push(behind.iter());
+                    path.push(behind.iter());
                 }
                 Node::Leaf(leaf) => {
                     let (cells, end) = (leaf.cells(), range.end.clone());
                     let (Ok(slot) | Err(slot)) = cells.search(&range.start);
-                    let mut rows = Self { way, leaf, cells, slot, stop: 0, end, key: Vec::new() };
+                    let mut rows = Self { path, leaf, cells, slot, stop: 0, end, key: Vec::new() };
                     rows.enter(leaf, slot);
                     return rows;
                 }
@@ -42,7 +42,7 @@ impl<'a> Range<'a> {
     }
 
     /// Skips up to `rows` rows, at the cost of one step for each leaf.
-    pub(crate) fn pass(&mut self, mut rows: u64) {
+    pub(crate) fn skip_rows(&mut self, mut rows: u64) {
         loop {
             let here = rows.min(self.stop.saturating_sub(self.slot) as u64);
             self.slot += here as usize;
@@ -65,9 +65,9 @@ impl<'a> Range<'a> {
     /// Moves to the next leaf, or returns `None` after the last one.
     fn advance(&mut self) -> Option<()> {
         let mut node = loop {
-            match self.way.last_mut()?.next() {
+            match self.path.last_mut()?.next() {
                 Some(node) => break node,
-                None => drop(self.way.pop()),
+                None => drop(self.path.pop()),
             }
         };
         loop {
@@ -75,7 +75,7 @@ impl<'a> Range<'a> {
                 Node::Branch(branch) => {
                     let mut children = branch.children().iter();
                     node = children.next()?;
-                    self.way.push(children);
+                    self.path.push(children);
                 }
                 Node::Leaf(leaf) => {
                     self.enter(leaf, 0);

@@ -192,7 +192,7 @@ fn work_that_is_given_up_changes_nothing() {
             left -= 1;
             left > 0
         };
-        assert!(matches!(engine.checkpoint_when(|_| Ok(()), &mut pause), Err(Error::GivenUp)), "{pauses}");
+        assert!(matches!(engine.checkpoint_when(|_| Ok(()), &mut pause), Err(Error::Cancelled)), "{pauses}");
         assert_eq!((engine.backlog(), disk.used_bytes()), (before, used_bytes));
         let mut left = pauses + 1;
         let mut pause = |_| {

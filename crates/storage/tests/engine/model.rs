@@ -173,11 +173,11 @@ impl<E: Engine> History<E> {
                     model.remove(key);
                 }
                 Step::PutEmptyRun(keys) => {
-                    transaction.put_empty_run(keys);
+                    transaction.put_empty_sorted(keys);
                     model.extend(keys.iter().map(|key| (key.clone(), Bytes::from(&[][..]))));
                 }
                 Step::DeleteRun(keys) => {
-                    transaction.delete_run(keys);
+                    transaction.delete_sorted(keys);
                     model.retain(|key, _| !keys.contains(key));
                 }
                 Step::Get(key) => assert_eq!(transaction.get(key).unwrap().as_ref(), model.get(key)),

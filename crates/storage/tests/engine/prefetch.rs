@@ -63,7 +63,7 @@ fn changes_hide_what_was_prefetched() {
     transaction.prefetch(keys.iter().map(|key| key.to_vec()), usize::MAX).unwrap();
     transaction.put(&keys[0], b"new");
     transaction.delete(&keys[1]);
-    transaction.delete_run(&keys[2..]);
+    transaction.delete_sorted(&keys[2..]);
     let expected = [Some(Bytes::from(*b"new")), None, None, None];
     assert_eq!(keys.map(|key| transaction.get(&key).unwrap()), expected);
     transaction.commit().unwrap();

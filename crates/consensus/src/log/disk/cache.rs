@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::slot::{EntryPlace, Slot};
+use super::slot::{EntryState, Slot};
 use crate::{
     log::{
         deferred_free::{self, DeferredFree},
@@ -88,7 +88,7 @@ impl Cache {
         {
             let written = |cached: &mut Cached| {
                 let slot = span.get_mut(cached.index());
-                slot.is_some_and(|slot| matches!(slot.place, EntryPlace::Written(_)))
+                slot.is_some_and(|slot| matches!(slot.state, EntryState::Written(_)))
             };
             let Some(cached) = self.entries.pop_front_if(written) else { break };
             self.bytes -= cached.bytes;
@@ -113,8 +113,8 @@ mod tests {
         for (index, bytes) in (0..).zip(bytes) {
             let location = Location { segment: 1, offset: 0, length: 0 };
             let is_written = index < written as u64;
-            let place = if is_written { EntryPlace::Written(location) } else { EntryPlace::Queued(index) };
-            span.push(index, Slot { term: 1, place }).unwrap();
+            let state = if is_written { EntryState::Written(location) } else { EntryState::Queued(index) };
+            span.push(index, Slot { term: 1, state }).unwrap();
             let log_id = log_id(Position { term: 1, index });
             cache.push(Entry { log_id, payload: EntryPayload::Blank }, *bytes);
         }

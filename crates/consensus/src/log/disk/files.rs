@@ -29,7 +29,7 @@ use storage::fs::Disk;
 
 use super::{
     ended::closed,
-    identity::{Identity, Life},
+    identity::{ChecksumSeed, Identity},
     segment::{self, Name, Segment},
 };
 use crate::env::Signal;
@@ -49,7 +49,7 @@ pub(super) struct Files {
     full: AtomicBool,
     /// Whether a write of the sync thread has failed for lack of disk space.
     starved: AtomicBool,
-    yard: Mutex<Yard>,
+    pool: Mutex<Pool>,
     /// Wakes this module's thread.
     work: Arc<dyn Signal>,
     /// Wakes the sync thread when it waits for a segment.
@@ -57,7 +57,7 @@ pub(super) struct Files {
 }
 
 #[derive(Default)]
-struct Yard {
+struct Pool {
     next: Option<Segment>,
     /// The number of the segment to create, or `None` while `next` is ready.
     wanted: Option<u64>,
@@ -92,9 +92,9 @@ impl Files {
         next: Option<Segment>,
     ) -> Self {
         let wanted = if next.is_some() { None } else { Some(active + 1) };
-        let yard = Mutex::new(Yard { next, wanted, ..Yard::default() });
+        let pool = Mutex::new(Pool { next, wanted, ..Pool::default() });
         let (full, starved) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { disk, dir, identity, segment_bytes, full, starved, yard, work, ready }
+        Self { disk, dir, identity, segment_bytes, full, starved, pool, work, ready }
     }
 
     /// Whether the disk has no space for the next segment.
@@ -109,19 +109,19 @@ impl Files {
 
     /// Handles a write of the sync thread that failed with a full disk: frees the spares and the next segment, or waits
     /// before the retry. Fails if the log is closing.
-    pub(super) fn await_room(&self, error: &io::Error) -> io::Result<()> {
+    pub(super) fn await_disk_space(&self, error: &io::Error) -> io::Result<()> {
         self.starved.store(true, Ordering::Relaxed);
         if !self.full.swap(true, Ordering::Relaxed) {
             tracing::warn!(%error, "the disk has no room for the log");
         }
-        self.give_back();
+        self.release_spare_space();
         let (next, ends) = {
-            let mut yard = self.yard();
-            let next = yard.next.take();
+            let mut pool = self.pool();
+            let next = pool.next.take();
             if let Some(next) = &next {
-                (yard.wanted, yard.gave_up) = (Some(next.seq), true);
+                (pool.wanted, pool.gave_up) = (Some(next.seq), true);
             }
-            (next, yard.stopped || yard.closing)
+            (next, pool.stopped || pool.closing)
         };
         match next {
             // If the removal fails, the file is overwritten when the segment is created again.
@@ -135,7 +135,7 @@ impl Files {
     }
 
     /// Records that the sync thread's write has succeeded.
-    pub(super) fn found_room(&self) {
+    pub(super) fn clear_starved(&self) {
         if self.starved.swap(false, Ordering::Relaxed) {
             self.work.raise();
         }
@@ -143,17 +143,17 @@ impl Files {
 
     /// Takes the next segment, or returns `None` if it is not ready.
     pub(super) fn try_next(&self) -> Option<Segment> {
-        self.yard().next.take()
+        self.pool().next.take()
     }
 
     /// Whether the next segment is ready.
     pub(super) fn has_next(&self) -> bool {
-        self.yard().next.is_some()
+        self.pool().next.is_some()
     }
 
     /// Asks the pool's thread to prepare `seq` as the next segment.
     pub(super) fn order(&self, seq: u64) {
-        self.yard().wanted = Some(seq);
+        self.pool().wanted = Some(seq);
         self.work.raise();
     }
 
@@ -163,11 +163,11 @@ impl Files {
             if let Some(next) = self.try_next() {
                 return Ok(next);
             }
-            let yard = self.yard();
-            if yard.stopped || (yard.closing && self.disk_full()) {
+            let pool = self.pool();
+            if pool.stopped || (pool.closing && self.disk_full()) {
                 return Err(closed());
             }
-            drop(yard);
+            drop(pool);
             self.ready.wait(None);
         }
     }
@@ -175,48 +175,48 @@ impl Files {
     /// Queues fully purged segments for recycling or removal. They must be ordered oldest first.
     pub(super) fn retire(&self, segments: Vec<Arc<Segment>>) {
         let spares_max = usize::try_from(SPARE_BYTES_MAX / self.segment_bytes).unwrap_or(usize::MAX).max(1);
-        let mut yard = self.yard();
-        yard.spares_wanted = segments.len().max(yard.spares_wanted.saturating_sub(1)).clamp(1, spares_max);
-        yard.retired.extend(segments);
-        drop(yard);
+        let mut pool = self.pool();
+        pool.spares_wanted = segments.len().max(pool.spares_wanted.saturating_sub(1)).clamp(1, spares_max);
+        pool.retired.extend(segments);
+        drop(pool);
         self.work.raise();
     }
 
     /// Removes all spares, to free their disk space.
-    pub(super) fn give_back(&self) {
-        self.yard().spares_wanted = 0;
+    pub(super) fn release_spare_space(&self) {
+        self.pool().spares_wanted = 0;
         self.work.raise();
     }
 
     /// Makes waits for disk space fail from now on.
     pub(super) fn close(&self) {
-        self.yard().closing = true;
+        self.pool().closing = true;
         self.ready.raise();
     }
 
     /// Stops the thread after its current task.
     pub(super) fn stop(&self) {
-        self.yard().stopped = true;
+        self.pool().stopped = true;
         self.work.raise();
         self.ready.raise();
     }
 
-    fn yard(&self) -> MutexGuard<'_, Yard> {
-        self.yard.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pool(&self) -> MutexGuard<'_, Pool> {
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn task(&self) -> Task {
-        let mut yard = self.yard();
-        if yard.stopped {
+        let mut pool = self.pool();
+        if pool.stopped {
             return Task::Stop;
         }
-        match yard.wanted {
+        match pool.wanted {
             // Retire a segment first if that yields a spare, because a spare becomes the next segment with just a
             // rename.
-            Some(seq) if !self.is_starved() && (!yard.spares.is_empty() || yard.retired.is_empty()) => Task::Make(seq),
-            Some(_) | None => match yard.retired.pop_front() {
+            Some(seq) if !self.is_starved() && (!pool.spares.is_empty() || pool.retired.is_empty()) => Task::Make(seq),
+            Some(_) | None => match pool.retired.pop_front() {
                 Some(retired) => Task::Retire(retired),
-                None if yard.spares.len() > yard.spares_wanted => yard.spares.pop().map_or(Task::Wait, Task::Remove),
+                None if pool.spares.len() > pool.spares_wanted => pool.spares.pop().map_or(Task::Wait, Task::Remove),
                 None => Task::Wait,
             },
         }
@@ -224,8 +224,8 @@ impl Files {
 
     fn make(&self, seq: u64) -> io::Result<()> {
         let (spare, gave_up) = {
-            let mut yard = self.yard();
-            (yard.spares.pop(), yard.gave_up)
+            let mut pool = self.pool();
+            (pool.spares.pop(), pool.gave_up)
         };
         if spare.is_none() && gave_up {
             segment::probe(&*self.disk, &self.dir, seq, 2 * self.segment_bytes)?;
@@ -235,9 +235,9 @@ impl Files {
             Some(spare) => self.revive(seq, spare)?,
         };
         {
-            let mut yard = self.yard();
-            yard.next = Some(next);
-            (yard.wanted, yard.gave_up) = (None, false);
+            let mut pool = self.pool();
+            pool.next = Some(next);
+            (pool.wanted, pool.gave_up) = (None, false);
         }
         self.ready.raise();
         Ok(())
@@ -246,26 +246,26 @@ impl Files {
     fn revive(&self, seq: u64, spare: Segment) -> io::Result<Segment> {
         let path = Name::Segment(seq).path(&self.dir);
         if let Err(error) = self.disk.rename(&spare.path, &path) {
-            self.yard().spares.push(spare);
+            self.pool().spares.push(spare);
             return Err(error);
         }
         self.disk.sync_dir(&self.dir)?;
-        Ok(Segment { seq, life: Life::new(&self.identity, seq), path, ..spare })
+        Ok(Segment { seq, seed: ChecksumSeed::new(&self.identity, seq), path, ..spare })
     }
 
     fn retire_one(&self, retired: Arc<Segment>) -> io::Result<()> {
         let path = retired.path.clone();
         let is_wanted = {
-            let yard = self.yard();
+            let pool = self.pool();
             // If the next segment is needed now, recycle this one even when no spares are wanted. That avoids writing
             // zeros.
-            yard.spares.len() < yard.spares_wanted || (yard.wanted.is_some() && yard.spares.is_empty())
+            pool.spares.len() < pool.spares_wanted || (pool.wanted.is_some() && pool.spares.is_empty())
         };
         match Arc::try_unwrap(retired) {
             Ok(segment) if is_wanted && segment.bytes == self.segment_bytes => {
                 let spare = Name::Spare(segment.seq).path(&self.dir);
                 self.outlast_full_disk(|| self.disk.rename(&path, &spare))?;
-                self.yard().spares.push(Segment { path: spare, ..segment });
+                self.pool().spares.push(Segment { path: spare, ..segment });
             }
             Ok(_) | Err(_) => self.outlast_full_disk(|| self.disk.remove(&path))?,
         }
@@ -277,7 +277,7 @@ impl Files {
     fn outlast_full_disk(&self, attempt: impl Fn() -> io::Result<()>) -> io::Result<()> {
         loop {
             match attempt() {
-                Err(error) if storage::fs::is_full(&error) && !self.yard().stopped => {
+                Err(error) if storage::fs::is_full(&error) && !self.pool().stopped => {
                     self.work.wait(Some(FULL_RETRY));
                 }
                 done => return done,

@@ -22,9 +22,9 @@ impl Identity {
 
 /// The seed of a segment's CRCs, derived from the log's identity and the segment's sequence number.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Life(u32);
+pub(super) struct ChecksumSeed(u32);
 
-impl Life {
+impl ChecksumSeed {
     /// Returns the seed for `segment` in the log of `identity`.
     pub(super) fn new(identity: &Identity, segment: u64) -> Self {
         Self(crc32c::crc32c_append(crc32c::crc32c(identity.as_bytes()), &segment.to_le_bytes()))

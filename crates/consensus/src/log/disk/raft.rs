@@ -19,7 +19,7 @@ use super::{
     ended::closed,
     record::StoredVote,
     shared::{Live, Op},
-    slot::{EntryPlace, Slot},
+    slot::{EntryState, Slot},
 };
 use crate::{
     log::{READ_BYTES_MAX, entry_size, half_open},
@@ -66,7 +66,7 @@ impl DiskLog {
             for (ticket, entry) in (ticket..).zip(&entries) {
                 let entry_bytes = entry_size::entry_bytes(entry);
                 bytes += entry_bytes as u64;
-                let slot = Slot { term: entry.log_id.leader_id.term, place: EntryPlace::Queued(ticket) };
+                let slot = Slot { term: entry.log_id.leader_id.term, state: EntryState::Queued(ticket) };
                 span.push(entry.log_id.index, slot).map_err(io::Error::other)?;
                 cache.push(entry.clone(), entry_bytes);
             }

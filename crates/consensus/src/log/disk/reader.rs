@@ -102,7 +102,7 @@ fn load((segment, location, position): &Frame) -> io::Result<Entry> {
         io::Error::new(io::ErrorKind::InvalidData, format!("{path}: entry {} at {offset}: {what}", position.index))
     };
     segment.file.read_exact_at(&mut bytes, offset).map_err(|error| failed(error.to_string()))?;
-    match record::parse(&bytes, 0, segment.life, offset) {
+    match record::parse(&bytes, 0, segment.seed, offset) {
         Ok(Some((Record::Entry(found, payload), _))) if found == *position => {
             payload.decode(found).map_err(|error| failed(error.to_string()))
         }

@@ -13,7 +13,7 @@ use openraft::{EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 use state::{command::Batch, ids::Position};
 
-use super::identity::Life;
+use super::identity::ChecksumSeed;
 use crate::types::{self, Entry, MemberId, Peer, Proposal, Vote};
 
 /// The size of a frame's length and CRC.
@@ -38,7 +38,7 @@ const SEALED: u8 = 8;
 
 /// A byte position in the log, across segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct LogOffset {
     /// The segment's sequence number.
     pub(super) segment: u64,
     /// The byte offset in the segment.
@@ -105,7 +105,7 @@ pub(super) enum Record<'a> {
     /// All entries up to this one are committed.
     Committed(Option<Position>),
     /// A sync mark: everything before this position was durable when the record was written.
-    Synced(Place),
+    Synced(LogOffset),
     /// The log's metadata at the start of the segment. It is always the segment's first record.
     State(State),
     /// The end of the segment. The log continues in the next one.
@@ -155,11 +155,11 @@ pub(super) fn open(out: &mut Vec<u8>) -> usize {
 }
 
 /// Fills in the length and CRC of the frame `out[begin..]`, which will be stored at `offset` in its segment.
-pub(super) fn close(out: &mut [u8], begin: usize, life: Life, offset: u64) {
+pub(super) fn close(out: &mut [u8], begin: usize, seed: ChecksumSeed, offset: u64) {
     let (head, body) = out[begin..].split_at_mut(FRAME_HEAD_BYTES);
     let length = u32::try_from(body.len()).expect("a frame fits a segment, and a segment 32 bits").to_le_bytes();
     head[..4].copy_from_slice(&length);
-    head[4..].copy_from_slice(&life.crc(offset, length, body).to_le_bytes());
+    head[4..].copy_from_slice(&seed.crc(offset, length, body).to_le_bytes());
 }
 
 /// Appends the body of an [`Record::Entry`].
@@ -202,10 +202,10 @@ pub(super) fn put_committed(out: &mut Vec<u8>, upto: Option<Position>) {
 }
 
 /// Appends the body of a [`Record::Synced`].
-pub(super) fn put_synced(out: &mut Vec<u8>, place: Place) {
+pub(super) fn put_synced(out: &mut Vec<u8>, durable: LogOffset) {
     out.extend_from_slice(&[SYNCED, VERSION]);
-    out.extend_from_slice(&place.segment.to_le_bytes());
-    out.extend_from_slice(&place.offset.to_le_bytes());
+    out.extend_from_slice(&durable.segment.to_le_bytes());
+    out.extend_from_slice(&durable.offset.to_le_bytes());
 }
 
 /// Appends the body of a [`Record::State`].
@@ -228,37 +228,37 @@ fn put<T: Serialize>(out: &mut Vec<u8>, value: &T) {
 pub(super) fn parse(
     bytes: &[u8],
     at: usize,
-    life: Life,
+    seed: ChecksumSeed,
     offset: u64,
 ) -> Result<Option<(Record<'_>, usize)>, Malformed> {
-    let Some((body, end)) = frame(bytes, at, life, offset) else { return Ok(None) };
+    let Some((body, end)) = frame(bytes, at, seed, offset) else { return Ok(None) };
     Ok(Some((record(body)?, end)))
 }
 
 /// Searches a segment's `bytes` from `from` on for sync marks at any offset, and returns the highest position that they
 /// name.
-pub(super) fn furthest_synced(bytes: &[u8], from: usize, life: Life) -> Option<Place> {
+pub(super) fn furthest_synced(bytes: &[u8], from: usize, seed: ChecksumSeed) -> Option<LogOffset> {
     const SYNCED_LENGTH: [u8; 4] = (SYNCED_BODY_BYTES as u32).to_le_bytes();
     let mut furthest = None;
     for (at, window) in bytes.windows(SYNCED_FRAME_BYTES).enumerate().skip(from) {
         if window[..4] != SYNCED_LENGTH || window[FRAME_HEAD_BYTES] != SYNCED {
             continue;
         }
-        if let Ok(Some((Record::Synced(place), _))) = parse(bytes, at, life, at as u64) {
-            furthest = furthest.max(Some(place));
+        if let Ok(Some((Record::Synced(durable), _))) = parse(bytes, at, seed, at as u64) {
+            furthest = furthest.max(Some(durable));
         }
     }
     furthest
 }
 
-fn frame(bytes: &[u8], at: usize, life: Life, offset: u64) -> Option<(&[u8], usize)> {
+fn frame(bytes: &[u8], at: usize, seed: ChecksumSeed, offset: u64) -> Option<(&[u8], usize)> {
     let head = bytes.get(at..at.checked_add(FRAME_HEAD_BYTES)?)?;
     let (length, crc) = head.split_first_chunk::<4>()?;
     let crc = u32::from_le_bytes(crc.try_into().ok()?);
     let begin = at + FRAME_HEAD_BYTES;
     let end = begin.checked_add(usize::try_from(u32::from_le_bytes(*length)).ok()?)?;
     let body = bytes.get(begin..end)?;
-    (body.len() >= 2 && life.crc(offset, *length, body) == crc).then_some((body, end))
+    (body.len() >= 2 && seed.crc(offset, *length, body) == crc).then_some((body, end))
 }
 
 fn record(body: &[u8]) -> Result<Record<'_>, Malformed> {
@@ -281,7 +281,7 @@ fn record(body: &[u8]) -> Result<Record<'_>, Malformed> {
         SYNCED => {
             let (segment, rest) = read.u64()?;
             let (offset, rest) = rest.u64()?;
-            rest.empty(Record::Synced(Place { segment, offset }))
+            rest.empty(Record::Synced(LogOffset { segment, offset }))
         }
         STATE => Ok(Record::State(read.all()?)),
         SEALED => read.empty(Record::Sealed),

@@ -24,10 +24,10 @@ use storage::fs::{Disk, is_full, sync_found};
 
 use super::{
     error::Error,
-    identity::{Identity, Life},
-    record::{self, Malformed, Place, Record, SYNCED_FRAME_BYTES, State},
+    identity::{ChecksumSeed, Identity},
+    record::{self, LogOffset, Malformed, Record, SYNCED_FRAME_BYTES, State},
     segment::{self, FIRST_SEGMENT, HEADER_BYTES, Header, Name, PAGE_BYTES, SEGMENT_BYTES_MAX, Segment},
-    slot::{EntryPlace, Location, Slot},
+    slot::{EntryState, Location, Slot},
     witness,
 };
 use crate::log::span::Span;
@@ -69,7 +69,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, identity: &Identity) -> Resul
     let Some(first) = segments.first() else {
         return match witnessed {
             None => Ok(None),
-            Some(place) => Err(Error::Missing { path: Name::Segment(place.segment).path(dir) }),
+            Some(durable) => Err(Error::Missing { path: Name::Segment(durable.segment).path(dir) }),
         };
     };
     for (expected, segment) in (first.seq..).zip(&segments) {
@@ -111,7 +111,7 @@ fn open(disk: &dyn Disk, dir: &Path, identity: &Identity, name: Name, seq: u64) 
     let path = name.path(dir);
     let opened = disk.open(&path).and_then(|file| Ok((file.len()?, file)));
     let (bytes, file) = opened.map_err(|source| Error::io("open", &path, source))?;
-    Ok(Segment { seq, life: Life::new(identity, seq), bytes, path, file })
+    Ok(Segment { seq, seed: ChecksumSeed::new(identity, seq), bytes, path, file })
 }
 
 fn read(segment: &Segment) -> Result<Vec<u8>, Error> {
@@ -139,7 +139,7 @@ struct Tail {
 impl Tail {
     /// Returns the offset of the next batch in the segment `seq`. If the last record is a sync mark, the batch
     /// overwrites it, because the batch starts with a mark of its own.
-    fn next_batch_at(&self, seq: u64, marked: Place) -> usize {
+    fn next_batch_at(&self, seq: u64, marked: LogOffset) -> usize {
         let is_last = marked.segment == seq && marked.offset as usize + SYNCED_FRAME_BYTES == self.offset;
         if is_last { marked.offset as usize } else { self.offset }
     }
@@ -147,7 +147,7 @@ impl Tail {
 
 /// Reads records, one segment after another, until they end.
 fn replay(dir: &Path, identity: &Identity, segments: &[Segment]) -> Result<(Replay, Tail), Error> {
-    let mut replay = Replay { state: None, span: Span::after(None), marked: Place::default() };
+    let mut replay = Replay { state: None, span: Span::after(None), marked: LogOffset::default() };
     let mut sealed = Vec::new();
     for (at, segment) in segments.iter().enumerate() {
         let mut content = read(segment)?;
@@ -164,27 +164,32 @@ fn replay(dir: &Path, identity: &Identity, segments: &[Segment]) -> Result<(Repl
 }
 
 /// Refuses the log if a sync mark, a later segment or the witness proves that it was durable beyond `tail`.
-fn check_tail(segments: &[Segment], tail: &Tail, identity: &Identity, witnessed: Option<Place>) -> Result<(), Error> {
+fn check_tail(
+    segments: &[Segment],
+    tail: &Tail,
+    identity: &Identity,
+    witnessed: Option<LogOffset>,
+) -> Result<(), Error> {
     let ended = &segments[tail.at];
-    let end = Place { segment: ended.seq, offset: tail.offset as u64 };
-    let refuse = |proof: Place| {
+    let end = LogOffset { segment: ended.seq, offset: tail.offset as u64 };
+    let refuse = |proof: LogOffset| {
         let detail = format!(
             "the records end here, but the log was once durable up to offset {} of segment {:016x}",
             proof.offset, proof.segment
         );
         Err(Error::corrupt(&ended.path, end.offset, detail))
     };
-    let mut proof = witnessed.max(record::furthest_synced(&tail.content, tail.offset, ended.life));
+    let mut proof = witnessed.max(record::furthest_synced(&tail.content, tail.offset, ended.seed));
     match &segments[tail.at + 1..] {
         [] => {}
         [next] => {
             let content = read(next)?;
-            let begun = begins(next, &content, identity)?.then_some(Place { segment: next.seq, offset: 0 });
-            proof = proof.max(begun).max(record::furthest_synced(&content, 0, next.life));
+            let begun = begins(next, &content, identity)?.then_some(LogOffset { segment: next.seq, offset: 0 });
+            proof = proof.max(begun).max(record::furthest_synced(&content, 0, next.seed));
         }
         // A segment is preallocated only while its predecessor is active, so the log must have continued beyond the
         // tail.
-        [_, .., newest] => proof = proof.max(Some(Place { segment: newest.seq, offset: 0 })),
+        [_, .., newest] => proof = proof.max(Some(LogOffset { segment: newest.seq, offset: 0 })),
     }
     if let Some(proof) = proof.filter(|proof| *proof > end) {
         return refuse(proof);
@@ -225,7 +230,13 @@ fn begins(segment: &Segment, content: &[u8], identity: &Identity) -> Result<bool
     Ok(header.seq == segment.seq)
 }
 
-fn make_durable(disk: &dyn Disk, dir: &Path, segments: &[Segment], tail: &Tail, marked: Place) -> Result<(), Error> {
+fn make_durable(
+    disk: &dyn Disk,
+    dir: &Path,
+    segments: &[Segment],
+    tail: &Tail,
+    marked: LogOffset,
+) -> Result<(), Error> {
     let active = &segments[tail.at];
     zero_from(active, &tail.content, tail.offset)
         .map_err(|source| Error::io("cut the torn tail of", &active.path, source))?;
@@ -239,7 +250,7 @@ fn make_durable(disk: &dyn Disk, dir: &Path, segments: &[Segment], tail: &Tail, 
 }
 
 /// Rewrites and syncs the part of a segment's `records` that follows the position `marked`.
-fn write_again(segment: &Segment, records: &[u8], marked: Place) -> Result<(), Error> {
+fn write_again(segment: &Segment, records: &[u8], marked: LogOffset) -> Result<(), Error> {
     let begin = match marked.segment.cmp(&segment.seq) {
         Ordering::Less => 0,
         Ordering::Equal => marked.offset as usize,
@@ -283,7 +294,7 @@ struct Replay {
     /// point is lower. The entries in between are missing, so later records must purge or truncate them.
     span: Span<Slot>,
     /// The highest position that a sync mark has confirmed as durable.
-    marked: Place,
+    marked: LogOffset,
 }
 
 impl Replay {
@@ -293,7 +304,7 @@ impl Replay {
         }
         let mut at = HEADER_BYTES;
         loop {
-            let parsed = record::parse(content, at, segment.life, at as u64);
+            let parsed = record::parse(content, at, segment.seed, at as u64);
             let parsed = parsed.map_err(|error| unreadable(segment, at as u64, &error))?;
             let Some((record, end)) = parsed else {
                 // A segment without its state record counts as unused. Its header and state are written again.
@@ -316,7 +327,7 @@ impl Replay {
         let state = self.state.as_mut().filter(|_| !opens).ok_or("the segment does not open with its state")?;
         match record {
             Record::Entry(position, _) => {
-                let slot = Slot { term: position.term, place: EntryPlace::Written(location) };
+                let slot = Slot { term: position.term, state: EntryState::Written(location) };
                 self.span.push(position.index, slot).map_err(|hole| hole.to_string())?;
                 state.last = Some(position);
             }
@@ -334,7 +345,7 @@ impl Replay {
                 state.purge(upto);
             }
             Record::Committed(upto) => state.committed = upto,
-            Record::Synced(place) => self.marked = self.marked.max(place),
+            Record::Synced(durable) => self.marked = self.marked.max(durable),
             Record::State(_) | Record::Sealed => {}
         }
         if self.span.last() == state.last { Ok(()) } else { Err("the entries do not add up".to_owned()) }

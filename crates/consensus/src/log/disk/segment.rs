@@ -11,7 +11,7 @@ use std::{
 
 use storage::fs::{Disk, File, UNSYNCED_BYTES_MAX};
 
-use super::identity::{Identity, Life};
+use super::identity::{ChecksumSeed, Identity};
 
 /// The smallest size of a segment, in bytes.
 pub const SEGMENT_BYTES_MIN: u64 = 64 << 10;
@@ -40,7 +40,7 @@ pub(super) struct Segment {
     /// The sequence number, which a log never reuses.
     pub(super) seq: u64,
     /// The seed of the segment's CRCs.
-    pub(super) life: Life,
+    pub(super) seed: ChecksumSeed,
     /// Its size.
     pub(super) bytes: u64,
     /// The file's path, for error messages and for recycling or removing it.
@@ -95,7 +95,7 @@ pub(super) fn create(disk: &dyn Disk, dir: &Path, identity: &Identity, seq: u64,
     let path = Name::Segment(seq).path(dir);
     disk.rename(&unfinished, &path)?;
     disk.sync_dir(dir)?;
-    Ok(Segment { seq, life: Life::new(identity, seq), bytes, path, file })
+    Ok(Segment { seq, seed: ChecksumSeed::new(identity, seq), bytes, path, file })
 }
 
 /// Checks that the disk has space for `bytes`, by writing and removing a temporary file.

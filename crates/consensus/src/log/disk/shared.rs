@@ -22,7 +22,7 @@ use super::{
     reader::{Frame, Reader},
     record::StoredVote,
     segment::Segment,
-    slot::{EntryPlace, Slot},
+    slot::{EntryState, Slot},
 };
 use crate::{
     env::Signal,
@@ -60,7 +60,7 @@ impl Op {
 }
 
 /// Notifies the caller that waits for a committed position to become durable.
-pub(super) type Noted = oneshot::Sender<io::Result<()>>;
+pub(super) type CommitWaiter = oneshot::Sender<io::Result<()>>;
 
 /// The operations that wait to be written.
 #[derive(Default)]
@@ -141,9 +141,9 @@ impl Live {
 
     /// Returns the size of the entry at `index`, whose slot is `slot`.
     pub(super) fn entry_bytes(&self, index: u64, slot: &Slot) -> u64 {
-        match slot.place {
-            EntryPlace::Written(location) => u64::from(location.length),
-            EntryPlace::Queued(_) => self.cache.get(index).map_or(0, |(_, bytes)| bytes as u64),
+        match slot.state {
+            EntryState::Written(location) => u64::from(location.length),
+            EntryState::Queued(_) => self.cache.get(index).map_or(0, |(_, bytes)| bytes as u64),
         }
     }
 
@@ -154,21 +154,21 @@ impl Live {
         let mut bytes = 0;
         for (index, slot) in self.span.range(range) {
             let cached = self.cache.get(index);
-            bytes += match (cached, slot.place) {
+            bytes += match (cached, slot.state) {
                 (Some((_, bytes)), _) => bytes,
-                (None, EntryPlace::Written(location)) => location.length as usize,
-                (None, EntryPlace::Queued(_)) => unreachable!("a queued entry is in the cache until it is written"),
+                (None, EntryState::Written(location)) => location.length as usize,
+                (None, EntryState::Queued(_)) => unreachable!("a queued entry is in the cache until it is written"),
             };
             if bytes > bytes_max && !(picked.frames.is_empty() && picked.entries.is_empty()) {
                 break;
             }
-            match (cached, slot.place) {
+            match (cached, slot.state) {
                 (Some((entry, _)), _) => picked.entries.push(entry.clone()),
-                (None, EntryPlace::Written(location)) => {
+                (None, EntryState::Written(location)) => {
                     let segment = self.segments.get(&location.segment).expect("a segment with live entries is kept");
                     picked.frames.push((Arc::clone(segment), location, Position { term: slot.term, index }));
                 }
-                (None, EntryPlace::Queued(_)) => {}
+                (None, EntryState::Queued(_)) => {}
             }
         }
         picked
@@ -231,7 +231,11 @@ impl Shared {
 
     /// Queues a record of the committed `position`, and notifies `done` once it is durable. Returns `done` with the
     /// error if the log has stopped.
-    pub(super) fn note_committed(&self, position: Position, done: Noted) -> Result<(), (Noted, io::Error)> {
+    pub(super) fn note_committed(
+        &self,
+        position: Position,
+        done: CommitWaiter,
+    ) -> Result<(), (CommitWaiter, io::Error)> {
         {
             let mut live = self.live();
             if let Err(error) = live.check() {

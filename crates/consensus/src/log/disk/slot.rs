@@ -1,6 +1,6 @@
 //! The in-memory index of the log: each entry's term and location.
 
-use crate::log::span::Termed;
+use crate::log::span::HasTerm;
 
 /// The log's in-memory metadata for one entry.
 #[derive(Clone, Copy, Debug)]
@@ -8,10 +8,10 @@ pub(super) struct Slot {
     /// The entry's term.
     pub(super) term: u64,
     /// Whether the entry is queued or written.
-    pub(super) place: EntryPlace,
+    pub(super) state: EntryState,
 }
 
-impl Termed for Slot {
+impl HasTerm for Slot {
     fn term(&self) -> u64 {
         self.term
     }
@@ -19,7 +19,7 @@ impl Termed for Slot {
 
 /// Whether an entry is still queued or already written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EntryPlace {
+pub(super) enum EntryState {
     /// The entry is in the queue and in the cache. The ticket distinguishes it from a truncated entry with the same
     /// index.
     Queued(u64),

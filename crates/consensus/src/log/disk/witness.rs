@@ -16,7 +16,7 @@ use std::{
 
 use storage::fs::{self, Disk, File};
 
-use super::{error::Error, identity::Identity, record::Place};
+use super::{error::Error, identity::Identity, record::LogOffset};
 
 const NAME: &str = "witness";
 const MAGIC: [u8; 8] = *b"INSIDWIT";
@@ -30,13 +30,13 @@ pub(super) struct Witness {
     dir: PathBuf,
     identity: Identity,
     file: Option<Arc<dyn File>>,
-    told: Place,
+    recorded: LogOffset,
 }
 
 impl Witness {
     /// Creates the writer without touching the disk.
     pub(super) fn new(disk: Arc<dyn Disk>, dir: &Path, identity: Identity) -> Self {
-        Self { disk, dir: dir.to_owned(), identity, file: None, told: Place::default() }
+        Self { disk, dir: dir.to_owned(), identity, file: None, recorded: LogOffset::default() }
     }
 
     /// Creates an empty witness file in advance, because the disk may be full when it is needed. Does nothing if the
@@ -65,27 +65,27 @@ impl Witness {
     }
 
     /// Whether the witness records an earlier position than `position`.
-    pub(super) fn has_news(&self, place: Place) -> bool {
-        self.told < place
+    pub(super) fn is_behind(&self, position: LogOffset) -> bool {
+        self.recorded < position
     }
 
     /// Durably records that the log is durable up to `position`. Does nothing if the disk is full.
-    pub(super) fn tell(&mut self, place: Place) -> io::Result<()> {
-        match self.write(place) {
+    pub(super) fn record(&mut self, position: LogOffset) -> io::Result<()> {
+        match self.write(position) {
             Err(error) if fs::is_full(&error) => Ok(()),
             Err(error) => {
                 let path = self.dir.join(NAME);
                 Err(io::Error::new(error.kind(), format!("write to {}: {error}", path.display())))
             }
             Ok(()) => {
-                self.told = place;
+                self.recorded = position;
                 Ok(())
             }
         }
     }
 
-    fn write(&mut self, place: Place) -> io::Result<()> {
-        let content = encode(place, &self.identity);
+    fn write(&mut self, position: LogOffset) -> io::Result<()> {
+        let content = encode(position, &self.identity);
         if let Some(file) = &self.file {
             file.write_all_at(&content, 0)?;
             return file.sync_data();
@@ -95,7 +95,12 @@ impl Witness {
 }
 
 /// Reads the witness in `dir`, whose files are `names`. Returns `None` if it is missing or invalid.
-pub(super) fn read(disk: &dyn Disk, dir: &Path, names: &[String], identity: &Identity) -> Result<Option<Place>, Error> {
+pub(super) fn read(
+    disk: &dyn Disk,
+    dir: &Path,
+    names: &[String],
+    identity: &Identity,
+) -> Result<Option<LogOffset>, Error> {
     if !names.iter().any(|name| name == NAME) {
         return Ok(None);
     }
@@ -108,23 +113,23 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, names: &[String], identity: &Ide
     }
 }
 
-fn encode(place: Place, identity: &Identity) -> [u8; BYTES] {
+fn encode(position: LogOffset, identity: &Identity) -> [u8; BYTES] {
     let mut out = [0; BYTES];
     out[..8].copy_from_slice(&MAGIC);
     out[8..12].copy_from_slice(&VERSION.to_le_bytes());
-    out[12..20].copy_from_slice(&place.segment.to_le_bytes());
-    out[20..28].copy_from_slice(&place.offset.to_le_bytes());
+    out[12..20].copy_from_slice(&position.segment.to_le_bytes());
+    out[20..28].copy_from_slice(&position.offset.to_le_bytes());
     let crc = checksum(&out[..28], identity);
     out[28..].copy_from_slice(&crc.to_le_bytes());
     out
 }
 
-fn decode(content: &[u8; BYTES], identity: &Identity) -> Option<Place> {
+fn decode(content: &[u8; BYTES], identity: &Identity) -> Option<LogOffset> {
     let (fields, crc) = content.split_last_chunk::<4>()?;
     let version = u32::from_le_bytes(fields[8..12].try_into().ok()?);
     let is_ours = fields[..8] == MAGIC && version == VERSION && u32::from_le_bytes(*crc) == checksum(fields, identity);
     let number = |at: usize| Some(u64::from_le_bytes(fields[at..at + 8].try_into().ok()?));
-    if is_ours { Some(Place { segment: number(12)?, offset: number(20)? }) } else { None }
+    if is_ours { Some(LogOffset { segment: number(12)?, offset: number(20)? }) } else { None }
 }
 
 /// The checksum covers the identity too, so that another log's witness is invalid for this one.

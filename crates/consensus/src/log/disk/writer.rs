@@ -24,10 +24,10 @@ use super::{
     ended::again,
     identity::Identity,
     observer::Observer,
-    record::{self, Place, SEALED_FRAME_BYTES, State},
+    record::{self, LogOffset, SEALED_FRAME_BYTES, State},
     segment::{Header, PAGE_BYTES, Segment},
     shared::{Live, Op, PoisonOnPanic, Queue, Shared},
-    slot::{EntryPlace, Location},
+    slot::{EntryState, Location},
     witness::Witness,
 };
 use crate::{
@@ -48,13 +48,13 @@ pub(super) struct Writer {
     /// The segment that is written to.
     active: Arc<Segment>,
     /// The position up to which the log is durable. The batch in `buffer` will be written there.
-    synced: Place,
+    synced: LogOffset,
     /// The position that the last durable sync mark confirms.
-    marked: Place,
+    marked: LogOffset,
     /// Whether there are durable records that no durable sync mark covers.
     unmarked: bool,
     /// The position of the newest durable purge, until the segments below it are retired.
-    purge: Option<Place>,
+    purge: Option<LogOffset>,
     /// The log's metadata after the last record in `buffer`.
     state: State,
     buffer: Vec<u8>,
@@ -64,7 +64,7 @@ pub(super) struct Writer {
 /// The bookkeeping for the records in the buffer, published once they are durable.
 #[derive(Default)]
 struct Batch {
-    mark: Option<Place>,
+    mark: Option<LogOffset>,
     records: usize,
     purges: bool,
     /// The batch's share of [`Live::queued_bytes`].
@@ -101,7 +101,7 @@ impl Writer {
         (active, offset): (Arc<Segment>, u64),
         state: State,
     ) -> Self {
-        let synced = Place { segment: active.seq, offset };
+        let synced = LogOffset { segment: active.seq, offset };
         Self {
             shared,
             env,
@@ -110,7 +110,7 @@ impl Writer {
             witness,
             active,
             synced,
-            marked: Place::default(),
+            marked: LogOffset::default(),
             unmarked: offset > 0,
             // The previous process may have stopped before it retired all purged segments.
             purge: state.purged.map(|_| synced),
@@ -176,11 +176,11 @@ impl Writer {
 
     /// Updates the witness, if a sync mark covers all records and the witness is behind that mark.
     fn witness(&mut self) -> io::Result<()> {
-        if self.unmarked || !self.witness.has_news(self.marked) {
+        if self.unmarked || !self.witness.is_behind(self.marked) {
             return Ok(());
         }
         self.shared.busy.begin(self.env.monotonic());
-        self.witness.tell(self.marked)?;
+        self.witness.record(self.marked)?;
         self.shared.busy.end();
         Ok(())
     }
@@ -246,14 +246,14 @@ impl Writer {
         self.open_segment(self.synced)
     }
 
-    fn open_segment(&mut self, synced: Place) -> io::Result<()> {
+    fn open_segment(&mut self, synced: LogOffset) -> io::Result<()> {
         self.buffer.extend_from_slice(&Header::new(&self.active, &self.identity).encode());
         let state = self.state;
         self.push(|out| record::put_state(out, &state))?;
         self.mark(synced)
     }
 
-    fn mark(&mut self, synced: Place) -> io::Result<()> {
+    fn mark(&mut self, synced: LogOffset) -> io::Result<()> {
         self.push(|out| record::put_synced(out, synced))?;
         self.batch.mark = self.batch.mark.max(Some(synced));
         self.batch.records -= 1;
@@ -276,7 +276,7 @@ impl Writer {
             }
         }
         let offset = self.synced.offset + begin as u64;
-        record::close(&mut self.buffer, begin, self.active.life, offset);
+        record::close(&mut self.buffer, begin, self.active.seed, offset);
         self.batch.records += 1;
         Ok(Location {
             segment: self.active.seq,
@@ -306,7 +306,7 @@ impl Writer {
         };
         let begin = record::open(&mut self.buffer);
         record::put_sealed(&mut self.buffer);
-        record::close(&mut self.buffer, begin, self.active.life, self.synced.offset + begin as u64);
+        record::close(&mut self.buffer, begin, self.active.seed, self.synced.offset + begin as u64);
         self.batch.records += 1;
         self.flush()?;
 
@@ -314,7 +314,7 @@ impl Writer {
         self.shared.files.order(next.seq + 1);
         let sealed = self.synced;
         self.active = Arc::new(next);
-        self.synced = Place { segment: self.active.seq, offset: 0 };
+        self.synced = LogOffset { segment: self.active.seq, offset: 0 };
         {
             let mut live = self.shared.live();
             live.segments.insert(self.active.seq, Arc::clone(&self.active));
@@ -337,11 +337,11 @@ impl Writer {
             if !is_full(&error) {
                 return Err(error);
             }
-            self.shared.files.await_room(&error)?;
+            self.shared.files.await_disk_space(&error)?;
             began = self.env.monotonic();
             self.shared.busy.begin(began);
         }
-        self.shared.files.found_room();
+        self.shared.files.clear_starved();
         self.shared.busy.end();
         self.observer.synced(self.env.monotonic().saturating_sub(began), bytes, self.batch.records);
 
@@ -371,8 +371,8 @@ impl Writer {
             let Live { span, cache, .. } = &mut *live;
             let new = batch.entries.first().map(|(index, ..)| *index);
             for (index, ticket, location) in batch.entries {
-                if let Some(slot) = span.get_mut(index).filter(|slot| slot.place == EntryPlace::Queued(ticket)) {
-                    slot.place = EntryPlace::Written(location);
+                if let Some(slot) = span.get_mut(index).filter(|slot| slot.state == EntryState::Queued(ticket)) {
+                    slot.state = EntryState::Written(location);
                 }
             }
             let old_entries = cache.shrink(span, new);
@@ -397,9 +397,9 @@ impl Writer {
             return Vec::new();
         }
         self.purge = None;
-        let keep = match live.span.front().map(|slot| slot.place) {
-            Some(EntryPlace::Written(location)) => location.segment,
-            Some(EntryPlace::Queued(_)) | None => self.active.seq,
+        let keep = match live.span.front().map(|slot| slot.state) {
+            Some(EntryState::Written(location)) => location.segment,
+            Some(EntryState::Queued(_)) | None => self.active.seq,
         };
         let kept = live.segments.split_off(&keep);
         std::mem::replace(&mut live.segments, kept).into_values().collect()

@@ -29,7 +29,7 @@ impl KeyFilter {
     }
 
     pub(super) fn insert(&self, key: &[u8]) {
-        let (word, bits) = self.place(key);
+        let (word, bits) = self.word_and_bits(key);
         // Every transaction writes some of the same keys. Skipping the redundant store keeps their words in the
         // readers' CPU caches.
         if word.load(Ordering::Relaxed) & bits != bits {
@@ -39,11 +39,11 @@ impl KeyFilter {
 
     /// Whether the layer may contain `key`. There are no false negatives.
     pub(super) fn may_have(&self, key: &[u8]) -> bool {
-        let (word, bits) = self.place(key);
+        let (word, bits) = self.word_and_bits(key);
         word.load(Ordering::Relaxed) & bits == bits
     }
 
-    fn place(&self, key: &[u8]) -> (&AtomicU64, u64) {
+    fn word_and_bits(&self, key: &[u8]) -> (&AtomicU64, u64) {
         let hash = xxh3_64(key);
         let bits = hash.to_be_bytes()[..4].iter().fold(0, |bits, byte| bits | 1 << (byte % 64));
         (&self.0[hash as usize % WORDS], bits)

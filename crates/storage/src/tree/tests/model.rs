@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use proptest::{collection::vec, prelude::*};
 
 use super::{
-    super::{Bounds, Mark, run::Former},
+    super::{Bounds, Mark, batch::Former},
     Bytes, Change, KeyRange, Tree, check,
 };
 
@@ -25,8 +25,8 @@ enum Step {
     Remove(Bytes),
     RemoveRange(KeyRange),
     /// Removes a sorted batch of keys, some of which may not exist.
-    RemoveRun(Vec<Bytes>),
-    MarkRun(Vec<Bytes>, Mark),
+    RemoveSorted(Vec<Bytes>),
+    MarkSorted(Vec<Bytes>, Mark),
     /// Keeps a clone, which must never change.
     Keep,
     /// Continues from the oldest kept clone, if there is one.
@@ -60,9 +60,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         40 => (keys(), changes()).prop_map(|(key, change)| Step::Insert(key, change)),
         20 => keys().prop_map(Step::Remove),
         1 => ranges().prop_map(Step::RemoveRange),
-        2 => runs().prop_map(Step::RemoveRun),
-        2 => runs().prop_map(|keys| Step::MarkRun(keys, Mark::Removed)),
-        2 => runs().prop_map(|keys| Step::MarkRun(keys, Mark::Empty)),
+        2 => runs().prop_map(Step::RemoveSorted),
+        2 => runs().prop_map(|keys| Step::MarkSorted(keys, Mark::Removed)),
+        2 => runs().prop_map(|keys| Step::MarkSorted(keys, Mark::Empty)),
         3 => Just(Step::Keep),
         1 => Just(Step::Return),
         4 => ranges().prop_map(Step::Range),
@@ -85,11 +85,11 @@ impl History {
                 let keys: Vec<Bytes> = self.tree.range(range).map(|(key, _)| key).collect();
                 keys.iter().for_each(|key| self.remove(key));
             }
-            Step::RemoveRun(keys) => {
+            Step::RemoveSorted(keys) => {
                 keys.iter().for_each(|key| drop(self.model.remove(key)));
-                self.tree.remove_run(keys);
+                self.tree.remove_sorted(keys);
             }
-            Step::MarkRun(keys, mark) => self.mark(keys, *mark),
+            Step::MarkSorted(keys, mark) => self.mark(keys, *mark),
             Step::Keep => self.kept.push((self.tree.clone(), self.model.clone())),
             Step::Return if self.kept.is_empty() => {}
             Step::Return => (self.tree, self.model) = self.kept.remove(0),
@@ -117,7 +117,7 @@ impl History {
                 former.bytes += (key.len() + change.map_or(0, |value| value.len())) as u64;
             }
         }
-        assert_eq!(self.tree.mark_run(keys, mark), former);
+        assert_eq!(self.tree.mark_sorted(keys, mark), former);
     }
 
     fn remove(&mut self, key: &Bytes) {

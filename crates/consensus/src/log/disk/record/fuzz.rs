@@ -25,17 +25,17 @@ fn identity() -> Identity {
     Identity::new("a log").expect("it is short")
 }
 
-fn life(segment: u64) -> Life {
-    Life::new(&identity(), segment)
+fn seed(segment: u64) -> ChecksumSeed {
+    ChecksumSeed::new(&identity(), segment)
 }
 
 fn check(input: &[u8]) {
     let mut at = 0;
-    while let Ok(Some((_, end))) = parse(input, at, life(1), at as u64) {
+    while let Ok(Some((_, end))) = parse(input, at, seed(1), at as u64) {
         assert!(end > at && end <= input.len());
         at = end;
     }
-    furthest_synced(input, 0, life(1));
+    furthest_synced(input, 0, seed(1));
     if let Some(header) = Header::parse(input) {
         assert_eq!(Header::parse(&header.encode()).as_ref(), Some(&header), "a header is read as it was written");
     }
@@ -44,17 +44,17 @@ fn check(input: &[u8]) {
 
 fn check_body(input: &[u8]) {
     let frame = framed(|out| out.extend_from_slice(input), OFFSET);
-    for (life, offset) in [(life(2), OFFSET), (life(1), OFFSET + 1)] {
-        assert!(matches!(parse(&frame, 0, life, offset), Ok(None)), "a record of elsewhere");
+    for (seed, offset) in [(seed(2), OFFSET), (seed(1), OFFSET + 1)] {
+        assert!(matches!(parse(&frame, 0, seed, offset), Ok(None)), "a record of elsewhere");
     }
     let cut = &frame[..frame.len() - 1];
-    assert!(matches!(parse(cut, 0, life(1), OFFSET), Ok(None)), "a record that is cut");
+    assert!(matches!(parse(cut, 0, seed(1), OFFSET), Ok(None)), "a record that is cut");
     // An error is a kind, version or content that this program does not know.
-    let Ok(Some((record, end))) = parse(&frame, 0, life(1), OFFSET) else { return };
+    let Ok(Some((record, end))) = parse(&frame, 0, seed(1), OFFSET) else { return };
     assert_eq!(end, frame.len());
     let again = framed(|out| put_record(out, &record), OFFSET);
     assert!(again.len() <= frame.len(), "the encoding is longer than what was decoded");
-    match (&record, parse(&again, 0, life(1), OFFSET)) {
+    match (&record, parse(&again, 0, seed(1), OFFSET)) {
         (Record::Entry(position, payload), Ok(Some((Record::Entry(same, reread), _)))) => {
             assert_eq!(*position, same);
             assert_eq!(
@@ -84,7 +84,7 @@ fn put_record(out: &mut Vec<u8>, record: &Record<'_>) {
         Record::Truncated(last) => put_truncated(out, *last),
         Record::Purged(upto) => put_purged(out, *upto),
         Record::Committed(upto) => put_committed(out, *upto),
-        Record::Synced(place) => put_synced(out, *place),
+        Record::Synced(durable) => put_synced(out, *durable),
         Record::State(state) => put_state(out, state),
         Record::Sealed => put_sealed(out),
     }
@@ -94,7 +94,7 @@ fn framed(body: impl FnOnce(&mut Vec<u8>), offset: u64) -> Vec<u8> {
     let mut out = Vec::new();
     let begin = open(&mut out);
     body(&mut out);
-    close(&mut out, begin, life(1), offset);
+    close(&mut out, begin, seed(1), offset);
     out
 }
 
@@ -107,7 +107,7 @@ fn seeds() -> Vec<Vec<u8>> {
         Record::Truncated(None),
         Record::Purged(position),
         Record::Committed(Some(position)),
-        Record::Synced(Place { segment: 3, offset: 77 }),
+        Record::Synced(LogOffset { segment: 3, offset: 77 }),
         Record::State(State { vote: Some(vote), purged: None, committed: Some(position), last: Some(position) }),
         Record::Sealed,
     ];

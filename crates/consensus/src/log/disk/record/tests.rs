@@ -20,8 +20,8 @@ use crate::{
     log::disk::{DiskLog, Error, FIRST_SEGMENT, SEGMENT_BYTES_MIN, Setup, segment::HEADER_BYTES},
 };
 
-fn life(segment: u64) -> Life {
-    Life::new(&Identity::new("a log").unwrap(), segment)
+fn seed(segment: u64) -> ChecksumSeed {
+    ChecksumSeed::new(&Identity::new("a log").unwrap(), segment)
 }
 
 fn entry() -> Entry {
@@ -51,10 +51,10 @@ fn stream() -> Vec<u8> {
     let mut put = |body: &dyn Fn(&mut Vec<u8>)| {
         let begin = open(&mut out);
         body(&mut out);
-        close(&mut out, begin, life(4), begin as u64);
+        close(&mut out, begin, seed(4), begin as u64);
     };
     put(&|out| put_state(out, &state));
-    put(&|out| put_synced(out, Place { segment: 3, offset: 77 }));
+    put(&|out| put_synced(out, LogOffset { segment: 3, offset: 77 }));
     put(&|out| put_entry(out, &entry()));
     put(&|out| put_vote(out, &vote));
     put(&|out| put_truncated(out, Some(position)));
@@ -64,10 +64,10 @@ fn stream() -> Vec<u8> {
     out
 }
 
-fn records(bytes: &[u8], life: Life) -> Vec<Record<'_>> {
+fn records(bytes: &[u8], seed: ChecksumSeed) -> Vec<Record<'_>> {
     let mut at = 0;
     let mut records = Vec::new();
-    while let Ok(Some((record, end))) = parse(bytes, at, life, at as u64) {
+    while let Ok(Some((record, end))) = parse(bytes, at, seed, at as u64) {
         if let Record::Entry(position, payload) = record {
             // Decoding any payload must terminate without a panic.
             let _ = payload.decode(position);
@@ -81,17 +81,17 @@ fn records(bytes: &[u8], life: Life) -> Vec<Record<'_>> {
 #[test]
 fn every_kind_is_read_as_it_was_written() {
     let stream = stream();
-    let records = records(&stream, life(4));
+    let records = records(&stream, seed(4));
     assert_eq!(records.len(), 8);
     let Record::Entry(position, payload) = records[2] else { panic!("{records:?}") };
     assert_eq!(payload.decode(position).unwrap(), entry());
-    assert_eq!(records[1], Record::Synced(Place { segment: 3, offset: 77 }));
-    assert_eq!(furthest_synced(&stream, 0, life(4)), Some(Place { segment: 3, offset: 77 }));
+    assert_eq!(records[1], Record::Synced(LogOffset { segment: 3, offset: 77 }));
+    assert_eq!(furthest_synced(&stream, 0, seed(4)), Some(LogOffset { segment: 3, offset: 77 }));
     assert_eq!(stream.len() - SEALED_FRAME_BYTES, {
         let mut sealed = Vec::new();
         let begin = open(&mut sealed);
         put_sealed(&mut sealed);
-        close(&mut sealed, begin, life(4), (stream.len() - SEALED_FRAME_BYTES) as u64);
+        close(&mut sealed, begin, seed(4), (stream.len() - SEALED_FRAME_BYTES) as u64);
         stream.windows(sealed.len()).position(|window| window == sealed).unwrap()
     });
 }
@@ -99,7 +99,7 @@ fn every_kind_is_read_as_it_was_written() {
 #[test]
 fn a_leftover_of_another_life_is_no_record() {
     let stream = stream();
-    for other in [life(5), Life::new(&Identity::new("b log").unwrap(), 4)] {
+    for other in [seed(5), ChecksumSeed::new(&Identity::new("b log").unwrap(), 4)] {
         assert_eq!(records(&stream, other), []);
         assert_eq!(furthest_synced(&stream, 0, other), None);
     }
@@ -109,8 +109,8 @@ fn a_leftover_of_another_life_is_no_record() {
 fn a_frame_copied_elsewhere_is_no_record() {
     let mut copy = vec![0; 3];
     copy.extend_from_slice(&stream());
-    assert!(parse(&copy, 3, life(4), 3).unwrap().is_none());
-    assert_eq!(furthest_synced(&copy, 0, life(4)), None);
+    assert!(parse(&copy, 3, seed(4), 3).unwrap().is_none());
+    assert_eq!(furthest_synced(&copy, 0, seed(4)), None);
 }
 
 #[tokio::test]
@@ -136,17 +136,17 @@ async fn an_entry_of_a_later_version_stops_the_start_with_a_sentence() {
     let file = disk.open(&dir.join(name)).unwrap();
     let mut content = vec![0; SEGMENT_BYTES_MIN as usize];
     file.read_exact_at(&mut content, 0).unwrap();
-    let life = life(FIRST_SEGMENT);
+    let seed = seed(FIRST_SEGMENT);
     let mut at = HEADER_BYTES;
     let end = loop {
-        let (record, end) = parse(&content, at, life, at as u64).unwrap().unwrap();
+        let (record, end) = parse(&content, at, seed, at as u64).unwrap().unwrap();
         if matches!(record, Record::Entry(..)) {
             break end;
         }
         at = end;
     };
     content[at + FRAME_HEAD_BYTES + 1] = VERSION + 1;
-    close(&mut content[..end], at, life, at as u64);
+    close(&mut content[..end], at, seed, at as u64);
     file.write_all_at(&content, 0).unwrap();
 
     let error = DiskLog::open(setup).unwrap_err();
@@ -165,8 +165,8 @@ proptest! {
         let mut bad = good.clone();
         let at = at % bad.len();
         bad[at] ^= flip;
-        let whole = records(&good, life(4));
-        let left = records(&bad, life(4));
+        let whole = records(&good, seed(4));
+        let left = records(&bad, seed(4));
         prop_assert!(left.len() < whole.len() && whole.starts_with(&left));
     }
 
@@ -177,13 +177,13 @@ proptest! {
         out.extend_from_slice(&body);
         out[FRAME_HEAD_BYTES] = kind;
         out[FRAME_HEAD_BYTES + 1] %= 2;
-        close(&mut out, 0, life(1), 0);
-        records(&out, life(1));
+        close(&mut out, 0, seed(1), 0);
+        records(&out, seed(1));
     }
 
     #[test]
     fn arbitrary_bytes_are_no_records(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
-        prop_assert_eq!(records(&bytes, life(1)), []);
+        prop_assert_eq!(records(&bytes, seed(1)), []);
     }
 
     #[test]
@@ -191,8 +191,8 @@ proptest! {
         let mut body = Vec::new();
         put_entry(&mut body, &entry());
         let at = 18 + at % (body.len() - 18);
-        for (place, byte) in body[at..].iter_mut().zip(bytes) {
-            *place = byte;
+        for (target, byte) in body[at..].iter_mut().zip(bytes) {
+            *target = byte;
         }
         let _ = Encoded(&body[18..]).decode(Position { term: 3, index: 9 });
     }

@@ -1,0 +1,390 @@
+//! A block: the unit in which a run stores rows, in ascending key order.
+//!
+//! ```text
+//! rows     for each: length of the suffix, suffix, payload
+//! offsets  where each row begins, 2 bytes each
+//! prefix   the common prefix of all keys
+//! lengths  of the prefix, 4 bytes; the number of rows, 2 bytes
+//! ```
+//!
+//! The prefix is stored once, and the offsets allow a binary search. Lengths in rows are [varints](varint), and all
+//! other numbers are little-endian. No row starts after [`BLOCK_BYTES`], so 2 bytes are enough for an offset.
+
+use std::{ops::Deref, sync::Arc};
+
+use super::{long_values::LongValue, varint};
+
+/// A block accepts no more rows once it has reached this size.
+pub(super) const BLOCK_BYTES: usize = 4096;
+
+/// The size of the two length fields at the end of a block.
+const LENGTHS_BYTES: usize = 4 + 2;
+
+/// The part of a row that follows its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Payload<'a> {
+    /// A tombstone: the key is deleted.
+    Removed,
+    /// A range tombstone: this run and all older ones have no live key from this one up to `end`.
+    Gap {
+        /// The first key after the gap.
+        end: &'a [u8],
+    },
+    /// The value, stored in the block.
+    Inline(&'a [u8]),
+    /// The address of a value in a value file.
+    Long(LongValue),
+}
+
+// The tag that starts a payload. These numbers are part of the disk format. New tags must be below `TAG_INLINE`.
+const TAG_REMOVED: u64 = 0;
+const TAG_LONG: u64 = 1;
+const TAG_GAP: u64 = 2;
+/// The tag of an inline value is this number plus the value's length.
+const TAG_INLINE: u64 = 8;
+
+impl<'a> Payload<'a> {
+    pub(super) fn is_removal(&self) -> bool {
+        matches!(self, Self::Removed | Self::Gap { .. })
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Removed => varint::write(TAG_REMOVED, out),
+            Self::Gap { end } => {
+                varint::write(TAG_GAP, out);
+                out.extend_from_slice(end);
+            }
+            Self::Inline(value) => {
+                varint::write(TAG_INLINE + value.len() as u64, out);
+                out.extend_from_slice(value);
+            }
+            Self::Long(value) => {
+                varint::write(TAG_LONG, out);
+                out.extend_from_slice(&value.to_bytes());
+            }
+        }
+    }
+
+    /// Parses a payload that spans all of `bytes`.
+    #[inline]
+    fn read(mut bytes: &'a [u8]) -> Option<Self> {
+        match varint::read(&mut bytes)? {
+            TAG_REMOVED if bytes.is_empty() => Some(Self::Removed),
+            TAG_GAP => Some(Self::Gap { end: bytes }),
+            TAG_LONG => LongValue::from_bytes(bytes).map(Self::Long),
+            tag => (tag.checked_sub(TAG_INLINE)? == bytes.len() as u64).then_some(Self::Inline(bytes)),
+        }
+    }
+}
+
+/// Collects the rows of a block.
+#[derive(Debug, Default)]
+pub(super) struct BlockBuilder {
+    /// The keys and payloads, one after the other.
+    raw: Vec<u8>,
+    /// For each row, the offsets in `raw` at which its key and its payload end.
+    ends: Vec<(usize, usize)>,
+    /// The length of the common prefix of all keys.
+    prefix_bytes: usize,
+}
+
+impl BlockBuilder {
+    /// Whether the block can accept a row with `key`. A key that shortens the common prefix makes every row longer.
+    pub(super) fn accepts(&self, key: &[u8]) -> bool {
+        self.raw.len() - self.ends.len() * self.shared_bytes(key) < BLOCK_BYTES
+    }
+
+    /// Appends a row. Keys must be added in ascending order.
+    pub(super) fn push(&mut self, key: &[u8], payload: Payload<'_>) {
+        self.prefix_bytes = self.shared_bytes(key);
+        self.raw.extend_from_slice(key);
+        let key_end = self.raw.len();
+        payload.write(&mut self.raw);
+        self.ends.push((key_end, self.raw.len()));
+    }
+
+    pub(super) fn first_key(&self) -> Option<&[u8]> {
+        self.ends.first().map(|(key_end, _)| &self.raw[..*key_end])
+    }
+
+    /// Returns the length that the common prefix would have after adding `key`.
+    fn shared_bytes(&self, key: &[u8]) -> usize {
+        let Some(first) = self.first_key() else { return key.len() };
+        let prefix = &first[..self.prefix_bytes];
+        if key.starts_with(prefix) { prefix.len() } else { prefix.iter().zip(key).take_while(|(a, b)| a == b).count() }
+    }
+
+    /// Appends the encoded block to `out`, and resets the builder.
+    pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
+        let begin = out.len();
+        let mut offsets = Vec::with_capacity(2 * self.ends.len());
+        let mut row_start = 0;
+        for (key_end, row_end) in &self.ends {
+            let offset = u16::try_from(out.len() - begin).expect("a row begins before the block is full");
+            offsets.extend_from_slice(&offset.to_le_bytes());
+            let suffix = &self.raw[row_start + self.prefix_bytes..*key_end];
+            varint::write(suffix.len() as u64, out);
+            out.extend_from_slice(suffix);
+            out.extend_from_slice(&self.raw[*key_end..*row_end]);
+            row_start = *row_end;
+        }
+        out.extend_from_slice(&offsets);
+        out.extend_from_slice(&self.raw[..self.prefix_bytes]);
+        out.extend_from_slice(&u32::try_from(self.prefix_bytes).expect("keys are shorter than 4 GiB").to_le_bytes());
+        out.extend_from_slice(&u16::try_from(self.ends.len()).expect("a full block takes no more rows").to_le_bytes());
+        self.raw.clear();
+        self.ends.clear();
+    }
+}
+
+/// A parsed and validated block. Clones share the bytes.
+#[derive(Clone)]
+pub(super) struct Block<B = Arc<[u8]>> {
+    /// The buffer, which may be longer than the block.
+    bytes: B,
+    offsets_start: usize,
+    prefix_start: usize,
+    lengths_start: usize,
+}
+
+impl Block {
+    pub(super) fn buffer_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn into_buffer(self) -> Arc<[u8]> {
+        self.bytes
+    }
+}
+
+impl<B: Deref<Target = [u8]>> Block<B> {
+    /// Validates the layout of `bytes` and every row in it. The other methods rely on this check.
+    pub(super) fn parse(bytes: B) -> Option<Self> {
+        let lengths_start = bytes.len().checked_sub(LENGTHS_BYTES)?;
+        let (prefix_bytes, count) = bytes[lengths_start..].split_first_chunk::<4>()?;
+        let count = usize::from(u16::from_le_bytes(count.try_into().ok()?));
+        let prefix_start = lengths_start.checked_sub(u32::from_le_bytes(*prefix_bytes) as usize)?;
+        let offsets_start = prefix_start.checked_sub(2 * count)?;
+        let block = Self { bytes, offsets_start, prefix_start, lengths_start };
+        (0..count).all(|at| block.try_row(at).is_some()).then_some(block)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.lengths_start + LENGTHS_BYTES
+    }
+
+    /// Copies the block to the start of `buffer`, which must be long enough. A shared buffer is cloned first.
+    pub(super) fn copy_into(&self, mut buffer: Arc<[u8]>) -> Block {
+        let Self { offsets_start, prefix_start, lengths_start, .. } = *self;
+        Arc::make_mut(&mut buffer)[..self.bytes()].copy_from_slice(&self.bytes[..self.bytes()]);
+        Block { bytes: buffer, offsets_start, prefix_start, lengths_start }
+    }
+
+    /// Returns the number of rows.
+    pub(super) fn count(&self) -> usize {
+        (self.prefix_start - self.offsets_start) / 2
+    }
+
+    /// Returns the common prefix of all keys.
+    pub(super) fn prefix(&self) -> &[u8] {
+        &self.bytes[self.prefix_start..self.lengths_start]
+    }
+
+    /// Returns the key suffix and the payload of row `at`.
+    pub(super) fn row(&self, at: usize) -> (&[u8], Payload<'_>) {
+        self.try_row(at).expect("all rows were checked when the block was read")
+    }
+
+    /// Returns the payload of `key`, if the block has a row for it.
+    pub(super) fn get(&self, key: &[u8]) -> Option<Payload<'_>> {
+        let (at, is_there) = self.search(key);
+        is_there.then(|| self.row(at).1)
+    }
+
+    /// Returns the index of the last row whose key is at most `key`, or 0 if there is none.
+    pub(super) fn last_up_to(&self, key: &[u8]) -> usize {
+        let (at, is_there) = self.search(key);
+        (at + usize::from(is_there)).saturating_sub(1)
+    }
+
+    /// Returns the index of the first row whose key is at least `key`, and whether the keys are equal.
+    pub(super) fn search(&self, key: &[u8]) -> (usize, bool) {
+        let Some(suffix) = key.strip_prefix(self.prefix()) else {
+            return (if key < self.prefix() { 0 } else { self.count() }, false);
+        };
+        let (mut low, mut high) = (0, self.count());
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.suffix(middle).cmp(suffix) {
+                std::cmp::Ordering::Less => low = middle + 1,
+                std::cmp::Ordering::Equal => return (middle, true),
+                std::cmp::Ordering::Greater => high = middle,
+            }
+        }
+        (low, false)
+    }
+
+    /// Returns the key of row `at` without the common prefix.
+    pub(super) fn suffix(&self, at: usize) -> &[u8] {
+        self.split(at).expect("all rows were checked when the block was read").0
+    }
+
+    #[inline]
+    fn try_row(&self, at: usize) -> Option<(&[u8], Payload<'_>)> {
+        let (suffix, payload) = self.split(at)?;
+        Some((suffix, Payload::read(payload)?))
+    }
+
+    #[inline]
+    fn split(&self, at: usize) -> Option<(&[u8], &[u8])> {
+        let offset = |at: usize| {
+            let place = self.offsets_start + 2 * at;
+            if place == self.prefix_start {
+                return self.offsets_start;
+            }
+            usize::from(u16::from_le_bytes([self.bytes[place], self.bytes[place + 1]]))
+        };
+        let mut row = self.bytes.get(offset(at)..offset(at + 1))?;
+        let suffix_bytes = usize::try_from(varint::read(&mut row)?).ok()?;
+        row.split_at_checked(suffix_bytes)
+    }
+}
+
+impl std::fmt::Debug for Block {
+    /// Prints only the row count, because tenants' data must not reach a log.
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Block").field("count", &self.count()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    #[derive(Clone, Debug, PartialEq)]
+    enum Owned {
+        Removed,
+        Gap(Vec<u8>),
+        Inline(Vec<u8>),
+        Long(LongValue),
+    }
+
+    impl Owned {
+        fn payload(&self) -> Payload<'_> {
+            match self {
+                Self::Removed => Payload::Removed,
+                Self::Gap(end) => Payload::Gap { end },
+                Self::Inline(value) => Payload::Inline(value),
+                Self::Long(value) => Payload::Long(*value),
+            }
+        }
+    }
+
+    fn payloads() -> impl Strategy<Value = Owned> {
+        prop_oneof![
+            Just(Owned::Removed),
+            vec(any::<u8>(), 0..9).prop_map(Owned::Gap),
+            vec(any::<u8>(), 0..200).prop_map(Owned::Inline),
+            any::<(u64, u64, u32, u32)>().prop_map(|(file, offset, bytes, checksum)| Owned::Long(LongValue {
+                file,
+                offset,
+                bytes,
+                checksum
+            })),
+        ]
+    }
+
+    fn built(rows: &BTreeMap<Vec<u8>, Owned>) -> Vec<u8> {
+        let mut builder = BlockBuilder::default();
+        rows.iter().for_each(|(key, payload)| builder.push(key, payload.payload()));
+        let mut out = Vec::new();
+        builder.finish(&mut out);
+        out
+    }
+
+    proptest! {
+        #[test]
+        fn what_was_put_in_is_found(
+            prefix in vec(any::<u8>(), 0..30),
+            rows in proptest::collection::btree_map(vec(0_u8..4, 0..6), payloads(), 0..20),
+            others in vec(vec(0_u8..4, 0..6), 0..20),
+        ) {
+            let rows: BTreeMap<_, _> =
+                rows.into_iter().map(|(key, payload)| ([&prefix[..], &key].concat(), payload)).collect();
+            let block = Block::parse(built(&rows)).unwrap();
+            prop_assert_eq!(block.count(), rows.len());
+            for (at, (key, payload)) in rows.iter().enumerate() {
+                let (suffix, found) = block.row(at);
+                prop_assert_eq!([block.prefix(), suffix].concat(), key.clone());
+                prop_assert_eq!(found, payload.payload());
+                prop_assert_eq!(block.search(key), (at, true));
+            }
+            for key in others.iter().flat_map(|key| [key.clone(), [&prefix[..], key].concat()]) {
+                let at = rows.range::<[u8], _>((std::ops::Bound::Unbounded, std::ops::Bound::Excluded(&key[..]))).count();
+                prop_assert_eq!(block.search(&key), (at, rows.contains_key(&key)));
+            }
+        }
+
+        /// Checksums protect blocks, but parsing arbitrary bytes must still not panic.
+        #[test]
+        fn any_bytes_are_a_block_that_can_be_read_or_none(
+            mut bytes in vec(any::<u8>(), 0..200), rows in 0_u16..9, prefix in 0_u32..9,
+        ) {
+            bytes.extend(prefix.to_le_bytes());
+            bytes.extend(rows.to_le_bytes());
+            if let Some(block) = Block::parse(bytes) {
+                (0..block.count()).for_each(|at| assert!(block.row(at).0.len() <= block.bytes()));
+                block.search(b"key");
+            }
+        }
+
+        #[test]
+        fn a_damaged_block_can_be_read_or_is_none(
+            rows in proptest::collection::btree_map(vec(any::<u8>(), 0..6), payloads(), 1..20),
+            at: prop::sample::Index, bit in 0..8_u32,
+        ) {
+            let mut bytes = built(&rows);
+            let at = at.index(bytes.len());
+            bytes[at] ^= 1 << bit;
+            if let Some(block) = Block::parse(bytes) {
+                (0..block.count()).for_each(|at| assert!(block.row(at).0.len() <= block.bytes()));
+                rows.keys().for_each(|key| assert!(block.search(key).0 <= block.count()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_block_is_full_by_what_it_stores() {
+        let mut builder = BlockBuilder::default();
+        let key = |number: u32| format!("{:0100}{number:04}", 0).into_bytes();
+        let rows = (0..).take_while(|number| {
+            let fits = builder.accepts(&key(*number));
+            if fits {
+                builder.push(&key(*number), Payload::Inline(b"1234"));
+            }
+            fits
+        });
+        let rows = rows.count();
+        assert!(!builder.accepts(b"1"));
+        let mut out = Vec::new();
+        builder.finish(&mut out);
+        assert!(
+            rows > 300 && (BLOCK_BYTES..2 * BLOCK_BYTES).contains(&out.len()),
+            "{rows} rows in {} bytes",
+            out.len()
+        );
+    }
+
+    #[test]
+    fn a_key_that_shares_nothing_may_not_join_many_long_ones() {
+        let mut builder = BlockBuilder::default();
+        (0..20_u8).for_each(|last| builder.push(&[&[1; 1_000][..], &[last]].concat(), Payload::Removed));
+        assert!(builder.accepts(&[1; 1_001]) && !builder.accepts(&[2]));
+    }
+}

@@ -1,0 +1,126 @@
+//! Compaction merges runs, so that lookups search few of them and overwritten or deleted rows stop using disk space.
+//!
+//! [`policy`] chooses the next step. A step ends with a new manifest, and can be cancelled at any time.
+//!
+//! - **[Upper runs](upper)** of similar size are merged into one.
+//! - A **[pass](pass)** is a major compaction. It starts when the upper runs have grown to a fraction of the bottom
+//!   level, or when deletions and shorter values have [shrunk](shrinkage) the data by as much. It goes through the
+//!   bottom level in key order, and each step merges some bottom runs with the upper runs' rows in that range. The
+//!   upper runs are dropped when the pass ends. Until then they shadow identical rows in the new bottom runs.
+//! - Both kinds of merge rewrite some [value files](value_files), so that these stay few and mostly in use.
+//! - The **legacy redb file** is [migrated](copy) into the bottom level one run at a time.
+//! - After startup, all existing runs are [verified](verify) before the bottom level changes.
+//! - Files that a step has replaced are [freed gradually](replaced) before the next step.
+
+mod copy;
+mod pass;
+mod policy;
+mod replaced;
+mod shrinkage;
+mod upper;
+mod value_files;
+mod verify;
+
+use std::sync::{Arc, Mutex, PoisonError, TryLockError};
+
+pub(in crate::disk) use self::policy::{is_late, is_overdue};
+use self::{pass::Pass, replaced::ReplacedFiles, verify::Unverified};
+use super::{Levels, Store, store::Change};
+use crate::{disk::pace::Pace, engine::Result};
+
+/// The minimum target size of a bottom run, including its long values.
+const BOTTOM_RUN_BYTES_MIN: u64 = 32 << 20;
+
+/// The approximate number of runs in a large bottom level. Each run is an open file.
+const BOTTOM_RUNS: u64 = 500;
+
+/// Returns the target size of a run, including its long values, in a bottom level of `bytes`. Most compaction steps
+/// need about this much free disk space.
+pub(super) fn bottom_run_bytes(bytes: u64) -> u64 {
+    BOTTOM_RUN_BYTES_MIN.max(bytes / BOTTOM_RUNS)
+}
+
+/// Compaction of one store.
+#[derive(Debug)]
+pub(in crate::disk) struct Compaction {
+    state: Mutex<State>,
+    /// ValueRef while waiting for `state`, so that a caller that takes step after step cannot starve another.
+    queue: Mutex<()>,
+    /// The number of the newest bottom run at startup. A pass that a restart interrupted leaves value files to which
+    /// both the bottom level and an upper run refer. No such file has a greater number than this.
+    last_shared: u64,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The pass in progress.
+    pass: Option<Pass>,
+    unverified: Unverified,
+    replaced: ReplacedFiles,
+}
+
+impl Compaction {
+    /// Sets up compaction for a store that is being opened, and verifies its first runs.
+    pub(in crate::disk) fn new(levels: Arc<Levels>) -> Result<Self> {
+        let last_shared = levels.bottom.iter().map(|run| run.info.number).max().unwrap_or(0);
+        let unverified = Unverified::after_first(levels)?;
+        let state = Mutex::new(State { pass: None, unverified, replaced: ReplacedFiles::default() });
+        Ok(Self { state, queue: Mutex::default(), last_shared })
+    }
+
+    /// Whether replaced files still use disk space, or a running step may replace some.
+    pub(in crate::disk) fn has_replaced_files(&self) -> bool {
+        match self.state.try_lock() {
+            Ok(state) => !state.replaced.is_empty(),
+            Err(TryLockError::Poisoned(state)) => !state.get_ref().replaced.is_empty(),
+            Err(TryLockError::WouldBlock) => true,
+        }
+    }
+
+    /// Runs one step if any is due, and returns whether it did. The step reads the `current` levels, and `install`
+    /// makes its result durable. Blocks while another step runs.
+    pub(in crate::disk) fn step(
+        &self,
+        store: &Store,
+        current: impl FnOnce() -> Arc<Levels>,
+        install: impl FnOnce(Change) -> Result<Option<Arc<Levels>>>,
+        pace: &mut Pace<'_>,
+    ) -> Result<bool> {
+        let mut state = {
+            let _next = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+            self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        };
+        let State { pass, unverified, replaced } = &mut *state;
+        replaced.free_unread(pace)?;
+        let levels = &*current();
+        let install = |change| Ok(install(change)?.inspect(|durable| replaced.add(levels, durable)).is_some());
+        // Abandon the pass if its inputs are gone, which happens when the whole content was replaced.
+        pass.take_if(|pass| !pass.is_of(levels));
+        let newer = levels.upper.len() - pass.as_ref().map_or(0, Pass::inputs);
+        let free_bytes = store.free_bytes()?;
+        if let Some(merge) = policy::upper_merge(levels, newer, free_bytes) {
+            return install(upper::merge(store, levels, merge, self.last_shared, pace)?).map(|_| true);
+        }
+        if unverified.verify_next(pace)? {
+            return Ok(true);
+        }
+        if let Some(redb) = &levels.redb {
+            if policy::spare_bytes(levels, free_bytes).is_none() {
+                return Ok(false);
+            }
+            return install(copy::step(store, levels, redb, pace)?).map(|_| true);
+        }
+        shrinkage::estimate(levels, pace)?;
+        if pass.is_none() {
+            *pass = policy::pass(levels, free_bytes).map(|plan| Pass::begin(levels, plan));
+        }
+        // Work on a copy, so that the pass resumes at the same position after an error or a cancellation.
+        let Some(mut next) = pass.clone().filter(|pass| pass.plan.may_continue(levels, free_bytes)) else {
+            return Ok(false);
+        };
+        if install(next.step(store, levels, pace)?)? {
+            *pass = Some(next).filter(|pass| !pass.has_ended());
+        }
+        Ok(true)
+    }
+}

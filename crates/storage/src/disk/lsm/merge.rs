@@ -1,0 +1,234 @@
+//! Merges runs into one ascending sequence of rows. Each key appears once, with its row from the newest run.
+
+use std::sync::Arc;
+
+use super::{
+    Levels,
+    block::Payload,
+    run::{Run, RunCursor},
+    scan::ValueRef,
+};
+use crate::{disk::redb_reader::RedbScan, engine::Result};
+
+/// One input of a merge: rows in ascending key order, without duplicates.
+pub(super) enum Source<'a> {
+    /// One run.
+    Run(RunCursor<'a>),
+    /// Runs of the bottom level, one after the other.
+    Bottom(BottomCursor<'a>),
+    /// The legacy redb file.
+    Redb(Box<RedbScan<'a>>),
+}
+
+impl<'a> Source<'a> {
+    /// Returns a source over bottom runs, positioned at `start`. It does not fill the block cache.
+    pub(super) fn bottom(runs: &'a [Arc<Run>], start: &[u8]) -> Result<Self> {
+        BottomCursor::seek(runs, start, false).map(Self::Bottom)
+    }
+
+    /// Returns the current key, or `None` at the end.
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        match self {
+            Self::Run(rows) => rows.key(),
+            Self::Bottom(rows) => rows.current.as_ref()?.key(),
+            Self::Redb(rows) => rows.key(),
+        }
+    }
+
+    /// Returns the current row's payload. Rows of the legacy redb file have no payload, and are never tombstones.
+    pub(super) fn payload(&self) -> Option<Payload<'_>> {
+        match self {
+            Self::Run(rows) => Some(rows.payload()),
+            Self::Bottom(rows) => Some(rows.current.as_ref()?.payload()),
+            Self::Redb(_) => None,
+        }
+    }
+
+    pub(super) fn value_ref(&self) -> ValueRef {
+        match self {
+            Self::Run(rows) => ValueRef::Row(rows.row()),
+            Self::Bottom(rows) => ValueRef::Row(rows.current.as_ref().expect("a row was found").row()),
+            Self::Redb(rows) => ValueRef::Redb(rows.row().clone()),
+        }
+    }
+
+    pub(super) fn advance(&mut self) -> Result<()> {
+        match self {
+            Self::Run(rows) => rows.advance(),
+            Self::Bottom(rows) => rows.advance(),
+            Self::Redb(rows) => rows.advance(),
+        }
+    }
+
+    /// Moves forward to the first row whose key is at least `start`. Never moves backward.
+    fn skip_to(&mut self, start: &[u8]) -> Result<()> {
+        if self.key().is_none_or(|key| key >= start) {
+            return Ok(());
+        }
+        match self {
+            Self::Run(rows) => rows.move_to(start),
+            Self::Bottom(rows) => rows.move_to(start),
+            Self::Redb(rows) => rows.move_to(start),
+        }
+    }
+}
+
+/// A cursor over the runs of the bottom level.
+pub(super) struct BottomCursor<'a> {
+    runs: &'a [Arc<Run>],
+    /// The run after the current one.
+    next: usize,
+    current: Option<RunCursor<'a>>,
+    fills_cache: bool,
+}
+
+impl<'a> BottomCursor<'a> {
+    /// Returns a cursor at the first row of `runs` whose key is at least `start`.
+    fn seek(runs: &'a [Arc<Run>], start: &[u8], fills_cache: bool) -> Result<Self> {
+        let mut cursor = Self { runs, next: 0, current: None, fills_cache };
+        cursor.move_to(start)?;
+        Ok(cursor)
+    }
+
+    fn move_to(&mut self, start: &[u8]) -> Result<()> {
+        self.next = self.runs.partition_point(|run| *run.first_key <= *start).saturating_sub(1);
+        self.open_next(start)
+    }
+
+    fn advance(&mut self) -> Result<()> {
+        if let Some(rows) = &mut self.current {
+            rows.advance()?;
+        }
+        self.settle()
+    }
+
+    /// Like [`RunCursor::skip_rows`].
+    fn skip_rows(&mut self, most: u64, below: Option<&[u8]>) -> Result<u64> {
+        let Some(rows) = &mut self.current else { return Ok(0) };
+        let passed = rows.skip_rows(most, below)?;
+        self.settle()?;
+        Ok(passed)
+    }
+
+    fn open_next(&mut self, start: &[u8]) -> Result<()> {
+        let run = self.runs.get(self.next);
+        self.current = run.map(|run| RunCursor::seek(run, start, self.fills_cache)).transpose()?;
+        self.next += 1;
+        self.settle()
+    }
+
+    /// Opens the next run if the current one is exhausted.
+    fn settle(&mut self) -> Result<()> {
+        if self.current.as_ref().is_some_and(|rows| rows.key().is_none()) { self.open_next(&[]) } else { Ok(()) }
+    }
+}
+
+/// A cursor over the merged rows of several sources.
+pub(super) struct Merge<'a> {
+    /// The sources, newest first.
+    sources: Vec<Source<'a>>,
+    /// The index of the source that has the current row, or `None` at the end.
+    current: Option<usize>,
+    /// The index of the source with the smallest key among the other sources.
+    following: Option<usize>,
+}
+
+impl<'a> Merge<'a> {
+    /// Merges `sources`, which must be ordered newest first.
+    pub(super) fn new(sources: Vec<Source<'a>>) -> Result<Self> {
+        let mut merge = Self { sources, current: None, following: None };
+        merge.select()?;
+        Ok(merge)
+    }
+
+    /// Merges all runs of `levels`, beginning at `start`.
+    pub(super) fn of_levels(levels: &'a Levels, start: &[u8], fills_cache: bool) -> Result<Self> {
+        let mut sources = Vec::with_capacity(levels.upper.len() + 2);
+        for run in &levels.upper {
+            sources.push(Source::Run(RunCursor::seek(run, start, fills_cache)?));
+        }
+        if !levels.bottom.is_empty() {
+            sources.push(Source::Bottom(BottomCursor::seek(&levels.bottom, start, fills_cache)?));
+        }
+        if let Some(redb) = &levels.redb {
+            sources.push(Source::Redb(Box::new(redb.reader.scan(start.max(&redb.start))?)));
+        }
+        Self::new(sources)
+    }
+
+    /// Returns the source that has the current row, or `None` at the end.
+    pub(super) fn current(&self) -> Option<&Source<'a>> {
+        self.current.map(|at| &self.sources[at])
+    }
+
+    /// Goes to the next row.
+    pub(super) fn advance(&mut self) -> Result<()> {
+        let Some(current) = self.current else { return Ok(()) };
+        self.sources[current].advance()?;
+        self.settle()
+    }
+
+    /// Selects a new current source if the one that just advanced no longer has the smallest key.
+    fn settle(&mut self) -> Result<()> {
+        let Some(current) = self.current else { return Ok(()) };
+        let following = self.following.and_then(|at| self.sources[at].key());
+        let is_still_least = match self.sources[current].key() {
+            Some(key) => following.is_none_or(|following| key < following),
+            None => false,
+        };
+        if is_still_least { Ok(()) } else { self.select() }
+    }
+
+    /// Skips between 1 and `most` rows, and returns their number. If `below` is given, only smaller keys are skipped.
+    /// The current row must not be a tombstone. In a range where only the bottom level has rows, whole blocks are
+    /// skipped.
+    pub(super) fn skip_rows(&mut self, most: u64, below: Option<&[u8]>) -> Result<u64> {
+        let Some(current) = self.current else { return Ok(0) };
+        let (former, rest) = self.sources.split_at_mut(current);
+        let Some((Source::Bottom(rows), older)) = rest.split_first_mut() else { return self.advance().map(|()| 1) };
+        let following =
+            self.following.and_then(|at| if at < current { &former[at] } else { &older[at - current - 1] }.key());
+        let passed = rows.skip_rows(most, following.into_iter().chain(below).min())?;
+        self.settle()?;
+        Ok(passed)
+    }
+
+    /// Skips the current row. If it is a range tombstone, also skips its range in its own run and in all older runs.
+    pub(super) fn skip_gap(&mut self) -> Result<()> {
+        let Some(current) = self.current else { return Ok(()) };
+        let end = match self.sources[current].payload() {
+            Some(Payload::Gap { end }) if self.sources[current].key() < Some(end) => end.to_vec(),
+            _ => return self.advance(),
+        };
+        self.sources[current..].iter_mut().try_for_each(|source| source.skip_to(&end))?;
+        self.select()
+    }
+
+    /// Selects the source with the smallest key, and skips the shadowed rows with that key in older sources.
+    fn select(&mut self) -> Result<()> {
+        self.current = self.least(None);
+        let Some(current) = self.current else { return Ok(()) };
+        let (newer, older) = self.sources.split_at_mut(current + 1);
+        let key = newer[current].key();
+        for source in older {
+            if source.key() == key {
+                source.advance()?;
+            }
+        }
+        self.following = self.least(Some(current));
+        Ok(())
+    }
+
+    /// Returns the source with the smallest key, ignoring `except`. Among equal keys, the newest source wins.
+    fn least(&self, except: Option<usize>) -> Option<usize> {
+        let mut least: Option<(usize, &[u8])> = None;
+        for (at, source) in self.sources.iter().enumerate().filter(|(at, _)| Some(*at) != except) {
+            if let Some(key) = source.key()
+                && least.is_none_or(|(_, least)| key < least)
+            {
+                least = Some((at, key));
+            }
+        }
+        least.map(|(at, _)| at)
+    }
+}

@@ -1,0 +1,387 @@
+//! The store's directory: opens the files that the manifest lists, creates new files, and replaces the manifest.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use super::{
+    Levels, RedbTail,
+    block::Payload,
+    cache::BlockCache,
+    filter::Filter,
+    long_values::{self, INLINE_BYTES_MAX, LongValue, LongValues},
+    manifest::{LongValuesInfo, Manifest},
+    output::Output,
+    run::{Run, RunInfo, RunWriter},
+};
+use crate::{
+    disk::{
+        error::{corrupt, failed, refused, unreadable},
+        redb_reader::RedbReader,
+    },
+    engine::{Error, Result},
+    fs::{Disk, File, sync_found},
+};
+
+const MANIFEST: &str = "manifest";
+/// A manifest that is being written. It has no effect until it is renamed.
+const MANIFEST_UNFINISHED: &str = "manifest-unfinished";
+const RUN_SUFFIX: &str = ".run";
+const LONG_VALUES_SUFFIX: &str = ".values";
+/// The legacy redb file, and the temporary file that earlier versions may have left next to it.
+const REDB: &str = "floor.redb";
+const REDB_UNFINISHED: &str = "floor-unfinished.redb";
+
+#[derive(Debug)]
+pub(in crate::disk) struct Store {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    cache: Arc<BlockCache>,
+    next_number: AtomicU64,
+    /// The number of content changes since startup.
+    contents: AtomicU64,
+    /// New files listed by a manifest that may or may not have become durable. They are kept until a later manifest is
+    /// known to be durable.
+    maybe_listed: Mutex<Vec<PathBuf>>,
+    /// Set by any error other than a full disk. The store then refuses all writes.
+    has_failed: AtomicBool,
+}
+
+impl Store {
+    /// Opens the store in `dir`, or creates an empty one. The caller must sync the parent directory of `dir`.
+    pub(in crate::disk) fn open(disk: Arc<dyn Disk>, dir: &Path, cache_bytes: usize) -> Result<(Self, Levels)> {
+        disk.create_dir(dir).map_err(refused("create", dir))?;
+        let files = disk.list(dir).map_err(failed("list", dir))?;
+        let manifest = read_manifest(&*disk, dir, &files)?;
+        // While the legacy redb file exists, redb gets the other half of the cache.
+        let cache_bytes = if files.iter().any(|file| file == REDB) { cache_bytes / 2 } else { cache_bytes };
+        let mut store = Self {
+            disk,
+            dir: dir.to_owned(),
+            cache: Arc::new(BlockCache::new(cache_bytes)),
+            next_number: AtomicU64::new(manifest.as_ref().map_or(1, |manifest| manifest.next_number)),
+            contents: AtomicU64::new(0),
+            maybe_listed: Mutex::default(),
+            has_failed: AtomicBool::new(false),
+        };
+        let levels = match &manifest {
+            Some(manifest) => store.open_levels(manifest, cache_bytes)?,
+            None => store.initialize(&files, cache_bytes)?,
+        };
+        let named = levels.files();
+        for file in files.iter().filter(|file| is_ours(file)) {
+            let path = store.dir.join(file);
+            if !named.contains_key(&*path) {
+                store.disk.remove(&path).map_err(failed("remove", &path))?;
+            }
+        }
+        // The previous process may have crashed after renaming a file and before syncing the directory.
+        store.disk.sync_dir(&store.dir).map_err(failed("sync", &store.dir))?;
+        Ok((store, levels))
+    }
+
+    /// Writes the first manifest of a store, which is either empty or consists of the legacy redb file.
+    fn initialize(&mut self, files: &[String], cache_bytes: usize) -> Result<Levels> {
+        if let Some(run) = files.iter().find(|file| file.ends_with(RUN_SUFFIX)) {
+            return Err(corrupt(&self.dir.join(MANIFEST), format_args!("it is missing, and {run} is there")));
+        }
+        let redb =
+            files.iter().any(|file| file == REDB).then(|| self.open_redb(Vec::new(), cache_bytes)).transpose()?;
+        let levels = Levels { redb, ..Levels::default() };
+        self.commit(&Levels::default(), &levels, &mut NewFiles::none(&self.disk))?;
+        Ok(levels)
+    }
+
+    fn open_levels(&self, manifest: &Manifest, cache_bytes: usize) -> Result<Levels> {
+        let open_run = |info: RunInfo| {
+            let path = self.path(info.number, RUN_SUFFIX);
+            Run::open(info, self.open_file(&path)?, path, self.cache.clone()).map(Arc::new)
+        };
+        let open_values = |info: &LongValuesInfo| {
+            let path = self.path(info.number, LONG_VALUES_SUFFIX);
+            let file = self.open_file(&path)?;
+            if file.len().map_err(unreadable(&path))? != info.bytes {
+                return Err(corrupt(&path, format_args!("it does not have {} bytes", info.bytes)));
+            }
+            let LongValuesInfo { number, bytes, used_bytes } = *info;
+            Ok((number, Arc::new(LongValues { number, file, path, bytes, used_bytes })))
+        };
+        Ok(Levels {
+            upper: manifest.upper.iter().copied().map(open_run).collect::<Result<_>>()?,
+            bottom: manifest.bottom.iter().copied().map(open_run).collect::<Result<_>>()?,
+            long_values: manifest.long_values.iter().map(open_values).collect::<Result<_>>()?,
+            redb: manifest.redb_start.clone().map(|start| self.open_redb(start, cache_bytes)).transpose()?,
+            content: 0,
+        })
+    }
+
+    fn open_redb(&self, start: Vec<u8>, cache_bytes: usize) -> Result<RedbTail> {
+        let reader = Arc::new(RedbReader::open(&*self.disk, &self.dir.join(REDB), cache_bytes)?);
+        Ok(RedbTail { reader, start })
+    }
+
+    /// Opens a file that the manifest lists.
+    fn open_file(&self, path: &Path) -> Result<Arc<dyn File>> {
+        let file = self.disk.open(path).map_err(|source| match source.kind() {
+            io::ErrorKind::NotFound => corrupt(path, "it is missing"),
+            _ => failed("open", path)(source),
+        })?;
+        // The file may belong to a copy of the directory that was never synced.
+        sync_found(&*file).map_err(failed("sync", path))?;
+        Ok(file)
+    }
+
+    /// Starts writing a bottom run.
+    pub(super) fn new_bottom_run(&self) -> Result<NewRun<'_>> {
+        self.new_run(None)
+    }
+
+    /// Starts writing an upper run, with a Bloom filter sized for `rows`.
+    pub(super) fn new_upper_run(&self, rows: u64) -> Result<NewRun<'_>> {
+        self.new_run(Some(Filter::for_keys(rows)))
+    }
+
+    fn new_run(&self, filter: Option<Filter>) -> Result<NewRun<'_>> {
+        self.check()?;
+        let mut files = NewFiles::none(&self.disk);
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let path = self.path(number, RUN_SUFFIX);
+        files.paths.push(path.clone());
+        let run = self.record_failure(RunWriter::create(&*self.disk, path, number, filter))?;
+        Ok(NewRun { store: self, run, long_values: None, number, files })
+    }
+
+    /// Makes `next` durable by replacing the manifest, then deletes the files that only `former` needs. After
+    /// [`Error::DiskFull`] the store continues with `former`, but a restart may find either version.
+    pub(in crate::disk) fn commit(&self, former: &Levels, next: &Levels, new_files: &mut NewFiles) -> Result<()> {
+        self.check()?;
+        self.record_failure(self.replace_manifest(next, new_files))?;
+        let needed = next.files();
+        let maybe_listed = std::mem::take(&mut *self.maybe_listed.lock().unwrap_or_else(PoisonError::into_inner));
+        let paths = former.files().into_keys().chain(maybe_listed.iter().map(PathBuf::as_path));
+        for path in paths.filter(|path| !needed.contains_key(path)) {
+            // Readers keep the file open, so deleting it is safe. If the deletion fails, the next startup repeats it.
+            let _ = self.disk.remove(path);
+        }
+        Ok(())
+    }
+
+    fn replace_manifest(&self, levels: &Levels, new_files: &mut NewFiles) -> Result<()> {
+        let (unfinished, path) = (self.dir.join(MANIFEST_UNFINISHED), self.dir.join(MANIFEST));
+        // The new files' directory entries must be durable before a manifest that lists them.
+        self.disk.sync_dir(&self.dir).map_err(refused("sync", &self.dir))?;
+        let text = levels.manifest(self.next_number.load(Ordering::Relaxed)).encode();
+        let mut temporary = NewFiles { disk: self.disk.clone(), paths: vec![unfinished.clone()] };
+        let mut output = Output::create(&*self.disk, unfinished.clone())?;
+        output.append(text.as_bytes(), &mut || ())?;
+        output.finish()?;
+        self.disk.rename(&unfinished, &path).map_err(refused("rename to", &path))?;
+        temporary.paths.clear();
+        self.maybe_listed.lock().unwrap_or_else(PoisonError::into_inner).append(&mut new_files.paths);
+        self.disk.sync_dir(&self.dir).map_err(refused("sync", &self.dir))
+    }
+
+    /// Returns the free disk space.
+    pub(super) fn free_bytes(&self) -> Result<u64> {
+        self.disk.free_bytes(&self.dir).map_err(failed("measure the room for", &self.dir))
+    }
+
+    /// Returns an empty set of new files.
+    pub(super) fn no_files(&self) -> NewFiles {
+        NewFiles::none(&self.disk)
+    }
+
+    /// Returns a new value for [`Levels::content`].
+    pub(super) fn new_content(&self) -> u64 {
+        self.contents.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    fn check(&self) -> Result<()> {
+        if self.has_failed.load(Ordering::Acquire) {
+            let source = io::Error::other("an earlier error has stopped the store");
+            return Err(failed("write to", &self.dir)(source));
+        }
+        Ok(())
+    }
+
+    /// Passes `done` through. After an I/O error or corruption the state of the disk is unknown, so this marks the
+    /// store as failed.
+    fn record_failure<T>(&self, done: Result<T>) -> Result<T> {
+        if matches!(done, Err(Error::Io { .. } | Error::Corrupt { .. })) {
+            self.has_failed.store(true, Ordering::Release);
+        }
+        done
+    }
+
+    fn path(&self, number: u64, suffix: &str) -> PathBuf {
+        self.dir.join(format!("{number}{suffix}"))
+    }
+}
+
+fn read_manifest(disk: &dyn Disk, dir: &Path, files: &[String]) -> Result<Option<Manifest>> {
+    if !files.iter().any(|file| file == MANIFEST) {
+        return Ok(None);
+    }
+    let path = dir.join(MANIFEST);
+    let file = disk.open(&path).map_err(failed("open", &path))?;
+    sync_found(&*file).map_err(failed("sync", &path))?;
+    let mut bytes = vec![0; file.len().map_err(unreadable(&path))? as usize];
+    file.read_exact_at(&mut bytes, 0).map_err(unreadable(&path))?;
+    Manifest::decode(&bytes).map(Some).map_err(|detail| corrupt(&path, detail))
+}
+
+/// Whether `name` is the name of a file that the store creates and may delete.
+fn is_ours(name: &str) -> bool {
+    let is_numbered = |suffix| name.strip_suffix(suffix).is_some_and(|number| number.parse::<u64>().is_ok());
+    [MANIFEST_UNFINISHED, REDB, REDB_UNFINISHED].contains(&name)
+        || is_numbered(RUN_SUFFIX)
+        || is_numbered(LONG_VALUES_SUFFIX)
+}
+
+impl Levels {
+    /// Returns all files of this version of the tree, by path.
+    pub(super) fn files(&self) -> BTreeMap<&Path, &Arc<dyn File>> {
+        let runs = self.upper.iter().chain(&self.bottom).map(|run| (&*run.path, &run.file));
+        let long_values = self.long_values.values().map(|values| (&*values.path, &values.file));
+        runs.chain(long_values).chain(self.redb.iter().map(|redb| (redb.reader.path(), &redb.reader.file))).collect()
+    }
+
+    pub(super) fn long_values_info(&self) -> Vec<LongValuesInfo> {
+        let info = |values: &Arc<LongValues>| LongValuesInfo {
+            number: values.number,
+            bytes: values.bytes,
+            used_bytes: values.used_bytes,
+        };
+        self.long_values.values().map(info).collect()
+    }
+
+    fn manifest(&self, next_number: u64) -> Manifest {
+        Manifest {
+            next_number,
+            upper: self.upper.iter().map(|run| run.info).collect(),
+            bottom: self.bottom.iter().map(|run| run.info).collect(),
+            long_values: self.long_values_info(),
+            redb_start: self.redb.as_ref().map(|redb| redb.start.clone()),
+        }
+    }
+}
+
+/// Files that no manifest lists yet. Dropping this value deletes them.
+#[derive(Debug)]
+pub(in crate::disk) struct NewFiles {
+    disk: Arc<dyn Disk>,
+    paths: Vec<PathBuf>,
+}
+
+impl NewFiles {
+    pub(super) fn none(disk: &Arc<dyn Disk>) -> Self {
+        Self { disk: disk.clone(), paths: Vec::new() }
+    }
+
+    pub(super) fn append(&mut self, mut other: Self) {
+        self.paths.append(&mut other.paths);
+    }
+}
+
+impl Drop for NewFiles {
+    fn drop(&mut self) {
+        for path in &self.paths {
+            // If the deletion fails, the next startup repeats it.
+            let _ = self.disk.remove(path);
+        }
+    }
+}
+
+/// Computes the next levels from the current ones. Returns `None` if they have changed so that the change no longer
+/// applies.
+pub(in crate::disk) type Apply = Box<dyn FnOnce(&Levels) -> Option<Levels>>;
+
+/// A pending change of the LSM tree: the new files, and the function that adds them to the levels.
+pub(in crate::disk) struct Change {
+    pub(in crate::disk) files: NewFiles,
+    pub(in crate::disk) apply: Apply,
+}
+
+/// A run that is being written, with the value file for its long values.
+#[derive(Debug)]
+pub(super) struct NewRun<'a> {
+    store: &'a Store,
+    run: RunWriter,
+    long_values: Option<Output>,
+    number: u64,
+    files: NewFiles,
+}
+
+/// A run whose files are synced but not yet listed in the manifest.
+#[derive(Debug)]
+pub(super) struct Written {
+    pub(super) run: Arc<Run>,
+    pub(super) long_values: Option<Arc<LongValues>>,
+    pub(super) files: NewFiles,
+}
+
+impl NewRun<'_> {
+    /// Appends a row, and writes a long value to the value file. Keys must be added in ascending order.
+    pub(super) fn put(&mut self, key: &[u8], value: &[u8], pause: &mut dyn FnMut()) -> Result<()> {
+        if value.len() <= INLINE_BYTES_MAX {
+            return self.push(key, Payload::Inline(value), pause);
+        }
+        let value = self.store.record_failure(self.append_long(key, value, pause))?;
+        self.push(key, Payload::Long(value), pause)
+    }
+
+    /// Appends a row with a ready payload. A long value must already be in a value file.
+    pub(super) fn push(&mut self, key: &[u8], payload: Payload<'_>, pause: &mut dyn FnMut()) -> Result<()> {
+        self.store.record_failure(self.run.push(key, payload, pause))
+    }
+
+    /// Returns the size written so far, including long values.
+    pub(super) fn bytes(&self) -> u64 {
+        self.run.bytes()
+    }
+
+    /// Finishes and syncs the files. The run must have at least one row.
+    pub(super) fn finish(self, pause: &mut dyn FnMut()) -> Result<Written> {
+        let Self { store, run, long_values, number, files } = self;
+        let run = Arc::new(store.record_failure(run.finish(store.cache.clone(), pause))?);
+        let long_values = long_values.map(|output| {
+            let bytes = output.bytes();
+            let (file, path) = store.record_failure(output.finish())?;
+            Ok(Arc::new(LongValues { number, file, path, bytes, used_bytes: bytes }))
+        });
+        Ok(Written { run, long_values: long_values.transpose()?, files })
+    }
+
+    fn append_long(&mut self, key: &[u8], value: &[u8], pause: &mut dyn FnMut()) -> Result<LongValue> {
+        let output = match &mut self.long_values {
+            Some(output) => output,
+            None => {
+                let path = self.store.path(self.number, LONG_VALUES_SUFFIX);
+                self.files.paths.push(path.clone());
+                self.long_values.insert(Output::create(&*self.store.disk, path)?)
+            }
+        };
+        Ok(LongValue {
+            file: self.number,
+            offset: output.append(value, pause)?,
+            bytes: u32::try_from(value.len()).expect("values are shorter than 4 GiB"),
+            checksum: long_values::checksum(key, value),
+        })
+    }
+}
+
+/// Returns a copy of `files` with the `new` value file added.
+pub(super) fn with_values(
+    files: &BTreeMap<u64, Arc<LongValues>>,
+    new: Option<&Arc<LongValues>>,
+) -> BTreeMap<u64, Arc<LongValues>> {
+    let mut files = files.clone();
+    files.extend(new.map(|values| (values.number, values.clone())));
+    files
+}

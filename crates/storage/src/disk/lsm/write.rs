@@ -1,0 +1,80 @@
+//! Writes new runs from memory, for a checkpoint or to replace the whole content.
+
+use super::{
+    Levels, Store,
+    block::Payload,
+    compaction::bottom_run_bytes,
+    store::{Change, with_values},
+    upper_run::UpperRun,
+};
+use crate::{
+    disk::{layers::Layer, pace::Pace, progress::Progress},
+    engine::{Error, Result, Row},
+};
+
+/// The final size is unknown while the whole content is replaced, so runs are sized for this many times the bytes
+/// written so far. That gives a terabyte about 800 runs.
+const EXPECTED_GROWTH: u64 = 4;
+
+impl Store {
+    /// Writes an in-memory layer as the newest upper run.
+    pub(in crate::disk) fn write_layer(
+        &self,
+        layer: &Layer,
+        below: &Levels,
+        progress: &Progress,
+        pace: &mut Pace<'_>,
+    ) -> Result<Change> {
+        let mut run = UpperRun::new(self.new_upper_run(layer.rows())?, below);
+        for (key, change) in layer.changes() {
+            match &change {
+                Some(value) => run.put(&key, value, &mut || pace.pause())?,
+                None => run.push(&key, Payload::Removed, &mut || pace.pause())?,
+            }
+            progress.add((key.len() + change.map_or(0, |value| value.len())) as u64);
+            pace.row_done()?;
+        }
+        let written = run.finish(&mut || pace.pause())?;
+        let content = self.new_content();
+        let apply = move |levels: &Levels| {
+            let mut next = levels.clone();
+            next.upper.insert(0, written.run);
+            next.long_values = with_values(&next.long_values, written.long_values.as_ref());
+            next.content = content;
+            Some(next)
+        };
+        Ok(Change { files: written.files, apply: Box::new(apply) })
+    }
+
+    /// Writes `rows`, which must be in ascending key order, as a bottom level that replaces the whole content.
+    pub(in crate::disk) fn write_all<E: From<Error>>(
+        &self,
+        rows: impl Iterator<Item = std::result::Result<Row, E>>,
+    ) -> std::result::Result<Change, E> {
+        let mut pause = || ();
+        let (mut files, mut done, mut done_bytes, mut current) = (self.no_files(), Vec::new(), 0, None);
+        for row in rows {
+            let (key, value) = row?;
+            let run_bytes = bottom_run_bytes(EXPECTED_GROWTH * done_bytes);
+            if let Some(full) = current.take_if(|run: &mut super::store::NewRun<'_>| run.bytes() >= run_bytes) {
+                done_bytes += full.bytes();
+                done.push(full.finish(&mut pause)?);
+            }
+            let run = match &mut current {
+                Some(run) => run,
+                None => current.insert(self.new_bottom_run()?),
+            };
+            run.put(&key, &value, &mut pause)?;
+        }
+        if let Some(last) = current {
+            done.push(last.finish(&mut pause)?);
+        }
+        let mut levels = Levels { content: self.new_content(), ..Levels::default() };
+        for written in done {
+            files.append(written.files);
+            levels.bottom.push(written.run);
+            levels.long_values = with_values(&levels.long_values, written.long_values.as_ref());
+        }
+        Ok(Change { files, apply: Box::new(|_| Some(levels)) })
+    }
+}

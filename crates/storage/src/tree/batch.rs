@@ -1,0 +1,146 @@
+//! Removes or marks a sorted batch of keys. Each affected leaf is rewritten once for adjacent keys, instead of once for
+//! each key.
+
+use std::{ops::Range, sync::Arc};
+
+use super::{
+    Bounds, Cut, Tree,
+    branch::Branch,
+    cells::Cells,
+    node::{self, Node, Sibling},
+};
+
+/// Fewer adjacent keys than this are inserted one by one, because splicing them in repacks the whole leaf.
+const SPLICED_KEYS_MIN: usize = 4;
+
+/// The content of a row that has no value bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Mark {
+    /// A tombstone.
+    Removed,
+    /// The empty value.
+    Empty,
+}
+
+impl Mark {
+    pub(super) fn change(self) -> Option<&'static [u8]> {
+        match self {
+            Self::Removed => None,
+            Self::Empty => Some(&[]),
+        }
+    }
+}
+
+/// The number and size of the rows that a batch has overwritten.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Former {
+    pub(crate) rows: u64,
+    /// The total size of their keys and values.
+    pub(crate) bytes: u64,
+}
+
+impl Tree {
+    /// Removes the rows of the ascending `keys`, without leaving tombstones.
+    pub(crate) fn remove_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        self.root.remove_sorted(keys, self.bounds);
+        self.lower();
+    }
+
+    /// Sets each of the ascending `keys` to `mark`.
+    pub(crate) fn mark_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) -> Former {
+        let mut former = Former::default();
+        let siblings = self.root.mark_sorted(keys, mark, &mut former, self.bounds);
+        self.grow(siblings);
+        former
+    }
+}
+
+impl Node {
+    fn remove_sorted<K: AsRef<[u8]>>(&mut self, mut keys: &[K], bounds: &Bounds) {
+        match self {
+            Self::Leaf(leaf) => {
+                for stretch in stretches(leaf.cells(), keys).into_iter().rev() {
+                    *leaf = leaf.without(stretch.slots);
+                }
+            }
+            Self::Branch(branch) => {
+                let branch = Arc::make_mut(branch);
+                debug_assert!(branch.cleared.is_empty(), "a neighbour would take over keys that were never looked at");
+                while !branch.children().is_empty()
+                    && let Some((slot, others, own)) = last_child(branch, keys)
+                {
+                    branch.child_mut(slot).remove_sorted(own, bounds);
+                    branch.mend(slot, bounds);
+                    branch.shorten(slot);
+                    keys = others;
+                }
+            }
+        }
+    }
+
+    /// Sets each of `keys` to `mark`. Returns the nodes that split off, which the parent must insert.
+    fn mark_sorted<K: AsRef<[u8]>>(
+        &mut self,
+        mut keys: &[K],
+        mark: Mark,
+        former: &mut Former,
+        bounds: &Bounds,
+    ) -> Vec<Sibling> {
+        match self {
+            Self::Leaf(leaf) => {
+                for stretch in stretches(leaf.cells(), keys).into_iter().rev() {
+                    former.rows += stretch.slots.len() as u64;
+                    let bytes = |slot| leaf.cells().key_bytes(slot) + leaf.value_bytes(slot);
+                    former.bytes += stretch.slots.clone().map(bytes).sum::<usize>() as u64;
+                    let keys = &keys[stretch.keys];
+                    if keys.len() >= SPLICED_KEYS_MIN {
+                        *leaf = leaf.mark(stretch.slots, keys, mark, bounds);
+                        continue;
+                    }
+                    for key in keys.iter().map(AsRef::as_ref) {
+                        *leaf = leaf.set(leaf.cells().search(key), key, mark.change(), bounds);
+                    }
+                }
+                node::split_leaf(leaf, Cut::Middle, bounds)
+            }
+            Self::Branch(branch) => {
+                let branch = Arc::make_mut(branch);
+                while let Some((slot, others, own)) = last_child(branch, keys) {
+                    let siblings = branch.child_mut(slot).mark_sorted(own, mark, former, bounds);
+                    branch.adopt(slot, siblings);
+                    keys = others;
+                }
+                node::split_branch(branch, Cut::Middle, bounds)
+            }
+        }
+    }
+}
+
+/// Returns the slot of the child that the last of `keys` belongs to, the keys of earlier children, and that child's
+/// keys.
+fn last_child<'a, K: AsRef<[u8]>>(branch: &Branch, keys: &'a [K]) -> Option<(usize, &'a [K], &'a [K])> {
+    let slot = branch.slot(keys.last()?.as_ref());
+    let start = slot.checked_sub(1).map(|slot| branch.separators.cells().key(slot)).unwrap_or_default();
+    let (others, own) = keys.split_at(keys.partition_point(|key| key.as_ref() < start.as_slice()));
+    Some((slot, others, own))
+}
+
+/// Consecutive keys of a batch with no other row of the leaf between them, and the slots of those that the leaf has.
+struct Stretch {
+    slots: Range<usize>,
+    keys: Range<usize>,
+}
+
+fn stretches<K: AsRef<[u8]>>(cells: Cells<'_>, keys: &[K]) -> Vec<Stretch> {
+    let mut stretches: Vec<Stretch> = Vec::new();
+    for (number, key) in keys.iter().enumerate() {
+        let slots = cells.search(key.as_ref()).map_or_else(|slot| slot..slot, |slot| slot..slot + 1);
+        match stretches.last_mut() {
+            Some(last) if last.slots.end == slots.start => {
+                (last.slots.end, last.keys.end) = (slots.end, number + 1);
+            }
+            _ => stretches.push(Stretch { slots, keys: number..number + 1 }),
+        }
+    }
+    stretches
+}
