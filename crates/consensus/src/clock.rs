@@ -32,7 +32,7 @@ const LEAD_MIN_NS: u64 = 1_000_000;
 /// Measures ages. A measurement reads two clocks and takes no lock.
 pub(crate) struct Clock {
     env: Arc<dyn Env>,
-    /// The same moment on both clocks.
+    /// The moment at which this clock was created, on the boot clock and on openraft's clock.
     began: (Duration, Moment),
     /// The total suspended time detected since `began`.
     suspended_ns: AtomicU64,

@@ -38,7 +38,7 @@ impl RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// Answers a proposal: called once with the result, or dropped when the group stops first.
+/// Delivers a proposal's result. It is called once, or dropped if the group stops first.
 pub struct Callback<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Callback<T> {
@@ -80,7 +80,7 @@ impl fmt::Display for MemberId {
 /// A member's address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
-    /// Its peer listener, as `host:port`; empty for a single node, which has none.
+    /// The member's peer listener, as `host:port`. It is empty for a single node, which has no listener.
     pub address: String,
 }
 

@@ -189,7 +189,7 @@ mod tests {
             replay(&mut machine_at_start, &mut log, &env).await.unwrap()
         };
         assert_eq!(reapply(None).await, Replayed::default());
-        // In pieces of 256, 256 and 88 entries, none of which is about a key twice.
+        // The pieces have 256, 256 and 88 entries, and no piece writes a key twice.
         assert_eq!(reapply(Some(599)).await, Replayed { entries: 600, rows_ahead: 600 });
         assert_eq!(reapply(Some(599)).await, Replayed::default());
         assert_eq!(reapply(Some(3)).await, Replayed::default());

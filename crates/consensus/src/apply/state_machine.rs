@@ -140,7 +140,7 @@ impl<E: Engine> Machine<E> {
         applied
     }
 
-    /// Applies `chunk` in one transaction, then answers its proposers.
+    /// Applies `chunk` in one transaction, then sends each proposer its outcome.
     fn apply_chunk(
         &mut self,
         chunk: Vec<EntryResponder<TypeConfig>>,

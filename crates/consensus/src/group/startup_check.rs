@@ -134,7 +134,7 @@ async fn holds<L: RaftLogStorage<TypeConfig>>(log: &mut L, at: Position) -> std:
     Ok(entries.first().is_some_and(|entry| position(&entry.log_id) == at))
 }
 
-/// The vote that the log holds; none when this member has never voted.
+/// Returns the vote in the log, or `None` if this member has never voted.
 pub(crate) async fn vote<L: RaftLogStorage<TypeConfig>>(
     options: &Options,
     log: &mut L,

@@ -71,7 +71,7 @@ fn seeds() -> Vec<Vec<u8>> {
         quorum_age_ms: Some(40),
     };
     let meta = SnapshotMeta { last_log_id: Some(log_id), ..SnapshotMeta::default() };
-    // 2^60 commands, none of which is there.
+    // A message that claims 2^60 commands and contains none.
     let long = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10];
     [
         encode(&Question::Vote(VoteRequest::new(vote, Some(log_id)).into())),

@@ -194,7 +194,7 @@ fn export<E: Engine>(env: &dyn Env, data: SnapshotData<E>, offset: u64, frames: 
             }
         }
     }
-    // It fails when the receiver is gone.
+    // The send fails only if the stream is already closed.
     drop(env::block_on(env, frames.send(message::encode(&SnapshotFrame::End))));
 }
 

@@ -31,7 +31,7 @@ use state::{
 };
 use storage::fs::{Disk, faulty::FaultyDisk};
 
-/// Answers when an append is durable.
+/// Completes when an append is durable.
 pub type Synced = openraft::alias::OneshotReceiverOf<TypeConfig, std::io::Result<()>>;
 
 pub const SEGMENT_BYTES: u64 = disk::SEGMENT_BYTES_MIN;

@@ -170,7 +170,7 @@ fn a_file_that_is_cut_or_missing_is_noticed() {
     }
 }
 
-/// As when a part of an older backup was copied over the store.
+/// Models a part of an older backup that was copied over the store.
 #[test]
 fn a_file_of_another_time_is_noticed() {
     let (good, expected) = made(false);

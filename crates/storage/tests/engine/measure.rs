@@ -15,7 +15,7 @@ use std::{
 use storage::{Bytes, DiskEngine, Engine, KeyRange, Read, Transaction, View, disk::Options, fs::OsDisk};
 
 const CACHE_BYTES: usize = 256 << 20;
-/// What a checkpoint writes.
+/// The number of rows that one checkpoint writes.
 const BATCH_ROWS: usize = 400_000;
 const VALUE_BYTES: usize = 114;
 
@@ -37,7 +37,7 @@ impl Random {
     }
 }
 
-/// Of 33 bytes, as the state's keys: a prefix of 17, and a client's key of 16.
+/// Returns a 33-byte key like those of the state: a 17-byte prefix and a 16-byte client key.
 fn key(number: u64) -> Bytes {
     [&[0x10; 17][..], format!("key:{number:012}").as_bytes()].concat().into()
 }

@@ -325,7 +325,7 @@ fn a_value_whose_bytes_went_bad_is_never_served() {
     for value in [MARK.to_vec(), MARK.repeat(1_000)] {
         let disk = FaultyDisk::new();
         let engine = open(&disk).unwrap();
-        // So many rows that the value's block is not the root, which stays in memory.
+        // Write enough rows that the value's block is not the root, which is always in memory.
         put(&engine, 0..2000, 1, 100);
         let mut transaction = engine.begin();
         transaction.put(b"key", &value);

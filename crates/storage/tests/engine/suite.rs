@@ -152,7 +152,7 @@ pub(crate) fn replacing_shows_the_new_rows_alone(engine: impl Engine) {
     assert_eq!(all(&engine.checkpoint().unwrap()), [row("b", "new"), row("d", "4"), row("e", "5")]);
 }
 
-/// What a caller of `replace` may put in place of a row.
+/// The error type of the rows that a test passes to `replace`.
 #[derive(Debug)]
 enum Failure {
     Source,

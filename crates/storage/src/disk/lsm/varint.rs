@@ -10,7 +10,7 @@ pub(super) fn write(mut number: u64, out: &mut Vec<u8>) {
     out.push(number as u8);
 }
 
-/// Takes a number off the front of `bytes`; none when there is no valid one.
+/// Reads a number from the front of `bytes`, or returns `None` if it is invalid.
 #[inline]
 pub(super) fn read(bytes: &mut &[u8]) -> Option<u64> {
     match **bytes {
