@@ -205,7 +205,7 @@ impl Node {
             Ok(()) => {}
             // The log has it all: the next start re-applies it.
             Err(storage::Error::DiskFull { path }) => tracing::warn!(path, "disk full: stopping without a checkpoint"),
-            Err(storage::Error::GivenUp) => tracing::info!("stopping without a checkpoint, which would take long"),
+            Err(storage::Error::Cancelled) => tracing::info!("stopping without a checkpoint, which would take long"),
             Err(error) => return Err(error).context("the last checkpoint"),
         }
         self.values.shutdown().await;

@@ -11,7 +11,7 @@ pub(crate) const REBUILD: &str = "A node of a cluster is rebuilt from the others
 pub(crate) fn of_store(error: storage::Error) -> anyhow::Error {
     match error {
         storage::Error::Corrupt { .. } => anyhow!("{error}. {REBUILD}"),
-        storage::Error::Io { .. } | storage::Error::DiskFull { .. } | storage::Error::GivenUp => error.into(),
+        storage::Error::Io { .. } | storage::Error::DiskFull { .. } | storage::Error::Cancelled => error.into(),
     }
 }
 
