@@ -1,5 +1,5 @@
-//! The reference engine: a `BTreeMap` that is cloned for every transaction. It is obviously correct, and a crash loses
-//! exactly the changes after its last checkpoint.
+//! The plainest engine there can be: a `BTreeMap`, cloned for every transaction. What it does is evidently right, and a
+//! crash loses exactly what came after its last checkpoint.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,7 @@ pub(crate) struct PlainEngine {
 }
 
 impl PlainEngine {
-    /// Returns the engine as a restart after a crash would find it.
+    /// What is left of it after a crash.
     pub(crate) fn after_crash(&self) -> Self {
         let durable = self.checkpointed();
         Self { committed: Mutex::new(durable.clone()), durable: Mutex::new(durable) }

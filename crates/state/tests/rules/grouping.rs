@@ -32,14 +32,13 @@ proptest! {
         prop_assert_eq!(one_by_one, run::<MemoryHost>(Keyspace::Cache, &entries, group_entries));
     }
 
-    /// Adjacent commands of one scope in an entry share one read of its account. That optimization must not change any
-    /// result.
+    /// A scope's commands that stand together in an entry share its account: that must not show.
     #[test]
     fn an_entry_of_many_commands_does_what_many_entries_do(commands in vec(batch(), 0..12), cache in any::<bool>()) {
         let keyspace = if cache { Keyspace::Cache } else { Keyspace::Values };
         let mut commands = commands.concat();
         for command in &mut commands {
-            // Idempotency records store their entry's index, which differs between the two groupings.
+            // Answers that are kept say in which entry they were given.
             if let Command::Execute(execute) = command {
                 execute.once = None;
             }
@@ -53,7 +52,7 @@ proptest! {
 }
 
 fn run<H: Host>(keyspace: Keyspace, entries: &[Vec<Command>], group_entries: usize) -> (Applied, Vec<Outcome>) {
-    // Use timestamps that are out of order, as after changes of leader.
+    // Clocks of changing leaders: not in order.
     run_at::<H>(keyspace, entries, group_entries, |index| (index as u64 * 7) % 5)
 }
 

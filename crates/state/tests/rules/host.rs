@@ -1,4 +1,4 @@
-//! Hosts for an engine under test. A host can crash, and restart with the engine's durable data.
+//! What an engine runs on: something that can crash, and come back with what the engine had made durable.
 
 use std::{path::Path, sync::Arc};
 
@@ -15,12 +15,12 @@ use crate::engine::PlainEngine;
 pub(crate) trait Host {
     type Engine: Engine;
 
-    /// Creates a host with an empty engine.
+    /// One with an empty engine.
     fn new() -> Self;
 
     fn engine(&self) -> Arc<Self::Engine>;
 
-    /// Loses all data that is not durable. No other reference to the engine may exist.
+    /// Loses all that was not durable. Nobody may hold the engine any more.
     fn crash(&mut self);
 
     fn open(&self, keyspace: Keyspace) -> StateMachine<Self::Engine> {
@@ -47,7 +47,7 @@ impl Host for PlainHost {
     }
 }
 
-/// A host with the memory engine, which a crash empties.
+/// A host whose memory is all it has.
 pub(crate) struct MemoryHost(Arc<MemoryEngine>);
 
 impl Host for MemoryHost {

@@ -1,4 +1,4 @@
-//! Tests of which engine contents a state machine opens, and of its errors for the others.
+//! What an engine may hold when a state machine takes it over, and what is said of the rest.
 
 use state::{
     apply::{Payload, Shared, StateMachine},
