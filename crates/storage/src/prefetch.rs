@@ -86,7 +86,7 @@ mod tests {
     use crate::{Engine, MemoryEngine, Transaction};
 
     #[test]
-    fn each_key_is_looked_up_once_and_no_more_than_have_room() {
+    fn each_key_is_looked_up_once_and_only_within_the_byte_limit() {
         let engine = MemoryEngine::new();
         let mut transaction = engine.begin();
         transaction.put(b"long", &[7; 100]);

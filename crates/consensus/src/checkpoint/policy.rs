@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quarter_of_the_room_is_there_at_once_and_the_rest_as_the_checkpoint_goes_on() {
+    fn a_quarter_of_the_allowance_is_available_at_once_and_the_rest_with_progress() {
         let policy = CheckpointPolicy { applied_bytes: 100, interval: Duration::MAX, dirty_bytes_max: 1_000 };
         assert_eq!(most(&policy, 0, 0), 500, "no checkpoint runs");
         assert_eq!([0, 100, 200].map(|written| most(&policy, 200, written)), [125, 312, 500]);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_rests_while_it_is_ahead_of_what_comes_anew() {
+    fn a_checkpoint_is_throttled_while_it_is_ahead_of_new_writes() {
         let policy = CheckpointPolicy { applied_bytes: 100, interval: Duration::MAX, dirty_bytes_max: 1_000 };
         // The smallest `new_bytes` that ends the throttling of a checkpoint of 60 bytes.
         let least = |written: u64| (0..200).find(|new_bytes| !policy.has_time(*new_bytes, &backlog(0, 60, written)));
@@ -92,7 +92,7 @@ mod tests {
 
     /// Even writes that arrive much faster than the disk are not blocked for a whole checkpoint.
     #[test]
-    fn checkpoints_settle_at_half_of_the_room() {
+    fn checkpoints_settle_at_half_of_the_memory_limit() {
         let policy = CheckpointPolicy { applied_bytes: 250, interval: Duration::MAX, dirty_bytes_max: 1_000 };
         let mut frozen_bytes = most(&policy, 0, 0);
         for _ in 0..4 {

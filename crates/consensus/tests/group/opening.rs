@@ -194,7 +194,7 @@ async fn a_lost_log_and_a_lost_store_are_refused() {
     assert!(refused.contains("begins behind what the store holds"), "{refused}");
 }
 
-/// A member that founded a second group from a copy of its directory is contacted by the first group, with entries or
+/// A member that founded a second group under the same id is contacted by the first group, with entries or
 /// with a snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_has_committed_something_else_ends_before_it_takes_anything() {

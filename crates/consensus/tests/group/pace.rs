@@ -138,7 +138,7 @@ async fn start_filled() -> (Group<Slow>, Arc<Mutex<Backlog>>, mpsc::Sender<End>)
 
 /// Covers the race in which applied bytes are reported just after a checkpoint has released backpressure.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_go_on_when_there_is_room_though_no_checkpoint_is_made() {
+async fn writes_go_on_when_memory_is_free_though_no_checkpoint_is_made() {
     let (group, backlog, _has_begun, _go_on) = start(Backlog::default(), u64::MAX).await;
     *backlog.lock().unwrap() = Backlog { active_bytes: 500_000, frozen_bytes: 100_000, ..Backlog::default() };
     // This write is admitted, because backpressure has not seen the new backlog yet.
@@ -151,7 +151,7 @@ async fn writes_go_on_when_there_is_room_though_no_checkpoint_is_made() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_that_wait_for_room_go_on_as_the_checkpoint_does() {
+async fn writes_that_wait_for_memory_go_on_as_the_checkpoint_does() {
     let (group, backlog, go_on) = start_filled().await;
     let mut waits = Box::pin(group.submit(bump(), soon()));
     assert!(timeout(Duration::from_millis(100), &mut waits).await.is_err(), "300,000 are more than 100,000");
@@ -167,7 +167,7 @@ async fn writes_that_wait_for_room_go_on_as_the_checkpoint_does() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_a_full_disk_what_waits_for_room_is_refused_and_what_needs_none_goes_on() {
+async fn on_a_full_disk_waiting_writes_are_refused_and_vital_commands_go_on() {
     let (group, _backlog, go_on) = start_filled().await;
     let mut waits = Box::pin(group.submit(bump(), soon()));
     assert!(timeout(Duration::from_millis(100), &mut waits).await.is_err(), "there is no room");

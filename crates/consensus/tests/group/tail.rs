@@ -141,7 +141,7 @@ async fn a_follower_that_was_away_for_longer_gets_one_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_that_finds_the_disk_full_is_installed_when_there_is_room() {
+async fn a_snapshot_that_finds_the_disk_full_is_installed_when_there_is_space() {
     let mut durable = Durable::start(3, TAIL_BYTES).await;
     let leader = durable.leader().await;
     let away = durable.others(leader)[0];
@@ -165,7 +165,7 @@ async fn a_snapshot_that_finds_the_disk_full_is_installed_when_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tail_that_fills_the_disk_makes_room_for_new_entries() {
+async fn a_tail_that_fills_the_disk_makes_space_for_new_entries() {
     const SEGMENT_BYTES: u64 = 1 << 20;
     let durable = Durable::start(3, 100 * SEGMENT_BYTES).await;
     let leader = durable.leader().await;

@@ -79,7 +79,7 @@ fn a_disk_that_copies_on_write_and_is_full_is_waited_for() {
 
 /// The preallocated next segment holds the only disk space that can still be freed.
 #[test]
-fn the_next_segment_makes_room_for_what_was_accepted_and_for_votes() {
+fn the_next_segment_makes_space_for_what_was_accepted_and_for_votes() {
     logs::runtime().block_on(async {
         let disk = FaultyDisk::new();
         disk.copy_on_write();

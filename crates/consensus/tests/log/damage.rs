@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[test]
-fn a_flipped_bit_before_the_mark_is_refused_with_its_place() {
+fn a_flipped_bit_before_the_mark_is_refused_with_its_offset() {
     logs::runtime().block_on(async {
         let disk = FaultyDisk::new();
         let mut log = logs::open(&disk).unwrap();

@@ -101,7 +101,7 @@ fn on_a_full_disk_the_rest_of_the_segment_is_for_votes_and_what_is_vital() {
 }
 
 #[test]
-fn what_there_is_room_for_is_written_however_fast_it_comes_and_the_disk_fills() {
+fn what_there_is_space_for_is_written_however_fast_it_comes_and_the_disk_fills() {
     logs::runtime().block_on(async {
         let (disk, mut log) = with_space_for_two_segments().await;
         let mut waiting = Vec::new();
@@ -125,7 +125,7 @@ fn what_there_is_room_for_is_written_however_fast_it_comes_and_the_disk_fills() 
 }
 
 #[test]
-fn a_log_that_waits_for_room_can_be_closed() {
+fn a_log_that_waits_for_space_can_be_closed() {
     logs::runtime().block_on(async {
         let (disk, mut log) = with_space_for_two_segments().await;
         for index in 0..10 {
@@ -140,7 +140,7 @@ fn a_log_that_waits_for_room_can_be_closed() {
 }
 
 #[test]
-fn no_append_waits_for_more_room_than_there_can_be() {
+fn no_append_waits_for_more_space_than_there_can_be() {
     logs::runtime().block_on(async {
         let disk = FaultyDisk::new();
         let mut log = logs::open(&disk).unwrap();

@@ -120,7 +120,7 @@ async fn append_many(log: &mut DiskLog, index: &mut u64, entries: u64) {
 
 /// A file that is used again need not be filled with zeros first.
 #[test]
-fn a_purge_leaves_as_many_spares_as_it_brought_until_the_room_is_needed() {
+fn a_purge_leaves_as_many_spares_as_it_brought_until_the_space_is_needed() {
     logs::runtime().block_on(async {
         let disk = FaultyDisk::new();
         // Never idle: it writes no mark before its next batch.

@@ -66,7 +66,7 @@ fn checkpoint_as_space_comes_back(disk: &FaultyDisk, engine: &DiskEngine, keys: 
 }
 
 #[test]
-fn a_checkpoint_on_a_full_disk_is_refused_until_there_is_room() {
+fn a_checkpoint_on_a_full_disk_is_refused_until_there_is_space() {
     let disk = FaultyDisk::new();
     let engine = open(&disk).unwrap();
     put(&engine, 0..100, 1, 10);
@@ -100,7 +100,7 @@ fn a_full_disk_refuses_even_with_a_cache_too_small_for_the_checkpoint() {
 
 /// With copy-on-write, even a write to allocated space needs new blocks, so even the manifest can fail to be written.
 #[test]
-fn a_full_disk_that_copies_on_write_refuses_until_there_is_room() {
+fn a_full_disk_that_copies_on_write_refuses_until_there_is_space() {
     let disk = FaultyDisk::new();
     disk.copy_on_write();
     let mut engine = open(&disk).unwrap();
@@ -122,7 +122,7 @@ fn a_full_disk_that_copies_on_write_refuses_until_there_is_room() {
 }
 
 #[test]
-fn a_sync_that_finds_no_room_refuses_the_checkpoint_and_spoils_nothing() {
+fn a_sync_that_finds_no_space_refuses_the_checkpoint_and_spoils_nothing() {
     let mut refusals = 0;
     for at in 0.. {
         let disk = FaultyDisk::new();
@@ -403,7 +403,7 @@ fn a_checkpoint_syncs_what_it_writes_bit_by_bit() {
 /// Compaction needs disk space in order to free some. It must not use the space that the log and the next checkpoint
 /// may need.
 #[test]
-fn compaction_rests_on_a_nearly_full_disk_unless_it_frees_room() {
+fn compaction_is_suspended_on_a_nearly_full_disk_unless_it_frees_space() {
     let disk = FaultyDisk::new();
     let engine = open(&disk).unwrap();
     put(&engine, 0..20_000, 1, 200);
@@ -438,7 +438,7 @@ fn compaction_rests_on_a_nearly_full_disk_unless_it_frees_room() {
 }
 
 #[test]
-fn removals_free_room_though_there_is_none_to_merge_their_runs_with_each_other() {
+fn removals_free_space_though_there_is_none_to_merge_their_runs_with_each_other() {
     let disk = FaultyDisk::new();
     let engine = open(&disk).unwrap();
     put(&engine, 0..20_100, 1, 200);
@@ -459,7 +459,7 @@ fn removals_free_room_though_there_is_none_to_merge_their_runs_with_each_other()
 }
 
 #[test]
-fn runs_that_have_gathered_are_merged_a_few_at_a_time_where_room_is_short() {
+fn runs_that_have_gathered_are_merged_a_few_at_a_time_where_space_is_short() {
     let disk = FaultyDisk::new();
     let engine = open(&disk).unwrap();
     for round in 1..=12 {

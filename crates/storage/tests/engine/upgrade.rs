@@ -113,7 +113,7 @@ fn a_crash_in_the_middle_costs_nothing() {
 }
 
 #[test]
-fn a_full_disk_keeps_it_as_it_is_until_there_is_room() {
+fn a_full_disk_keeps_it_as_it_is_until_there_is_space() {
     let (disk, rows) = earlier();
     let engine = open(&disk);
     let is_there = || disk.list(Path::new(DIR)).unwrap().contains(&"floor.redb".to_owned());

@@ -277,7 +277,7 @@ async fn a_damaged_snapshot_is_thrown_away_and_comes_again() {
 }
 
 #[test]
-fn a_spool_that_finds_the_disk_full_asks_the_log_for_room() {
+fn a_spool_that_finds_the_disk_full_asks_the_log_for_space() {
     let log = CountingLog::default();
     for (kind, times) in [(io::ErrorKind::PermissionDenied, 0), (io::ErrorKind::StorageFull, 1)] {
         let unfinished = cannot_spool(&log, &kind.into());

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn loans_take_up_to_half_of_the_room_of_blocks_until_they_are_dropped() {
+    fn reservations_take_up_to_half_of_the_cache_until_they_are_dropped() {
         let cache = Arc::new(BlockCache::new(8 << 20));
         let (first, second) = (CacheReservation::new(cache.clone()), CacheReservation::new(cache.clone()));
         assert!(first.grow(1 << 20) && first.grow(2 << 20) && !second.grow(2 << 20) && second.grow(1 << 20));

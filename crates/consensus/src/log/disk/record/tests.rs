@@ -97,7 +97,7 @@ fn every_kind_is_read_as_it_was_written() {
 }
 
 #[test]
-fn a_leftover_of_another_life_is_no_record() {
+fn a_leftover_in_a_recycled_segment_is_not_a_record() {
     let stream = stream();
     for other in [seed(5), ChecksumSeed::new(&Identity::new("b log").unwrap(), 4)] {
         assert_eq!(records(&stream, other), []);

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn upper_runs_that_take_much_room_are_merged_without_pauses() {
+    fn upper_runs_that_take_much_space_are_merged_without_pauses() {
         let is_late = |upper, bottom| Weight { upper: upper * MIB, removed: 0, bottom: bottom * MIB }.is_late();
         assert!(!is_late(96, 10), "two checkpoints of a small store");
         assert!(!is_late(400, 1_200), "a pass is under way");

@@ -120,7 +120,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_outline_finds_what_its_block_finds_and_always_for_short_keys(
+        fn a_summary_finds_what_its_block_finds_and_always_for_short_keys(
             prefix in vec(any::<u8>(), 0..4),
             firsts in prop_oneof![btree_set(suffixes(), 1..14), btree_set(suffixes(), 14..120)],
             others in vec(suffixes(), 50),
