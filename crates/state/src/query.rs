@@ -12,11 +12,11 @@ use crate::{
     applied::{Applied, Totals},
     apply,
     bounds::{DELETIONS_PAGE_MAX, EXPIRIES_PAGE_MAX},
-    command::{Command, LastBackup},
+    command::{LastBackup, Writes},
     ids::{Keyspace, ScopeId, Slot},
     kv::{Key, Page, PageStart},
     layout::{self, CacheStart, EvictedKeys, StoredValue},
-    outcome::{Fault, Outcome},
+    outcome::{Fault, WritesOutcome},
     registry::RegistryState,
     usage::Account,
 };
@@ -194,10 +194,9 @@ impl<V: View> Reader<V> {
         Ok(row_keys.map(|row_key| Ok(layout::deadline_of(&row_key?)?.at_ms)))
     }
 
-    /// Returns the outcome of `command` if this view refuses it only because its condition fails, and `None` otherwise.
-    /// Such a refusal changes nothing, so it need not go through the log. `now_ms` is called only if the key has a
-    /// deadline, after which the condition might hold.
-    pub fn refusal(&self, command: &Command, now_ms: impl FnOnce() -> u64) -> Result<Option<Outcome>, Fault> {
+    /// Returns the outcome of a command if this view shows that the condition of each of its writes fails. Such a command changes
+    /// nothing and need not be logged. `now_ms` is called only for keys that have an expiry.
+    pub fn refusal(&self, command: &Writes, now_ms: impl Fn() -> u64) -> Result<Option<WritesOutcome>, Fault> {
         apply::refusal(&self.view, self.keyspace, command, now_ms)
     }
 
