@@ -73,12 +73,12 @@ impl StoreError for state::snapshot::Error {
 pub(crate) struct DiskSpace {
     is_store_full: AtomicBool,
     is_log_full: DiskFull,
-    majority_lacks_room: AtomicBool,
+    majority_lacks_disk_space: AtomicBool,
 }
 
 impl DiskSpace {
     pub(crate) fn new(is_log_full: DiskFull) -> Self {
-        Self { is_store_full: AtomicBool::new(false), is_log_full, majority_lacks_room: AtomicBool::new(false) }
+        Self { is_store_full: AtomicBool::new(false), is_log_full, majority_lacks_disk_space: AtomicBool::new(false) }
     }
 
     /// Whether the store has no room to grow.
@@ -92,13 +92,13 @@ impl DiskSpace {
     }
 
     /// Whether a proposal that needs room could not be committed, for want of room here or on a majority.
-    pub(crate) fn lacks_room(&self) -> bool {
-        self.is_full() || self.majority_lacks_room.load(Ordering::Relaxed)
+    pub(crate) fn lacks_disk_space(&self) -> bool {
+        self.is_full() || self.majority_lacks_disk_space.load(Ordering::Relaxed)
     }
 
     /// Notes whether no majority of the voters has room; true when that is news.
-    pub(crate) fn note_majority(&self, lacks_room: bool) -> bool {
-        self.majority_lacks_room.swap(lacks_room, Ordering::Relaxed) != lacks_room
+    pub(crate) fn note_majority(&self, lacks_disk_space: bool) -> bool {
+        self.majority_lacks_disk_space.swap(lacks_disk_space, Ordering::Relaxed) != lacks_disk_space
     }
 
     /// Repeats what needs room below the store for as long as the disk stays full. Meanwhile writes are refused, and

@@ -78,7 +78,7 @@ impl Service {
             let reader = cache.group.local();
             for (scope, keys) in self.sightings.take() {
                 // A key that has as many sightings as count needs no more.
-                let counts = |key: &Key| reader.counts_sighting(scope, key).unwrap_or(false);
+                let counts = |key: &Key| reader.would_count_access(scope, key).unwrap_or(false);
                 let keys: Vec<Key> = keys.into_iter().filter(counts).collect();
                 if !keys.is_empty() {
                     let sighted = Command::Sighted(Sighted { scope, keys });

@@ -31,7 +31,7 @@ use std::sync::{
 use storage::{Engine, KeyRange, Prefetched, Read};
 
 use self::data::OpenScope;
-pub(crate) use self::{evict::SIGHTINGS_MAX, precheck::refusal};
+pub(crate) use self::{evict::ACCESS_COUNT_MAX, precheck::refusal};
 use crate::{
     applied::{Applied, Membership},
     command::{Batch, Command, Writes},
@@ -40,7 +40,7 @@ use crate::{
     layout::{self, damaged},
     outcome::{Done, Fault, Outcome, Rejection},
     query::Reader,
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     snapshot,
 };
 
@@ -97,7 +97,7 @@ impl<E: Engine> StateMachine<E> {
         Applying::new(self.shared.engine.begin(), self.first_revision, &self.shared.control_version, &mut self.applied)
     }
 
-    /// As [`StateMachine::begin`], with the rows that [`Shared::look_ahead`] has prefetched.
+    /// As [`StateMachine::begin`], with the rows that [`Shared::prefetch_durable`] has prefetched.
     pub fn begin_with(&mut self, ahead: Prefetched<E::View>) -> Applying<'_, E> {
         let transaction = self.shared.engine.begin_with(ahead);
         Applying::new(transaction, self.first_revision, &self.shared.control_version, &mut self.applied)
@@ -151,7 +151,7 @@ impl<E: Engine> Shared<E> {
 
     /// Prefetches up to `bytes_max` of the rows that `batches` write, from the last checkpoint. It can run on another thread while
     /// earlier entries are applied.
-    pub fn look_ahead<'a>(
+    pub fn prefetch_durable<'a>(
         &self,
         batches: impl Iterator<Item = &'a Batch>,
         bytes_max: usize,
@@ -283,9 +283,9 @@ impl<'a, E: Engine> Applying<'a, E> {
             Command::Writes(_) => Err(Rejection::WrongGroup.into()),
             Command::NoteBackup(_) if keyspace != Keyspace::Values => Err(Rejection::WrongGroup.into()),
             Command::NoteBackup(last) => {
-                rows.store(&layout::LAST_BACKUP_KEY, last).map(|()| Done::Accepted).map_err(Stop::from)
+                rows.store(&layout::LAST_BACKUP_KEY, last).map(|()| Done::Accepted).map_err(Abort::from)
             }
-            Command::Sighted(sighted) => evict::sight_all(rows, keyspace, sighted),
+            Command::Sighted(sighted) => evict::count_accesses(rows, keyspace, sighted),
             Command::Evict(evict) => evict::apply(rows, keyspace, self.next.time_unix_ms, evict),
             Command::Reclaim(reclaim) => evict::reclaim(rows, keyspace, self.next.time_unix_ms, reclaim),
             Command::Flush(flush) => flush::apply(rows, keyspace, self.next.time_unix_ms, *flush),
@@ -335,10 +335,10 @@ fn written_rows<'a>(keyspace: Keyspace, batches: impl Iterator<Item = &'a Batch>
         .map(move |(scope, key)| layout::value_key(keyspace, scope, key.as_bytes()))
 }
 
-fn outcome(decided: Result<Done, Stop>) -> Result<Outcome, Fault> {
+fn outcome(decided: Result<Done, Abort>) -> Result<Outcome, Fault> {
     match decided {
         Ok(done) => Ok(Outcome::Done(done)),
-        Err(Stop::Refused(rejection)) => Ok(Outcome::Refused(rejection)),
-        Err(Stop::Failed(fault)) => Err(fault),
+        Err(Abort::Refused(rejection)) => Ok(Outcome::Refused(rejection)),
+        Err(Abort::Failed(fault)) => Err(fault),
     }
 }

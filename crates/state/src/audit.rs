@@ -8,7 +8,7 @@ use crate::{
     applied::Totals,
     hash::StateHash,
     ids::{ScopeId, Slot},
-    layout::{self, Deadline, Remembered, RememberedIds},
+    layout::{self, Deadline, RequestList, RequestRecord},
     outcome::Fault,
     query::Reader,
     usage::{Account, Usage, size_bytes},
@@ -38,7 +38,7 @@ impl<V: View> Reader<V> {
             entities: self.view().scan(KeyRange::prefix(&layout::ENTITY_PREFIX)).count() as u64,
         };
         self.check_accounts(usage)?;
-        self.check_memory()?;
+        self.check_records_and_counts()?;
         Ok(Recount { state_hash: self.rehash()?, totals })
     }
 
@@ -82,17 +82,17 @@ impl<V: View> Reader<V> {
 
     /// Checks that every idempotency record is listed under its log index, and that every access count belongs to an
     /// existing key.
-    fn check_memory(&self) -> Result<(), Fault> {
-        for row in self.view().scan(KeyRange::prefix(&layout::REMEMBERED_PREFIX)) {
+    fn check_records_and_counts(&self) -> Result<(), Fault> {
+        for row in self.view().scan(KeyRange::prefix(&layout::REQUEST_RECORD_PREFIX)) {
             let (row_key, row) = row?;
-            let (scope, request) = layout::remembered_of(&row_key)?;
-            let index = layout::decode::<Remembered>(&row)?.index;
-            let listed: Option<RememberedIds> = layout::load(self.view(), &layout::remembered_ids_key(scope, index))?;
+            let (scope, request) = layout::request_record_of(&row_key)?;
+            let index = layout::decode::<RequestRecord>(&row)?.index;
+            let listed: Option<RequestList> = layout::load(self.view(), &layout::request_list_key(scope, index))?;
             if !listed.is_some_and(|listed| listed.ids.contains(&request)) {
                 return Err(Fault::Unbalanced { scope });
             }
         }
-        for row_key in self.view().keys(KeyRange::prefix(&layout::SIGHTINGS_PREFIX), 0) {
+        for row_key in self.view().keys(KeyRange::prefix(&layout::ACCESS_COUNT_PREFIX), 0) {
             let row_key = row_key?;
             let (scope, key) = (ScopeId(layout::row_id(&row_key)?), layout::client_key(&row_key)?);
             if !layout::contains(self.view(), &layout::value_key(self.keyspace(), scope, key))? {

@@ -35,7 +35,7 @@ pub const EXPIRE_BYTES_MAX: u64 = 4 * 1_048_576;
 /// The most keys that one eviction step removes. Changing it requires a new feature level.
 pub const EVICT_KEYS_MAX: u32 = 512;
 /// The most keys that one eviction step scans. Changing it requires a new feature level.
-pub const EVICT_LOOKS_MAX: u32 = 4_096;
+pub const EVICT_SCANNED_MAX: u32 = 4_096;
 /// The most keys that eviction by use and age examines before it evicts the least valuable of them. Changing it
 /// requires a new feature level.
 pub const EVICT_CANDIDATES_MAX: u32 = 64;

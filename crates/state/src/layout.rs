@@ -18,8 +18,8 @@
 //! | `0b` | scope | [`ExpiryCursor`] |
 //! | `0c` | scope, client's key | the key's access count, for eviction (1 byte) |
 //! | `0d` | scope | [`EvictionCursor`] |
-//! | `0e` | scope, request's id (16 bytes) | [`Remembered`] |
-//! | `0f` | scope, log index (8 bytes, big-endian) | [`RememberedIds`] |
+//! | `0e` | scope, request's id (16 bytes) | [`RequestRecord`] |
+//! | `0f` | scope, log index (8 bytes, big-endian) | [`RequestList`] |
 //! | `10`, `11` | scope, client's key | a value of the Value Store, of the Cache |
 //! | `12` | scope | [`RequestCursor`] |
 //! | `13` | entity key's id | [`CachePolicy`] |
@@ -56,10 +56,10 @@ const TAG_DEADLINE: u8 = 0x08;
 const TAG_SLOT: u8 = 0x09;
 const TAG_CACHE_START: u8 = 0x0a;
 const TAG_EXPIRY_CURSOR: u8 = 0x0b;
-const TAG_SIGHTINGS: u8 = 0x0c;
+const TAG_ACCESS_COUNT: u8 = 0x0c;
 const TAG_EVICTION_CURSOR: u8 = 0x0d;
-const TAG_REMEMBERED: u8 = 0x0e;
-const TAG_REMEMBERED_IDS: u8 = 0x0f;
+const TAG_REQUEST_RECORD: u8 = 0x0e;
+const TAG_REQUEST_LIST: u8 = 0x0f;
 const TAG_VALUES: u8 = 0x10;
 const TAG_CACHE: u8 = 0x11;
 const TAG_REQUEST_CURSOR: u8 = 0x12;
@@ -103,11 +103,11 @@ pub(crate) const DEADLINE_PREFIX: [u8; 1] = [TAG_DEADLINE];
 pub(crate) const SLOT_PREFIX: [u8; 1] = [TAG_SLOT];
 
 /// The key prefix of all access counts.
-pub(crate) const SIGHTINGS_PREFIX: [u8; 1] = [TAG_SIGHTINGS];
+pub(crate) const ACCESS_COUNT_PREFIX: [u8; 1] = [TAG_ACCESS_COUNT];
 /// The key prefix of all [`RequestRecord`] rows.
-pub(crate) const REMEMBERED_PREFIX: [u8; 1] = [TAG_REMEMBERED];
+pub(crate) const REQUEST_RECORD_PREFIX: [u8; 1] = [TAG_REQUEST_RECORD];
 /// The key prefix of all [`RequestList`] rows.
-pub(crate) const REMEMBERED_IDS_PREFIX: [u8; 1] = [TAG_REMEMBERED_IDS];
+pub(crate) const REQUEST_LIST_PREFIX: [u8; 1] = [TAG_REQUEST_LIST];
 
 /// The key prefix of all values of a keyspace.
 pub(crate) fn values_prefix(keyspace: Keyspace) -> [u8; 1] {
@@ -238,16 +238,16 @@ pub(crate) fn slot_of(row_key: &[u8]) -> Result<(Slot, ScopeId), Fault> {
 }
 
 /// The key of the row that holds a client key's access count.
-pub(crate) fn sightings_key(scope: ScopeId, key: &[u8]) -> Vec<u8> {
-    [&id_key(TAG_SIGHTINGS, scope.0.as_bytes()), key].concat()
+pub(crate) fn access_count_key(scope: ScopeId, key: &[u8]) -> Vec<u8> {
+    [&id_key(TAG_ACCESS_COUNT, scope.0.as_bytes()), key].concat()
 }
 
 /// Decodes an access count. A missing row counts as 0.
-pub(crate) fn sightings_of(row: Option<&[u8]>) -> Result<u8, Fault> {
+pub(crate) fn access_count_of(row: Option<&[u8]>) -> Result<u8, Fault> {
     match row {
         None => Ok(0),
         Some([count]) if *count > 0 => Ok(*count),
-        Some(_) => Err(damaged("a key's sightings", "it is no count")),
+        Some(_) => Err(damaged("a key's access count", "it is not a valid count")),
     }
 }
 
@@ -262,35 +262,35 @@ pub(crate) fn evicted_key(scope: ScopeId) -> IdKey {
 }
 
 /// The key of a [`RequestRecord`].
-pub(crate) fn remembered_key(scope: ScopeId, request: RequestId) -> [u8; 33] {
+pub(crate) fn request_record_key(scope: ScopeId, request: RequestId) -> [u8; 33] {
     let mut key = [0; 33];
-    key[..17].copy_from_slice(&id_key(TAG_REMEMBERED, scope.0.as_bytes()));
+    key[..17].copy_from_slice(&id_key(TAG_REQUEST_RECORD, scope.0.as_bytes()));
     key[17..].copy_from_slice(&request.0);
     key
 }
 
 /// Parses the key of a [`RequestRecord`].
-pub(crate) fn remembered_of(row_key: &[u8]) -> Result<(ScopeId, RequestId), Fault> {
+pub(crate) fn request_record_of(row_key: &[u8]) -> Result<(ScopeId, RequestId), Fault> {
     let request = row_key.get(SCOPE_PREFIX_BYTES..).and_then(|request| request.try_into().ok());
     let request = request.ok_or_else(|| damaged("the key of an answer", "it has another length"))?;
     Ok((ScopeId(row_id(row_key)?), RequestId(request)))
 }
 
 /// The key prefix of a scope's [`RequestList`] rows, which are ordered by log index.
-pub(crate) fn remembered_ids_prefix(scope: ScopeId) -> IdKey {
-    id_key(TAG_REMEMBERED_IDS, scope.0.as_bytes())
+pub(crate) fn request_list_prefix(scope: ScopeId) -> IdKey {
+    id_key(TAG_REQUEST_LIST, scope.0.as_bytes())
 }
 
 /// The key of a scope's [`RequestList`] for the log entry at `index`.
-pub(crate) fn remembered_ids_key(scope: ScopeId, index: u64) -> [u8; 25] {
+pub(crate) fn request_list_key(scope: ScopeId, index: u64) -> [u8; 25] {
     let mut key = [0; 25];
-    key[..17].copy_from_slice(&remembered_ids_prefix(scope));
+    key[..17].copy_from_slice(&request_list_prefix(scope));
     key[17..].copy_from_slice(&index.to_be_bytes());
     key
 }
 
 /// Extracts the log index from the key of a [`RequestList`].
-pub(crate) fn remembered_ids_index(row_key: &[u8]) -> Result<u64, Fault> {
+pub(crate) fn request_list_index(row_key: &[u8]) -> Result<u64, Fault> {
     let index = row_key.get(SCOPE_PREFIX_BYTES..).and_then(|index| index.try_into().ok());
     index.map(u64::from_be_bytes).ok_or_else(|| damaged("the key of an entry's requests", "it has another length"))
 }

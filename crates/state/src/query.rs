@@ -117,9 +117,9 @@ impl<V: View> Reader<V> {
     }
 
     /// Whether another read would raise the key's access count, which saturates. See `apply/evict.rs`.
-    pub fn counts_sighting(&self, scope: ScopeId, key: &Key) -> Result<bool, Fault> {
-        let row = self.view.get(&layout::sightings_key(scope, key.as_bytes()))?;
-        Ok(layout::sightings_of(row.as_deref())? < apply::SIGHTINGS_MAX)
+    pub fn would_count_access(&self, scope: ScopeId, key: &Key) -> Result<bool, Fault> {
+        let row = self.view.get(&layout::access_count_key(scope, key.as_bytes()))?;
+        Ok(layout::access_count_of(row.as_deref())? < apply::ACCESS_COUNT_MAX)
     }
 
     /// Calls `visit` with each key and value of the page, in byte order, until it returns false. Expired keys may be

@@ -15,14 +15,14 @@ use crate::{
 };
 
 /// The reason why a command was aborted.
-pub(crate) enum Stop {
+pub(crate) enum Abort {
     /// The command was refused and changed nothing.
     Refused(Rejection),
     /// A fault prevented a decision, and the node must stop.
     Failed(Fault),
 }
 
-impl Stop {
+impl Abort {
     /// Returns the rejection of a refused command, or the fault as the error.
     pub(crate) fn refusal(self) -> Result<Rejection, Fault> {
         match self {
@@ -32,19 +32,19 @@ impl Stop {
     }
 }
 
-impl From<Rejection> for Stop {
+impl From<Rejection> for Abort {
     fn from(rejection: Rejection) -> Self {
         Self::Refused(rejection)
     }
 }
 
-impl From<Fault> for Stop {
+impl From<Fault> for Abort {
     fn from(fault: Fault) -> Self {
         Self::Failed(fault)
     }
 }
 
-impl From<storage::Error> for Stop {
+impl From<storage::Error> for Abort {
     fn from(error: storage::Error) -> Self {
         Self::Failed(error.into())
     }

@@ -8,7 +8,7 @@ use crate::{
     ids::{Keyspace, ScopeId},
     layout,
     outcome::{Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
 };
 
 /// A scope's usage in one keyspace.
@@ -57,7 +57,7 @@ impl Usage {
         old_bytes: Option<u64>,
         new_bytes: Option<u64>,
         quota_bytes: Option<u64>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Abort> {
         let balanced = |sum: Option<u64>| sum.ok_or(Fault::Unbalanced { scope });
         let (old, new) = (old_bytes.unwrap_or(0), new_bytes.unwrap_or(0));
         let bytes = balanced(self.bytes.checked_sub(old).and_then(|rest| rest.checked_add(new)))?;

@@ -103,7 +103,7 @@ impl<R: RaftLogReader<TypeConfig>, E: Engine> Pieces<R, E> {
             return Ok(None);
         }
         let batches = entries.iter().filter_map(batch);
-        let ahead = self.shared.look_ahead(batches, PREFETCH_BYTES_MAX).map_err(io::Error::other)?;
+        let ahead = self.shared.prefetch_durable(batches, PREFETCH_BYTES_MAX).map_err(io::Error::other)?;
         Ok(Some((entries, ahead)))
     }
 }

@@ -114,7 +114,7 @@ impl<E: Engine> Group<E> {
         // A member with a full disk refuses its own proposals, and still forwards commands to others. The leader also
         // refuses when a majority of the disks is full: it would wait for them in vain, and could not say what became
         // of the command.
-        if self.disk_space().lacks_room() && !is_vital(&command) {
+        if self.disk_space().lacks_disk_space() && !is_vital(&command) {
             return Err(Error::DiskFull.into());
         }
         let _reservation = self.memory_limit().reserve(&command, || self.local())?;
@@ -127,7 +127,7 @@ impl<E: Engine> Group<E> {
     /// Forwarded commands are not checked. Many arrive at once, and their lookups could block a thread that peers wait for.
     fn precheck(&self, command: &Command) -> Option<Outcome> {
         let writes = command.writes()?;
-        if !(writes.is_conditional() && self.may_read_at_once()) || self.disk_space().lacks_room() {
+        if !(writes.is_conditional() && self.may_read_at_once()) || self.disk_space().lacks_disk_space() {
             return None;
         }
         // Where the state is damaged, applying the command finds that too, and ends the node.

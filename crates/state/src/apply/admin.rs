@@ -16,7 +16,7 @@ use crate::{
     layout::{self, AliasRow, CachePolicy, Credential, Deletion, EntityRow, FormerSecret},
     outcome::{Done, Fault, Rejection},
     rights::Rights,
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::{Account, Opened},
 };
 
@@ -25,7 +25,7 @@ pub(super) fn apply<T: Transaction>(
     keyspace: Keyspace,
     admin: &Admin,
     now_unix_ms: u64,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     if keyspace != Keyspace::Values {
         return Err(Rejection::WrongGroup.into());
     }
@@ -76,7 +76,7 @@ fn create_key<T: Transaction>(
     id: ApiKeyId,
     entity: &EntityRow,
     account: Account,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let scope_in_use = entity.scope == ScopeId::ROOT
         || rows.contains(&layout::account_key(entity.scope))?
         || rows.contains(&layout::deletion_key(entity.scope))?;
@@ -98,7 +98,7 @@ fn id_in_use<T: Transaction>(rows: &Rows<T>, id: ApiKeyId, hash: &ApiKeyHash) ->
 }
 
 /// Revokes an API key and its aliases immediately. `cleanup.rs` removes the tenant's data in later steps.
-fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, Stop> {
+fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, Abort> {
     let (id, entity) = find_entity(rows, key)?;
     for alias in &entity.aliases {
         forget_alias(rows, *alias)?;
@@ -123,7 +123,7 @@ fn rotate_key<T: Transaction>(
     hash: ApiKeyHash,
     grace_until_unix_ms: Option<u64>,
     deletes_aliases: bool,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let (id, mut entity) = find_entity(rows, key)?;
     if rows.contains(&layout::credential_key(&hash))? {
         return Err(Rejection::IdInUse.into());
@@ -151,7 +151,7 @@ fn forget_former_secret<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Res
     Ok(())
 }
 
-fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights) -> Result<Done, Stop> {
+fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights) -> Result<Done, Abort> {
     match rights {
         Rights::All => rows.discard(&layout::rights_key(id))?,
         Rights::Prefixes { .. } => rows.store(&layout::rights_key(id), rights)?,
@@ -159,7 +159,7 @@ fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights)
     Ok(Done::Accepted)
 }
 
-fn set_limits<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, patch: LimitsPatch) -> Result<Done, Stop> {
+fn set_limits<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, patch: LimitsPatch) -> Result<Done, Abort> {
     let (_, entity) = find_entity(rows, key)?;
     let mut opened = account_of(rows, entity.scope)?;
     opened.account.limits = opened.account.limits.map(|limits| patch.apply(limits));
@@ -167,7 +167,7 @@ fn set_limits<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, patch: LimitsPat
     Ok(Done::Accepted)
 }
 
-fn set_cache_policy<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, when_full: WhenFull) -> Result<(), Stop> {
+fn set_cache_policy<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, when_full: WhenFull) -> Result<(), Abort> {
     let (id, _) = find_entity(rows, key)?;
     let row_key = layout::cache_policy_key(id);
     match when_full {
@@ -182,7 +182,7 @@ fn create_alias<T: Transaction>(
     owner: ApiKeyId,
     id: ApiKeyId,
     hash: ApiKeyHash,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let (_, mut entity) = find_entity(rows, &KeyRef::Id(owner))?;
     if entity.aliases.len() >= ALIASES_MAX {
         return Err(Rejection::TooManyAliases.into());
@@ -197,7 +197,7 @@ fn create_alias<T: Transaction>(
     Ok(Done::Accepted)
 }
 
-fn delete_alias<T: Transaction>(rows: &mut Rows<T>, owner: ApiKeyId, alias: &KeyRef) -> Result<Done, Stop> {
+fn delete_alias<T: Transaction>(rows: &mut Rows<T>, owner: ApiKeyId, alias: &KeyRef) -> Result<Done, Abort> {
     let (_, mut entity) = find_entity(rows, &KeyRef::Id(owner))?;
     let id = match alias {
         KeyRef::Id(id) => *id,
@@ -223,7 +223,7 @@ fn forget_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), 
     Ok(())
 }
 
-fn find_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId, EntityRow), Stop> {
+fn find_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId, EntityRow), Abort> {
     let id = match key {
         KeyRef::Id(id) => *id,
         KeyRef::Hash(hash) => credential(rows, hash)?.id, // for an alias, the lookup below finds no entity
@@ -232,7 +232,7 @@ fn find_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId
     Ok((id, entity))
 }
 
-fn credential<T: Transaction>(rows: &Rows<T>, hash: &ApiKeyHash) -> Result<Credential, Stop> {
+fn credential<T: Transaction>(rows: &Rows<T>, hash: &ApiKeyHash) -> Result<Credential, Abort> {
     Ok(rows.load(&layout::credential_key(hash))?.ok_or(Rejection::NoSuchKey)?)
 }
 

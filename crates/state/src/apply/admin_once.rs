@@ -12,7 +12,7 @@ use crate::{
     ids::Keyspace,
     layout::{self, AdminRecord},
     outcome::{Done, Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
 };
 
 /// How many outdated records a new record deletes. It is more than one so that the records of a burst disappear
@@ -24,7 +24,7 @@ pub(super) fn apply<T: Transaction>(
     keyspace: Keyspace,
     command: &AdminOnce,
     now_ms: u64,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let AdminOnce { once, seed, admin } = command;
     let period = now_ms / REQUEST_KEPT_MS;
     let previous = period.saturating_sub(1);

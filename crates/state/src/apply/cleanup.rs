@@ -15,11 +15,11 @@ use crate::{
     ids::{Keyspace, ScopeId},
     layout::{self, Deadline, Deletion},
     outcome::{Done, Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::{Opened, size_bytes},
 };
 
-pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, cleanup: &Cleanup) -> Result<Done, Stop> {
+pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, cleanup: &Cleanup) -> Result<Done, Abort> {
     match (cleanup, keyspace) {
         (Cleanup::CloseScope(scope), Keyspace::Cache) => close(rows, *scope),
         (Cleanup::Purge { scope, rows_max }, Keyspace::Values | Keyspace::Cache) => {
@@ -33,7 +33,7 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, clea
 }
 
 /// Closes a scope. Closing it again has no effect. The root scope cannot be closed.
-fn close<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Stop> {
+fn close<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Abort> {
     if scope == ScopeId::ROOT {
         return Err(Rejection::NotReady.into());
     }
@@ -48,7 +48,7 @@ fn close<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Sto
     Ok(Done::Accepted)
 }
 
-fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId, rows_max: u32) -> Result<Done, Stop> {
+fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId, rows_max: u32) -> Result<Done, Abort> {
     let mut deletion: Deletion = rows.load(&layout::deletion_key(scope))?.ok_or(Rejection::NotReady)?;
     if deletion.purged {
         return Ok(Done::Purged { rows: 0, done: true });
@@ -67,7 +67,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
                     rows.remove_deadline(Deadline { scope, at_ms, key: client_key });
                 }
                 if keyspace == Keyspace::Cache {
-                    rows.discard(&layout::sightings_key(scope, client_key))?;
+                    rows.discard(&layout::access_count_key(scope, client_key))?;
                 }
                 deletion.cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();
             }
@@ -116,7 +116,7 @@ fn next_step<T: Transaction>(
     Ok(Step { taken, done: true })
 }
 
-fn finish<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Stop> {
+fn finish<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Abort> {
     let key = layout::deletion_key(scope);
     match rows.load::<Deletion>(&key)? {
         Some(Deletion { purged: true, .. }) => {

@@ -11,10 +11,10 @@ use std::{mem, slice};
 use storage::{Read, Transaction};
 
 use super::{
-    evict::Room,
+    evict::Freed,
     requests::IdempotencyRecords,
     writer::Writer,
-    writes::{Halt, write_atomic, write_one, write_plain},
+    writes::{WriteAbort, write_atomic, write_one, write_plain},
 };
 use crate::{
     applied::Applied,
@@ -23,7 +23,7 @@ use crate::{
     ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
     layout,
     outcome::{Accepted, Fault, Rejection, WriteOutcome, WritesOutcome},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::{Account, Opened, Usage},
 };
 
@@ -88,7 +88,7 @@ impl OpenScope {
         };
         match outcome {
             Ok(outcome) => Ok(outcome),
-            Err(halt) => Ok(WritesOutcome { revision: self.revision(), result: Err(halt.refusal()?) }),
+            Err(aborted) => Ok(WritesOutcome { revision: self.revision(), result: Err(aborted.refusal()?) }),
         }
     }
 
@@ -100,7 +100,11 @@ impl OpenScope {
         self.opened.map_or(Ok(()), |opened| opened.store_changed(rows))
     }
 
-    fn apply_plain<T: Transaction>(&mut self, rows: &mut Rows<T>, command: &Writes) -> Result<WritesOutcome, Halt> {
+    fn apply_plain<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        command: &Writes,
+    ) -> Result<WritesOutcome, WriteAbort> {
         let (writer, writes) = (self.writer(rows, command)?, &*command.writes);
         let sum = self.within_quota(rows, writer, writes, |rows, writer| write_plain(rows, writer, writes))?;
         Ok(WritesOutcome { revision: self.revision(), result: Ok(Accepted::plain(sum)) })
@@ -111,7 +115,7 @@ impl OpenScope {
         rows: &mut Rows<T>,
         command: &Writes,
         options: &Atomic,
-    ) -> Result<WritesOutcome, Halt> {
+    ) -> Result<WritesOutcome, WriteAbort> {
         let (writer, writes) = (self.writer(rows, command)?, &*command.writes);
         if let Some(once) = options.once
             && let Some(first) = self.records().replay(rows, once)?
@@ -119,13 +123,13 @@ impl OpenScope {
             return Ok(first);
         }
         if let Some(listing) = &options.listing
-            && !listing.holds(rows.read(), self.keyspace, self.scope, writer.usage, self.now_ms).map_err(Stop::from)?
+            && !listing.holds(rows.read(), self.keyspace, self.scope, writer.usage, self.now_ms).map_err(Abort::from)?
         {
-            return Err(Stop::from(Rejection::RevisionDiffers).into());
+            return Err(Abort::from(Rejection::RevisionDiffers).into());
         }
         let accepted = self.within_quota(rows, writer, writes, |rows, writer| write_atomic(rows, writer, writes))?;
         if let Some(once) = options.once {
-            self.records().insert(rows, once, self.index, &accepted).map_err(Stop::from)?;
+            self.records().insert(rows, once, self.index, &accepted).map_err(Abort::from)?;
             self.recorded.push(once.request);
         }
         Ok(WritesOutcome { revision: self.revision(), result: Ok(accepted) })
@@ -143,7 +147,7 @@ impl OpenScope {
                 Some(Err(Rejection::RoomUnfinished)) if eviction.keeps_order() => Err(Rejection::RoomUnfinished),
                 _ => match self.apply_one(rows, command, write) {
                     Ok(result) => Ok(result),
-                    Err(halt) => Err(halt.stop.refusal()?),
+                    Err(aborted) => Err(aborted.abort.refusal()?),
                 },
             });
         }
@@ -156,13 +160,13 @@ impl OpenScope {
         rows: &mut Rows<T>,
         command: &Writes,
         write: &Write,
-    ) -> Result<WriteOutcome, Halt> {
+    ) -> Result<WriteOutcome, WriteAbort> {
         let (writer, writes) = (self.writer(rows, command)?, slice::from_ref(write));
         self.within_quota(rows, writer, writes, |rows, writer| {
             if writer.eviction.evicts() {
                 // Eviction needs the excess over the quota, which only an atomic write measures.
                 let accepted = write_atomic(rows, writer, writes)?;
-                return Ok(accepted.results[0].map_err(Stop::from)?);
+                return Ok(accepted.results[0].map_err(Abort::from)?);
             }
             let result = write_one(rows, writer, write)?;
             // The removal of an expired key does not count as a change by the write.
@@ -179,7 +183,7 @@ impl OpenScope {
     }
 
     /// Checks the scope and the caller, and returns the command's writer.
-    fn writer<T: Transaction>(&mut self, rows: &Rows<T>, command: &Writes) -> Result<Writer, Stop> {
+    fn writer<T: Transaction>(&mut self, rows: &Rows<T>, command: &Writes) -> Result<Writer, Abort> {
         let (keyspace, scope) = (self.keyspace, self.scope);
         let account = writable_account(rows, keyspace, scope, self.first_revision, &mut self.opened)?.account;
         // In the Value Store one lookup is enough, because a command that deletes an API key closes this `OpenScope` first.
@@ -206,8 +210,8 @@ impl OpenScope {
         rows: &mut Rows<T>,
         mut writer: Writer,
         writes: &[Write],
-        attempt: impl Fn(&mut Rows<T>, &mut Writer) -> Result<A, Halt>,
-    ) -> Result<A, Halt> {
+        attempt: impl Fn(&mut Rows<T>, &mut Writer) -> Result<A, WriteAbort>,
+    ) -> Result<A, WriteAbort> {
         let mut written = attempt(rows, &mut writer);
         if written.as_ref().is_err_and(is_for_quota) {
             writer.usage = writer.settled;
@@ -218,14 +222,14 @@ impl OpenScope {
             if written.as_ref().is_err_and(is_for_quota) {
                 writer.usage = writer.settled;
                 let room = match (is_done, writer.eviction.evicts()) {
-                    (false, _) => Room::Begun,
+                    (false, _) => Freed::Partly,
                     (true, true) => writer.evict(rows, writer.excess_bytes, writes.iter().map(Write::key))?,
-                    (true, false) => Room::Impossible,
+                    (true, false) => Freed::Impossible,
                 };
                 match room {
-                    Room::Made => written = attempt(rows, &mut writer),
-                    Room::Begun => written = Err(Stop::from(Rejection::RoomUnfinished).into()),
-                    Room::Impossible => {}
+                    Freed::Enough => written = attempt(rows, &mut writer),
+                    Freed::Partly => written = Err(Abort::from(Rejection::RoomUnfinished).into()),
+                    Freed::Impossible => {}
                 }
             }
         }
@@ -233,12 +237,12 @@ impl OpenScope {
         if let Some(opened) = &mut self.opened {
             opened.account.usage = usage;
         }
-        written.map_err(|halt| Halt { stop: with_usage(halt.stop, usage), ..halt })
+        written.map_err(|aborted| WriteAbort { abort: with_usage(aborted.abort, usage), ..aborted })
     }
 }
 
-fn is_for_quota(halt: &Halt) -> bool {
-    matches!(halt.stop, Stop::Refused(Rejection::QuotaExceeded { .. }))
+fn is_for_quota(aborted: &WriteAbort) -> bool {
+    matches!(aborted.abort, Abort::Refused(Rejection::QuotaExceeded { .. }))
 }
 
 /// Returns the scope's account. Refuses a scope that is closed or was never created.
@@ -248,7 +252,7 @@ fn writable_account<'a, T: Transaction>(
     scope: ScopeId,
     first_revision: u64,
     opened: &'a mut Option<Opened>,
-) -> Result<&'a mut Opened, Stop> {
+) -> Result<&'a mut Opened, Abort> {
     if opened.is_none() && takes_first_write(rows, keyspace, scope)? {
         let usage = Usage { revision: first_revision, ..Usage::default() };
         *opened = Some(Opened::new(scope, Account { usage, ..Account::default() }));
@@ -266,7 +270,7 @@ pub(super) fn check_caller(
     scope: ScopeId,
     id: ApiKeyId,
     control_index: u64,
-) -> Result<(), Stop> {
+) -> Result<(), Abort> {
     let is_valid = match keyspace {
         Keyspace::Values => {
             id == ApiKeyId::ROOT
@@ -289,9 +293,9 @@ fn takes_first_write<T: Transaction>(rows: &Rows<T>, keyspace: Keyspace, scope: 
 }
 
 /// Makes a quota refusal report the scope's usage after the rollback, instead of the usage halfway through the command.
-fn with_usage(stop: Stop, usage: Usage) -> Stop {
-    match stop {
-        Stop::Refused(Rejection::QuotaExceeded { quota_bytes, .. }) => {
+fn with_usage(abort: Abort, usage: Usage) -> Abort {
+    match abort {
+        Abort::Refused(Rejection::QuotaExceeded { quota_bytes, .. }) => {
             Rejection::QuotaExceeded { used_bytes: usage.bytes, quota_bytes }.into()
         }
         other => other,

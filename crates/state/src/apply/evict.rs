@@ -23,27 +23,27 @@ use super::{
     writer::{Target, Writer},
 };
 use crate::{
-    bounds::{EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_LOOKS_MAX, EXPIRE_BYTES_MAX},
+    bounds::{EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_SCANNED_MAX, EXPIRE_BYTES_MAX},
     command::{Evict, Eviction, Reclaim, Sighted},
     ids::{Keyspace, ScopeId},
     kv::Key,
     layout::{self, EvictedKeys, EvictionCursor},
     outcome::{Done, Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::{Opened, size_bytes},
 };
 
 /// The value at which a key's access count saturates.
-pub(crate) const SIGHTINGS_MAX: u8 = 3;
+pub(crate) const ACCESS_COUNT_MAX: u8 = 3;
 /// The number of keys that one scan reads ahead. It is small because one of the first few is usually evicted.
 const READ_KEYS: usize = 8;
 
 /// The result of one eviction step.
-pub(super) enum Room {
+pub(super) enum Freed {
     /// The requested number of bytes was freed.
-    Made,
+    Enough,
     /// The step reached its work limit first. Another step can free more.
-    Begun,
+    Partly,
     /// Evicting every key would not free enough, so nothing was evicted.
     Impossible,
 }
@@ -54,7 +54,7 @@ enum Rank {
     /// The key is old and was not accessed recently.
     Unused,
     /// The key is old and was accessed recently.
-    Used { sightings: u8, revision: u64 },
+    Used { access_count: u8, revision: u64 },
     /// The key was written recently.
     Young { revision: u64 },
 }
@@ -86,7 +86,7 @@ pub(super) fn apply<T: Transaction>(
     keyspace: Keyspace,
     now_ms: u64,
     step: &Evict,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
     }
@@ -99,7 +99,7 @@ pub(super) fn reclaim<T: Transaction>(
     keyspace: Keyspace,
     now_ms: u64,
     reclaim: &Reclaim,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
     }
@@ -114,7 +114,7 @@ fn evict_for_node<T: Transaction>(
     now_ms: u64,
     step: &Evict,
     eviction: Eviction,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let Some(mut opened) = Opened::find(rows, step.scope)?.filter(|opened| !opened.account.closed) else {
         return Ok(Done::RoomMade { bytes: 0 });
     };
@@ -132,28 +132,28 @@ fn evict_for_node<T: Transaction>(
 }
 
 /// Increments the access count of each key that was read. Keys that no longer exist are skipped.
-pub(super) fn sight_all<T: Transaction>(
+pub(super) fn count_accesses<T: Transaction>(
     rows: &mut Rows<T>,
     keyspace: Keyspace,
     sighted: &Sighted,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
     }
     for key in &sighted.keys {
         if rows.contains(&layout::value_key(keyspace, sighted.scope, key.as_bytes()))? {
-            sight(rows, sighted.scope, key)?;
+            count_access(rows, sighted.scope, key)?;
         }
     }
     Ok(Done::Accepted)
 }
 
 /// Increments the access count of an existing key that was read or overwritten.
-pub(super) fn sight<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, key: &Key) -> Result<(), Fault> {
-    let row_key = layout::sightings_key(scope, key.as_bytes());
+pub(super) fn count_access<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, key: &Key) -> Result<(), Fault> {
+    let row_key = layout::access_count_key(scope, key.as_bytes());
     let row = rows.get(&row_key)?;
-    let count = layout::sightings_of(row.as_deref())?;
-    if count < SIGHTINGS_MAX {
+    let count = layout::access_count_of(row.as_deref())?;
+    if count < ACCESS_COUNT_MAX {
         rows.replace(&row_key, row.as_deref(), &[count + 1]);
     }
     Ok(())
@@ -166,40 +166,41 @@ impl Writer {
         rows: &mut Rows<T>,
         bytes: u64,
         spared: impl Iterator<Item = &'a Key>,
-    ) -> Result<Room, Stop> {
+    ) -> Result<Freed, Abort> {
         let spared: BTreeSet<&[u8]> = spared.map(Key::as_bytes).collect();
         if self.evictable_bytes(rows, &spared)? < bytes {
-            return Ok(Room::Impossible);
+            return Ok(Freed::Impossible);
         }
-        let (before, mut removed, mut looks) = (self.usage.bytes, 0, 0);
+        let (before, mut removed, mut scanned) = (self.usage.bytes, 0, 0);
         let mut candidates = Candidates::default();
         let cursor_key = layout::eviction_cursor_key(self.scope);
         let mut passed = rows.load::<EvictionCursor>(&cursor_key)?.unwrap_or_default().passed;
-        let mut room = Room::Made;
+        let mut freed = Freed::Enough;
         'round: while before - self.usage.bytes < bytes {
             let next = self.next_keys(rows, &passed)?;
             if next.is_empty() {
                 passed.clear();
             }
             // Wrapping around counts against the scan budget, so that the step always ends.
-            looks += 1;
+            scanned += 1;
             for (row_key, row) in next {
                 if removed >= EVICT_KEYS_MAX
-                    || looks >= EVICT_LOOKS_MAX
+                    || scanned >= EVICT_SCANNED_MAX
                     || before - self.usage.bytes >= EXPIRE_BYTES_MAX
                 {
-                    room = Room::Begun;
+                    freed = Freed::Partly;
                     break 'round;
                 }
-                looks += 1;
+                scanned += 1;
                 let key = layout::client_key(&row_key)?.to_vec();
                 passed.clone_from(&key);
-                let sightings = if spared.contains(&*key) { None } else { Some(self.lose_sighting(rows, &key)?) };
+                let access_count =
+                    if spared.contains(&*key) { None } else { Some(self.decrement_access_count(rows, &key)?) };
                 let victim = if self.eviction == Eviction::ByUseAndAge {
-                    let rank = sightings.map(|sightings| self.rank(&row, sightings)).transpose()?;
+                    let rank = access_count.map(|access_count| self.rank(&row, access_count)).transpose()?;
                     candidates.offer(rank, (row_key, row))
                 } else {
-                    (sightings == Some(0)).then_some((row_key, row))
+                    (access_count == Some(0)).then_some((row_key, row))
                 };
                 if let Some(victim) = victim {
                     // After wrapping around, the victim may be among the rows that were read ahead. Those rows must
@@ -218,10 +219,10 @@ impl Writer {
             rows.store(&cursor_key, &EvictionCursor { passed })?;
             count_evicted(rows, self.scope, removed)?;
         } else {
-            rows.store(&cursor_key, &EvictionCursor::behind(&passed))?;
+            rows.store(&cursor_key, &EvictionCursor::after(&passed))?;
         }
         self.settled = self.usage;
-        Ok(room)
+        Ok(freed)
     }
 
     /// Returns the size of the scope's keys and values, excluding the `spared` keys.
@@ -235,18 +236,18 @@ impl Writer {
         Ok(bytes)
     }
 
-    fn rank(&self, row: &[u8], sightings: u8) -> Result<Rank, Fault> {
+    fn rank(&self, row: &[u8], access_count: u8) -> Result<Rank, Fault> {
         let revision = layout::decode_value(row)?.revision;
         // A longer span favours recent keys and a shorter one popular keys. `bench/hits.py` measures both.
         let young_revisions = self.usage.keys - self.usage.keys / 4;
-        Ok(match sightings {
+        Ok(match access_count {
             _ if self.usage.revision.saturating_sub(revision) < young_revisions => Rank::Young { revision },
             0 => Rank::Unused,
-            _ => Rank::Used { sightings, revision },
+            _ => Rank::Used { access_count, revision },
         })
     }
 
-    fn remove<T: Transaction>(&mut self, rows: &mut Rows<T>, (row_key, row): Row) -> Result<(), Stop> {
+    fn remove<T: Transaction>(&mut self, rows: &mut Rows<T>, (row_key, row): Row) -> Result<(), Abort> {
         let key = Key::new(layout::client_key(&row_key)?, usize::MAX);
         let key = key.map_err(|error| layout::damaged("a value's key", error))?;
         self.delete(rows, &key, Target::found(row_key.to_vec(), row))
@@ -262,10 +263,10 @@ impl Writer {
     }
 
     /// Decrements the key's access count, and returns its previous value.
-    fn lose_sighting<T: Transaction>(&self, rows: &mut Rows<T>, key: &[u8]) -> Result<u8, Fault> {
-        let row_key = layout::sightings_key(self.scope, key);
+    fn decrement_access_count<T: Transaction>(&self, rows: &mut Rows<T>, key: &[u8]) -> Result<u8, Fault> {
+        let row_key = layout::access_count_key(self.scope, key);
         let Some(row) = rows.get(&row_key)? else { return Ok(0) };
-        let count = layout::sightings_of(Some(&row))?;
+        let count = layout::access_count_of(Some(&row))?;
         match count {
             ..=1 => rows.remove(&row_key, &row),
             _ => rows.replace(&row_key, Some(&row), &[count - 1]),

@@ -18,7 +18,7 @@ use crate::{
     kv::Key,
     layout::{self, ExpiryCursor},
     outcome::{Done, Fault},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::Opened,
 };
 
@@ -27,7 +27,7 @@ pub(super) fn apply<T: Transaction>(
     keyspace: Keyspace,
     now_ms: u64,
     step: Expire,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let Expire { scope, slot, keys_max } = step;
     let (mut keys, mut done) = (0, true);
     // A scope without an account was deleted. It has no keys, but may still have rows in the slot index.
@@ -63,9 +63,9 @@ impl Writer {
         &mut self,
         rows: &mut Rows<T>,
         keys_max: u32,
-    ) -> Result<(u32, bool), Stop> {
+    ) -> Result<(u32, bool), Abort> {
         let (mut due, mut is_done) = self.overdue(rows, keys_max)?;
-        let has_sightings = !due.is_empty() && self.has_sightings(rows)?;
+        let has_access_counts = !due.is_empty() && self.has_access_counts(rows)?;
         let mut values = Vec::with_capacity(due.len());
         let mut bytes = 0;
         for row_key in &due {
@@ -78,8 +78,8 @@ impl Writer {
             let row = Target::read(rows.read(), self.keyspace, self.scope, &key)?;
             let stored = row.stored()?.ok_or_else(|| layout::damaged("a deadline", "its key is gone"))?;
             bytes += self.count_end(&key, stored)?;
-            if has_sightings {
-                self.forget_sightings(rows, &key)?;
+            if has_access_counts {
+                self.remove_access_count(rows, &key)?;
             }
             values.extend(row.into_row());
         }
@@ -95,8 +95,8 @@ impl Writer {
     }
 
     /// Whether any key of the scope has an access count.
-    fn has_sightings<T: Transaction>(&self, rows: &Rows<T>) -> Result<bool, Fault> {
-        let range = KeyRange::prefix(&layout::sightings_key(self.scope, b""));
+    fn has_access_counts<T: Transaction>(&self, rows: &Rows<T>) -> Result<bool, Fault> {
+        let range = KeyRange::prefix(&layout::access_count_key(self.scope, b""));
         Ok(self.keyspace == Keyspace::Cache && rows.scan(range).next().transpose()?.is_some())
     }
 

@@ -13,11 +13,11 @@ use crate::{
     ids::{Keyspace, ScopeId},
     layout::{self, FenceRow},
     outcome::{Done, Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
 };
 
 /// Raises the scope's fence. A lower index changes nothing, and a closed scope needs no fence.
-pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, fence: Fence) -> Result<Done, Stop> {
+pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, fence: Fence) -> Result<Done, Abort> {
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
     }

@@ -15,7 +15,7 @@ use crate::{
     kv::Key,
     layout,
     outcome::{Done, Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::Opened,
 };
 
@@ -27,7 +27,7 @@ pub(super) fn apply<T: Transaction>(
     keyspace: Keyspace,
     now_ms: u64,
     flush: Flush,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let Flush { scope, api_key, control_index } = flush;
     check_caller(rows.read(), keyspace, scope, api_key, control_index)?;
     let Some(mut opened) = Opened::find(rows, scope)? else { return Ok(Done::Accepted) };
@@ -39,16 +39,16 @@ pub(super) fn apply<T: Transaction>(
     }
     let mut writer = Writer::unlimited(keyspace, scope, now_ms, opened.account.usage);
     let savepoint = rows.savepoint();
-    if let Err(stop) = delete_all(rows, &mut writer) {
+    if let Err(abort) = delete_all(rows, &mut writer) {
         rows.rollback(savepoint);
-        return Err(stop);
+        return Err(abort);
     }
     opened.account.usage = writer.usage;
     opened.store_changed(rows)?;
     Ok(Done::Accepted)
 }
 
-fn delete_all<T: Transaction>(rows: &mut Rows<T>, writer: &mut Writer) -> Result<(), Stop> {
+fn delete_all<T: Transaction>(rows: &mut Rows<T>, writer: &mut Writer) -> Result<(), Abort> {
     let prefix = layout::scope_prefix(writer.keyspace, writer.scope);
     let (mut range, mut key_bytes) = (KeyRange::prefix(&prefix), 0);
     loop {

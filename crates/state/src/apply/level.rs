@@ -9,11 +9,11 @@ use crate::{
     command::RaiseLevel,
     ids::Keyspace,
     outcome::{Done, Rejection},
-    rows::Stop,
+    rows::Abort,
 };
 
 /// Raises the feature level, and never lowers it. Refused if the membership has changed since the command was proposed.
-pub(super) fn apply(next: &mut Applied, raise: RaiseLevel) -> Result<Done, Stop> {
+pub(super) fn apply(next: &mut Applied, raise: RaiseLevel) -> Result<Done, Abort> {
     if next.keyspace != Keyspace::Values {
         return Err(Rejection::WrongGroup.into());
     }

@@ -8,10 +8,14 @@ use crate::{
     ids::ApiKeyHash,
     layout,
     outcome::{Done, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
 };
 
-pub(super) fn create<T: Transaction>(rows: &mut Rows<T>, hash: &ApiKeyHash, operator: &Operator) -> Result<Done, Stop> {
+pub(super) fn create<T: Transaction>(
+    rows: &mut Rows<T>,
+    hash: &ApiKeyHash,
+    operator: &Operator,
+) -> Result<Done, Abort> {
     let others = layout::operators(rows.read())?;
     if others.iter().any(|(_, other)| other.name == operator.name) {
         return Err(Rejection::NameInUse.into());
@@ -26,7 +30,7 @@ pub(super) fn create<T: Transaction>(rows: &mut Rows<T>, hash: &ApiKeyHash, oper
     Ok(Done::Accepted)
 }
 
-pub(super) fn delete<T: Transaction>(rows: &mut Rows<T>, name: &str) -> Result<Done, Stop> {
+pub(super) fn delete<T: Transaction>(rows: &mut Rows<T>, name: &str) -> Result<Done, Abort> {
     let found = layout::operators(rows.read())?.into_iter().find(|(_, operator)| operator.name == name);
     let (row_key, _) = found.ok_or(Rejection::NoSuchKey)?;
     rows.discard(&row_key)?;

@@ -15,7 +15,7 @@ use crate::{
     ids::Keyspace,
     layout,
     outcome::{Accepted, Fault, Refusal, Rejection, WritesOutcome},
-    rows::Stop,
+    rows::Abort,
     usage::Account,
 };
 
@@ -33,8 +33,8 @@ pub(crate) fn refusal(
     let Some(account) = account.filter(|account| !account.closed) else { return Ok(None) };
     match check_caller(read, keyspace, command.scope, command.api_key, command.control_index) {
         Ok(()) => {}
-        Err(Stop::Refused(_)) => return Ok(None),
-        Err(Stop::Failed(fault)) => return Err(fault),
+        Err(Abort::Refused(_)) => return Ok(None),
+        Err(Abort::Failed(fault)) => return Err(fault),
     }
     let rejection = |write: &Write| -> Result<Option<Rejection>, Fault> {
         let target = Target::read(read, keyspace, command.scope, write.key())?;

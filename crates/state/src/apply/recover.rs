@@ -6,7 +6,7 @@ use super::StateMachine;
 use crate::{
     applied::Membership,
     ids::NodeId,
-    layout::{self, Record, Remembered, RememberedIds},
+    layout::{self, Record, RequestList, RequestRecord},
     outcome::Fault,
     registry::RegistryState,
     rows::Rows,
@@ -34,8 +34,8 @@ impl<E: Engine> StateMachine<E> {
         let rows = &mut transaction.rows;
         raise_revisions(rows, &layout::ACCOUNT_PREFIX, |account: &mut Account| &mut account.usage.revision)?;
         // The age of an idempotency record is its distance from the account's revision, which must not change.
-        raise_revisions(rows, &layout::REMEMBERED_PREFIX, |record: &mut Remembered| &mut record.revision)?;
-        raise_revisions(rows, &layout::REMEMBERED_IDS_PREFIX, |list: &mut RememberedIds| &mut list.revision)?;
+        raise_revisions(rows, &layout::REQUEST_RECORD_PREFIX, |record: &mut RequestRecord| &mut record.revision)?;
+        raise_revisions(rows, &layout::REQUEST_LIST_PREFIX, |list: &mut RequestList| &mut list.revision)?;
         transaction.commit()
     }
 }

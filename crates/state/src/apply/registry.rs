@@ -9,14 +9,14 @@ use crate::{
     layout::{self, CacheStart},
     outcome::{Done, Fault, Rejection},
     registry::RegistryState,
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
 };
 
 /// The minimum gap between the first revisions of two generations. It exceeds what a scope can write before the next
 /// generation can begin.
 const REVISIONS_BETWEEN_STARTS: u64 = 1 << 32;
 
-pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, change: &Registry) -> Result<Done, Stop> {
+pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, change: &Registry) -> Result<Done, Abort> {
     if next.keyspace != Keyspace::Values {
         return Err(Rejection::WrongGroup.into());
     }

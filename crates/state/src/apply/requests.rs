@@ -12,9 +12,9 @@ use crate::{
     bounds::{REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
     command::Once,
     ids::{RequestId, ScopeId, Slot},
-    layout::{self, Remembered, RememberedIds, RequestCursor},
+    layout::{self, RequestCursor, RequestList, RequestRecord},
     outcome::{Accepted, Fault, Rejection, WritesOutcome},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
 };
 
 /// A scope's idempotency records. The time and the revision decide which of them have expired.
@@ -28,8 +28,8 @@ pub(super) struct IdempotencyRecords {
 
 impl IdempotencyRecords {
     /// Returns the first outcome of a repeated request. Refuses a different request with the same idempotency key.
-    pub(super) fn replay<T: Transaction>(&self, rows: &Rows<T>, once: Once) -> Result<Option<WritesOutcome>, Stop> {
-        let record: Option<Remembered> = rows.load(&layout::remembered_key(self.scope, once.request))?;
+    pub(super) fn replay<T: Transaction>(&self, rows: &Rows<T>, once: Once) -> Result<Option<WritesOutcome>, Abort> {
+        let record: Option<RequestRecord> = rows.load(&layout::request_record_key(self.scope, once.request))?;
         let Some(record) = record.filter(|record| !self.has_expired(record.at_ms, record.revision)) else {
             return Ok(None);
         };
@@ -51,7 +51,7 @@ impl IdempotencyRecords {
         index: u64,
         accepted: &Accepted,
     ) -> Result<(), Fault> {
-        let record = Remembered {
+        let record = RequestRecord {
             fingerprint: once.fingerprint,
             index,
             at_ms: self.now_ms,
@@ -59,7 +59,7 @@ impl IdempotencyRecords {
             was_absent: accepted.was_absent,
             writes: accepted.applied().collect(),
         };
-        rows.store(&layout::remembered_key(self.scope, once.request), &record)
+        rows.store(&layout::request_record_key(self.scope, once.request), &record)
     }
 
     /// Lists the records that the log entry `index` has added, and deletes some expired records.
@@ -70,11 +70,11 @@ impl IdempotencyRecords {
         ids: Vec<RequestId>,
     ) -> Result<(), Fault> {
         let deleted_max = u32::try_from(2 * ids.len()).unwrap_or(u32::MAX);
-        let row_key = layout::remembered_ids_key(self.scope, index);
+        let row_key = layout::request_list_key(self.scope, index);
         // The scope's commands need not be consecutive, so the entry may have a list already.
-        let mut listed: RememberedIds = rows.load(&row_key)?.unwrap_or_default();
+        let mut listed: RequestList = rows.load(&row_key)?.unwrap_or_default();
         listed.ids.extend(ids);
-        rows.store(&row_key, &RememberedIds { at_ms: self.now_ms, revision: self.revision, ids: listed.ids })?;
+        rows.store(&row_key, &RequestList { at_ms: self.now_ms, revision: self.revision, ids: listed.ids })?;
         rows.add_slot(Slot::of(self.now_ms + REQUEST_KEPT_MS), self.scope)?;
         self.delete_expired(rows, deleted_max)?;
         Ok(())
@@ -100,20 +100,20 @@ pub(super) fn delete_all<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, req
 }
 
 /// The scope's oldest list, with its entry's index.
-pub(super) fn oldest<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Option<(u64, RememberedIds)>, Fault> {
+pub(super) fn oldest<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Option<(u64, RequestList)>, Fault> {
     let cursor: RequestCursor = rows.load(&layout::request_cursor_key(scope))?.unwrap_or_default();
-    let mut range = KeyRange::prefix(&layout::remembered_ids_prefix(scope));
-    range.start = layout::remembered_ids_key(scope, cursor.index).to_vec().into();
+    let mut range = KeyRange::prefix(&layout::request_list_prefix(scope));
+    range.start = layout::request_list_key(scope, cursor.index).to_vec().into();
     let Some(row) = rows.scan(range).next() else { return Ok(None) };
     let (row_key, row) = row?;
-    Ok(Some((layout::remembered_ids_index(&row_key)?, layout::decode(&row)?)))
+    Ok(Some((layout::request_list_index(&row_key)?, layout::decode(&row)?)))
 }
 
 fn delete_while<T: Transaction>(
     rows: &mut Rows<T>,
     scope: ScopeId,
     requests_max: u32,
-    has_expired: impl Fn(&RememberedIds) -> bool,
+    has_expired: impl Fn(&RequestList) -> bool,
 ) -> Result<bool, Fault> {
     let mut left = u64::from(requests_max);
     while let Some((index, listed)) = oldest(rows, scope)?.filter(|(_, listed)| has_expired(listed)) {
@@ -121,14 +121,14 @@ fn delete_while<T: Transaction>(
             return Ok(false);
         }
         for id in &listed.ids {
-            let row_key = layout::remembered_key(scope, *id);
+            let row_key = layout::request_record_key(scope, *id);
             // A request that was repeated after its record expired has a new record, which belongs to a later list.
-            if rows.load::<Remembered>(&row_key)?.is_some_and(|first| first.index == index) {
+            if rows.load::<RequestRecord>(&row_key)?.is_some_and(|first| first.index == index) {
                 rows.discard(&row_key)?;
             }
         }
         left = left.saturating_sub(listed.ids.len() as u64);
-        rows.discard(&layout::remembered_ids_key(scope, index))?;
+        rows.discard(&layout::request_list_key(scope, index))?;
         rows.store(&layout::request_cursor_key(scope), &RequestCursor { index: index + 1 })?;
     }
     Ok(true)

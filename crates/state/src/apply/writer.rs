@@ -14,7 +14,7 @@ use crate::{
     kv::Key,
     layout::{self, Deadline, StoredValue},
     outcome::{Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::{Usage, size_bytes},
 };
 
@@ -50,7 +50,7 @@ impl Writer {
     }
 
     /// Applies one write, and returns the new value if it changed a counter. A refused write has no effect.
-    pub(super) fn write<T: Transaction>(&mut self, rows: &mut Rows<T>, write: &Write) -> Result<Option<i64>, Stop> {
+    pub(super) fn write<T: Transaction>(&mut self, rows: &mut Rows<T>, write: &Write) -> Result<Option<i64>, Abort> {
         let key = write.key();
         let row = self.target(rows, key)?;
         match write {
@@ -90,7 +90,7 @@ impl Writer {
     }
 
     /// Reads the key's row. An expired key is deleted and reported as absent.
-    pub(super) fn target<T: Transaction>(&mut self, rows: &mut Rows<T>, key: &Key) -> Result<Target, Stop> {
+    pub(super) fn target<T: Transaction>(&mut self, rows: &mut Rows<T>, key: &Key) -> Result<Target, Abort> {
         let row = Target::read(rows.read(), self.keyspace, self.scope, key)?;
         if row.expires_at_ms()?.is_none_or(|at_ms| !layout::has_passed(at_ms, self.now_ms)) {
             return Ok(row);
@@ -102,7 +102,7 @@ impl Writer {
     }
 
     /// Refuses the writes if together they raised the usage and it now exceeds the quota.
-    pub(super) fn check_quota(&mut self) -> Result<(), Stop> {
+    pub(super) fn check_quota(&mut self) -> Result<(), Abort> {
         let (used_bytes, bytes) = (self.settled.bytes, self.usage.bytes);
         match self.quota_bytes {
             Some(quota_bytes) if bytes > used_bytes && bytes > quota_bytes => {
@@ -124,7 +124,7 @@ impl Writer {
         row: Target,
         delta: i64,
         ttl_ms: Option<u64>,
-    ) -> Result<Option<i64>, Stop> {
+    ) -> Result<Option<i64>, Abort> {
         let sum = bump(row.stored()?.map(|stored| stored.value), delta)?;
         self.store_sum(rows, key, row, sum, ttl_ms)
     }
@@ -137,7 +137,7 @@ impl Writer {
         row: Target,
         sum: i64,
         ttl_ms: Option<u64>,
-    ) -> Result<Option<i64>, Stop> {
+    ) -> Result<Option<i64>, Abort> {
         let expires_at_ms = match row.stored()? {
             Some(stored) => stored.expires_at_ms,
             None => ttl_ms.map(|ttl_ms| self.after(ttl_ms)),
@@ -153,7 +153,7 @@ impl Writer {
         row: Target,
         value: &[u8],
         expires_at_ms: Option<u64>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Abort> {
         let stored = row.stored()?;
         let new_bytes = size_bytes(key.as_bytes(), value);
         let old_bytes = stored.map(|stored| size_bytes(key.as_bytes(), stored.value));
@@ -163,7 +163,7 @@ impl Writer {
         let new = StoredValue { revision: self.usage.revision, expires_at_ms, value };
         rows.replace(&row.key, row.stored.as_deref(), &layout::encode_value(new));
         if self.eviction.evicts() && row.stored.is_some() {
-            evict::sight(rows, self.scope, key)?;
+            evict::count_access(rows, self.scope, key)?;
         }
         Ok(())
     }
@@ -174,7 +174,7 @@ impl Writer {
         key: &Key,
         row: &Target,
         ttl_ms: Option<u64>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Abort> {
         let stored = row.stored()?.ok_or(Rejection::KeyAbsent)?;
         let expires_at_ms = ttl_ms.map(|ttl_ms| self.after(ttl_ms));
         self.advance()?;
@@ -183,16 +183,16 @@ impl Writer {
         Ok(())
     }
 
-    pub(super) fn delete<T: Transaction>(&mut self, rows: &mut Rows<T>, key: &Key, row: Target) -> Result<(), Stop> {
+    pub(super) fn delete<T: Transaction>(&mut self, rows: &mut Rows<T>, key: &Key, row: Target) -> Result<(), Abort> {
         let Some(stored) = row.stored()? else { return Ok(()) };
         self.count_end(key, stored)?;
         self.schedule(rows, key, stored.expires_at_ms, None)?;
         rows.remove(&row.key, row.stored.as_deref().unwrap_or_default());
-        self.forget_sightings(rows, key)
+        self.remove_access_count(rows, key)
     }
 
     /// Updates the usage and the revision for a deleted key, and returns the bytes that the key used.
-    pub(super) fn count_end(&mut self, key: &Key, stored: StoredValue<'_>) -> Result<u64, Stop> {
+    pub(super) fn count_end(&mut self, key: &Key, stored: StoredValue<'_>) -> Result<u64, Abort> {
         let old_bytes = size_bytes(key.as_bytes(), stored.value);
         self.usage.replace(self.scope, Some(old_bytes), None, self.quota_bytes)?;
         self.advance()?;
@@ -200,9 +200,9 @@ impl Writer {
     }
 
     /// Removes the access count of a deleted key.
-    pub(super) fn forget_sightings<T: Transaction>(&self, rows: &mut Rows<T>, key: &Key) -> Result<(), Stop> {
+    pub(super) fn remove_access_count<T: Transaction>(&self, rows: &mut Rows<T>, key: &Key) -> Result<(), Abort> {
         if self.keyspace == Keyspace::Cache {
-            rows.discard(&layout::sightings_key(self.scope, key.as_bytes()))?;
+            rows.discard(&layout::access_count_key(self.scope, key.as_bytes()))?;
         }
         Ok(())
     }
@@ -264,7 +264,7 @@ impl Target {
         Ok(self.stored()?.and_then(|stored| stored.expires_at_ms))
     }
 
-    fn check(&self, condition: &Condition) -> Result<(), Stop> {
+    fn check(&self, condition: &Condition) -> Result<(), Abort> {
         self.refusal(condition)?.map_or(Ok(()), |rejection| Err(rejection.into()))
     }
 

@@ -6,26 +6,26 @@ use super::writer::Writer;
 use crate::{
     command::Write,
     outcome::{Accepted, Fault, Refusal, WriteOutcome},
-    rows::{Rows, Savepoint, Stop},
+    rows::{Abort, Rows, Savepoint},
 };
 
 /// The refusal or fault that ended a command's writes.
-pub(super) struct Halt {
+pub(super) struct WriteAbort {
     /// The position of the write that caused it, from 0; `None` if no single write did.
     pub(super) write: Option<u32>,
-    pub(super) stop: Stop,
+    pub(super) abort: Abort,
 }
 
-impl Halt {
+impl WriteAbort {
     /// Separates a refusal from a fault.
     pub(super) fn refusal(self) -> Result<Refusal, Fault> {
-        Ok(Refusal { write: self.write, rejection: self.stop.refusal()? })
+        Ok(Refusal { write: self.write, rejection: self.abort.refusal()? })
     }
 }
 
-impl From<Stop> for Halt {
-    fn from(stop: Stop) -> Self {
-        Self { write: None, stop }
+impl From<Abort> for WriteAbort {
+    fn from(abort: Abort) -> Self {
+        Self { write: None, abort }
     }
 }
 
@@ -34,7 +34,7 @@ pub(super) fn write_plain<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
     writes: &[Write],
-) -> Result<Option<i64>, Halt> {
+) -> Result<Option<i64>, WriteAbort> {
     // A refused write changes nothing, so a single write needs no savepoint.
     if let [write] = writes {
         return Ok(writer.write(rows, write)?);
@@ -44,9 +44,9 @@ pub(super) fn write_plain<T: Transaction>(
     for write in writes {
         match writer.write(rows, write) {
             Ok(added) => sum = added,
-            Err(stop) => {
+            Err(abort) => {
                 rows.rollback(savepoint);
-                return Err(stop.into());
+                return Err(abort.into());
             }
         }
     }
@@ -58,18 +58,18 @@ pub(super) fn write_atomic<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
     writes: &[Write],
-) -> Result<Accepted, Halt> {
+) -> Result<Accepted, WriteAbort> {
     let (savepoint, was_absent) = prepare(rows, writer, writes)?;
     let quota_bytes = writer.quota_bytes.take();
-    let results = (0..)
-        .zip(writes)
-        .map(|(at, write)| write_one(rows, writer, write).map(Ok).map_err(|stop| Halt { write: Some(at), stop }));
+    let results = (0..).zip(writes).map(|(at, write)| {
+        write_one(rows, writer, write).map(Ok).map_err(|abort| WriteAbort { write: Some(at), abort })
+    });
     let mut results = results.collect::<Result<Vec<_>, _>>();
     writer.quota_bytes = quota_bytes;
     if results.is_ok()
-        && let Err(stop) = writer.check_quota()
+        && let Err(abort) = writer.check_quota()
     {
-        results = Err(stop.into());
+        results = Err(abort.into());
     }
     if results.is_err() {
         rows.rollback(savepoint);
@@ -82,7 +82,7 @@ pub(super) fn write_one<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
     write: &Write,
-) -> Result<WriteOutcome, Stop> {
+) -> Result<WriteOutcome, Abort> {
     let before = writer.usage.revision;
     let sum = writer.write(rows, write)?;
     let revision = writer.usage.revision;
@@ -94,7 +94,7 @@ fn prepare<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
     writes: &[Write],
-) -> Result<(Savepoint<T>, bool), Stop> {
+) -> Result<(Savepoint<T>, bool), Abort> {
     let mut is_first_absent = None;
     for write in writes {
         let target = writer.target(rows, write.key())?;

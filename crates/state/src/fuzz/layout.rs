@@ -12,7 +12,7 @@ use crate::{
     ids::{Keyspace, RequestId, ScopeId},
     layout::{
         self, AliasRow, CachePolicy, CacheStart, Credential, Deletion, EntityRow, EvictedKeys, EvictionCursor,
-        ExpiryCursor, FenceRow, Record, Remembered, RememberedIds, RequestCursor, StoredValue,
+        ExpiryCursor, FenceRow, Record, RequestCursor, RequestList, RequestRecord, StoredValue,
     },
     registry::RegistryState,
     usage::Account,
@@ -35,8 +35,8 @@ fn check(input: &[u8]) {
     record::<FenceRow>(input);
     record::<EvictionCursor>(input);
     record::<EvictedKeys>(input);
-    record::<Remembered>(input);
-    record::<RememberedIds>(input);
+    record::<RequestRecord>(input);
+    record::<RequestList>(input);
     record::<RequestCursor>(input);
     record::<CachePolicy>(input);
 }
@@ -95,7 +95,7 @@ fn seeds() -> Vec<Vec<u8>> {
     };
     let (owner, cursor) = (crate::ids::ApiKeyId(id(6)), b"cursor".to_vec());
     let request =
-        Remembered { fingerprint: [7; 16], index: 8, at_ms: 9, revision: 10, was_absent: true, writes: Vec::new() };
+        RequestRecord { fingerprint: [7; 16], index: 8, at_ms: 9, revision: 10, was_absent: true, writes: Vec::new() };
     let rows = [
         layout::encode(&Applied::new(Keyspace::Values)),
         layout::encode(&entity),
@@ -107,7 +107,7 @@ fn seeds() -> Vec<Vec<u8>> {
         layout::encode(&ExpiryCursor { begin: vec![0, 1, 2] }),
         layout::encode(&EvictionCursor { passed: vec![0, 1, 2] }),
         layout::encode(&request),
-        layout::encode(&RememberedIds { at_ms: 9, revision: 10, ids: vec![RequestId([11; 16])] }),
+        layout::encode(&RequestList { at_ms: 9, revision: 10, ids: vec![RequestId([11; 16])] }),
         layout::encode(&RequestCursor { index: 8 }),
         layout::encode(&CachePolicy { when_full: WhenFull::Evict }),
         layout::encode(&RegistryState::default()),

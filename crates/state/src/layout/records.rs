@@ -114,7 +114,7 @@ impl EvictionCursor {
     const BYTES_MAX: usize = 256;
 
     /// Returns a cursor after `key`, truncated to [`Self::BYTES_MAX`].
-    pub(crate) fn behind(key: &[u8]) -> Self {
+    pub(crate) fn after(key: &[u8]) -> Self {
         Self { passed: key[..key.len().min(Self::BYTES_MAX)].to_vec() }
     }
 }
@@ -125,7 +125,7 @@ pub(crate) struct EvictedKeys(pub(crate) u64);
 
 /// The idempotency record of a tenant's request: its original outcome, which a retry receives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Remembered {
+pub(crate) struct RequestRecord {
     /// See [`crate::command::Once`].
     pub(crate) fingerprint: [u8; 16],
     /// The index of the log entry that applied the request. That entry's [`RequestList`] includes the request.
@@ -140,7 +140,7 @@ pub(crate) struct Remembered {
 
 /// The requests of one scope that one log entry applied. Their idempotency records are removed together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RememberedIds {
+pub(crate) struct RequestList {
     /// See [`RequestRecord::at_ms`].
     pub(crate) at_ms: u64,
     /// The [`RequestRecord::revision`] of the last request in the list.
@@ -222,10 +222,10 @@ impl Record for EvictionCursor {
 impl Record for EvictedKeys {
     const WHAT: &'static str = "a count of evicted keys";
 }
-impl Record for Remembered {
+impl Record for RequestRecord {
     const WHAT: &'static str = "the answer to a request";
 }
-impl Record for RememberedIds {
+impl Record for RequestList {
     const WHAT: &'static str = "the requests of an entry";
 }
 impl Record for RequestCursor {

@@ -48,7 +48,7 @@ pub(crate) struct Tenant {
     revision: u64,
     pub(crate) live: BTreeMap<Vec<u8>, Entry>,
     /// How often keys were read or written since the eviction last came by.
-    sightings: BTreeMap<Vec<u8>, u8>,
+    access_counts: BTreeMap<Vec<u8>, u8>,
     /// The key that the eviction came by last.
     passed: Vec<u8>,
     /// The answers to requests: what they asked for, when, and what they got.
@@ -62,7 +62,7 @@ impl Tenant {
             quota_bytes,
             revision: 0,
             live: BTreeMap::new(),
-            sightings: BTreeMap::new(),
+            access_counts: BTreeMap::new(),
             passed: Vec::new(),
             requests: BTreeMap::new(),
         }
@@ -90,9 +90,9 @@ impl Tenant {
         past.len() as u32
     }
 
-    fn sight(&mut self, key: &[u8]) {
+    fn count_access(&mut self, key: &[u8]) {
         if self.live.contains_key(key) {
-            let count = self.sightings.entry(key.to_vec()).or_default();
+            let count = self.access_counts.entry(key.to_vec()).or_default();
             *count = (*count + 1).min(3);
         }
     }
@@ -106,7 +106,7 @@ impl Tenant {
     fn evict(&mut self, bytes: u64, spared: &BTreeSet<&[u8]>, eviction: Eviction) -> bool {
         let (others, before) = (self.evictable_bytes(spared), self.usage().bytes);
         while others >= bytes && before - self.usage().bytes < bytes {
-            // Sorted by worth: whether the key is young, an old key's sightings, its revision.
+            // Sorted by worth: whether the key is young, an old key's access count, its revision.
             let mut candidates = BTreeSet::new();
             for _ in 0..EVICT_CANDIDATES_MAX {
                 let next =
@@ -115,18 +115,18 @@ impl Tenant {
                 if spared.contains(&*next) {
                     continue;
                 }
-                let sightings = self.sightings.remove(&next).unwrap_or(0);
-                if sightings > 1 {
-                    self.sightings.insert(next.clone(), sightings - 1);
+                let access_count = self.access_counts.remove(&next).unwrap_or(0);
+                if access_count > 1 {
+                    self.access_counts.insert(next.clone(), access_count - 1);
                 }
                 let (by_age, revision) = (eviction == Eviction::ByUseAndAge, self.live[&next].revision);
                 let is_young = by_age && self.revision - revision < (3 * self.live.len() as u64).div_ceil(4);
-                if sightings == 0 && !is_young {
+                if access_count == 0 && !is_young {
                     candidates.insert((false, 0, revision, next));
                     break;
                 }
                 if by_age {
-                    candidates.insert((is_young, if is_young { 0 } else { sightings }, revision, next));
+                    candidates.insert((is_young, if is_young { 0 } else { access_count }, revision, next));
                 }
             }
             if let Some((.., key)) = candidates.first() {
@@ -179,7 +179,7 @@ impl Tenant {
     fn delete(&mut self, key: &[u8]) {
         if self.live.remove(key).is_some() {
             self.revision += 1;
-            self.sightings.remove(key);
+            self.access_counts.remove(key);
         }
     }
 
@@ -276,7 +276,7 @@ impl Model {
             }
             (Command::Sighted(Sighted { scope, keys }), Keyspace::Cache) => {
                 if let Some(tenant) = self.tenants.get_mut(scope) {
-                    keys.iter().for_each(|key| tenant.sight(key.as_bytes()));
+                    keys.iter().for_each(|key| tenant.count_access(key.as_bytes()));
                 }
                 Ok(Done::Accepted)
             }
@@ -392,7 +392,7 @@ impl Model {
                 let sum = tenant.write(write, now_ms).inspect_err(|_| refused = Some(at))?;
                 let puts = !matches!(write, Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. });
                 if eviction.evicts() && puts && was_there {
-                    tenant.sight(write.key().as_bytes());
+                    tenant.count_access(write.key().as_bytes());
                 }
                 answers.push(Ok(WriteOutcome { revision: tenant.revision, sum, changed: tenant.revision != before }));
             }
