@@ -100,9 +100,8 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// The result of applying one entry: one outcome for each command, in order. It is empty for blank and membership
-/// entries.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The result of applying one entry: one outcome for each command, in order. Blank and membership entries have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reply(pub Vec<Outcome>);
 
 impl fmt::Display for Reply {
