@@ -37,7 +37,7 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         | Command::Cleanup(_)
         | Command::Fence(_)
         | Command::Expire(_)
-        | Command::Sighted(_)
+        | Command::Accessed(_)
         | Command::Evict(_)
         | Command::Reclaim(_)
         | Command::Flush(_)

@@ -11,7 +11,7 @@ use std::{
 };
 
 use state::{
-    command::{Command, Sighted},
+    command::{Accessed, Command},
     ids::ScopeId,
     kv::Key,
 };
@@ -81,9 +81,9 @@ impl Service {
                 let counts = |key: &Key| reader.would_count_access(scope, key).unwrap_or(false);
                 let keys: Vec<Key> = keys.into_iter().filter(counts).collect();
                 if !keys.is_empty() {
-                    let sighted = Command::Sighted(Sighted { scope, keys });
+                    let accessed = Command::Accessed(Accessed { scope, keys });
                     // A lost report is harmless: a popular key is read and reported again.
-                    drop(cache.group.submit(sighted, Instant::now() + WAIT_MAX).await);
+                    drop(cache.group.submit(accessed, Instant::now() + WAIT_MAX).await);
                 }
             }
         }

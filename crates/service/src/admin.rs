@@ -98,7 +98,7 @@ impl Service {
                 | Done::GenerationBegun { .. }
                 | Done::RegistryChanged
                 | Done::Expired { .. }
-                | Done::RoomMade { .. }),
+                | Done::Evicted { .. }),
             ) => Err(unexpected(&done)),
             Outcome::Writes(_) => Err(Error::Internal("an admin command was answered as a write".to_owned())),
         }

@@ -133,7 +133,7 @@ fn victims(cache: &Cache, caller: &Caller, evicting: &[ScopeId], has_level: bool
 /// Submits one step of eviction. Returns the bytes that it freed, or none if the scope's limits have changed meanwhile.
 async fn evict(cache: &Cache, command: Command, deadline: Instant) -> Result<Option<u64>, Error> {
     match cache.group.submit(command, deadline).await {
-        Ok(Outcome::Done(Done::RoomMade { bytes })) => Ok(Some(bytes)),
+        Ok(Outcome::Done(Done::Evicted { bytes })) => Ok(Some(bytes)),
         Ok(Outcome::Refused(Rejection::Fenced)) => Ok(None),
         Ok(other) => Err(Error::Internal(format!("an eviction was answered with {other:?}"))),
         Err(consensus::Error::OutcomeUnknown) => Err(Error::Overloaded),

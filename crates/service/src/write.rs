@@ -249,7 +249,7 @@ impl Admitted<'_> {
             Rejection::ScopeGone | Rejection::KeyGone => Error::ApiKeyGone,
             Rejection::Fenced => Error::Fenced,
             // The client may retry, and each try removes more keys.
-            Rejection::RoomUnfinished => Error::Overloaded,
+            Rejection::EvictionUnfinished => Error::Overloaded,
             rejection => Error::Refused { rejection, keyspace, revision: Some(revision) },
         }
     }
@@ -259,12 +259,12 @@ impl Admitted<'_> {
 fn needs_another_step(outcome: &WritesOutcome) -> bool {
     match &outcome.result {
         Ok(accepted) => !accepted.results.is_empty() && accepted.results.iter().all(is_unfinished),
-        Err(refusal) => refusal.rejection == Rejection::RoomUnfinished,
+        Err(refusal) => refusal.rejection == Rejection::EvictionUnfinished,
     }
 }
 
 fn is_unfinished(result: &Result<WriteOutcome, Rejection>) -> bool {
-    matches!(result, Err(Rejection::RoomUnfinished))
+    matches!(result, Err(Rejection::EvictionUnfinished))
 }
 
 /// The caller's quota in the Cache. The root key's scope has none.

@@ -285,7 +285,7 @@ impl<'a, E: Engine> Applying<'a, E> {
             Command::NoteBackup(last) => {
                 rows.store(&layout::LAST_BACKUP_KEY, last).map(|()| Done::Accepted).map_err(Abort::from)
             }
-            Command::Sighted(sighted) => evict::count_accesses(rows, keyspace, sighted),
+            Command::Accessed(accessed) => evict::count_accesses(rows, keyspace, accessed),
             Command::Evict(evict) => evict::apply(rows, keyspace, self.next.time_unix_ms, evict),
             Command::Reclaim(reclaim) => evict::reclaim(rows, keyspace, self.next.time_unix_ms, reclaim),
             Command::Flush(flush) => flush::apply(rows, keyspace, self.next.time_unix_ms, *flush),

@@ -52,7 +52,7 @@ pub enum Command {
     /// One bounded step of the removal of expired keys.
     Expire(Expire),
     /// Raises the access counts of keys that were read (`cache` group only).
-    Sighted(Sighted),
+    Accessed(Accessed),
     /// Evicts keys of a scope because the node's memory is full (`cache` group only, below feature level 6).
     Evict(Evict),
     /// Evicts keys of a scope because the node's memory is full (`cache` group only, feature level 6).
@@ -108,7 +108,7 @@ pub struct LastBackup {
 
 /// Keys of the Cache that were read lately. Reads are reported through the log so that all replicas evict the same keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sighted {
+pub struct Accessed {
     /// The scope.
     pub scope: ScopeId,
     /// The keys.
@@ -222,7 +222,7 @@ impl Command {
         const OVERHEAD_BYTES: usize = 128;
         match self {
             Self::Writes(writes) => OVERHEAD_BYTES + writes.weight_bytes(),
-            Self::Sighted(Sighted { keys, .. })
+            Self::Accessed(Accessed { keys, .. })
             | Self::Evict(Evict { spared: keys, .. })
             | Self::Reclaim(Reclaim { step: Evict { spared: keys, .. }, .. }) => {
                 OVERHEAD_BYTES + keys.iter().map(|key| key.as_bytes().len()).sum::<usize>()

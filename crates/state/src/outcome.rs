@@ -132,7 +132,7 @@ pub enum Done {
         done: bool,
     },
     /// One step of eviction in a scope of the Cache.
-    RoomMade {
+    Evicted {
         /// Bytes of the keys and values that it removed.
         bytes: u64,
     },
@@ -201,7 +201,7 @@ pub enum Rejection {
     KeyAbsent,
     /// The write exceeds the quota until more keys are expired or evicted than one step removes. A retry continues the removal.
     #[error("room is being made")]
-    RoomUnfinished,
+    EvictionUnfinished,
     /// The members have changed since they were asked for their feature levels.
     #[error("the members have changed")]
     MembersChanged,

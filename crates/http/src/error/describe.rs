@@ -158,7 +158,7 @@ fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
         | Rejection::RegistryConflict
         | Rejection::WrongGroup
         | Rejection::Fenced
-        | Rejection::RoomUnfinished
+        | Rejection::EvictionUnfinished
         | Rejection::MembersChanged => internal(),
     }
 }

@@ -144,7 +144,9 @@ impl OpenScope {
         let mut results = Vec::with_capacity(command.writes.len());
         for write in &*command.writes {
             results.push(match results.last() {
-                Some(Err(Rejection::RoomUnfinished)) if eviction.keeps_order() => Err(Rejection::RoomUnfinished),
+                Some(Err(Rejection::EvictionUnfinished)) if eviction.keeps_order() => {
+                    Err(Rejection::EvictionUnfinished)
+                }
                 _ => match self.apply_one(rows, command, write) {
                     Ok(result) => Ok(result),
                     Err(aborted) => Err(aborted.abort.refusal()?),
@@ -228,7 +230,7 @@ impl OpenScope {
                 };
                 match room {
                     Freed::Enough => written = attempt(rows, &mut writer),
-                    Freed::Partly => written = Err(Abort::from(Rejection::RoomUnfinished).into()),
+                    Freed::Partly => written = Err(Abort::from(Rejection::EvictionUnfinished).into()),
                     Freed::Impossible => {}
                 }
             }

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     bounds::{EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_SCANNED_MAX, EXPIRE_BYTES_MAX},
-    command::{Evict, Eviction, Reclaim, Sighted},
+    command::{Accessed, Evict, Eviction, Reclaim},
     ids::{Keyspace, ScopeId},
     kv::Key,
     layout::{self, EvictedKeys, EvictionCursor},
@@ -116,7 +116,7 @@ fn evict_for_node<T: Transaction>(
     eviction: Eviction,
 ) -> Result<Done, Abort> {
     let Some(mut opened) = Opened::find(rows, step.scope)?.filter(|opened| !opened.account.closed) else {
-        return Ok(Done::RoomMade { bytes: 0 });
+        return Ok(Done::Evicted { bytes: 0 });
     };
     let before = opened.account.usage;
     let mut writer = Writer { eviction, ..Writer::unlimited(Keyspace::Cache, step.scope, now_ms, before) };
@@ -128,21 +128,21 @@ fn evict_for_node<T: Transaction>(
     writer.evict(rows, bytes, step.spared.iter())?;
     opened.account.usage = writer.usage;
     opened.store_changed(rows)?;
-    Ok(Done::RoomMade { bytes: before.bytes - writer.usage.bytes })
+    Ok(Done::Evicted { bytes: before.bytes - writer.usage.bytes })
 }
 
 /// Increments the access count of each key that was read. Keys that no longer exist are skipped.
 pub(super) fn count_accesses<T: Transaction>(
     rows: &mut Rows<T>,
     keyspace: Keyspace,
-    sighted: &Sighted,
+    accessed: &Accessed,
 ) -> Result<Done, Abort> {
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
     }
-    for key in &sighted.keys {
-        if rows.contains(&layout::value_key(keyspace, sighted.scope, key.as_bytes()))? {
-            count_access(rows, sighted.scope, key)?;
+    for key in &accessed.keys {
+        if rows.contains(&layout::value_key(keyspace, accessed.scope, key.as_bytes()))? {
+            count_access(rows, accessed.scope, key)?;
         }
     }
     Ok(Done::Accepted)

@@ -137,7 +137,7 @@ impl Eviction {
     }
 
     /// Whether [`Mode::Independent`] stops at a write that needs another step of removal. That write and all later ones are then
-    /// refused with [`RoomUnfinished`](crate::outcome::Rejection::RoomUnfinished), and can be proposed again in their order.
+    /// refused with [`EvictionUnfinished`](crate::outcome::Rejection::EvictionUnfinished), and can be proposed again in their order.
     pub fn keeps_order(self) -> bool {
         match self {
             Self::Off | Self::ByUse => false,

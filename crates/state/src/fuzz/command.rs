@@ -13,8 +13,8 @@ use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry, Fence,
-        Flush, KeyRef, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Seed, Sighted, Write, Writes,
+        Accessed, Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire,
+        Expiry, Fence, Flush, KeyRef, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Seed, Write, Writes,
     },
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
@@ -178,7 +178,7 @@ fn seeds() -> Vec<Vec<u8>> {
         vec![
             Command::Admin(Admin::SetCachePolicy(KeyRef::Id(entity), LimitsPatch::default(), WhenFull::Evict)),
             execute(b"one", Eviction::ByUse),
-            Command::Sighted(Sighted { scope: ScopeId::ROOT, keys: vec![key("a"), key("none")] }),
+            Command::Accessed(Accessed { scope: ScopeId::ROOT, keys: vec![key("a"), key("none")] }),
             Command::Evict(Evict { scope: ScopeId::ROOT, bytes: 1, spared: vec![key("a")] }),
         ],
         vec![

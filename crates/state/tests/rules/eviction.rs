@@ -3,7 +3,7 @@
 use state::{
     apply::{Payload, StateMachine},
     bounds::{EVICT_KEYS_MAX, EXPIRE_KEYS_MAX},
-    command::{Batch, Command, Condition, Eviction, Expiry, Mode, Sighted, Write, Writes},
+    command::{Accessed, Batch, Command, Condition, Eviction, Expiry, Mode, Write, Writes},
     ids::{Keyspace, ScopeId},
     kv::Value,
     outcome::{Outcome, Rejection},
@@ -65,7 +65,7 @@ impl<E: Engine> Cache<E> {
             assert_eq!(self.pipeline(vec![set(&key(number), 4)]), [None]);
             let read = key(number.saturating_sub(5));
             misses += usize::from(!self.has(&read));
-            self.apply(Command::Sighted(Sighted { scope: SCOPE, keys: vec![parse_key(&read)] }));
+            self.apply(Command::Accessed(Accessed { scope: SCOPE, keys: vec![parse_key(&read)] }));
         }
         misses
     }
@@ -102,7 +102,7 @@ fn entries_of_the_release_before_evict_as_they_did_there() {
 
 #[test]
 fn a_pipeline_stops_at_a_write_that_needs_another_step_of_eviction() {
-    let (keys, unfinished) = (3 * EVICT_KEYS_MAX as usize, Some(Rejection::RoomUnfinished));
+    let (keys, unfinished) = (3 * EVICT_KEYS_MAX as usize, Some(Rejection::EvictionUnfinished));
     for (eviction, later) in [(Eviction::ByUseAndAge, unfinished), (Eviction::ByUse, None)] {
         let mut cache = cache(10 * keys, eviction);
         cache.pipeline((0..keys).map(|number| set(&format!("{number:06}"), 4)).collect());
@@ -113,7 +113,7 @@ fn a_pipeline_stops_at_a_write_that_needs_another_step_of_eviction() {
 
 #[test]
 fn a_pipeline_stops_at_a_write_that_needs_another_step_of_expiry() {
-    let (keys, unfinished) = (3 * EXPIRE_KEYS_MAX as usize, Some(Rejection::RoomUnfinished));
+    let (keys, unfinished) = (3 * EXPIRE_KEYS_MAX as usize, Some(Rejection::EvictionUnfinished));
     let expiring = |number| Write::Put {
         key: parse_key(&format!("{number:06}")),
         value: parse_value("vvvv"),

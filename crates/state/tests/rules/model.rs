@@ -9,8 +9,8 @@ use std::{
 use state::{
     bounds::{EVICT_CANDIDATES_MAX, REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
     command::{
-        Admin, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expiry, Fence, KeyRef, Mode, Reclaim,
-        Sighted, Write, Writes,
+        Accessed, Admin, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expiry, Fence, KeyRef, Mode,
+        Reclaim, Write, Writes,
     },
     ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
     listing::Listing,
@@ -274,7 +274,7 @@ impl Model {
                     Mode::Independent(_) => self.independent(data),
                 });
             }
-            (Command::Sighted(Sighted { scope, keys }), Keyspace::Cache) => {
+            (Command::Accessed(Accessed { scope, keys }), Keyspace::Cache) => {
                 if let Some(tenant) = self.tenants.get_mut(scope) {
                     keys.iter().for_each(|key| tenant.count_access(key.as_bytes()));
                 }
@@ -312,7 +312,7 @@ impl Model {
             tenant.evict(most.min(*bytes), &spared, eviction);
             before - tenant.usage().bytes
         });
-        Done::RoomMade { bytes: removed }
+        Done::Evicted { bytes: removed }
     }
 
     fn fence(&mut self, Fence { scope, control_index }: Fence) -> Result<Done, Rejection> {

@@ -12,8 +12,8 @@ use state::{
     api_keys::{Limits, LimitsPatch},
     apply::{Payload, StateMachine},
     command::{
-        Admin, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry, Fence, KeyRef,
-        Mode, Once, Reclaim, Sighted, Write, Writes,
+        Accessed, Admin, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry, Fence,
+        KeyRef, Mode, Once, Reclaim, Write, Writes,
     },
     ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, RequestId, ScopeId, Slot},
     kv::{Key, Page, PageStart, Value},
@@ -215,7 +215,7 @@ pub(crate) fn crowding_batch() -> impl Strategy<Value = Vec<Command>> {
         let mode = Mode::Atomic(Atomic { eviction, ..Atomic::default() });
         Command::Writes(Writes { scope, quota_bytes: Some(30), ..Writes::of_root(writes, mode) })
     });
-    let read = vec(key(), 1..4).prop_map(move |keys| Command::Sighted(Sighted { scope, keys }));
+    let read = vec(key(), 1..4).prop_map(move |keys| Command::Accessed(Accessed { scope, keys }));
     vec(prop_oneof![4 => set, 1 => read], 1..6)
 }
 
@@ -226,7 +226,7 @@ fn command() -> impl Strategy<Value = Command> {
         6 => writes(0..4, Just(Mode::Atomic(Atomic::default()))),
         6 => writes(0..4, atomic().prop_map(Mode::Atomic)),
         6 => writes(0..4, eviction().prop_map(Mode::Independent)),
-        2 => (scope(), vec(key(), 0..4)).prop_map(|(scope, keys)| Command::Sighted(Sighted { scope, keys })),
+        2 => (scope(), vec(key(), 0..4)).prop_map(|(scope, keys)| Command::Accessed(Accessed { scope, keys })),
         1 => (scope(), 0..20_u64, vec(key(), 0..3)).prop_map(|(scope, bytes, spared)| {
             Command::Evict(Evict { scope, bytes, spared })
         }),

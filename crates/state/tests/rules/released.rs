@@ -66,7 +66,7 @@ fn a_long_history_has_the_same_outcomes_and_states() {
     let (values, cache) = (history(Keyspace::Values), history(Keyspace::Cache));
     let outcomes = values.1 + &cache.1;
     let cases = "KeyExists ValueDiffers RevisionDiffers KeyAbsent QuotaExceeded NotAnInteger SumOutOfRange KeyGone Fenced \
-        RoomUnfinished RequestReused WrongGroup is_replay:true was_absent:true";
+        EvictionUnfinished RequestReused WrongGroup is_replay:true was_absent:true";
     for case in cases.split(' ') {
         assert!(outcomes.contains(case), "the history has no {case}");
     }

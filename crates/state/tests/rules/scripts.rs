@@ -11,8 +11,8 @@ use state::{
     api_keys::{Limits, LimitsPatch, WhenFull},
     apply::{Payload, StateMachine},
     command::{
-        Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Fence, Flush,
-        KeyRef, Mode, Once, Reclaim, Registry, Seed, Sighted, Write, Writes,
+        Accessed, Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire,
+        Fence, Flush, KeyRef, Mode, Once, Reclaim, Registry, Seed, Write, Writes,
     },
     ids::{ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Page, PageStart},
@@ -106,7 +106,7 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
             "seen" => {
                 let scope = scope(positional(&mut args)?);
                 let keys = std::iter::from_fn(|| args.next_pos()).map(parse_key).collect();
-                self.apply(Command::Sighted(Sighted { scope, keys }))
+                self.apply(Command::Accessed(Accessed { scope, keys }))
             }
             "evict" => {
                 let (scope, bytes) = (scope(positional(&mut args)?), positional(&mut args)?.parse()?);
