@@ -174,7 +174,7 @@ async fn change(mut call: KnownCall<'_>, change: Change) -> Result<Response, Err
         match service.peer_service().ask_leader(Ask::Change(change.clone()), wait).await {
             Told::Done => return Ok(json(&response::Status { status: "ok".to_owned() })),
             Told::Refused(reason) => return Err(service::Error::ClusterChangeRefused(reason).into()),
-            Told::NotLeader(_) => service.values().await_leader_change(deadline).await,
+            Told::NotLeader(_) => service.values().await_news(deadline).await,
             Told::Unknown
             | Told::Identity(_)
             | Told::Status(_)

@@ -83,7 +83,7 @@ impl<W: Wire> Driver<W> {
                 Ok(true) => is_failing = false,
                 Ok(false) => {
                     is_failing = false;
-                    self.values.await_leader_change(Instant::now() + LOOK).await;
+                    self.values.await_news(Instant::now() + LOOK).await;
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut is_failing, true) {
@@ -253,7 +253,7 @@ impl<W: Wire> Driver<W> {
             if Instant::now() >= until {
                 bail!("this node does not apply what the leader has committed");
             }
-            self.values.await_leader_change(until).await;
+            self.values.await_news(until).await;
         }
         Ok(())
     }

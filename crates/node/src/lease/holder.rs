@@ -43,7 +43,7 @@ impl Renewer {
             if next > Instant::now() {
                 tokio::time::sleep_until(next).await;
             } else {
-                self.values.await_leader_change(Instant::now() + RENEWAL).await;
+                self.values.await_news(Instant::now() + RENEWAL).await;
             }
         }
     }

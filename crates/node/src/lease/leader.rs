@@ -31,14 +31,14 @@ impl PeerService {
             health.disks.report(renewal.node, renewal.is_disk_full, now);
             health.processes.report(process, now)
         });
-        let log_regression_age = self.values.log_regression_age(MemberId { node: renewal.node, incarnation: 0 });
+        let gone_back_age = self.values.gone_back_age(MemberId { node: renewal.node, incarnation: 0 });
         let (granted, condemned, is_doubted) = {
             let mut leases = self.leadership.leases();
             if !leases.enter(confirmed.term, confirmed.applied, now) {
                 return self.leader();
             }
             // Of a process before it that says nothing: what it found may be another directory.
-            if seen.is_some_and(|seen| log_regression_age.is_some_and(|age| age < seen.known_for)) {
+            if seen.is_some_and(|seen| gone_back_age.is_some_and(|age| age < seen.known_for)) {
                 leases.condemn(process, Condemned::LogWentBack);
             } else if seen.is_some_and(|seen| seen.runs_twice) {
                 leases.condemn(process, Condemned::RunsTwice);

@@ -54,7 +54,7 @@ impl ShareHolder {
                 self.shares.take(told, reported_at, self.env.boottime());
                 self.rest(began + self.pause()).await;
             } else {
-                self.values.await_leader_change(Instant::now() + RENEWAL).await;
+                self.values.await_news(Instant::now() + RENEWAL).await;
             }
         }
     }
