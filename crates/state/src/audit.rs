@@ -1,4 +1,4 @@
-//! The books, checked against the rows: for tests, and for an operator in doubt.
+//! Checks the stored usage, totals and indexes against the rows. Used by tests and by operators who suspect corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,24 +8,28 @@ use crate::{
     applied::Totals,
     hash::StateHash,
     ids::{ScopeId, Slot},
-    layout::{self, Deadline, Remembered, RememberedIds},
+    layout::{self, Deadline, RequestList, RequestRecord},
     outcome::Fault,
     query::Reader,
     usage::{Account, Usage, size_bytes},
 };
 
-/// What a walk over all rows found.
+/// The result of scanning all rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recount {
-    /// The hash of all rows but the applied row; equals [`Applied::state_hash`](crate::applied::Applied::state_hash).
+    /// The hash of all rows except the applied row. It should equal
+    /// [`Applied::state_hash`](crate::applied::Applied::state_hash).
     pub state_hash: StateHash,
-    /// The sums; equal [`Applied::totals`](crate::applied::Applied::totals).
+    /// The sums over all rows. They should equal [`Applied::totals`](crate::applied::Applied::totals).
     pub totals: Totals,
 }
 
 impl<V: View> Reader<V> {
-    /// Walks over all rows, and answers the hash and the sums that they really have. Fails with [`Fault::Unbalanced`]
-    /// when a scope's account or its deadlines differ from its rows. Takes memory for every scope, and as long as reading everything.
+    /// Scans all rows, and returns their actual hash and totals. This reads the whole state, and uses memory for every
+    /// scope.
+    ///
+    /// # Errors
+    /// [`Fault::Unbalanced`] if a scope's account or indexes disagree with its rows.
     pub fn recount(&self) -> Result<Recount, Fault> {
         let usage = self.recount_usage()?;
         let totals = Totals {
@@ -34,7 +38,7 @@ impl<V: View> Reader<V> {
             entities: self.view().scan(KeyRange::prefix(&layout::ENTITY_PREFIX)).count() as u64,
         };
         self.check_accounts(usage)?;
-        self.check_memory()?;
+        self.check_records_and_counts()?;
         Ok(Recount { state_hash: self.rehash()?, totals })
     }
 
@@ -49,7 +53,7 @@ impl<V: View> Reader<V> {
         Ok(hash)
     }
 
-    /// What each scope's rows add up to; as revision, the latest one found.
+    /// Sums the usage of each scope from its rows, and checks their deadlines. The revision is the highest one found.
     fn recount_usage(&self) -> Result<BTreeMap<ScopeId, Usage>, Fault> {
         let mut usage: BTreeMap<ScopeId, Usage> = BTreeMap::new();
         let deadlines = self.view().scan(KeyRange::prefix(&layout::DEADLINE_PREFIX)).map(|row| Ok(row?.0));
@@ -76,18 +80,19 @@ impl<V: View> Reader<V> {
         }
     }
 
-    /// Every answer that is kept must be listed, and every sighting must be of a key that exists.
-    fn check_memory(&self) -> Result<(), Fault> {
-        for row in self.view().scan(KeyRange::prefix(&layout::REMEMBERED_PREFIX)) {
+    /// Checks that every idempotency record is listed under its log index, and that every access count belongs to an
+    /// existing key.
+    fn check_records_and_counts(&self) -> Result<(), Fault> {
+        for row in self.view().scan(KeyRange::prefix(&layout::REQUEST_RECORD_PREFIX)) {
             let (row_key, row) = row?;
-            let (scope, request) = layout::remembered_of(&row_key)?;
-            let index = layout::decode::<Remembered>(&row)?.index;
-            let listed: Option<RememberedIds> = layout::load(self.view(), &layout::remembered_ids_key(scope, index))?;
+            let (scope, request) = layout::request_record_of(&row_key)?;
+            let index = layout::decode::<RequestRecord>(&row)?.index;
+            let listed: Option<RequestList> = layout::load(self.view(), &layout::request_list_key(scope, index))?;
             if !listed.is_some_and(|listed| listed.ids.contains(&request)) {
                 return Err(Fault::Unbalanced { scope });
             }
         }
-        for row_key in self.view().keys(KeyRange::prefix(&layout::SIGHTINGS_PREFIX), 0) {
+        for row_key in self.view().keys(KeyRange::prefix(&layout::ACCESS_COUNT_PREFIX), 0) {
             let row_key = row_key?;
             let (scope, key) = (ScopeId(layout::row_id(&row_key)?), layout::client_key(&row_key)?);
             if !layout::contains(self.view(), &layout::value_key(self.keyspace(), scope, key))? {
@@ -97,7 +102,7 @@ impl<V: View> Reader<V> {
         Ok(())
     }
 
-    /// Every account must say what its rows add up to, and every row must have an account.
+    /// Checks that every account matches its rows, and that every scope with rows has an account.
     fn check_accounts(&self, mut recounted: BTreeMap<ScopeId, Usage>) -> Result<(), Fault> {
         for row in self.view().scan(KeyRange::prefix(&layout::ACCOUNT_PREFIX)) {
             let (key, value) = row?;

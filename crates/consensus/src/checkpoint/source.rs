@@ -1,11 +1,11 @@
-//! What checkpoints are made of, and how one is made.
+//! Runs one checkpoint of a member's engine.
 
 use std::sync::Arc;
 
 use state::{apply::Shared, outcome::Fault};
 use storage::{Backlog, Engine, Urgency};
 
-use super::{log_pins::LogPins, slow_follower::StreamCutter, stop::Stop, throttle::Throttle};
+use super::{cancellation::Cancellation, log_pins::LogPins, slow_follower::StreamCutter, throttle::Throttle};
 use crate::{
     env::{self, Env},
     log::{LocalLog, noted},
@@ -19,10 +19,10 @@ pub(crate) struct CheckpointSource<E: Engine> {
     pub(crate) env: Arc<dyn Env>,
     pub(crate) pins: LogPins,
     pub(crate) stream_cutter: StreamCutter,
-    pub(crate) stop: Stop,
+    pub(crate) cancellation: Cancellation,
 }
 
-// Derived, it would ask for an engine that can be cloned.
+// `derive(Clone)` would require `E: Clone`.
 impl<E: Engine> Clone for CheckpointSource<E> {
     fn clone(&self) -> Self {
         Self {
@@ -32,13 +32,13 @@ impl<E: Engine> Clone for CheckpointSource<E> {
             env: self.env.clone(),
             pins: self.pins.clone(),
             stream_cutter: self.stream_cutter.clone(),
-            stop: self.stop.clone(),
+            cancellation: self.cancellation.clone(),
         }
     }
 }
 
 impl<E: Engine> CheckpointSource<E> {
-    /// Makes one checkpoint. It [pauses](super::throttle) now and then for as long as it `has_time`.
+    /// Makes one checkpoint. It is [throttled](super::throttle) while `has_time` returns true.
     pub(crate) async fn checkpoint(
         &self,
         has_time: impl Fn(&Backlog) -> bool + Send + 'static,
@@ -48,15 +48,15 @@ impl<E: Engine> CheckpointSource<E> {
             let mut throttle = Throttle::begin(source.env.clone());
             let mut pause = |urgency| {
                 throttle.pause(|| urgency == Urgency::Low && has_time(&source.engine.backlog()));
-                !source.stop.ends_checkpoints()
+                !source.cancellation.are_checkpoints_cancelled()
             };
             source.engine.checkpoint_when(|upcoming| source.await_log(upcoming), &mut pause).map(drop)
         };
         env::background(&*self.env, make).await
     }
 
-    /// Makes one checkpoint without pauses. It follows the one that may be under way, which does not pause any more
-    /// either.
+    /// Makes one checkpoint without throttling. A checkpoint that is already running finishes first, and is no longer
+    /// throttled either.
     pub(crate) async fn checkpoint_at_once(&self) -> Result<(), storage::Error> {
         self.checkpoint(|_| false).await
     }

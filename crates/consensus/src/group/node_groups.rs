@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use state::apply::StateMachine;
 use storage::{disk::DiskEngine, memory::MemoryEngine};
 
-use super::{Group, options::Options, start::Ways};
+use super::{Group, options::Options, start::PeerClients};
 use crate::{
     env::Env,
     log::{disk::DiskLog, memory::MemoryLog},
@@ -20,7 +20,7 @@ impl Group<DiskEngine> {
     /// [`Group::start`] for a log and a state on disk.
     ///
     /// # Errors
-    /// The same.
+    /// Those of [`Group::start`].
     pub async fn start_on_disk<W: Wire>(
         options: Options,
         log: DiskLog,
@@ -28,8 +28,8 @@ impl Group<DiskEngine> {
         machine: StateMachine<DiskEngine>,
         env: Arc<dyn Env>,
     ) -> Result<Self, String> {
-        let ways = Ways::over(&options, wire);
-        start_on_disk(options, log, ways, machine, env).await
+        let clients = PeerClients::over(&options, wire);
+        start_on_disk(options, log, clients, machine, env).await
     }
 }
 
@@ -37,7 +37,7 @@ impl Group<MemoryEngine> {
     /// [`Group::start`] for a log and a state in memory.
     ///
     /// # Errors
-    /// The same.
+    /// Those of [`Group::start`].
     pub async fn start_in_memory<W: Wire>(
         options: Options,
         log: MemoryLog,
@@ -45,27 +45,27 @@ impl Group<MemoryEngine> {
         machine: StateMachine<MemoryEngine>,
         env: Arc<dyn Env>,
     ) -> Result<Self, String> {
-        let ways = Ways::over(&options, wire);
-        start_in_memory(options, log, ways, machine, env).await
+        let clients = PeerClients::over(&options, wire);
+        start_in_memory(options, log, clients, machine, env).await
     }
 }
 
 fn start_on_disk(
     options: Options,
     log: DiskLog,
-    ways: Ways,
+    clients: PeerClients,
     machine: StateMachine<DiskEngine>,
     env: Arc<dyn Env>,
 ) -> BoxFuture<'static, Result<Group<DiskEngine>, String>> {
-    Box::pin(Group::start_with(options, log, ways, machine, env))
+    Box::pin(Group::start_with(options, log, clients, machine, env))
 }
 
 fn start_in_memory(
     options: Options,
     log: MemoryLog,
-    ways: Ways,
+    clients: PeerClients,
     machine: StateMachine<MemoryEngine>,
     env: Arc<dyn Env>,
 ) -> BoxFuture<'static, Result<Group<MemoryEngine>, String>> {
-    Box::pin(Group::start_with(options, log, ways, machine, env))
+    Box::pin(Group::start_with(options, log, clients, machine, env))
 }

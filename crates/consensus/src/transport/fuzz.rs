@@ -1,7 +1,7 @@
-//! The harness of what members say to each other; see `state::fuzz`.
+//! The fuzz target for the messages between members. See `state::fuzz`.
 //!
-//! Any bytes, taken as any kind of message, are refused, or are one whose encoding is the same message again and no
-//! longer than they were. Nothing follows a message.
+//! Any input, decoded as any kind of message, must either be refused or encode back to the same message in no more
+//! bytes. Trailing bytes must be refused.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::message::{
 };
 use crate::types::{self, Entry, MemberId, Proposal, SnapshotMeta, Vote};
 
-/// See the module.
+/// The fuzz target for the messages between members.
 pub(crate) const MESSAGE: Target = Target { name: "message", check, seeds };
 
 fn check(input: &[u8]) {
@@ -70,7 +70,7 @@ fn seeds() -> Vec<Vec<u8>> {
         quorum_age_ms: Some(40),
     };
     let meta = SnapshotMeta { last_log_id: Some(log_id), ..SnapshotMeta::default() };
-    // 2^60 commands, none of which is there.
+    // A message that claims 2^60 commands and contains none.
     let long = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10];
     [
         encode(&Question::Vote(VoteRequest::new(vote, Some(log_id)).into())),

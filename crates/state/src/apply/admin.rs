@@ -1,8 +1,9 @@
-//! Keys, aliases and limits (`docs/api.md` sections 3 and 7). They live in the `values` group alone.
+//! Applies changes to API keys, aliases and limits (`docs/api.md` sections 3 and 7). Only the `values` group stores
+//! them.
 //!
-//! Where a command names a key, it means an entity key: an alias's hash or id is as unknown there as any other. Who
-//! holds only an alias asks [`Reader::entity_by_alias`](crate::query::Reader::entity_by_alias) first; so nobody ends or
-//! changes a tenant who meant one of its aliases.
+//! A command that names an API key means an entity key, and does not accept an alias's hash or id. A caller that has
+//! only an alias resolves it with [`Reader::entity_by_alias`](crate::query::Reader::entity_by_alias) first. This
+//! prevents deleting or changing a whole tenant when one of its aliases was meant.
 
 use storage::Transaction;
 
@@ -15,7 +16,7 @@ use crate::{
     layout::{self, AliasRow, CachePolicy, Credential, Deletion, EntityRow, FormerSecret},
     outcome::{Done, Fault, Rejection},
     rights::Rights,
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::{Account, Opened},
 };
 
@@ -24,7 +25,7 @@ pub(super) fn apply<T: Transaction>(
     keyspace: Keyspace,
     admin: &Admin,
     now_unix_ms: u64,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     if keyspace != Keyspace::Values {
         return Err(Rejection::WrongGroup.into());
     }
@@ -85,7 +86,7 @@ fn create_key<T: Transaction>(
     id: ApiKeyId,
     entity: &EntityRow,
     account: Account,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let scope_in_use = entity.scope == ScopeId::ROOT
         || rows.contains(&layout::account_key(entity.scope))?
         || rows.contains(&layout::deletion_key(entity.scope))?;
@@ -106,8 +107,8 @@ fn id_in_use<T: Transaction>(rows: &Rows<T>, id: ApiKeyId, hash: &ApiKeyHash) ->
         || rows.contains(&layout::credential_key(hash))?)
 }
 
-/// Ends the key and its aliases at once; its data goes in later steps, which `cleanup.rs` takes.
-fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, Stop> {
+/// Revokes an API key and its aliases immediately. `cleanup.rs` removes the tenant's data in later steps.
+fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, Abort> {
     let (id, entity) = find_entity(rows, key)?;
     for alias in &entity.aliases {
         forget_alias(rows, *alias)?;
@@ -132,7 +133,7 @@ fn rotate_key<T: Transaction>(
     hash: ApiKeyHash,
     grace_until_unix_ms: Option<u64>,
     deletes_aliases: bool,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let (id, mut entity) = find_entity(rows, key)?;
     if rows.contains(&layout::credential_key(&hash))? {
         return Err(Rejection::IdInUse.into());
@@ -160,7 +161,7 @@ fn forget_former_secret<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Res
     Ok(())
 }
 
-fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights) -> Result<Done, Stop> {
+fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights) -> Result<Done, Abort> {
     match rights {
         Rights::All => rows.discard(&layout::rights_key(id))?,
         Rights::Prefixes { .. } => rows.store(&layout::rights_key(id), rights)?,
@@ -168,7 +169,7 @@ fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights)
     Ok(Done::Accepted)
 }
 
-fn set_limits<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, patch: LimitsPatch) -> Result<Done, Stop> {
+fn set_limits<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, patch: LimitsPatch) -> Result<Done, Abort> {
     let (_, entity) = find_entity(rows, key)?;
     let mut opened = account_of(rows, entity.scope)?;
     opened.account.limits = opened.account.limits.map(|limits| patch.apply(limits));
@@ -176,7 +177,7 @@ fn set_limits<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, patch: LimitsPat
     Ok(Done::Accepted)
 }
 
-fn set_cache_policy<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, when_full: WhenFull) -> Result<(), Stop> {
+fn set_cache_policy<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, when_full: WhenFull) -> Result<(), Abort> {
     let (id, _) = find_entity(rows, key)?;
     let row_key = layout::cache_policy_key(id);
     match when_full {
@@ -191,7 +192,7 @@ fn create_alias<T: Transaction>(
     owner: ApiKeyId,
     id: ApiKeyId,
     hash: ApiKeyHash,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let (_, mut entity) = find_entity(rows, &KeyRef::Id(owner))?;
     if entity.aliases.len() >= ALIASES_MAX {
         return Err(Rejection::TooManyAliases.into());
@@ -206,7 +207,7 @@ fn create_alias<T: Transaction>(
     Ok(Done::Accepted)
 }
 
-fn delete_alias<T: Transaction>(rows: &mut Rows<T>, owner: ApiKeyId, alias: &KeyRef) -> Result<Done, Stop> {
+fn delete_alias<T: Transaction>(rows: &mut Rows<T>, owner: ApiKeyId, alias: &KeyRef) -> Result<Done, Abort> {
     let (_, mut entity) = find_entity(rows, &KeyRef::Id(owner))?;
     let id = match alias {
         KeyRef::Id(id) => *id,
@@ -222,7 +223,7 @@ fn delete_alias<T: Transaction>(rows: &mut Rows<T>, owner: ApiKeyId, alias: &Key
     Ok(Done::KeyDeleted { scope: entity.scope })
 }
 
-/// Removes an alias's rows; its owner's list is the caller's.
+/// Removes an alias's rows. The caller must also remove the alias from its owner's list.
 fn forget_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), Fault> {
     if let Some(alias) = rows.load::<AliasRow>(&layout::alias_key(id))? {
         rows.discard(&layout::credential_key(&alias.hash))?;
@@ -233,20 +234,20 @@ fn forget_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), 
     Ok(())
 }
 
-fn find_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId, EntityRow), Stop> {
+fn find_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId, EntityRow), Abort> {
     let id = match key {
         KeyRef::Id(id) => *id,
-        KeyRef::Hash(hash) => credential(rows, hash)?.id, // an alias's id finds no entity
+        KeyRef::Hash(hash) => credential(rows, hash)?.id, // for an alias, the lookup below finds no entity
     };
     let entity = rows.load(&layout::entity_key(id))?.ok_or(Rejection::NoSuchKey)?;
     Ok((id, entity))
 }
 
-fn credential<T: Transaction>(rows: &Rows<T>, hash: &ApiKeyHash) -> Result<Credential, Stop> {
+fn credential<T: Transaction>(rows: &Rows<T>, hash: &ApiKeyHash) -> Result<Credential, Abort> {
     Ok(rows.load(&layout::credential_key(hash))?.ok_or(Rejection::NoSuchKey)?)
 }
 
-/// The account of an entity's scope, which exists as long as the entity does.
+/// Loads the account of an entity's scope. The account exists as long as the entity does, so its absence is a fault.
 fn account_of<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Opened, Fault> {
     Opened::find(rows, scope)?.ok_or(Fault::Unbalanced { scope })
 }

@@ -1,7 +1,7 @@
-//! Idempotency records of the changes that issue a secret.
+//! Idempotency records for the admin commands that issue a secret.
 //!
-//! Records are stored by period, each [`REQUEST_KEPT_MS`] long. A record that is still valid lies in the current period or
-//! in the one before, so a lookup reads two rows. Each new record deletes a few records of earlier periods.
+//! Records are stored by time period, each [`REQUEST_KEPT_MS`] long. A valid record is in the current or the previous
+//! period, so a lookup reads two rows. Each new record deletes a few records of earlier periods.
 
 use storage::Transaction;
 
@@ -12,10 +12,11 @@ use crate::{
     ids::Keyspace,
     layout::{self, AdminRecord},
     outcome::{Done, Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
 };
 
-/// How many outdated records a new record deletes. More than one, so that a burst is cleared away.
+/// How many outdated records a new record deletes. It is more than one so that the records of a burst disappear
+/// eventually.
 const DELETED_MAX: usize = 16;
 
 pub(super) fn apply<T: Transaction>(
@@ -23,7 +24,7 @@ pub(super) fn apply<T: Transaction>(
     keyspace: Keyspace,
     command: &AdminOnce,
     now_ms: u64,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let AdminOnce { once, seed, admin } = command;
     let period = now_ms / REQUEST_KEPT_MS;
     let previous = period.saturating_sub(1);

@@ -1,9 +1,10 @@
-//! The removal of a deleted scope's data, in bounded steps, so that it holds nobody up.
+//! Removes the data of a deleted scope in bounded steps, so that other commands are not delayed.
 //!
-//! In the Value Store the scope was closed when its key was deleted; in the Cache, which knows no keys, `CloseScope`
-//! closes it. From then on no write can refill it. Each `Purge` removes some rows and gives their bytes back; the one
-//! that finds none left removes the account. At last `Finish` forgets the scope in the Value Store; in the Cache one
-//! small row a closed scope stays until the generation ends, against a write that was on its way when it was closed.
+//! 1. The scope is closed, and accepts no more writes. In the Value Store, deleting the API key closes it. The Cache
+//!    stores no API keys, so `CloseScope` closes it there.
+//! 2. Each `Purge` removes some rows and subtracts their size from the usage. The last one also removes the account.
+//! 3. `Finish` removes the scope's deletion record from the Value Store. The Cache keeps this small row until its
+//!    generation ends, to refuse writes that were in flight when the scope was closed.
 
 use storage::{Bytes, KeyRange, Transaction};
 
@@ -14,11 +15,11 @@ use crate::{
     ids::{Keyspace, ScopeId},
     layout::{self, Deadline, Deletion},
     outcome::{Done, Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::{Opened, size_bytes},
 };
 
-pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, cleanup: &Cleanup) -> Result<Done, Stop> {
+pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, cleanup: &Cleanup) -> Result<Done, Abort> {
     match (cleanup, keyspace) {
         (Cleanup::CloseScope(scope), Keyspace::Cache) => close(rows, *scope),
         (Cleanup::Purge { scope, rows_max }, Keyspace::Values | Keyspace::Cache) => {
@@ -31,8 +32,8 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, clea
     }
 }
 
-/// Closes a scope. One that is closed already stays as it is. The root scope cannot be closed.
-fn close<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Stop> {
+/// Closes a scope. Closing it again has no effect. The root scope cannot be closed.
+fn close<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Abort> {
     if scope == ScopeId::ROOT {
         return Err(Rejection::NotReady.into());
     }
@@ -47,7 +48,7 @@ fn close<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Sto
     Ok(Done::Accepted)
 }
 
-fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId, rows_max: u32) -> Result<Done, Stop> {
+fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId, rows_max: u32) -> Result<Done, Abort> {
     let mut deletion: Deletion = rows.load(&layout::deletion_key(scope))?.ok_or(Rejection::NotReady)?;
     if deletion.purged {
         return Ok(Done::Purged { rows: 0, done: true });
@@ -66,12 +67,12 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
                     rows.remove_deadline(Deadline { scope, at_ms, key: client_key });
                 }
                 if keyspace == Keyspace::Cache {
-                    rows.discard(&layout::sightings_key(scope, client_key))?;
+                    rows.discard(&layout::access_count_key(scope, client_key))?;
                 }
                 deletion.cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();
             }
             let (keys, values): (Vec<_>, Vec<_>) = taken.into_iter().unzip();
-            rows.remove_run(&keys, values.iter().map(|value| &**value));
+            rows.remove_sorted(&keys, values.iter().map(|value| &**value));
             if done { opened.remove(rows)? } else { opened.store(rows)? }
         }
         None if taken.is_empty() => {} // a scope that the cache never saw
@@ -87,7 +88,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
     Ok(Done::Purged { rows: removed, done })
 }
 
-/// The rows that one step removes, and whether they are the last.
+/// The rows that one purge step removes, and whether they are the scope's last.
 struct Step {
     taken: Vec<(Bytes, Bytes)>,
     done: bool,
@@ -115,7 +116,7 @@ fn next_step<T: Transaction>(
     Ok(Step { taken, done: true })
 }
 
-fn finish<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Stop> {
+fn finish<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Abort> {
     let key = layout::deletion_key(scope);
     match rows.load::<Deletion>(&key)? {
         Some(Deletion { purged: true, .. }) => {

@@ -1,15 +1,18 @@
-//! Eviction in the Cache, for a scope that prefers losing keys to having a write refused (`cache_when_full`).
+//! Evicts keys from the Cache, for a scope that prefers losing keys to having a write refused (`cache_when_full`).
 //!
-//! This is the CLOCK algorithm over the scope's keys in their byte order, so it needs no index of its own.
+//! This is the CLOCK algorithm over the scope's keys in byte order, so it needs no index of its own.
 //!
 //! 1. A cursor moves through the keys and wraps around at the end.
-//! 2. A key that was read or overwritten has sightings, at most [`SIGHTINGS_MAX`]. It loses one and stays. Only the nodes know
-//!    what was read, so they report it to the log, and all replicas evict the same keys.
-//! 3. A *young* key stays too: one that was written within three revisions for every four keys of the scope. Without this
-//!    rule the cursor follows ascending keys such as ids and times, and evicts each before its first read.
-//! 4. The first other key is evicted. If [`EVICT_CANDIDATES_MAX`] keys in a row would stay, the least valuable of them is evicted.
+//! 2. A key that was read or overwritten has an access count of at most [`ACCESS_COUNT_MAX`]. The cursor decrements the
+//!    count and keeps the key. Reads bypass the log, so nodes report them in a log command, and all replicas evict the
+//!    same keys.
+//! 3. A *young* key is kept too. A key is young if its age in revisions is below three quarters of the scope's number
+//!    of keys. Without this rule the cursor would follow ascending keys such as ids and timestamps, and evict each
+//!    before its first read.
+//! 4. The first key that is neither accessed nor young is evicted. If [`EVICT_CANDIDATES_MAX`] keys in a row would be
+//!    kept, the least valuable of them is evicted.
 //!
-//! [`Eviction::ByUse`], which clusters below feature level 6 write, has only rules 1 and 2, and does not count evicted keys.
+//! Clusters below feature level 6 use [`Eviction::ByUse`], which ignores age and does not count evicted keys.
 
 use std::{collections::BTreeSet, mem};
 
@@ -20,39 +23,39 @@ use super::{
     writer::{Target, Writer},
 };
 use crate::{
-    bounds::{EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_LOOKS_MAX, EXPIRE_BYTES_MAX},
-    command::{Evict, Eviction, Reclaim, Sighted},
+    bounds::{EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_SCANNED_MAX, EXPIRE_BYTES_MAX},
+    command::{Accessed, Evict, Eviction, Reclaim},
     ids::{Keyspace, ScopeId},
     kv::Key,
     layout::{self, EvictedKeys, EvictionCursor},
     outcome::{Done, Fault, Rejection},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::{Opened, size_bytes},
 };
 
-/// The most sightings that count of a key.
-pub(crate) const SIGHTINGS_MAX: u8 = 3;
-/// Keys that are read at once: usually one of the first few goes.
+/// The value at which a key's access count saturates.
+pub(crate) const ACCESS_COUNT_MAX: u8 = 3;
+/// The number of keys that one scan reads ahead. It is small because one of the first few is usually evicted.
 const READ_KEYS: usize = 8;
 
-/// What came of making room.
-pub(super) enum Room {
-    /// There is as much as was asked for.
-    Made,
-    /// Some was made, and there is more to be had.
-    Begun,
-    /// Removing everything would not be enough, and nothing was removed.
+/// The result of one eviction step.
+pub(super) enum Freed {
+    /// The requested number of bytes was freed.
+    Enough,
+    /// The step reached its work limit first. Another step can free more.
+    Partly,
+    /// Evicting every key would not free enough, so nothing was evicted.
     Impossible,
 }
 
 /// How much a key is worth keeping. The lowest rank is evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// The key is old and was not used lately.
+    /// The key is old and was not accessed recently.
     Unused,
-    /// The key is old and was used lately.
-    Used { sightings: u8, revision: u64 },
-    /// The key was written lately.
+    /// The key is old and was accessed recently.
+    Used { access_count: u8, revision: u64 },
+    /// The key was written recently.
     Young { revision: u64 },
 }
 
@@ -64,7 +67,7 @@ struct Candidates {
 }
 
 impl Candidates {
-    /// Counts a key, which has no rank if it is spared. Returns the key to evict once there is one.
+    /// Adds a key to the candidates. A spared key has no rank. Returns the key to evict once it is decided.
     fn offer(&mut self, rank: Option<Rank>, row: Row) -> Option<Row> {
         self.count += 1;
         if let Some(rank) = rank
@@ -77,13 +80,13 @@ impl Candidates {
     }
 }
 
-/// Applies [`Evict`]: evicts from a scope whatever its quota, because the node is full.
+/// Applies [`Evict`]: evicts from a scope regardless of its quota, because the node's cache memory is full.
 pub(super) fn apply<T: Transaction>(
     rows: &mut Rows<T>,
     keyspace: Keyspace,
     now_ms: u64,
     step: &Evict,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
     }
@@ -96,7 +99,7 @@ pub(super) fn reclaim<T: Transaction>(
     keyspace: Keyspace,
     now_ms: u64,
     reclaim: &Reclaim,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
     }
@@ -111,9 +114,9 @@ fn evict_for_node<T: Transaction>(
     now_ms: u64,
     step: &Evict,
     eviction: Eviction,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let Some(mut opened) = Opened::find(rows, step.scope)?.filter(|opened| !opened.account.closed) else {
-        return Ok(Done::RoomMade { bytes: 0 });
+        return Ok(Done::Evicted { bytes: 0 });
     };
     let before = opened.account.usage;
     let mut writer = Writer { eviction, ..Writer::unlimited(Keyspace::Cache, step.scope, now_ms, before) };
@@ -125,81 +128,83 @@ fn evict_for_node<T: Transaction>(
     writer.evict(rows, bytes, step.spared.iter())?;
     opened.account.usage = writer.usage;
     opened.store_changed(rows)?;
-    Ok(Done::RoomMade { bytes: before.bytes - writer.usage.bytes })
+    Ok(Done::Evicted { bytes: before.bytes - writer.usage.bytes })
 }
 
-/// Counts keys that were read. Those that are gone meanwhile are left out.
-pub(super) fn sight_all<T: Transaction>(
+/// Increments the access count of each key that was read. Keys that no longer exist are skipped.
+pub(super) fn count_accesses<T: Transaction>(
     rows: &mut Rows<T>,
     keyspace: Keyspace,
-    sighted: &Sighted,
-) -> Result<Done, Stop> {
+    accessed: &Accessed,
+) -> Result<Done, Abort> {
     if keyspace != Keyspace::Cache {
         return Err(Rejection::WrongGroup.into());
     }
-    for key in &sighted.keys {
-        if rows.contains(&layout::value_key(keyspace, sighted.scope, key.as_bytes()))? {
-            sight(rows, sighted.scope, key)?;
+    for key in &accessed.keys {
+        if rows.contains(&layout::value_key(keyspace, accessed.scope, key.as_bytes()))? {
+            count_access(rows, accessed.scope, key)?;
         }
     }
     Ok(Done::Accepted)
 }
 
-/// Counts a key that was read or written, and exists.
-pub(super) fn sight<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, key: &Key) -> Result<(), Fault> {
-    let row_key = layout::sightings_key(scope, key.as_bytes());
+/// Increments the access count of an existing key that was read or overwritten.
+pub(super) fn count_access<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, key: &Key) -> Result<(), Fault> {
+    let row_key = layout::access_count_key(scope, key.as_bytes());
     let row = rows.get(&row_key)?;
-    let count = layout::sightings_of(row.as_deref())?;
-    if count < SIGHTINGS_MAX {
+    let count = layout::access_count_of(row.as_deref())?;
+    if count < ACCESS_COUNT_MAX {
         rows.replace(&row_key, row.as_deref(), &[count + 1]);
     }
     Ok(())
 }
 
 impl Writer {
-    /// Removes keys of at least so many bytes together, in a bounded step; never a spared one.
+    /// Evicts keys until `bytes` are freed or the step's work limit is reached. Keys in `spared` are never evicted.
     pub(super) fn evict<'a, T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
         bytes: u64,
         spared: impl Iterator<Item = &'a Key>,
-    ) -> Result<Room, Stop> {
+    ) -> Result<Freed, Abort> {
         let spared: BTreeSet<&[u8]> = spared.map(Key::as_bytes).collect();
         if self.evictable_bytes(rows, &spared)? < bytes {
-            return Ok(Room::Impossible);
+            return Ok(Freed::Impossible);
         }
-        let (before, mut removed, mut looks) = (self.usage.bytes, 0, 0);
+        let (before, mut removed, mut scanned) = (self.usage.bytes, 0, 0);
         let mut candidates = Candidates::default();
         let cursor_key = layout::eviction_cursor_key(self.scope);
         let mut passed = rows.load::<EvictionCursor>(&cursor_key)?.unwrap_or_default().passed;
-        let mut room = Room::Made;
+        let mut freed = Freed::Enough;
         'round: while before - self.usage.bytes < bytes {
             let next = self.next_keys(rows, &passed)?;
             if next.is_empty() {
                 passed.clear();
             }
-            // Wrapping around counts against the budget, so that the step always ends.
-            looks += 1;
+            // Wrapping around counts against the scan budget, so that the step always ends.
+            scanned += 1;
             for (row_key, row) in next {
                 if removed >= EVICT_KEYS_MAX
-                    || looks >= EVICT_LOOKS_MAX
+                    || scanned >= EVICT_SCANNED_MAX
                     || before - self.usage.bytes >= EXPIRE_BYTES_MAX
                 {
-                    room = Room::Begun;
+                    freed = Freed::Partly;
                     break 'round;
                 }
-                looks += 1;
+                scanned += 1;
                 let key = layout::client_key(&row_key)?.to_vec();
                 passed.clone_from(&key);
-                let sightings = if spared.contains(&*key) { None } else { Some(self.lose_sighting(rows, &key)?) };
+                let access_count =
+                    if spared.contains(&*key) { None } else { Some(self.decrement_access_count(rows, &key)?) };
                 let victim = if self.eviction == Eviction::ByUseAndAge {
-                    let rank = sightings.map(|sightings| self.rank(&row, sightings)).transpose()?;
+                    let rank = access_count.map(|access_count| self.rank(&row, access_count)).transpose()?;
                     candidates.offer(rank, (row_key, row))
                 } else {
-                    (sightings == Some(0)).then_some((row_key, row))
+                    (access_count == Some(0)).then_some((row_key, row))
                 };
                 if let Some(victim) = victim {
-                    // After wrapping around, the rows that were read ahead may include an earlier candidate.
+                    // After wrapping around, the victim may be among the rows that were read ahead. Those rows must
+                    // then be read again.
                     let is_ahead = layout::client_key(&victim.0)? > &*passed;
                     self.remove(rows, victim)?;
                     removed += 1;
@@ -214,13 +219,13 @@ impl Writer {
             rows.store(&cursor_key, &EvictionCursor { passed })?;
             count_evicted(rows, self.scope, removed)?;
         } else {
-            rows.store(&cursor_key, &EvictionCursor::behind(&passed))?;
+            rows.store(&cursor_key, &EvictionCursor::after(&passed))?;
         }
         self.settled = self.usage;
-        Ok(room)
+        Ok(freed)
     }
 
-    /// The bytes of the scope's keys and values, without the spared ones.
+    /// Returns the size of the scope's keys and values, excluding the `spared` keys.
     fn evictable_bytes<T: Transaction>(&self, rows: &Rows<T>, spared: &BTreeSet<&[u8]>) -> Result<u64, Fault> {
         let mut bytes = self.usage.bytes;
         for key in spared {
@@ -231,18 +236,18 @@ impl Writer {
         Ok(bytes)
     }
 
-    fn rank(&self, row: &[u8], sightings: u8) -> Result<Rank, Fault> {
+    fn rank(&self, row: &[u8], access_count: u8) -> Result<Rank, Fault> {
         let revision = layout::decode_value(row)?.revision;
         // A longer span favours recent keys and a shorter one popular keys. `bench/hits.py` measures both.
         let young_revisions = self.usage.keys - self.usage.keys / 4;
-        Ok(match sightings {
+        Ok(match access_count {
             _ if self.usage.revision.saturating_sub(revision) < young_revisions => Rank::Young { revision },
             0 => Rank::Unused,
-            _ => Rank::Used { sightings, revision },
+            _ => Rank::Used { access_count, revision },
         })
     }
 
-    fn remove<T: Transaction>(&mut self, rows: &mut Rows<T>, (row_key, row): Row) -> Result<(), Stop> {
+    fn remove<T: Transaction>(&mut self, rows: &mut Rows<T>, (row_key, row): Row) -> Result<(), Abort> {
         let key = Key::new(layout::client_key(&row_key)?, usize::MAX);
         let key = key.map_err(|error| layout::damaged("a value's key", error))?;
         self.delete(rows, &key, Target::found(row_key.to_vec(), row))
@@ -257,11 +262,11 @@ impl Writer {
         Ok(rows.scan(range).take(READ_KEYS).collect::<Result<_, _>>()?)
     }
 
-    /// Takes one of the key's sightings. Returns how many it had before.
-    fn lose_sighting<T: Transaction>(&self, rows: &mut Rows<T>, key: &[u8]) -> Result<u8, Fault> {
-        let row_key = layout::sightings_key(self.scope, key);
+    /// Decrements the key's access count, and returns its previous value.
+    fn decrement_access_count<T: Transaction>(&self, rows: &mut Rows<T>, key: &[u8]) -> Result<u8, Fault> {
+        let row_key = layout::access_count_key(self.scope, key);
         let Some(row) = rows.get(&row_key)? else { return Ok(0) };
-        let count = layout::sightings_of(Some(&row))?;
+        let count = layout::access_count_of(Some(&row))?;
         match count {
             ..=1 => rows.remove(&row_key, &row),
             _ => rows.replace(&row_key, Some(&row), &[count - 1]),
@@ -270,7 +275,7 @@ impl Writer {
     }
 }
 
-/// Adds to the counts of evicted keys: the scope's and the whole Cache's.
+/// Adds `keys` to the eviction counters of the scope and of the whole Cache.
 fn count_evicted<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, keys: u32) -> Result<(), Fault> {
     for row_key in [&layout::evicted_key(scope)[..], &layout::EVICTED_TOTAL_KEY] {
         let EvictedKeys(before) = rows.load(row_key)?.unwrap_or_default();

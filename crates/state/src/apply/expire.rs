@@ -1,7 +1,7 @@
-//! The removal of keys whose time has passed, in bounded steps, so that a million of them hold nobody up.
+//! Removes expired keys in bounded steps, so that a million of them do not delay other commands.
 //!
-//! Nobody waits for it: reads and writes do not see such keys any more. It gives back what they use. Answers to requests that
-//! are kept no longer go with them.
+//! Reads and writes already treat expired keys as absent, so this only frees their storage and quota. The same steps
+//! remove outdated idempotency records.
 
 use std::iter;
 
@@ -18,7 +18,7 @@ use crate::{
     kv::Key,
     layout::{self, ExpiryCursor},
     outcome::{Done, Fault},
-    rows::{Rows, Stop},
+    rows::{Abort, Rows},
     usage::Opened,
 };
 
@@ -27,10 +27,10 @@ pub(super) fn apply<T: Transaction>(
     keyspace: Keyspace,
     now_ms: u64,
     step: Expire,
-) -> Result<Done, Stop> {
+) -> Result<Done, Abort> {
     let Expire { scope, slot, keys_max } = step;
     let (mut keys, mut done) = (0, true);
-    // A scope that was removed has no keys either, and only its slots are left.
+    // A scope without an account was deleted. It has no keys, but may still have rows in the slot index.
     if let Some(mut opened) = Opened::find(rows, scope)? {
         let usage = opened.account.usage;
         let mut writer = Writer::unlimited(keyspace, scope, now_ms, usage);
@@ -46,7 +46,7 @@ pub(super) fn apply<T: Transaction>(
     Ok(Done::Expired { keys, done })
 }
 
-/// Whether nothing of a scope expires up to the end of the slot.
+/// Whether the scope has no key and no idempotency record that expires by the end of `slot`.
 fn is_empty<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, slot: Slot) -> Result<bool, Fault> {
     if let Some(row_key) = rows.deadlines(scope)?.next()
         && layout::deadline_of(&row_key?)?.at_ms <= slot.last_ms()
@@ -57,14 +57,15 @@ fn is_empty<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, slot: Slot) -> R
 }
 
 impl Writer {
-    /// Removes keys of the scope whose time has passed, the earliest first. Answers how many, and whether none is left.
+    /// Removes up to `keys_max` expired keys of the scope, earliest first. Returns their number, and whether no expired
+    /// key is left.
     pub(super) fn remove_overdue<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
         keys_max: u32,
-    ) -> Result<(u32, bool), Stop> {
+    ) -> Result<(u32, bool), Abort> {
         let (mut due, mut is_done) = self.overdue(rows, keys_max)?;
-        let has_sightings = !due.is_empty() && self.has_sightings(rows)?;
+        let has_access_counts = !due.is_empty() && self.has_access_counts(rows)?;
         let mut values = Vec::with_capacity(due.len());
         let mut bytes = 0;
         for row_key in &due {
@@ -77,8 +78,8 @@ impl Writer {
             let row = Target::read(rows.read(), self.keyspace, self.scope, &key)?;
             let stored = row.stored()?.ok_or_else(|| layout::damaged("a deadline", "its key is gone"))?;
             bytes += self.count_end(&key, stored)?;
-            if has_sightings {
-                self.forget_sightings(rows, &key)?;
+            if has_access_counts {
+                self.remove_access_count(rows, &key)?;
             }
             values.extend(row.into_row());
         }
@@ -87,19 +88,19 @@ impl Writer {
         rows.store(&layout::expiry_cursor_key(self.scope), &ExpiryCursor::at(last))?;
         values.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         let (value_keys, values): (Vec<_>, Vec<_>) = values.into_iter().unzip();
-        rows.remove_run(&value_keys, values.iter().map(|value| &**value));
-        rows.remove_run(&due, iter::repeat(&[][..]));
+        rows.remove_sorted(&value_keys, values.iter().map(|value| &**value));
+        rows.remove_sorted(&due, iter::repeat(&[][..]));
         self.settled = self.usage;
         Ok((u32::try_from(due.len()).unwrap_or(u32::MAX), is_done))
     }
 
-    /// Whether it is known of any key of the scope that it was in use.
-    fn has_sightings<T: Transaction>(&self, rows: &Rows<T>) -> Result<bool, Fault> {
-        let range = KeyRange::prefix(&layout::sightings_key(self.scope, b""));
+    /// Whether any key of the scope has an access count.
+    fn has_access_counts<T: Transaction>(&self, rows: &Rows<T>) -> Result<bool, Fault> {
+        let range = KeyRange::prefix(&layout::access_count_key(self.scope, b""));
         Ok(self.keyspace == Keyspace::Cache && rows.scan(range).next().transpose()?.is_some())
     }
 
-    /// The deadlines that have passed, as their rows' keys, and whether they are all.
+    /// Returns the row keys of up to `keys_max` deadlines that have passed, and whether there are no more.
     fn overdue<T: Transaction>(&self, rows: &mut Rows<T>, keys_max: u32) -> Result<(Vec<Bytes>, bool), Fault> {
         let mut due = Vec::new();
         for row_key in rows.deadlines(self.scope)? {

@@ -1,4 +1,4 @@
-//! A state that another group goes on from.
+//! Prepares a restored or recovered state for use by a new Raft group.
 
 use storage::{Engine, KeyRange, Transaction};
 
@@ -6,23 +6,24 @@ use super::StateMachine;
 use crate::{
     applied::Membership,
     ids::NodeId,
-    layout::{self, Record, Remembered, RememberedIds},
+    layout::{self, Record, RequestList, RequestRecord},
     outcome::Fault,
     registry::RegistryState,
     rows::Rows,
     usage::Account,
 };
 
-/// More than a scope can have written since the state, and so few that after a million recoveries a revision is still exact in
-/// a JSON number.
-const REVISIONS_LEFT_OUT: u64 = 1 << 32;
+/// The jump in revisions at a recovery. It exceeds what a scope can have written since the state was saved. It is small
+/// enough that a revision is still exact as a JSON number after a million recoveries.
+const RECOVERY_REVISION_GAP: u64 = 1 << 32;
 
 impl<E: Engine> StateMachine<E> {
-    /// Hands the state to a new group that begins with `node` alone, under this membership, in one transaction. Keys, values,
-    /// limits and idempotency records stay; the Cache begins anew. A state that nothing was applied to stays as it is.
+    /// Hands the state to a new group whose only member is `node`, with the encoded `membership`, in one transaction.
+    /// Keys, values, limits and idempotency records are kept, and the Cache starts empty. An empty state is left
+    /// unchanged.
     ///
-    /// The former group may have gone on after this state. So revisions go on above all that it can have given, and no client
-    /// takes a new value for one that it has seen.
+    /// The former group may have accepted writes after this state. So revisions jump past all that it can have
+    /// assigned, and no client mistakes a new value for one that it has seen.
     pub fn hand_to(&mut self, node: NodeId, membership: &[u8]) -> Result<(), Fault> {
         let mut transaction = self.begin();
         let Some(position) = transaction.next.position else { return Ok(()) };
@@ -33,13 +34,13 @@ impl<E: Engine> StateMachine<E> {
         let rows = &mut transaction.rows;
         raise_revisions(rows, &layout::ACCOUNT_PREFIX, |account: &mut Account| &mut account.usage.revision)?;
         // The age of an idempotency record is its distance from the account's revision, which must not change.
-        raise_revisions(rows, &layout::REMEMBERED_PREFIX, |record: &mut Remembered| &mut record.revision)?;
-        raise_revisions(rows, &layout::REMEMBERED_IDS_PREFIX, |list: &mut RememberedIds| &mut list.revision)?;
+        raise_revisions(rows, &layout::REQUEST_RECORD_PREFIX, |record: &mut RequestRecord| &mut record.revision)?;
+        raise_revisions(rows, &layout::REQUEST_LIST_PREFIX, |list: &mut RequestList| &mut list.revision)?;
         transaction.commit()
     }
 }
 
-/// Adds [`REVISIONS_LEFT_OUT`] to the revision of each record under `prefix`.
+/// Adds [`RECOVERY_REVISION_GAP`] to the revision of each record under `prefix`.
 fn raise_revisions<T: Transaction, R: Record>(
     rows: &mut Rows<T>,
     prefix: &[u8],
@@ -47,7 +48,7 @@ fn raise_revisions<T: Transaction, R: Record>(
 ) -> Result<(), Fault> {
     for (key, row) in rows.scan(KeyRange::prefix(prefix)).collect::<Result<Vec<_>, _>>()? {
         let mut record: R = layout::decode(&row)?;
-        *revision(&mut record) += REVISIONS_LEFT_OUT;
+        *revision(&mut record) += RECOVERY_REVISION_GAP;
         rows.replace(&key, Some(&row), &layout::encode(&record));
     }
     Ok(())

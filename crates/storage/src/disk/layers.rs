@@ -1,36 +1,37 @@
-//! What a reader sees: a layer of recent changes, perhaps one that is on its way to the disk, and the floor.
+//! The layers that a reader sees: the active memtable, the frozen memtable during a checkpoint, and the LSM tree on
+//! disk.
 
 use std::{iter::Peekable, sync::Arc, task::Poll};
 
-use super::floor::{Floor, FloorScan, Found, Held};
+use super::lsm::{Found, Levels, LevelsScan, ValueRef};
 use crate::{
     engine::{Bytes, Error, KeyRange, Read, Result, Row, View},
     tree::{Change, Mark, Range, Tree},
 };
 
 mod key_filter;
-mod living;
+mod live;
 use key_filter::KeyFilter;
-use living::next_living;
+use live::next_live;
 
-/// So many removed rows one behind the other are gone through one by one; from then on it is cheaper to
-/// [look for the next that lives](living).
-const REMOVALS_MAX: usize = 64;
+/// A scan skips up to this many consecutive tombstones one by one. After that it is cheaper to [search for the next
+/// live row](live).
+const TOMBSTONES_MAX: usize = 64;
 
-/// Changes to what lies below. A clone shares everything.
+/// A memtable: in-memory changes that shadow the layers below it. Clones share all data.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layer {
     changes: Tree,
-    /// Knows all keys of `changes`.
+    /// A Bloom filter over the keys of `changes`.
     filter: Option<KeyFilter>,
-    /// How many changes there are.
+    /// The number of rows in `changes`, including tombstones.
     rows: u64,
-    /// Keys and values of `changes`.
+    /// The total size of the keys and values in `changes`.
     bytes: u64,
 }
 
 impl Layer {
-    /// An empty layer that is going to be asked mostly for keys that it does not have.
+    /// Creates an empty layer with a Bloom filter, for a store in which most lookups miss the layer.
     pub(super) fn filtered() -> Self {
         Self { filter: Some(KeyFilter::new()), ..Self::default() }
     }
@@ -52,12 +53,12 @@ impl Layer {
         }
     }
 
-    /// Gives each of `keys`, which ascend, a row that holds `mark`.
-    pub(super) fn mark_run<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) {
+    /// Sets each of the ascending `keys` to `mark`.
+    pub(super) fn mark_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) {
         if let Some(filter) = &self.filter {
             keys.iter().for_each(|key| filter.insert(key.as_ref()));
         }
-        let former = self.changes.mark_run(keys, mark);
+        let former = self.changes.mark_sorted(keys, mark);
         self.bytes += keys.iter().map(|key| key.as_ref().len() as u64).sum::<u64>();
         self.bytes -= former.bytes;
         self.rows += keys.len() as u64 - former.rows;
@@ -83,57 +84,57 @@ impl Layer {
         self.changes.range(range).peekable()
     }
 
-    /// Gives its memory back bit by bit, with a `rest` behind each.
-    pub(super) fn free(self, rest: &mut impl FnMut()) {
-        self.changes.free(rest);
+    /// Frees the layer's memory in pieces, and calls `pause` after each piece.
+    pub(super) fn free(self, pause: &mut impl FnMut()) {
+        self.changes.free(pause);
     }
 }
 
-/// The layers of one moment. Published whole, never changed.
+/// An immutable set of layers, published atomically.
 #[derive(Clone, Debug)]
 pub(super) struct Layers {
     /// Changes since the last freeze.
     pub(super) active: Layer,
     /// Changes that a checkpoint is writing.
     pub(super) frozen: Option<Layer>,
-    /// What is durable.
-    pub(super) floor: Arc<Floor>,
+    /// The durable rows.
+    pub(super) levels: Arc<Levels>,
 }
 
 impl Layers {
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.change(key).map_or_else(|| self.floor.get(key), Ok)
+        self.change(key).map_or_else(|| self.levels.get(key), Ok)
     }
 
-    /// What is known of `key` above the floor.
+    /// Looks up `key` in the in-memory layers only.
     pub(super) fn change(&self, key: &[u8]) -> Option<Change> {
         let frozen = || self.frozen.as_ref().and_then(|frozen| frozen.get(key));
         self.active.get(key).or_else(frozen)
     }
 
-    /// The rows of `range`, one after the other.
+    /// Returns the live rows of `range` in key order.
     pub(super) fn scan<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = Result<Row>> + Send + use<'a> {
         let mut rows = self.merge(range, 0);
         std::iter::from_fn(move || {
-            let row = rows.next()?.and_then(|(key, held)| {
-                let value = self.floor.whole(&key, &held)?;
+            let row = rows.next()?.and_then(|(key, value_ref)| {
+                let value = self.levels.read_value(&key, &value_ref)?;
                 Ok((key, value))
             });
             Some(row.inspect_err(|_| rows.end()))
         })
     }
 
-    /// What [`Layers::scan`] goes through, without the first `offset` rows; a long value's pieces are not read.
+    /// Merges all layers over `range`, and skips the first `offset` rows. Long values are not read.
     fn merge(&self, range: &KeyRange, offset: u64) -> Merge<'_> {
         let (layers, range_end) = (self, range.end.clone());
-        let nothing = Merge { layers, range_end, active: None, frozen: None, floor: None, offset: 0, removals: 0 };
+        let nothing = Merge { layers, range_end, active: None, frozen: None, levels: None, offset: 0, removals: 0 };
         if range.is_empty() {
             return nothing;
         }
         Merge {
             active: Some(self.active.scan(range)),
             frozen: self.frozen.as_ref().map(|frozen| frozen.scan(range)),
-            floor: Some(self.floor.scan(range)),
+            levels: Some(self.levels.scan(range)),
             offset,
             ..nothing
         }
@@ -142,15 +143,15 @@ impl Layers {
 
 /// A view of a [`DiskEngine`](super::DiskEngine).
 ///
-/// A view that is kept holds on to what it shows: the rows in memory, and the files of the floor, which take their room on
-/// the disk until it is dropped.
+/// A view pins its in-memory rows and its files. Files that compaction has replaced keep their disk space until the
+/// view is dropped.
 #[derive(Clone, Debug)]
 pub struct DiskView(pub(super) Arc<Layers>);
 
 impl DiskView {
-    /// Whether it shows the rows of `floor`, and nothing else.
-    pub(super) fn is_of_floor(&self, floor: &Floor) -> bool {
-        self.0.floor.has_same_rows(floor) && self.0.frozen.is_none() && self.0.active.is_empty()
+    /// Whether the view shows exactly the rows of `levels`, with no changes in memory.
+    pub(super) fn shows_only(&self, levels: &Levels) -> bool {
+        self.0.levels.has_same_rows(levels) && self.0.frozen.is_none() && self.0.active.is_empty()
     }
 }
 
@@ -166,7 +167,7 @@ impl Read for DiskView {
 
 impl View for DiskView {
     fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
-        self.0.change(key).map_or_else(|| self.0.floor.poll_get(key), |change| Ok(Poll::Ready(change)))
+        self.0.change(key).map_or_else(|| self.0.levels.poll_get(key), |change| Ok(Poll::Ready(change)))
     }
 
     fn keys(&self, range: KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + Send + '_ {
@@ -182,10 +183,10 @@ struct Merge<'a> {
     range_end: Option<Bytes>,
     active: Option<LayerScan<'a>>,
     frozen: Option<LayerScan<'a>>,
-    floor: Option<FloorScan<'a>>,
-    /// How many rows to leave out first.
+    levels: Option<LevelsScan<'a>>,
+    /// The number of rows still to skip.
     offset: u64,
-    /// How many removed rows it has gone through on the way to the next that lives.
+    /// The number of tombstones skipped so far in the search for the next live row.
     removals: usize,
 }
 
@@ -194,7 +195,7 @@ impl Iterator for Merge<'_> {
 
     fn next(&mut self) -> Option<Result<Found>> {
         while self.offset > 0 {
-            match self.pass() {
+            match self.skip_rows() {
                 Ok(0) => return None,
                 Ok(passed) => self.offset -= passed,
                 Err(error) => return self.fail(error),
@@ -208,9 +209,9 @@ impl Merge<'_> {
     fn step(&mut self) -> Option<Result<Found>> {
         self.removals = 0;
         loop {
-            let floor = match self.floor.as_mut().and_then(FloorScan::peek) {
+            let levels = match self.levels.as_mut().and_then(LevelsScan::peek) {
                 Some(Err(_)) => {
-                    let error = self.floor.take()?.next()?.err()?;
+                    let error = self.levels.take()?.next()?.err()?;
                     return self.fail(error);
                 }
                 Some(Ok((key, _))) => Some(key),
@@ -218,25 +219,25 @@ impl Merge<'_> {
             };
             let active = self.active.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
             let frozen = self.frozen.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
-            let least = [active, frozen, floor].into_iter().flatten().min()?.clone();
-            if let Some(held) = self.take(&least) {
-                return Some(Ok((least, held)));
+            let least = [active, frozen, levels].into_iter().flatten().min()?.clone();
+            if let Some(value_ref) = self.take(&least) {
+                return Some(Ok((least, value_ref)));
             }
             self.removals += 1;
-            if self.removals == REMOVALS_MAX
-                && let Err(error) = self.leap(&least)
+            if self.removals == TOMBSTONES_MAX
+                && let Err(error) = self.seek_live(&least)
             {
                 return self.fail(error);
             }
         }
     }
 
-    /// Goes on behind `removed` with the next row that lives.
-    fn leap(&mut self, removed: &Bytes) -> Result<()> {
+    /// Repositions all layers at the first live row after the key `removed`.
+    fn seek_live(&mut self, removed: &Bytes) -> Result<()> {
         let mut rest = KeyRange { start: [&**removed, &[0]].concat().into(), end: self.range_end.take() };
-        match next_living(self.layers, &rest)? {
-            Some(living) => {
-                rest.start = living;
+        match next_live(self.layers, &rest)? {
+            Some(live) => {
+                rest.start = live;
                 *self = self.layers.merge(&rest, self.offset);
             }
             None => self.end(),
@@ -244,14 +245,14 @@ impl Merge<'_> {
         Ok(())
     }
 
-    /// Leaves out rows, no more than `offset`, and answers how many: of the floor's at once all that come before the next row
-    /// above it. Where it answers 0, none are left.
-    fn pass(&mut self) -> Result<u64> {
+    /// Skips up to `offset` rows and returns their number, which is 0 at the end. Rows on disk that precede the next
+    /// in-memory row are skipped in bulk.
+    fn skip_rows(&mut self) -> Result<u64> {
         let active = self.active.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
         let frozen = self.frozen.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
         let above = [active, frozen].into_iter().flatten().min();
-        let passed = match &mut self.floor {
-            Some(floor) => floor.pass(self.offset, above.map(|key| &**key))?,
+        let passed = match &mut self.levels {
+            Some(levels) => levels.skip_rows(self.offset, above.map(|key| &**key))?,
             None => 0,
         };
         match passed {
@@ -260,27 +261,28 @@ impl Merge<'_> {
         }
     }
 
-    /// Moves every layer past `key`, and answers what the highest of them has there; none when that is a removal.
-    fn take(&mut self, key: &Bytes) -> Option<Held> {
-        let floor = self.floor.as_mut().and_then(|rows| match rows.peek() {
+    /// Advances every layer past `key`, and returns the value from the highest layer that has it, or `None` for a
+    /// tombstone.
+    fn take(&mut self, key: &Bytes) -> Option<ValueRef> {
+        let levels = self.levels.as_mut().and_then(|rows| match rows.peek() {
             Some(Ok((at, _))) if at == key => rows.next(),
             _ => None,
         });
         let frozen = self.frozen.as_mut().and_then(|rows| rows.next_if(|(at, _)| at == key));
         let active = self.active.as_mut().and_then(|rows| rows.next_if(|(at, _)| at == key));
         match active.or(frozen) {
-            Some((_, change)) => change.map(Held::Whole),
-            None => floor.and_then(Result::ok).map(|(_, held)| held),
+            Some((_, change)) => change.map(ValueRef::InMemory),
+            None => levels.and_then(Result::ok).map(|(_, value_ref)| value_ref),
         }
     }
 
-    /// Yields the floor's error, and nothing after it.
+    /// Yields an error from the disk, and ends the iteration.
     fn fail(&mut self, error: Error) -> Option<Result<Found>> {
         self.end();
         Some(Err(error))
     }
 
     fn end(&mut self) {
-        (self.active, self.frozen, self.floor, self.offset) = (None, None, None, 0);
+        (self.active, self.frozen, self.levels, self.offset) = (None, None, None, 0);
     }
 }

@@ -1,23 +1,24 @@
-//! The engine of the values group: a map in memory with a durable floor under it.
+//! The durable engine of the values group: an LSM tree with its memtables.
 //!
-//! 1. A transaction changes the *active* layer, in memory, where a removal is a row too. Nothing waits for a disk: the
-//!    Raft log is the write-ahead log, and replays what a crash takes.
-//! 2. A checkpoint *freezes* the active layer (one clone, between two transactions) and puts an empty one on top.
-//! 3. It writes the frozen rows into the *floor* as one sorted run (`floor.rs`), beside readers and writer; not before
-//!    whoever asked for it has seen what is going to be durable.
-//! 4. It publishes the new floor and drops the frozen layer.
-//! 5. A view is the three of one moment, published as one: a read asks the highest first, a scan merges them.
-//! 6. Compaction merges runs of the floor, beside all of that. Only when it is far behind does a checkpoint wait for it.
+//! 1. A transaction changes the *active* layer, a memtable in which deletions are tombstones. It never waits for a disk
+//!    write, because the Raft log is the write-ahead log and is replayed after a crash.
+//! 2. A checkpoint *freezes* the active layer between two transactions, and puts an empty layer on top.
+//! 3. Once its caller has approved the frozen state, the checkpoint writes the frozen rows as one sorted run of the LSM
+//!    tree (`lsm.rs`). Readers and the writer continue meanwhile.
+//! 4. It publishes the new levels and drops the frozen layer.
+//! 5. A view is the active layer, the frozen layer and the levels, published together. A read searches them in that
+//!    order, and a scan merges them.
+//! 6. Compaction merges runs in the background. A checkpoint waits for it only when it is far behind.
 //!
-//! When the disk is full, the checkpoint is refused, and the frozen rows go back under the active ones. After any other
-//! error the node must stop: what a failed sync left on the disk is known to nobody.
+//! If the disk is full, the checkpoint fails and the frozen rows are merged back into the active layer. After any other
+//! error the node must stop, because the state of the disk after a failed sync is unknown.
 
 mod error;
-mod floor;
 mod layers;
+mod lsm;
 mod pace;
 mod progress;
-mod redb_floor;
+mod redb_reader;
 mod transaction;
 
 use std::{
@@ -28,20 +29,20 @@ use std::{
 use arc_swap::ArcSwap;
 
 #[cfg(any(test, feature = "testing"))]
-pub use self::redb_floor::write_redb;
-use self::{
-    floor::{
-        Floor, Store,
-        compaction::{self, Compaction},
-        store::Change,
-    },
-    layers::{Layer, Layers},
-    pace::Pace,
-    progress::Progress,
-};
+pub use self::redb_reader::write_redb;
 pub use self::{
     layers::DiskView,
     transaction::{DiskSavepoint, DiskTransaction},
+};
+use self::{
+    layers::{Layer, Layers},
+    lsm::{
+        Levels, Store,
+        compaction::{self, Compaction},
+        store::Change,
+    },
+    pace::Pace,
+    progress::Progress,
 };
 use crate::{
     engine::{Backlog, Engine, Error, Pause, Result, Row, Urgency},
@@ -50,21 +51,22 @@ use crate::{
     prefetch::Prefetched,
 };
 
-/// How a [`DiskEngine`] uses the machine.
+/// The settings of a [`DiskEngine`].
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Memory for what was read from the floor, in bytes. The layers above it come on top.
+    /// The size of the block cache. The in-memory layers are not counted against it.
     pub cache_bytes: usize,
 }
 
 impl Options {
-    /// Whether the cache is too small for `floor`. Only then are prefetching and a filter for the layers worth their cost.
-    fn is_large(&self, floor: &Floor) -> bool {
-        !floor.fits_into(self.cache_bytes as u64)
+    /// Whether `levels` is larger than the block cache. Only then are prefetching and a Bloom filter for the layers
+    /// worth their cost.
+    fn is_large(&self, levels: &Levels) -> bool {
+        !levels.fits_into(self.cache_bytes as u64)
     }
 
-    fn empty_layer_above(&self, floor: &Floor) -> Layer {
-        if self.is_large(floor) { Layer::filtered() } else { Layer::default() }
+    fn empty_layer_above(&self, levels: &Levels) -> Layer {
+        if self.is_large(levels) { Layer::filtered() } else { Layer::default() }
     }
 }
 
@@ -74,32 +76,36 @@ impl Default for Options {
     }
 }
 
-/// An ordered map with a durable floor. One directory, one engine: two on the same directory remove each other's files.
+/// A durable ordered map. Only one engine may use a directory: two would delete each other's files.
 #[derive(Debug)]
 pub struct DiskEngine {
     store: Store,
     options: Options,
     published: ArcSwap<Layers>,
     writer: MovableLock,
-    /// Whose turn it is to write what is in memory.
+    /// ValueRef during a checkpoint or a replacement of the whole content.
     checkpointer: Arc<MovableLock>,
-    /// Whose turn it is to replace the floor. Taken before `writer`.
+    /// ValueRef while new levels are committed and published. Lock it before `writer`.
     installer: Mutex<()>,
     compaction: Compaction,
     progress: Progress,
 }
 
 impl DiskEngine {
-    /// Opens the store in `dir`, as its last checkpoint left it, or creates an empty one. The caller makes `dir`
-    /// itself durable in its parent.
+    /// Opens the store in `dir` at its last checkpoint, or creates an empty one. The caller must sync the parent
+    /// directory of `dir`.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<Self> {
-        let (store, floor) = Store::open(disk, dir, options.cache_bytes)?;
-        let floor = Arc::new(floor);
+        let (store, levels) = Store::open(disk, dir, options.cache_bytes)?;
+        let levels = Arc::new(levels);
         Ok(Self {
-            compaction: Compaction::new(floor.clone())?,
+            compaction: Compaction::new(levels.clone())?,
             store,
             options,
-            published: ArcSwap::from_pointee(Layers { active: options.empty_layer_above(&floor), frozen: None, floor }),
+            published: ArcSwap::from_pointee(Layers {
+                active: options.empty_layer_above(&levels),
+                frozen: None,
+                levels,
+            }),
             writer: MovableLock::default(),
             checkpointer: Arc::default(),
             installer: Mutex::default(),
@@ -107,58 +113,58 @@ impl DiskEngine {
         })
     }
 
-    /// Moves the active layer to where a checkpoint takes it from. None when nothing has changed.
+    /// Freezes the active layer for a checkpoint and returns it. Returns `None` if the layer is empty.
     fn freeze(&self) -> Option<Layer> {
-        let active = self.options.empty_layer_above(&self.published.load().floor);
-        let _turn = self.writer.take();
+        let active = self.options.empty_layer_above(&self.published.load().levels);
+        let _guard = self.writer.take();
         let now = self.published.load();
         if now.active.is_empty() {
             return None;
         }
         let frozen = now.active.clone();
         self.progress.begin();
-        let layers = Layers { active, frozen: Some(frozen.clone()), floor: now.floor.clone() };
+        let layers = Layers { active, frozen: Some(frozen.clone()), levels: now.levels.clone() };
         self.published.store(Arc::new(layers));
         Some(frozen)
     }
 
-    /// Puts the frozen rows back under the active ones.
+    /// Undoes `freeze` after a failed checkpoint, by merging the frozen and active layers into a new active layer.
     fn thaw(&self) {
-        let _turn = self.writer.take();
+        let _guard = self.writer.take();
         let now = self.published.load();
         let mut active = now.frozen.clone().unwrap_or_default();
         for (key, change) in now.active.changes() {
             active.set(&key, change.as_deref());
         }
-        self.published.store(Arc::new(Layers { active, frozen: None, floor: now.floor.clone() }));
+        self.published.store(Arc::new(Layers { active, frozen: None, levels: now.levels.clone() }));
     }
 
-    /// Makes a change of the floor durable and publishes it, with the layers that `above` leaves over it. Answers none when
-    /// the floor is not any more what the change is for. Then nothing is changed.
+    /// Makes a change of the LSM tree durable, and publishes it together with the in-memory layers that `above`
+    /// returns. Returns `None` and changes nothing if the change no longer applies to the current levels.
     fn install(
         &self,
         Change { mut files, apply }: Change,
         above: impl FnOnce(&Layers) -> (Layer, Option<Layer>),
-    ) -> Result<Option<Arc<Floor>>> {
+    ) -> Result<Option<Arc<Levels>>> {
         let _one_at_a_time = self.installer.lock().unwrap_or_else(PoisonError::into_inner);
-        let former = self.published.load().floor.clone();
-        let Some(floor) = apply(&former).map(Arc::new) else { return Ok(None) };
-        self.store.commit(&former, &floor, &mut files)?;
-        let _turn = self.writer.take();
+        let former = self.published.load().levels.clone();
+        let Some(levels) = apply(&former).map(Arc::new) else { return Ok(None) };
+        self.store.commit(&former, &levels, &mut files)?;
+        let _guard = self.writer.take();
         let (active, frozen) = above(&self.published.load());
-        self.published.store(Arc::new(Layers { active, frozen, floor: floor.clone() }));
-        Ok(Some(floor))
+        self.published.store(Arc::new(Layers { active, frozen, levels: levels.clone() }));
+        Ok(Some(levels))
     }
 
     fn is_compaction_overdue(&self) -> bool {
-        compaction::is_overdue(&self.published.load().floor)
+        compaction::is_overdue(&self.published.load().levels)
     }
 
-    /// Writes the frozen rows into the floor.
-    fn write(&self, frozen: &Layer, below: &Floor, pace: &mut Pace<'_>) -> Result<Arc<Floor>> {
+    /// Writes the frozen layer as a new run, and publishes the result.
+    fn write(&self, frozen: &Layer, below: &Levels, pace: &mut Pace<'_>) -> Result<Arc<Levels>> {
         let change = self.store.write_layer(frozen, below, &self.progress, pace)?;
-        let floor = self.install(change, |now| (now.active.clone(), None))?;
-        Ok(floor.expect("a run can always be put on top"))
+        let levels = self.install(change, |now| (now.active.clone(), None))?;
+        Ok(levels.expect("a run can always be put on top"))
     }
 }
 
@@ -191,7 +197,8 @@ impl Engine for DiskEngine {
     fn checkpoint_when(&self, ready: impl FnOnce(&DiskView) -> Result<()>, pause: Pause<'_>) -> Result<DiskView> {
         let _one_at_a_time = self.checkpointer.take();
         if self.is_compaction_overdue() {
-            // This bounds the number of files. On a full disk the checkpoint goes on, because it lets the log be purged.
+            // Compacting first bounds the number of files. On a full disk the checkpoint proceeds anyway, because it
+            // lets the log be purged.
             match self.compact(&mut *pause) {
                 Ok(_) | Err(Error::DiskFull { .. }) => {}
                 Err(fault) => return Err(fault),
@@ -200,16 +207,16 @@ impl Engine for DiskEngine {
         let Some(frozen) = self.freeze() else {
             return Ok(self.checkpointed());
         };
-        let floor = self.published.load().floor.clone();
-        let upcoming = Layers { active: Layer::default(), frozen: Some(frozen.clone()), floor: floor.clone() };
+        let levels = self.published.load().levels.clone();
+        let upcoming = Layers { active: Layer::default(), frozen: Some(frozen.clone()), levels: levels.clone() };
         let is_ready = ready(&DiskView(Arc::new(upcoming)));
-        // What comes next may be a snapshot, or a stop.
+        // Do not throttle while another thread waits for the lock: it may be installing a snapshot or shutting down.
         let urgency = || if self.checkpointer.is_awaited() { Urgency::High } else { Urgency::Low };
         let mut pace = Pace::new(pause, &urgency);
-        match is_ready.and_then(|()| self.write(&frozen, &floor, &mut pace)) {
-            Ok(floor) => {
+        match is_ready.and_then(|()| self.write(&frozen, &levels, &mut pace)) {
+            Ok(levels) => {
                 frozen.free(&mut || pace.pause());
-                Ok(DiskView(Arc::new(durable(floor))))
+                Ok(DiskView(Arc::new(durable(levels))))
             }
             Err(error) => {
                 self.thaw();
@@ -219,16 +226,16 @@ impl Engine for DiskEngine {
     }
 
     fn checkpointed(&self) -> DiskView {
-        DiskView(Arc::new(durable(self.published.load().floor.clone())))
+        DiskView(Arc::new(durable(self.published.load().levels.clone())))
     }
 
     fn compact(&self, pause: Pause<'_>) -> Result<bool> {
-        let floor = || self.published.load().floor.clone();
+        let levels = || self.published.load().levels.clone();
         let install = |change| self.install(change, |now| (now.active.clone(), now.frozen.clone()));
-        let is_late = compaction::is_late(&floor());
+        let is_late = compaction::is_late(&levels());
         let urgency = || if is_late || self.is_compaction_overdue() { Urgency::High } else { Urgency::Low };
-        match self.compaction.step(&self.store, floor, install, &mut Pace::new(pause, &urgency)) {
-            Err(Error::GivenUp) => Ok(false),
+        match self.compaction.step(&self.store, levels, install, &mut Pace::new(pause, &urgency)) {
+            Err(Error::Cancelled) => Ok(false),
             done => done,
         }
     }
@@ -245,9 +252,9 @@ impl Engine for DiskEngine {
     }
 }
 
-/// The layers of a map that has not changed since its last checkpoint.
-fn durable(floor: Arc<Floor>) -> Layers {
-    Layers { active: Layer::default(), frozen: None, floor }
+/// Returns layers that consist of `levels` alone, with nothing in memory.
+fn durable(levels: Arc<Levels>) -> Layers {
+    Layers { active: Layer::default(), frozen: None, levels }
 }
 
 #[cfg(test)]
@@ -296,7 +303,7 @@ mod tests {
         assert_eq!(engine.view().get(&7_u32.to_be_bytes()).unwrap(), None);
     }
 
-    /// With other rows than those that are there, it shows which of the two a transaction asks.
+    /// The prefetched rows differ from the stored ones, so the result shows which of the two a transaction reads.
     #[test]
     fn rows_looked_up_ahead_count_until_they_are_changed_or_another_checkpoint_has_been_made() {
         let engine = DiskEngine::open(Arc::new(FaultyDisk::new()), Path::new("/store"), Options::default()).unwrap();

@@ -1,25 +1,27 @@
-//! How pages come to be: ascending keys in one buffer, and in a leaf's page a value for each.
+//! Builds pages: ascending keys in one buffer, with a value for each key in a leaf's page.
 //!
-//! 1. A change makes a new page of exactly the bytes it needs, since slack would cost more memory than it saves time.
-//! 2. What stays is copied in runs, not key by key, unless the prefix changes that all keys share ([`Page::pack`]).
-//! 3. One change is made in place: a value that is as long as the former, when nobody else holds the page.
+//! 1. A change builds a new page of exactly the required size, because spare capacity would cost more memory than it
+//!    saves time.
+//! 2. Unchanged rows are copied in bulk. They are repacked key by key only if the common prefix changes
+//!    ([`Page::pack`]).
+//! 3. Only one change is made in place: overwriting a value with one of equal length in an unshared page.
 
 use std::{iter, mem, ops::Range, sync::Arc};
 
 use super::cells::{Cells, HEAD_BYTES, NUMBER_BYTES, Pieces, len, shared_bytes};
 
-/// Ascending keys, perhaps with values. A clone shares the buffer.
+/// Ascending keys, optionally with values. Clones share the buffer.
 #[derive(Clone, Debug)]
 pub(super) struct Page(Arc<[u8]>);
 
-/// Strings to leave out, and one to write in their place.
+/// Removes a range of strings from a page, and optionally inserts one in their place.
 struct Edit<'a> {
     strings: Range<usize>,
     new: Option<Pieces<'a>>,
 }
 
 impl Page {
-    /// A page of `keys`, to each of which `prefix` belongs, and their `values`.
+    /// Builds a page from the common `prefix`, the key suffixes `keys`, and their `values`.
     fn pack<'a>(
         prefix: Pieces<'a>,
         keys: impl Iterator<Item = Pieces<'a>> + Clone,
@@ -39,7 +41,7 @@ impl Page {
         })
     }
 
-    /// A page of `bytes`, all of which `fill` writes.
+    /// Allocates a page of `bytes`, which `fill` must write completely.
     fn make(bytes: usize, fill: impl FnOnce(&mut Draft<'_>)) -> Self {
         let mut page: Arc<[u8]> = iter::repeat_n(0, bytes).collect();
         let mut draft = Draft(Arc::get_mut(&mut page).expect("nobody else has seen it yet"));
@@ -48,7 +50,7 @@ impl Page {
         Self(page)
     }
 
-    /// Takes the page apart.
+    /// Parses the page for reading.
     pub(super) fn cells(&self) -> Cells<'_> {
         Cells::new(&self.0)
     }
@@ -58,8 +60,8 @@ impl Page {
         self.0.len()
     }
 
-    /// The page with `key` at `slot`, where [`Cells::search`] says that it belongs. All pages of a kind have values, or
-    /// none has.
+    /// Returns a copy of the page with `key` inserted at `slot`, as [`Cells::search`] returned it. `value` must be
+    /// given for a leaf's page, and not for a branch's.
     pub(super) fn insert(&self, slot: usize, key: &[u8], value: Option<Pieces<'_>>) -> Self {
         let cells = self.cells();
         if cells.len() > 0
@@ -71,12 +73,13 @@ impl Page {
         }
         let shared = if cells.len() > 0 { shared_bytes(key, cells.prefix()) } else { key.len() };
         let (prefix, suffix) = key.split_at(shared);
-        let keys = cells.behind(0..slot, shared).chain([[suffix, &[]]]).chain(cells.behind(slot..cells.len(), shared));
+        let keys =
+            cells.suffixes(0..slot, shared).chain([[suffix, &[]]]).chain(cells.suffixes(slot..cells.len(), shared));
         let values = cells.values(0..slot).chain(value).chain(cells.values(slot..cells.len()));
         Self::pack([prefix, &[]], keys, values)
     }
 
-    /// The page without the keys at `slots` and their values.
+    /// Returns a copy of the page without the keys at `slots` and their values.
     pub(super) fn remove(&self, slots: Range<usize>) -> Self {
         let cells = self.cells();
         let values = cells.value_at(slots.start)..cells.value_at(slots.end);
@@ -84,7 +87,8 @@ impl Page {
         self.edit(keys, [Edit { strings: slots, new: None }, Edit { strings: values, new: None }])
     }
 
-    /// The page with `keys`, at least one, in place of those at `slots`, and with `value` for each of them.
+    /// Returns a copy of the page in which `keys` replace those at `slots`, each with `value`. `keys` must not be
+    /// empty.
     pub(super) fn splice<K: AsRef<[u8]>>(&self, slots: Range<usize>, keys: &[K], value: Pieces<'_>) -> Self {
         let cells = self.cells();
         let (before, behind) = (0..slots.start, slots.end..cells.len());
@@ -95,13 +99,13 @@ impl Page {
         let first = end_of(&before, 0, keys.first());
         let shared = shared_bytes(&first, &end_of(&behind, cells.len().saturating_sub(1), keys.last()));
         let new = keys.iter().map(|key| [&key.as_ref()[shared..], &[]]);
-        let keys_all = cells.behind(before.clone(), shared).chain(new).chain(cells.behind(behind.clone(), shared));
+        let keys_all = cells.suffixes(before.clone(), shared).chain(new).chain(cells.suffixes(behind.clone(), shared));
         let new = iter::repeat_n(value, keys.len());
         let values = cells.values(before).chain(new).chain(cells.values(behind));
         Self::pack([&first[..shared], &[]], keys_all, values)
     }
 
-    /// The page with another value for the key at `slot`.
+    /// Returns a copy of the page with a new value for the key at `slot`.
     pub(super) fn replace(&self, slot: usize, value: Pieces<'_>) -> Self {
         let cells = self.cells();
         let at = cells.value_at(slot);
@@ -109,7 +113,8 @@ impl Page {
         self.edit(cells.len(), [nothing, Edit { strings: at..at + 1, new: Some(value) }])
     }
 
-    /// Writes `value` over that of the key at `slot`, when it is as long and nobody shares the page.
+    /// Overwrites the value at `slot` in place, and returns true. This requires an unshared page and a value of equal
+    /// length.
     pub(super) fn overwrite(&mut self, slot: usize, value: Pieces<'_>) -> bool {
         let cells = self.cells();
         let at = cells.value_at(slot);
@@ -124,11 +129,11 @@ impl Page {
         true
     }
 
-    /// The page after `edits`, which ascend, with what is then the number of its keys.
+    /// Returns a copy of the page with the ascending `edits` applied. `keys` is the resulting number of keys.
     fn edit(&self, keys: usize, edits: [Edit<'_>; 2]) -> Self {
         let cells = self.cells();
         let removed: usize = edits.iter().map(|edit| edit.strings.len()).sum();
-        let removed_bytes: usize = edits.iter().map(|edit| cells.run(edit.strings.clone()).len()).sum();
+        let removed_bytes: usize = edits.iter().map(|edit| cells.bytes_of(edit.strings.clone()).len()).sum();
         let added = edits.iter().filter_map(|edit| edit.new);
         let added_bytes: usize = added.clone().map(len).sum();
         let count = cells.strings() + added.count() - removed;
@@ -142,7 +147,7 @@ impl Page {
                     added += len(new);
                     draft.number(cells.offset(edit.strings.start) + added - removed);
                 }
-                removed += cells.run(edit.strings.clone()).len();
+                removed += cells.bytes_of(edit.strings.clone()).len();
                 next = edit.strings.end;
             }
             draft.ends(cells, next..cells.strings(), added, removed);
@@ -150,28 +155,28 @@ impl Page {
             draft.bytes(cells.prefix());
             next = 0;
             for edit in &edits {
-                draft.bytes(cells.run(next..edit.strings.start));
+                draft.bytes(cells.bytes_of(next..edit.strings.start));
                 edit.new.into_iter().flatten().for_each(|piece| draft.bytes(piece));
                 next = edit.strings.end;
             }
-            draft.bytes(cells.run(next..cells.strings()));
+            draft.bytes(cells.bytes_of(next..cells.strings()));
         })
     }
 
-    /// A page of the keys at `slots`, at least one, and their values.
+    /// Returns a page of the keys at `slots` and their values. `slots` must not be empty.
     pub(super) fn part(&self, slots: Range<usize>) -> Self {
         let cells = self.cells();
         let shared = shared_bytes(&cells.key(slots.start), &cells.key(slots.end - 1));
-        let keys = cells.behind(slots.clone(), shared);
+        let keys = cells.suffixes(slots.clone(), shared);
         Self::pack(cells.begin(slots.start, shared), keys, cells.values(slots))
     }
 
-    /// A page of these keys, at least one, and those of `right`, which follow them, and their values.
+    /// Concatenates this page, which must not be empty, and its `right` neighbour.
     pub(super) fn join(&self, right: &Self) -> Self {
         let (left, right) = (self.cells(), right.cells());
         let Some(last) = right.len().checked_sub(1) else { return self.clone() };
         let shared = shared_bytes(&left.key(0), &right.key(last));
-        let keys = left.behind(0..left.len(), shared).chain(right.behind(0..right.len(), shared));
+        let keys = left.suffixes(0..left.len(), shared).chain(right.suffixes(0..right.len(), shared));
         let values = left.values(0..left.len()).chain(right.values(0..right.len()));
         Self::pack(left.begin(0, shared), keys, values)
     }
@@ -183,7 +188,7 @@ impl Default for Page {
     }
 }
 
-/// What is still to be written of a page.
+/// The unwritten rest of a page that is being built.
 struct Draft<'a>(&'a mut [u8]);
 
 impl Draft<'_> {
@@ -194,8 +199,8 @@ impl Draft<'_> {
     }
 
     fn number(&mut self, number: usize) {
-        // A key has some MiB at most. A page of many keys is small, or else its node is split; until then it is larger
-        // by one key, or by its prefix, which is as small, written out for each key.
+        // Offsets fit into 32 bits. A key has at most a few MiB, and a page with many keys is split as soon as it is
+        // too large. Until then it exceeds its bound by one key, or by its short prefix repeated for each key.
         let number = u32::try_from(number).expect("a page is far smaller than 4 GiB");
         self.bytes(&number.to_le_bytes());
     }
@@ -204,7 +209,7 @@ impl Draft<'_> {
         [keys, strings, prefix_bytes].into_iter().for_each(|number| self.number(number));
     }
 
-    /// Where `strings` end, after so many bytes have been added and removed before them.
+    /// Copies the end offsets of `strings`, shifted by the bytes `added` and `removed` before them.
     fn ends(&mut self, cells: Cells<'_>, strings: Range<usize>, added: usize, removed: usize) {
         let old = cells.ends(strings);
         let (new, rest) = mem::take(&mut self.0).split_at_mut(old.len());
@@ -212,7 +217,8 @@ impl Draft<'_> {
         if added == removed {
             return new.copy_from_slice(old);
         }
-        // A leaf of short rows has hundreds. Without a check for each, the compiler moves several at once.
+        // A leaf of short rows has hundreds of offsets. Wrapping arithmetic has no overflow checks, so the loop is
+        // vectorized.
         let shift = added.wrapping_sub(removed) as u32;
         for (new, old) in new.as_chunks_mut().0.iter_mut().zip(old.as_chunks().0) {
             *new = u32::from_le_bytes(*old).wrapping_add(shift).to_le_bytes();

@@ -1,38 +1,39 @@
-//! An entry as the log in memory knows it: its term, and where the entry itself is.
+//! The in-memory index of the log: each entry's term and location.
 
-use crate::log::span::Termed;
+use crate::log::span::HasTerm;
 
-/// What the log in memory holds for each entry.
+/// The log's in-memory metadata for one entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
     /// The entry's term.
     pub(super) term: u64,
-    /// Where the entry is.
-    pub(super) place: EntryPlace,
+    /// Whether the entry is queued or written.
+    pub(super) state: EntryState,
 }
 
-impl Termed for Slot {
+impl HasTerm for Slot {
     fn term(&self) -> u64 {
         self.term
     }
 }
 
-/// Where an entry is.
+/// Whether an entry is still queued or already written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EntryPlace {
-    /// In the queue and in the cache. The ticket tells it from another entry that had its index before a truncation.
+pub(super) enum EntryState {
+    /// The entry is in the queue and in the cache. The ticket distinguishes it from a truncated entry with the same
+    /// index.
     Queued(u64),
     /// In a segment, and durable.
     Written(Location),
 }
 
-/// Where an entry's frame lies.
+/// The location of an entry's frame on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Location {
     /// The segment's number.
     pub(super) segment: u64,
-    /// The frame's offset in it.
+    /// The frame's offset in the segment.
     pub(super) offset: u32,
-    /// The frame's bytes.
+    /// The frame's length.
     pub(super) length: u32,
 }

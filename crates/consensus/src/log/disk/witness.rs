@@ -1,12 +1,12 @@
-//! The witness: a small file beside the segments that says up to where the log certainly was durable.
+//! The witness: a small file next to the segments that records how far the log is known to be durable.
 //!
-//! The marks in the log's own stream prove that everything before them was durable. But the last mark lies right after
-//! the last batch, as a rule in the same sector. One sector that goes bad, or an older copy of the newest segment,
-//! takes both. So the witness repeats what the last mark says, when the log falls idle and when it is closed. A log
-//! that ends before that is refused.
+//! A sync mark in the log proves that everything before it was durable. But the last mark directly follows the last
+//! batch, usually in the same sector. One bad sector, or an older copy of the newest segment, loses both. So the
+//! witness repeats the last mark's position whenever the log becomes idle or is closed. Recovery refuses a log that
+//! ends before that position.
 //!
-//! The witness is written in place, in one sector. A witness that is torn, damaged, lost, older, or another log's
-//! proves nothing, and does no harm: it is never needed to read the log.
+//! The witness is overwritten in place, within one sector. It is never needed to read the log, so a torn, corrupt,
+//! missing, outdated or foreign witness is harmless: it only proves less.
 
 use std::{
     io,
@@ -16,31 +16,31 @@ use std::{
 
 use storage::fs::{self, Disk, File};
 
-use super::{error::Error, identity::Identity, record::Place};
+use super::{error::Error, identity::Identity, record::LogOffset};
 
 const NAME: &str = "witness";
 const MAGIC: [u8; 8] = *b"INSIDWIT";
 const VERSION: u32 = 1;
-/// Magic, version, segment, offset, CRC-32C.
+/// The file's size: magic, version, segment, offset and CRC-32C.
 const BYTES: usize = 8 + 4 + 8 + 8 + 4;
 
-/// The witness as the sync thread tells it.
+/// The sync thread's writer for the witness file.
 pub(super) struct Witness {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     identity: Identity,
     file: Option<Arc<dyn File>>,
-    told: Place,
+    recorded: LogOffset,
 }
 
 impl Witness {
-    /// Writes nothing yet.
+    /// Creates the writer without touching the disk.
     pub(super) fn new(disk: Arc<dyn Disk>, dir: &Path, identity: Identity) -> Self {
-        Self { disk, dir: dir.to_owned(), identity, file: None, told: Place::default() }
+        Self { disk, dir: dir.to_owned(), identity, file: None, recorded: LogOffset::default() }
     }
 
-    /// Makes the file while there is room, for the day when there is none. It says nothing yet. On a full disk it is
-    /// left out.
+    /// Creates an empty witness file in advance, because the disk may be full when it is needed. Does nothing if the
+    /// disk is already full.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
         if self.disk.list(&self.dir)?.iter().any(|name| name == NAME) {
             return Ok(());
@@ -64,29 +64,28 @@ impl Witness {
         Ok(())
     }
 
-    /// Whether it has not been told of `place` yet.
-    pub(super) fn has_news(&self, place: Place) -> bool {
-        self.told < place
+    /// Whether the witness records an earlier position than `position`.
+    pub(super) fn is_behind(&self, position: LogOffset) -> bool {
+        self.recorded < position
     }
 
-    /// Makes durable that the log is durable up to `place`. On a full disk, where the file cannot be made, it is left
-    /// out.
-    pub(super) fn tell(&mut self, place: Place) -> io::Result<()> {
-        match self.write(place) {
+    /// Durably records that the log is durable up to `position`. Does nothing if the disk is full.
+    pub(super) fn record(&mut self, position: LogOffset) -> io::Result<()> {
+        match self.write(position) {
             Err(error) if fs::is_full(&error) => Ok(()),
             Err(error) => {
                 let path = self.dir.join(NAME);
                 Err(io::Error::new(error.kind(), format!("write to {}: {error}", path.display())))
             }
             Ok(()) => {
-                self.told = place;
+                self.recorded = position;
                 Ok(())
             }
         }
     }
 
-    fn write(&mut self, place: Place) -> io::Result<()> {
-        let content = encode(place, &self.identity);
+    fn write(&mut self, position: LogOffset) -> io::Result<()> {
+        let content = encode(position, &self.identity);
         if let Some(file) = &self.file {
             file.write_all_at(&content, 0)?;
             return file.sync_data();
@@ -95,9 +94,13 @@ impl Witness {
     }
 }
 
-/// What the witness in `dir`, which holds files of these `names`, says; none when it says nothing that can be relied
-/// on.
-pub(super) fn read(disk: &dyn Disk, dir: &Path, names: &[String], identity: &Identity) -> Result<Option<Place>, Error> {
+/// Reads the witness in `dir`, whose files are `names`. Returns `None` if it is missing or invalid.
+pub(super) fn read(
+    disk: &dyn Disk,
+    dir: &Path,
+    names: &[String],
+    identity: &Identity,
+) -> Result<Option<LogOffset>, Error> {
     if !names.iter().any(|name| name == NAME) {
         return Ok(None);
     }
@@ -110,26 +113,26 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, names: &[String], identity: &Ide
     }
 }
 
-fn encode(place: Place, identity: &Identity) -> [u8; BYTES] {
+fn encode(position: LogOffset, identity: &Identity) -> [u8; BYTES] {
     let mut out = [0; BYTES];
     out[..8].copy_from_slice(&MAGIC);
     out[8..12].copy_from_slice(&VERSION.to_le_bytes());
-    out[12..20].copy_from_slice(&place.segment.to_le_bytes());
-    out[20..28].copy_from_slice(&place.offset.to_le_bytes());
+    out[12..20].copy_from_slice(&position.segment.to_le_bytes());
+    out[20..28].copy_from_slice(&position.offset.to_le_bytes());
     let crc = checksum(&out[..28], identity);
     out[28..].copy_from_slice(&crc.to_le_bytes());
     out
 }
 
-fn decode(content: &[u8; BYTES], identity: &Identity) -> Option<Place> {
+fn decode(content: &[u8; BYTES], identity: &Identity) -> Option<LogOffset> {
     let (fields, crc) = content.split_last_chunk::<4>()?;
     let version = u32::from_le_bytes(fields[8..12].try_into().ok()?);
     let is_ours = fields[..8] == MAGIC && version == VERSION && u32::from_le_bytes(*crc) == checksum(fields, identity);
     let number = |at: usize| Some(u64::from_le_bytes(fields[at..at + 8].try_into().ok()?));
-    if is_ours { Some(Place { segment: number(12)?, offset: number(20)? }) } else { None }
+    if is_ours { Some(LogOffset { segment: number(12)?, offset: number(20)? }) } else { None }
 }
 
-/// Over the identity too, so that another log's witness proves nothing about this one.
+/// The checksum covers the identity too, so that another log's witness is invalid for this one.
 fn checksum(fields: &[u8], identity: &Identity) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(identity.as_bytes()), fields)
 }

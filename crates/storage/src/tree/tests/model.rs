@@ -1,17 +1,19 @@
-//! Random histories of a tree beside a plain map, with nodes so small that nearly each step splits or joins some.
+//! Compares the tree with a plain map over random histories. The nodes are so small that nearly every step splits or
+//! joins some.
 
 use std::collections::BTreeMap;
 
 use proptest::{collection::vec, prelude::*};
 
 use super::{
-    super::{Bounds, Mark, run::Former},
+    super::{Bounds, Mark, batch::Former},
     Bytes, Change, KeyRange, Tree, check,
 };
 
 type Model = BTreeMap<Bytes, Change>;
 
-/// Two rows to a leaf, and branches that are full by their children; or by the bytes of their separators.
+/// Bounds with two rows in a leaf. In the first, the number of children limits a branch, and in the second the size of
+/// its separators.
 const TINY: [Bounds; 2] = [
     Bounds { leaf_bytes: 64, inline_bytes: 8, branch_children: 4, branch_bytes: 4096 },
     Bounds { leaf_bytes: 100, inline_bytes: 8, branch_children: 20, branch_bytes: 90 },
@@ -22,12 +24,12 @@ enum Step {
     Insert(Bytes, Change),
     Remove(Bytes),
     RemoveRange(KeyRange),
-    /// Removes so many rows at once, beside keys that are not there.
-    RemoveRun(Vec<Bytes>),
-    MarkRun(Vec<Bytes>, Mark),
-    /// Remembers a clone, which must stay as it is.
+    /// Removes a sorted batch of keys, some of which may not exist.
+    RemoveSorted(Vec<Bytes>),
+    MarkSorted(Vec<Bytes>, Mark),
+    /// Keeps a clone, which must never change.
     Keep,
-    /// Goes on from the oldest clone, if there is one, and forgets it.
+    /// Continues from the oldest kept clone, if there is one.
     Return,
     Range(KeyRange),
 }
@@ -58,9 +60,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         40 => (keys(), changes()).prop_map(|(key, change)| Step::Insert(key, change)),
         20 => keys().prop_map(Step::Remove),
         1 => ranges().prop_map(Step::RemoveRange),
-        2 => runs().prop_map(Step::RemoveRun),
-        2 => runs().prop_map(|keys| Step::MarkRun(keys, Mark::Removed)),
-        2 => runs().prop_map(|keys| Step::MarkRun(keys, Mark::Empty)),
+        2 => runs().prop_map(Step::RemoveSorted),
+        2 => runs().prop_map(|keys| Step::MarkSorted(keys, Mark::Removed)),
+        2 => runs().prop_map(|keys| Step::MarkSorted(keys, Mark::Empty)),
         3 => Just(Step::Keep),
         1 => Just(Step::Return),
         4 => ranges().prop_map(Step::Range),
@@ -83,11 +85,11 @@ impl History {
                 let keys: Vec<Bytes> = self.tree.range(range).map(|(key, _)| key).collect();
                 keys.iter().for_each(|key| self.remove(key));
             }
-            Step::RemoveRun(keys) => {
+            Step::RemoveSorted(keys) => {
                 keys.iter().for_each(|key| drop(self.model.remove(key)));
-                self.tree.remove_run(keys);
+                self.tree.remove_sorted(keys);
             }
-            Step::MarkRun(keys, mark) => self.mark(keys, *mark),
+            Step::MarkSorted(keys, mark) => self.mark(keys, *mark),
             Step::Keep => self.kept.push((self.tree.clone(), self.model.clone())),
             Step::Return if self.kept.is_empty() => {}
             Step::Return => (self.tree, self.model) = self.kept.remove(0),
@@ -115,7 +117,7 @@ impl History {
                 former.bytes += (key.len() + change.map_or(0, |value| value.len())) as u64;
             }
         }
-        assert_eq!(self.tree.mark_run(keys, mark), former);
+        assert_eq!(self.tree.mark_sorted(keys, mark), former);
     }
 
     fn remove(&mut self, key: &Bytes) {
