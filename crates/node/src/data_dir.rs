@@ -184,7 +184,7 @@ impl DataDir {
 
     /// Ends the permission to found the cluster, durably. Called when the founding is durable, and before anything is
     /// served. So a directory that lost its log can never found a second cluster under the same identity.
-    pub fn consume_marker(&self) -> anyhow::Result<()> {
+    pub(crate) fn consume_marker(&self) -> anyhow::Result<()> {
         self.consume(BOOTSTRAP)
     }
 

@@ -17,9 +17,9 @@ use state::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{
-    members::handshake::is_of_earlier_release,
-    peer_service::PeerService,
+use crate::{
+    cluster::{Cluster, is_of_earlier_release},
+    data_dir::format::Format,
     timing::{LOOK, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
 };
 
@@ -27,100 +27,93 @@ use super::{
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until the level is raised.
-pub(crate) async fn raise(peer_service: Arc<PeerService>) {
-    while !peer_service.has_level(FEATURE_LEVEL) {
-        let is_leader = peer_service.values.status().is_leader;
-        let has_asked = is_leader && peer_service.raise_level().await.is_err();
-        sleep(if has_asked { PAUSE } else { LOOK }).await;
+pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
+    while current(&cluster) < FEATURE_LEVEL {
+        let is_leader = cluster.values.status().is_leader;
+        let is_blocked = is_leader && try_raise(&cluster, &format).await.is_err();
+        sleep(if is_blocked { PAUSE } else { LOOK }).await;
     }
     // A node that joined later was not asked.
-    while peer_service.pin_level(FEATURE_LEVEL).is_err() {
+    while pin(&format, FEATURE_LEVEL).is_err() {
         sleep(PAUSE).await;
     }
 }
 
-impl PeerService {
-    /// Whether the log may hold what came with the level.
-    pub fn has_level(&self, level: u32) -> bool {
-        self.level() >= level
-    }
+/// The level that the log has reached.
+pub(crate) fn current(cluster: &Cluster) -> u32 {
+    cluster.values.local().applied().map_or(FEATURE_LEVEL_FIRST, |applied| applied.feature_level)
+}
 
-    /// The level that the log has reached.
-    pub fn level(&self) -> u32 {
-        self.values.local().applied().map_or(FEATURE_LEVEL_FIRST, |applied| applied.feature_level)
-    }
-
-    /// Raises the level as far as every member knows it.
-    ///
-    /// # Errors
-    /// Who does not know that of this release, in a sentence.
-    async fn raise_level(&self) -> Result<(), String> {
-        let Ok(applied) = self.values.local().applied() else { return Ok(()) };
-        let Some(membership) = applied.membership else { return Ok(()) };
-        let mut known_by_all = Ok(());
-        for level in (applied.feature_level + 1..=FEATURE_LEVEL).rev() {
-            match self.find_laggard(level).await {
-                Ok(()) => {
-                    self.pin_everywhere(level).await?;
-                    let raise = RaiseLevel { level, membership: membership.position };
-                    // Where it is refused, the members have changed: the next look asks them anew.
-                    let until = Instant::now() + STEP_WAIT_MAX;
-                    drop(self.values.submit_as(Command::RaiseLevel(raise), until, OnFollower::Refuse).await);
-                    break;
-                }
-                Err(laggard) => known_by_all = Err(laggard),
+/// Raises the level as far as every member knows it.
+///
+/// # Errors
+/// Who does not know that of this release, in a sentence.
+async fn try_raise(cluster: &Cluster, format: &Format) -> Result<(), String> {
+    let Ok(applied) = cluster.values.local().applied() else { return Ok(()) };
+    let Some(membership) = applied.membership else { return Ok(()) };
+    let mut known_by_all = Ok(());
+    for level in (applied.feature_level + 1..=FEATURE_LEVEL).rev() {
+        match find_laggard(cluster, level).await {
+            Ok(()) => {
+                pin_everywhere(cluster, format, level).await?;
+                let raise = RaiseLevel { level, membership: membership.position };
+                // Where it is refused, the members have changed: the next look asks them anew.
+                let until = Instant::now() + STEP_WAIT_MAX;
+                drop(cluster.values.submit_as(Command::RaiseLevel(raise), until, OnFollower::Refuse).await);
+                break;
             }
-        }
-        known_by_all
-    }
-
-    /// Sees to it that no release without the level opens this node's data directory.
-    pub(super) fn pin_level(&self, level: u32) -> Result<(), String> {
-        if level > FEATURE_LEVEL {
-            return Err(format!("this program does not know feature level {level}"));
-        }
-        self.format.raise(level).map_err(|error| format!("{error:#}"))
-    }
-
-    async fn pin_everywhere(&self, level: u32) -> Result<(), String> {
-        // Releases with an earlier level pin it when they open the directory.
-        if level < FEATURE_LEVEL_ACCESS {
-            return Ok(());
-        }
-        for member in self.values.members().members.iter().filter(|member| member.id.node != self.node) {
-            let told = self.peers.ask(&self.address_of(member), &Ask::PinLevel(level), STEP_WAIT_MAX).await;
-            if !matches!(told, Ok(Told::Done)) {
-                return Err(format!("Node {} has not pinned the level: {told:?}", member.id.node));
-            }
-        }
-        self.pin_level(level)
-    }
-
-    /// Looks for a member that may not know the level.
-    ///
-    /// # Errors
-    /// The first one, in a sentence.
-    pub async fn find_laggard(&self, level: u32) -> Result<(), String> {
-        let members = self.values.members().members;
-        let others = members.iter().filter(|member| member.id.node != self.node);
-        join_all(others.map(|member| self.check_level(member, level))).await.into_iter().collect()
-    }
-
-    async fn check_level(&self, member: &Member, level: u32) -> Result<(), String> {
-        let (node, address) = (member.id.node, self.address_of(member));
-        match self.knows_level(&address, level).await {
-            Some(true) => Ok(()),
-            Some(false) => Err(format!("Node {node} at {address} runs an earlier release, which does not know this")),
-            None => Err(format!("Node {node} at {address} does not answer, and may run an earlier release")),
+            Err(laggard) => known_by_all = Err(laggard),
         }
     }
+    known_by_all
+}
 
-    /// Whether the node at the address knows the level; none when it does not say.
-    pub(super) async fn knows_level(&self, address: &str, level: u32) -> Option<bool> {
-        match self.peers.ask(address, &Ask::FeatureLevel, RENEWAL_WAIT_MAX).await {
-            Ok(Told::FeatureLevel(known)) => Some(known >= level),
-            Err(error) if is_of_earlier_release(&error) => Some(false),
-            Ok(_) | Err(_) => None,
+/// Sees to it that no release without the level opens this node's data directory.
+pub(super) fn pin(format: &Format, level: u32) -> Result<(), String> {
+    if level > FEATURE_LEVEL {
+        return Err(format!("this program does not know feature level {level}"));
+    }
+    format.raise(level).map_err(|error| format!("{error:#}"))
+}
+
+async fn pin_everywhere(cluster: &Cluster, format: &Format, level: u32) -> Result<(), String> {
+    // Releases with an earlier level pin it when they open the directory.
+    if level < FEATURE_LEVEL_ACCESS {
+        return Ok(());
+    }
+    for member in cluster.values.members().members.iter().filter(|member| member.id.node != cluster.node) {
+        let told = cluster.peers.ask(&cluster.address_of(member), &Ask::PinLevel(level), STEP_WAIT_MAX).await;
+        if !matches!(told, Ok(Told::Done)) {
+            return Err(format!("Node {} has not pinned the level: {told:?}", member.id.node));
         }
+    }
+    pin(format, level)
+}
+
+/// Looks for a member that may not know the level.
+///
+/// # Errors
+/// The first one, in a sentence.
+pub(crate) async fn find_laggard(cluster: &Cluster, level: u32) -> Result<(), String> {
+    let members = cluster.values.members().members;
+    let others = members.iter().filter(|member| member.id.node != cluster.node);
+    join_all(others.map(|member| check_level(cluster, member, level))).await.into_iter().collect()
+}
+
+async fn check_level(cluster: &Cluster, member: &Member, level: u32) -> Result<(), String> {
+    let (node, address) = (member.id.node, cluster.address_of(member));
+    match knows_level(cluster, &address, level).await {
+        Some(true) => Ok(()),
+        Some(false) => Err(format!("Node {node} at {address} runs an earlier release, which does not know this")),
+        None => Err(format!("Node {node} at {address} does not answer, and may run an earlier release")),
+    }
+}
+
+/// Whether the node at the address knows the level; none when it does not say.
+pub(super) async fn knows_level(cluster: &Cluster, address: &str, level: u32) -> Option<bool> {
+    match cluster.peers.ask(address, &Ask::FeatureLevel, RENEWAL_WAIT_MAX).await {
+        Ok(Told::FeatureLevel(known)) => Some(known >= level),
+        Err(error) if is_of_earlier_release(&error) => Some(false),
+        Ok(_) | Err(_) => None,
     }
 }

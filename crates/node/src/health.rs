@@ -9,13 +9,32 @@ pub(crate) mod disk_full_watch;
 pub(crate) mod divergence;
 pub(crate) mod duplicate_identity;
 
-use self::{disk_full::DiskReports, duplicate_identity::NewestProcesses};
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
-/// What the nodes' lease renewals have told.
+use self::{
+    disk_full::DiskReports,
+    duplicate_identity::{NewestProcesses, ProcessSeen},
+};
+use crate::lease::NodeProcess;
+
+/// The health data that the leader has collected from lease renewals.
 #[derive(Debug, Default)]
 pub(crate) struct HealthReports {
-    /// Whose disk is full.
-    pub(crate) disks: DiskReports,
-    /// Which process of each node is the newest.
-    pub(crate) processes: NewestProcesses,
+    disks: Mutex<DiskReports>,
+    processes: Mutex<NewestProcesses>,
+}
+
+impl HealthReports {
+    /// Records one renewal, and returns what the leader knows about the process that sent it.
+    pub(crate) fn record(&self, process: NodeProcess, is_disk_full: bool, now: Duration) -> ProcessSeen {
+        self.disks().report(process.node, is_disk_full, now);
+        self.processes.lock().unwrap_or_else(PoisonError::into_inner).report(process, now)
+    }
+
+    pub(crate) fn disks(&self) -> MutexGuard<'_, DiskReports> {
+        self.disks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }

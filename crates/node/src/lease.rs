@@ -53,10 +53,9 @@
 //!
 //! [`NODE_LEASE`]: super::timing::NODE_LEASE
 
+pub(crate) mod barrier;
 pub(crate) mod granted;
 pub mod held;
-pub(crate) mod holder;
-pub(crate) mod leader;
 pub(crate) mod leadership;
 #[cfg(test)]
 mod model;

@@ -1,17 +1,28 @@
-//! One node: its data directory, its two Raft groups, and the tasks beside them.
+//! One node: its data directory, its two Raft groups, and its background tasks.
 //!
-//! 1. [`start`] opens the data directory and the groups, joins or founds the cluster, and starts the tasks.
-//! 2. [`peer_service`] answers what the other nodes ask.
-//! 3. The tasks keep the node's [`lease`], the cluster's [`members`], the nodes' [`health`], the [`cache`] group and
-//!    the node's share of the rate limits ([`rate_shares`]). The node serves once it has a lease, a share and both
-//!    groups.
-//! 4. [`Node::hand_over`] and [`Node::shutdown`] stop it. A last checkpoint leaves the next start nothing to re-apply.
+//! 1. [`Node::start`] opens the [`data_dir`] and the `values` group, founds or joins the cluster, and starts the tasks.
+//! 2. [`peer_service`] dispatches the requests of other nodes.
+//! 3. The tasks maintain the node's [`lease`], the cluster's [`members`], the [`cache_group`] and the node's shares of
+//!    the [`rate_limit`]s. The node serves clients once it has a lease and its shares, and both groups are available.
+//! 4. [`Node::hand_over`] and [`Node::shutdown`] stop the node. A final checkpoint saves the next start from replaying
+//!    the log.
+//!
+//! Modules import only from the layers below them. From the bottom:
+//!
+//! | layer | modules |
+//! | --- | --- |
+//! | building blocks | `timing`, `data_dir`, `rate_limit`, `cache_group` |
+//! | the shared view | `cluster` |
+//! | protocols among the nodes | `lease`, `feature_level`, `health`, then `renewal`, `members`, `rate_shares` |
+//! | the dispatcher | `peer_service` |
+//! | wiring | `start`, `tasks` |
 
 pub mod cache_group;
+mod cluster;
 pub mod data_dir;
 mod expiry;
 mod feature_level;
-pub(crate) mod health;
+mod health;
 pub mod lease;
 pub mod members;
 pub mod options;
@@ -21,59 +32,84 @@ mod program;
 pub mod rate_limit;
 mod rate_shares;
 pub mod recover;
+mod renewal;
 pub mod restore;
 pub mod runtimes;
 mod scope_cleanup;
 pub mod shutdown_reason;
 mod start;
+mod tasks;
 pub mod timing;
 
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use arc_swap::{ArcSwap, ArcSwapOption};
-use consensus::{
-    Group,
-    env::{Env, boottime_ns},
-    log::disk::DiskLog,
-};
+use consensus::{Group, env::boottime_ns, log::disk::DiskLog};
 use storage::disk::DiskEngine;
 use tokio::{
     runtime::Handle,
     sync::watch,
-    task::{AbortHandle, JoinHandle},
     time::{Instant, sleep},
-};
-
-use self::{
-    cache_group::Cache, data_dir::DataDir, lease::held::HeldLease, peer_service::PeerService, shutdown_reason::End,
 };
 use uuid::Uuid;
 
-use crate::rate_limit::Buckets;
+use self::{
+    cache_group::Cache,
+    cluster::Cluster,
+    data_dir::DataDir,
+    lease::held::HeldLease,
+    options::Options,
+    peer_service::PeerService,
+    rate_limit::Buckets,
+    shutdown_reason::End,
+    tasks::{Shared, Tasks},
+};
 
 /// A running node.
 pub struct Node {
-    values: Group<DiskEngine>,
-    cache: Arc<ArcSwapOption<Cache>>,
-    peer_service: Arc<PeerService>,
-    lease: Arc<HeldLease>,
-    leader_url: Arc<ArcSwap<String>>,
+    cluster: Arc<Cluster>,
+    shared: Shared,
     rates: Arc<Buckets>,
-    env: Arc<dyn Env>,
     log: DiskLog,
-    tasks: Vec<AbortHandle>,
-    /// The peers' listener.
-    serving: Option<JoinHandle<()>>,
-    driver: AbortHandle,
-    stop_peers: watch::Sender<bool>,
+    tasks: Tasks,
     end: watch::Receiver<Option<End>>,
     runtime: Handle,
-    /// Held for as long as the node runs: it is the lock.
+    /// Keeps the data directory locked while the node runs. Declared last so that it is dropped last.
     _data_dir: DataDir,
 }
 
 impl Node {
+    /// Starts the node. It refuses client requests until [`Node::await_serving`] returns.
+    ///
+    /// # Errors
+    /// When the data directory is in use or damaged, has lost its log, or would found its cluster a second time.
+    pub async fn start(options: Options) -> anyhow::Result<Self> {
+        let runtime = options.runtimes.rest.clone();
+        runtime.spawn(Self::start_on_its_runtime(options)).await.context("the node's start was cut off")?
+    }
+
+    async fn start_on_its_runtime(options: Options) -> anyhow::Result<Self> {
+        let data_dir = DataDir::open(&options.data_dir)?;
+        let (cluster, log, starts) = start::open(&options, &data_dir).await?;
+        let has_founded = start::found_or_join(&cluster, &data_dir, &options.peer.join).await?;
+        let shared = Shared::new(&options, cluster.clone(), data_dir.format());
+        let (ending, end) = watch::channel(None);
+        let mut tasks = Tasks::new(ending);
+        if has_founded {
+            tasks.watch_founding(&options, &shared);
+        }
+        let has_peers = options.peer.network.serves();
+        if has_peers {
+            tasks.serve_peers(&options, &shared, starts);
+        }
+        tasks.maintain_groups(&options, &shared);
+        let rates = if has_peers { tasks.share_rate_limits(&shared) } else { Arc::new(Buckets::alone()) };
+        tracing::info!(cluster = %cluster.id, node = %cluster.node, "node started");
+        let runtime = options.runtimes.rest.clone();
+        Ok(Self { cluster, shared, rates, log, tasks, end, runtime, _data_dir: data_dir })
+    }
+
     /// Returns when the node can serve linearizable reads and writes of both stores, however long the rest of the
     /// cluster takes. Logs now and then what is missing.
     ///
@@ -83,8 +119,8 @@ impl Node {
         let mut patience = Instant::now() + timing::PATIENCE;
         loop {
             let Some(missing) = self.missing().await? else {
-                let applied_index = self.values.status().applied_index;
-                let cache_generation = self.cache.load().as_ref().map(|cache| cache.generation);
+                let applied_index = self.cluster.values.status().applied_index;
+                let cache_generation = self.cluster.cache.load().as_ref().map(|cache| cache.generation);
                 tracing::info!(applied_index, cache_generation, "node serves");
                 return Ok(());
             };
@@ -102,21 +138,23 @@ impl Node {
     /// When the durable group has stopped on a fault.
     pub async fn missing(&self) -> anyhow::Result<Option<String>> {
         let soon = Instant::now() + timing::STEP_WAIT_MAX;
-        match self.values.read(soon).await {
+        match self.cluster.values.read(soon).await {
             Ok(_) => {}
-            Err(consensus::Error::Stopped) => bail!("the values group has stopped: {}", self.values.fault().await),
+            Err(consensus::Error::Stopped) => {
+                bail!("the values group has stopped: {}", self.cluster.values.fault().await)
+            }
             Err(error) => return Ok(Some(format!("the values group does not serve: {error}"))),
         }
-        let Some(cache) = self.cache.load_full() else {
+        let Some(cache) = self.cluster.cache.load_full() else {
             return Ok(Some("this node has no member of the cache group yet".to_owned()));
         };
         if let Err(error) = cache.group.read(soon).await {
             return Ok(Some(format!("the cache group does not serve: {error}")));
         }
-        if !self.rates.is_valid(boottime_ns(&*self.env)) {
+        if !self.rates.is_valid(boottime_ns(&*self.cluster.env)) {
             return Ok(Some("the leader has not given this node its share of the rate limits yet".to_owned()));
         }
-        if !self.lease.is_valid(self.peer_service.now()) {
+        if !self.shared.lease.is_valid(self.cluster.now()) {
             return Ok(Some("the leader has not granted this node its lease yet".to_owned()));
         }
         Ok(None)
@@ -124,27 +162,27 @@ impl Node {
 
     /// The cluster that the node belongs to.
     pub fn cluster_id(&self) -> Uuid {
-        self._data_dir.identity().cluster_id
+        self.cluster.id
     }
 
     /// The durable group.
     pub fn values(&self) -> &Group<DiskEngine> {
-        &self.values
+        &self.cluster.values
     }
 
     /// The running generation of the cache group; empty while there is none.
     pub fn cache(&self) -> Arc<ArcSwapOption<Cache>> {
-        self.cache.clone()
+        self.cluster.cache.clone()
     }
 
     /// What the node asks of the cluster's leader.
     pub fn peer_service(&self) -> Arc<PeerService> {
-        self.peer_service.clone()
+        self.shared.peer_service.clone()
     }
 
     /// The node's lease.
     pub fn lease(&self) -> Arc<HeldLease> {
-        self.lease.clone()
+        self.shared.lease.clone()
     }
 
     /// The scopes' request rates.
@@ -154,7 +192,7 @@ impl Node {
 
     /// Where clients reach the leader, as it says itself.
     pub fn leader_url(&self) -> Arc<ArcSwap<String>> {
-        self.leader_url.clone()
+        self.shared.leader_url.clone()
     }
 
     /// Returns when the process must end, with the reason.
@@ -164,12 +202,12 @@ impl Node {
             let found = end.wait_for(Option::is_some).await.ok().and_then(|end| end.clone());
             match found {
                 Some(end) => end,
-                // The tasks have ended, which only a stop does.
+                // The channel closes only when the node shuts down.
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
-            fault = self.values.fault() => End::Fault(format!("values: {fault}")),
+            fault = self.cluster.values.fault() => End::Fault(format!("values: {fault}")),
             end = of_a_task => end,
         }
     }
@@ -177,14 +215,14 @@ impl Node {
     /// Hands over what the node leads, so that its end costs nobody anything.
     pub async fn hand_over(&self) {
         // From here on it takes no part in the cache group's changes either.
-        self.driver.abort();
-        let cache = self.cache.load_full();
+        self.tasks.stop_driver();
+        let cache = self.cluster.cache.load_full();
         let cache = async {
             if let Some(cache) = cache {
                 cache.group.hand_over(timing::HAND_OVER_WAIT_MAX).await;
             }
         };
-        tokio::join!(self.values.hand_over(timing::HAND_OVER_WAIT_MAX), cache);
+        tokio::join!(self.cluster.values.hand_over(timing::HAND_OVER_WAIT_MAX), cache);
     }
 
     /// Stops the node: ends its tasks, makes a last checkpoint, closes the log.
@@ -194,27 +232,20 @@ impl Node {
     }
 
     async fn shutdown_on_its_runtime(self) -> anyhow::Result<()> {
-        self.driver.abort();
-        for task in &self.tasks {
-            task.abort();
-        }
-        if let Some(cache) = self.cache.swap(None) {
+        self.tasks.stop_background();
+        if let Some(cache) = self.cluster.cache.swap(None) {
             cache.group.shutdown().await;
         }
-        match self.values.checkpoint().await {
+        match self.cluster.values.checkpoint().await {
             Ok(()) => {}
             // The log has it all: the next start re-applies it.
             Err(storage::Error::DiskFull { path }) => tracing::warn!(path, "disk full: stopping without a checkpoint"),
             Err(storage::Error::GivenUp) => tracing::info!("stopping without a checkpoint, which would take long"),
             Err(error) => return Err(error).context("the last checkpoint"),
         }
-        self.values.shutdown().await;
+        self.cluster.values.shutdown().await;
         // Last, so that peers get their answers until here, also those to commands that they had forwarded.
-        self.stop_peers.send_replace(true);
-        if let Some(serving) = self.serving {
-            // It ends within a second, and only a panic could make it fail.
-            drop(serving.await);
-        }
+        self.tasks.stop_listener().await;
         self.log.close().context("closing the log")
     }
 }

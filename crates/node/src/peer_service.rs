@@ -1,262 +1,151 @@
-//! What this node does for its peers, and how it asks the leader.
+//! Dispatches the messages that arrive from other nodes.
 //!
-//! 1. Messages of the Raft groups go to the group and generation that they name.
-//! 2. Questions are answered in [`PeerService::answer`], which hands them on: joining and changes of the cluster to
-//!    `members/`, leases and barriers to `lease/leader.rs`, state hashes to `health/divergence.rs`, rate limits to
-//!    `rate_shares/leader.rs`.
-//! 3. Some of them only the leader of the `values` group can answer. Any other node answers who leads.
-//! 4. [`PeerService::ask_leader`] is the other end. It asks the leader wherever it is, this node included.
+//! 1. A Raft message goes to the group and generation that it names.
+//! 2. Any other request goes to the module that handles it. The dispatcher itself decides nothing about it.
+//! 3. Some requests are for the leader of the `values` group. Any other node replies with the leader's address.
+//!
+//! The crates above also use [`PeerService`] to ask the leader, and to read the cluster's status and feature level.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use consensus::{
-    Group, Member,
-    env::Env,
+    Member,
     transport::wire::{Frames, GroupId, Refusal, Route},
-    types::MemberId,
 };
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use peer::{
     Inbound, Peers, Sender,
-    fence::Fence,
-    message::{Ask, Follower, GroupStatus, Identity, Leader, Status, Told},
+    message::{Ask, Change, Identity, Status, Told},
 };
 use state::{applied::FEATURE_LEVEL, ids::NodeId};
-use storage::disk::DiskEngine;
-use tokio::time::{Instant, timeout};
-use uuid::Uuid;
 
-use super::{
-    cache_group::{Cache, suspicion::SuspicionReports},
+use crate::{
+    cache_group::Cache,
+    cluster::{Cluster, Dispatch},
     data_dir::format::Format,
-    health::HealthReports,
-    lease::{held::HeldLease, leadership::Leadership},
-    members::handshake::Handshakes,
+    feature_level,
+    lease::{barrier, leadership::Leadership},
+    members::{admin::Admin, admission, handshake::accept::Handshakes, removal, transfer},
     program,
     rate_shares::leader::ShareAllocator,
-    timing::NODE_LEASE,
+    renewal::leader::Renewals,
 };
 
-/// The node, as its peers and its own tasks see it.
+/// The handlers of peer requests, and this node's interface to the rest of the cluster.
 pub struct PeerService {
-    pub(super) node: NodeId,
-    /// Which process of the node this is: a random number.
-    pub(super) process: u64,
-    pub(super) public_url: String,
-    pub(super) values: Group<DiskEngine>,
-    pub(super) cache: Arc<ArcSwapOption<Cache>>,
-    pub(super) peers: Peers,
-    pub(super) lease: Arc<HeldLease>,
-    pub(super) leadership: Leadership,
-    pub(super) handshakes: Handshakes,
-    pub(super) format: Format,
-    /// Held while a removal is under way. A removal first waits for its node's lease, and decides after that. Two at a
-    /// time would each be decided as if the other were not there.
-    pub(super) removal: Arc<tokio::sync::Mutex<()>>,
-    cluster_id: Arc<OnceLock<Uuid>>,
-    address: String,
-    suspicions: Mutex<SuspicionReports>,
-    health: Arc<Mutex<HealthReports>>,
-    shares: ShareAllocator,
-}
-
-/// What the service is made of.
-pub(super) struct Parts {
-    /// A random number that names this process.
-    pub(super) process: u64,
-    pub(super) handshakes: Handshakes,
-    pub(super) format: Format,
-    pub(super) cluster_id: Arc<OnceLock<Uuid>>,
-    pub(super) address: String,
-    pub(super) public_url: String,
-    pub(super) env: Arc<dyn Env>,
-    pub(super) values: Group<DiskEngine>,
-    pub(super) cache: Arc<ArcSwapOption<Cache>>,
-    pub(super) peers: Peers,
-    pub(super) lease: Arc<HeldLease>,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) leadership: Leadership,
+    pub(crate) renewals: Renewals,
+    pub(crate) admin: Admin,
+    pub(crate) handshakes: Handshakes,
+    pub(crate) shares: ShareAllocator,
+    pub(crate) format: Arc<Format>,
 }
 
 impl PeerService {
-    pub(super) fn new(parts: Parts) -> Self {
-        let Parts { process, handshakes, format, cluster_id, address, public_url, env, values, cache, peers, lease } =
-            parts;
-        let node = values.member().node;
-        let leadership = Leadership::new(values.clone(), env);
-        let (suspicions, health, shares) = (Mutex::default(), Arc::default(), ShareAllocator::default());
-        Self {
-            node,
-            process,
-            public_url,
-            values,
-            cache,
-            peers,
-            lease,
-            leadership,
-            handshakes,
-            format,
-            removal: Arc::default(),
-            cluster_id,
-            address,
-            suspicions,
-            health,
-            shares,
-        }
-    }
-
-    /// The node's peer address.
-    pub(super) fn address(&self) -> &str {
-        &self.address
-    }
-
-    /// The time by which leases are counted.
-    pub fn now(&self) -> Duration {
-        self.leadership.now()
-    }
-
-    /// The leader's side of the leases.
-    pub(super) fn leadership(&self) -> Leadership {
-        self.leadership.clone()
-    }
-
-    /// The way to the other nodes.
-    pub fn peers(&self) -> &Peers {
-        &self.peers
-    }
-
-    /// Which process of each node is heard.
-    pub(super) fn fence(&self) -> &Fence {
-        &self.handshakes.fence
-    }
-
-    /// Where a member is reached: by its own word, or else by the membership.
-    pub fn address_of(&self, member: &Member) -> String {
-        self.peers.address_of(member.id.node, &member.peer.address)
-    }
-
-    pub(super) fn suspicions(&self) -> MutexGuard<'_, SuspicionReports> {
-        self.suspicions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn health(&self) -> MutexGuard<'_, HealthReports> {
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Tells which nodes' disks are full, whenever it is asked; on the leader.
-    pub(super) fn full_nodes(&self) -> impl Fn() -> BTreeSet<NodeId> + Send + Sync + 'static {
-        let (health, leadership) = (self.health.clone(), self.leadership.clone());
-        move || health.lock().unwrap_or_else(PoisonError::into_inner).disks.full(leadership.now())
-    }
-
-    /// The leader of the `values` group, while it is heard of. A learner never looks for another one, and so it goes on
-    /// naming the last one that it knew.
-    pub(super) fn heard_leader(&self) -> Option<MemberId> {
-        let is_heard = self.values.quorum_age().is_some_and(|age| age <= NODE_LEASE);
-        self.values.status().leader.filter(|_| is_heard)
-    }
-
-    /// That this node does not lead, and who does.
-    pub(super) fn leader(&self) -> Told {
-        let status = self.values.status();
-        let leader = status.leader.filter(|leader| leader.node != self.node);
-        let members = self.values.members();
-        let member = leader.and_then(|leader| members.members.into_iter().find(|member| member.id == leader));
-        Told::NotLeader(member.map(|member| Leader { node: member.id.node, address: self.address_of(&member) }))
-    }
-
-    /// Asks the leader of the `values` group, wherever it is. Answers [`Told::NotLeader`] when it cannot be found.
+    /// Sends a request to the leader of the `values` group, which may be this node.
+    ///
+    /// Returns [`Told::NotLeader`] if no leader took the request. Returns [`Told::Unknown`] if no reply arrives within
+    /// `wait_max`: the request may still take effect.
     pub async fn ask_leader(&self, ask: Ask, wait_max: Duration) -> Told {
-        if self.values.status().is_leader {
-            // In a box: whatever the service does is a part of each handler's future else.
-            return timeout(wait_max, Box::pin(self.answer(ask))).await.unwrap_or(Told::Unknown);
-        }
-        match self.leader() {
-            Told::NotLeader(Some(leader)) => match self.peers.ask(&leader.address, &ask, wait_max).await {
-                Ok(told) => told,
-                Err(consensus::transport::wire::WireError::Broken(_)) => Told::Unknown,
-                Err(_) => Told::NotLeader(None),
-            },
-            other => other,
-        }
+        self.cluster.ask_leader(self, ask, wait_max).await
     }
 
-    async fn answer(&self, ask: Ask) -> Told {
+    /// Reads the boot clock, by which leases are measured.
+    pub fn now(&self) -> Duration {
+        self.cluster.now()
+    }
+
+    /// The client for requests to other nodes.
+    pub fn peers(&self) -> &Peers {
+        &self.cluster.peers
+    }
+
+    /// The address that the member announced in its handshake, or else its address in the Raft membership.
+    pub fn address_of(&self, member: &Member) -> String {
+        self.cluster.address_of(member)
+    }
+
+    /// This node's status in both groups.
+    pub fn status(&self) -> Status {
+        self.cluster.status()
+    }
+
+    /// The cluster's feature level, as far as this node has applied the log.
+    pub fn level(&self) -> u32 {
+        feature_level::current(&self.cluster)
+    }
+
+    /// Whether commands of this feature level may be proposed.
+    pub fn has_level(&self, level: u32) -> bool {
+        self.level() >= level
+    }
+
+    /// Asks every other member whether it supports the feature level.
+    ///
+    /// # Errors
+    /// A sentence that names the first member that does not support the level or does not reply.
+    pub async fn find_laggard(&self, level: u32) -> Result<(), String> {
+        feature_level::find_laggard(&self.cluster, level).await
+    }
+
+    /// The members whose executable was replaced since they started, or whose release is older than another member's.
+    /// Members that do not reply within `wait_max` are left out.
+    pub async fn outdated_nodes(&self, wait_max: Duration) -> Vec<NodeId> {
+        program::outdated_nodes(&self.cluster, wait_max).await
+    }
+
+    async fn dispatch(&self, ask: Ask) -> Told {
+        let Self { cluster, leadership, renewals, admin, handshakes, shares, format } = self;
         match ask {
             Ask::Identify => Told::Identity(Identity {
-                cluster_id: self.cluster_id.get().copied(),
-                node: self.node,
-                address: self.address.clone(),
+                cluster_id: Some(cluster.id),
+                node: cluster.node,
+                address: cluster.address.clone(),
             }),
-            Ask::Status => Told::Status(Box::new(self.status())),
-            Ask::AwaitApplied { index, wait_ms } => self.await_applied(index, Duration::from_millis(wait_ms)).await,
+            Ask::Status => Told::Status(Box::new(cluster.status())),
+            Ask::AwaitApplied { index, wait_ms } => cluster.await_applied(index, Duration::from_millis(wait_ms)).await,
             Ask::Join(_) | Ask::Change(_) | Ask::Renew(_) | Ask::Barrier { .. } | Ask::Shares(_)
-                if !self.values.status().is_leader =>
+                if !cluster.values.status().is_leader =>
             {
-                self.leader()
+                cluster.not_leader()
             }
-            Ask::Join(newcomer) => self.join(newcomer).await,
-            Ask::Change(change) => self.change(change).await,
-            Ask::Renew(renewal) => self.renew(renewal).await,
-            Ask::Barrier { wait_ms } => self.barrier(Duration::from_millis(wait_ms)).await,
-            Ask::HashAt { generation, index } => Told::Hash(self.hash_at(generation, index)),
-            Ask::TransferCache { node } => self.transfer_cache(node).await,
-            Ask::Handshake(hello) => self.greet(hello).await,
-            Ask::Process => Told::Process { node: self.node, process: self.process },
-            Ask::Time => Told::Time { now_ms: self.values.measured_time_ms() },
+            Ask::Join(newcomer) => admission::join(admin, newcomer).await,
+            Ask::Change(Change::Add { address }) => admission::add(admin, &address).await,
+            Ask::Change(Change::Remove { node }) => removal::remove(admin, node).await,
+            Ask::Change(Change::Transfer { node }) => transfer::transfer(admin, node).await,
+            Ask::Renew(renewal) => renewals.renew(renewal).await,
+            Ask::Barrier { wait_ms } => barrier::pass(leadership, Duration::from_millis(wait_ms)).await,
+            Ask::HashAt { generation, index } => Told::Hash(cluster.hash_at(generation, index)),
+            Ask::TransferCache { node } => transfer::transfer_cache(cluster, node).await,
+            Ask::Handshake(hello) => handshakes.greet(hello).await,
+            Ask::Process => Told::Process { node: cluster.node, process: cluster.process },
+            Ask::Time => Told::Time { now_ms: cluster.values.measured_time_ms() },
             Ask::FeatureLevel => Told::FeatureLevel(FEATURE_LEVEL),
-            Ask::PinLevel(level) => self.pin_level(level).map_or_else(Told::Refused, |()| Told::Done),
+            Ask::PinLevel(level) => feature_level::pin(format, level).map_or_else(Told::Refused, |()| Told::Done),
             Ask::Program => Told::Program(program::own()),
-            Ask::Shares(report) => self.shares.answer(&self.leadership, report).await.unwrap_or_else(|| self.leader()),
+            Ask::Shares(report) => shares.answer(leadership, report).await.unwrap_or_else(|| cluster.not_leader()),
         }
     }
 
-    /// This node's view of both groups.
-    pub fn status(&self) -> Status {
-        let cache = self.cache.load();
-        Status {
-            node: self.node,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            values: group_status(&self.values, 0),
-            cache: cache.as_ref().map(|cache| group_status(&cache.group, cache.generation)),
-        }
-    }
-
-    /// Answers when this process has applied so much.
-    pub(super) async fn await_applied(&self, index: u64, wait_max: Duration) -> Told {
-        if self.values.await_applied(index, Instant::now() + wait_max).await {
-            Told::Applied { process: self.process }
-        } else {
-            Told::Unknown
-        }
+    fn running_cache(&self) -> Result<Arc<Cache>, Refusal> {
+        self.cluster.cache.load_full().ok_or_else(|| Refusal("this node has no member of the cache group".to_owned()))
     }
 }
 
-fn group_status<E: storage::Engine>(group: &Group<E>, generation: u64) -> GroupStatus {
-    let consensus::Status { member, leader, is_leader, term, last_index, applied_index } = group.status();
-    // Index and hash out of one view: they are compared between nodes.
-    let applied = group.local().applied().ok().and_then(|applied| Some((applied.position?.index, applied.state_hash)));
-    let (applied_index, state_hash) = applied.map_or((applied_index, None), |(index, hash)| (index, Some(hash)));
-    let members = if is_leader { group.members().members } else { Vec::new() };
-    let follower = |member: Member| Follower {
-        member: member.id,
-        matched_index: member.matched_index,
-        last_contact: member.last_contact,
-    };
-    let followers = members.into_iter().map(follower).collect();
-    GroupStatus { member, generation, leader, term, last_index, applied_index, state_hash, followers }
+impl Dispatch for PeerService {
+    fn answer(&self, ask: Ask) -> BoxFuture<'_, Told> {
+        self.dispatch(ask).boxed()
+    }
 }
 
 impl Inbound for PeerService {
     fn group_call(&self, sender: Sender, route: Route, message: Bytes) -> BoxFuture<'_, Result<Bytes, Refusal>> {
         async move {
-            self.fence().check_member(sender)?;
+            self.cluster.fence.check_member(sender)?;
             match route.group {
-                GroupId::Values => self.values.receive(&route, message).await,
+                GroupId::Values => self.cluster.values.receive(&route, message).await,
                 GroupId::Cache { .. } => self.running_cache()?.group.receive(&route, message).await,
             }
         }
@@ -270,9 +159,9 @@ impl Inbound for PeerService {
         frames: Frames,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Refusal>> {
         async move {
-            self.fence().check_member(sender)?;
+            self.cluster.fence.check_member(sender)?;
             match route.group {
-                GroupId::Values => self.values.receive_stream(&route, frames).await,
+                GroupId::Values => self.cluster.values.receive_stream(&route, frames).await,
                 GroupId::Cache { .. } => self.running_cache()?.group.receive_stream(&route, frames).await,
             }
         }
@@ -281,22 +170,18 @@ impl Inbound for PeerService {
 
     fn ask(&self, sender: Sender, ask: Ask) -> BoxFuture<'_, Result<Told, Refusal>> {
         async move {
-            let is_for_all = match &ask {
+            let needs_no_handshake = match &ask {
                 Ask::Identify | Ask::Process | Ask::Handshake(_) | Ask::Status | Ask::Program => true,
-                Ask::Join(newcomer) => !self.values.members().members.iter().any(|it| it.id.node == newcomer.node),
+                Ask::Join(newcomer) => {
+                    !self.cluster.values.members().members.iter().any(|it| it.id.node == newcomer.node)
+                }
                 _ => false,
             };
-            if !is_for_all {
-                self.fence().check(sender)?;
+            if !needs_no_handshake {
+                self.cluster.fence.check(sender)?;
             }
-            Ok(self.answer(ask).await)
+            Ok(self.dispatch(ask).await)
         }
         .boxed()
-    }
-}
-
-impl PeerService {
-    fn running_cache(&self) -> Result<Arc<Cache>, Refusal> {
-        self.cache.load_full().ok_or_else(|| Refusal("this node has no member of the cache group".to_owned()))
     }
 }

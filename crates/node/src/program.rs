@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use peer::message::{Ask, Program, Told};
 use state::{applied::FEATURE_LEVEL, ids::NodeId};
 
-use super::{members::handshake::is_of_earlier_release, peer_service::PeerService};
+use crate::cluster::{Cluster, is_of_earlier_release};
 
 /// What this process runs.
 pub(super) fn own() -> Program {
@@ -18,23 +18,21 @@ pub(super) fn own() -> Program {
     }
 }
 
-impl PeerService {
-    /// Of the members that answer, those whose program was replaced or is older than another's.
-    pub async fn outdated_nodes(&self, wait_max: Duration) -> Vec<NodeId> {
-        let members = self.values.members().members;
-        let asked = members.iter().map(async |member| {
-            if member.id.node == self.node {
-                return Some((self.node, own()));
-            }
-            match self.peers.ask(&self.address_of(member), &Ask::Program, wait_max).await {
-                Ok(Told::Program(program)) => Some((member.id.node, program)),
-                Err(error) if is_of_earlier_release(&error) => Some((member.id.node, Program::default())),
-                Ok(_) | Err(_) => None,
-            }
-        });
-        let programs: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        let latest = programs.iter().map(|(_, program)| program.release).max().unwrap_or_default();
-        let outdated = programs.iter().filter(|(_, program)| program.is_replaced || program.release < latest);
-        outdated.map(|(node, _)| *node).collect()
-    }
+/// Of the members that answer, those whose program was replaced or is older than another's.
+pub(crate) async fn outdated_nodes(cluster: &Cluster, wait_max: Duration) -> Vec<NodeId> {
+    let members = cluster.values.members().members;
+    let asked = members.iter().map(async |member| {
+        if member.id.node == cluster.node {
+            return Some((cluster.node, own()));
+        }
+        match cluster.peers.ask(&cluster.address_of(member), &Ask::Program, wait_max).await {
+            Ok(Told::Program(program)) => Some((member.id.node, program)),
+            Err(error) if is_of_earlier_release(&error) => Some((member.id.node, Program::default())),
+            Ok(_) | Err(_) => None,
+        }
+    });
+    let programs: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+    let latest = programs.iter().map(|(_, program)| program.release).max().unwrap_or_default();
+    let outdated = programs.iter().filter(|(_, program)| program.is_replaced || program.release < latest);
+    outdated.map(|(node, _)| *node).collect()
 }

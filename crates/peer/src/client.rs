@@ -36,11 +36,13 @@ use tonic::{
 };
 
 use super::{
-    MESSAGE_BYTES_MAX, PeerOptions, PeerTls, REFUSED, WINDOW_BYTES, Way,
+    bounds::{MESSAGE_BYTES_MAX, WINDOW_BYTES},
     generated::{Payload, peer_client::PeerClient},
-    head::{self, Head},
+    head::{self, Head, REFUSED},
     message::{Ask, Told},
     names::{Names, Resolver},
+    network::{PeerOptions, Way},
+    tls::PeerTls,
 };
 
 /// How long a connection may take to come about, once its address is known.

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use state::ids::NodeId;
 use tokio::sync::Notify;
 
-use super::{Sender, starts::Start};
+use super::{network::Sender, starts::Start};
 
 /// The refusal that asks the sender to introduce itself.
 const UNKNOWN: &str = "this process of the node has not been accepted here: it has to introduce itself first";

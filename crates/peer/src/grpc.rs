@@ -7,9 +7,9 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{net::TcpListener, sync::watch};
 
 use super::{
-    Inbound, Network, PeerOptions, ServeOptions, Way,
     client::Channels,
     names::{Names, SystemLookup},
+    network::{Inbound, Network, PeerOptions, ServeOptions, Way},
     server::serve,
 };
 

@@ -20,6 +20,8 @@ const VERSION: &str = "insidb-protocol";
 const HEAD: &str = "insidb-head-bin";
 /// Beside the head, whose encoding earlier releases know.
 const PROCESS: &str = "insidb-process";
+/// The metadata key that marks an error status as a refusal, which guarantees that the request had no effect.
+pub(crate) const REFUSED: &str = "insidb-refused";
 
 /// What all nodes of a cluster know, and nobody else. Its `Debug` shows nothing.
 #[derive(Clone)]

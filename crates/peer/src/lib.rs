@@ -6,6 +6,7 @@
 //!    to the group.
 //! 3. Everything else that nodes say to each other is in [`message`]: joining, leases, shares of rate limits.
 
+mod bounds;
 mod client;
 pub mod fence;
 mod grpc;
@@ -27,14 +28,8 @@ mod tls;
 
 pub use self::{
     grpc::Grpc,
+    incoming::CONNECTIONS_MAX,
     network::{Inbound, Network, PeerOptions, Sender, ServeOptions, Way},
+    peers::Peers,
     tls::PeerTls,
 };
-pub use self::{incoming::CONNECTIONS_MAX, peers::Peers};
-
-/// The longest message, in bytes: an entry with one command of two of the greatest values, and room.
-const MESSAGE_BYTES_MAX: usize = 128 << 20;
-/// How much of one stream may be on its way unread, in bytes; sixteen times as much of a whole connection.
-const WINDOW_BYTES: u32 = 1 << 20;
-/// The metadata key of a refusal: nothing was done.
-const REFUSED: &str = "insidb-refused";

@@ -13,8 +13,7 @@ use state::{
 };
 use uuid::Uuid;
 
-use super::starts::Starts;
-use crate::share::Share;
+use super::{share::Share, starts::Starts};
 
 /// A question to a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -26,14 +26,15 @@ use tonic::{
 use uuid::Uuid;
 
 use super::{
-    Inbound, MESSAGE_BYTES_MAX, REFUSED, Sender, ServeOptions, WINDOW_BYTES,
+    bounds::{MESSAGE_BYTES_MAX, WINDOW_BYTES},
     generated::{
         Payload,
         peer_server::{Peer, PeerServer},
     },
-    head::{self, Head, Token},
+    head::{self, Head, REFUSED, Token},
     incoming::{CONNECTIONS_MAX, Guest, OnRefusal, bounded},
     message::Ask,
+    network::{Inbound, Sender, ServeOptions},
 };
 
 /// Calls and streams of one connection that may be open at a time.

@@ -57,7 +57,7 @@ impl Identity {
     }
 
     /// Reads the identity of the directory. `or_else` tells what to do if it is damaged and has no copy.
-    pub fn read(dir: &Path, or_else: &str) -> anyhow::Result<Self> {
+    pub(crate) fn read(dir: &Path, or_else: &str) -> anyhow::Result<Self> {
         let file = dir.join(IDENTITY);
         let json = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
         let damaged = || format!("{} is damaged: restore it from a backup. {or_else}", file.display());

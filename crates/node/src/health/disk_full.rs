@@ -14,7 +14,7 @@ use std::{
 use consensus::{Member, types::MemberId};
 use state::ids::NodeId;
 
-use crate::{members::majority::is_heard, timing::CONTACT_AGE_MAX};
+use crate::{cluster::is_heard, timing::CONTACT_AGE_MAX};
 
 /// What the nodes have said of their disks.
 #[derive(Debug, Default)]

@@ -2,20 +2,19 @@
 
 use std::sync::Arc;
 
-use consensus::Group;
-use storage::disk::DiskEngine;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::disk_full::lacks_room;
+use super::{HealthReports, disk_full::lacks_room};
 use crate::{
-    peer_service::PeerService,
+    cluster::Cluster,
     timing::{HAND_OVER_WAIT_MAX, LOOK},
 };
 
 /// Acts on full disks while this node leads the `values` group, for as long as the task lives. It has writes refused
 /// while a majority has no room, and hands over when only this node has none.
-pub(crate) async fn run(values: Group<DiskEngine>, peer_service: Arc<PeerService>) {
-    let full_nodes = peer_service.full_nodes();
+pub(crate) async fn run(cluster: Arc<Cluster>, health: Arc<HealthReports>) {
+    let values = &cluster.values;
+    let full_nodes = || health.disks().full(cluster.now());
     let mut looks = interval(LOOK);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -25,8 +24,7 @@ pub(crate) async fn run(values: Group<DiskEngine>, peer_service: Arc<PeerService
         if !(values.is_disk_full() && leads) {
             continue;
         }
-        let successor =
-            peer_service.health().disks.successor(values.member(), &values.members().members, peer_service.now());
+        let successor = health.disks().successor(values.member(), &values.members().members, cluster.now());
         let Some(successor) = successor else { continue };
         tracing::warn!(to = %successor, "this node's disk is full: handing the leadership over to one that has room");
         if let Err(error) = values.transfer(successor, HAND_OVER_WAIT_MAX).await {

@@ -13,11 +13,17 @@
 //! Some hashes cannot be compared: the leader has no member of that cache generation, or the node is further ahead or
 //! behind than it remembers. A later renewal is compared then.
 
+use std::sync::Arc;
+
 use futures_util::future::join_all;
 use peer::message::{Ask, Condemned, Renewal, Sample, Told};
 use state::hash::StateHash;
 
-use crate::{lease::NodeProcess, peer_service::PeerService, timing::HASH_WAIT_MAX};
+use crate::{
+    cluster::Cluster,
+    lease::{NodeProcess, held::HeldLease, leadership::Leadership},
+    timing::HASH_WAIT_MAX,
+};
 
 /// Who is wrong when two hashes differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,26 +60,29 @@ struct Difference {
     ours: StateHash,
 }
 
-impl PeerService {
-    /// This process.
-    pub(crate) fn process(&self) -> NodeProcess {
-        NodeProcess { node: self.node, id: self.process }
+/// Compares the other nodes' state hashes with the leader's.
+pub(crate) struct DivergenceCheck {
+    leadership: Leadership,
+    /// This node's own lease.
+    lease: Arc<HeldLease>,
+}
+
+impl DivergenceCheck {
+    pub(crate) fn new(leadership: Leadership, lease: Arc<HeldLease>) -> Self {
+        Self { leadership, lease }
     }
 
-    /// This node's state hash at an index, of the Value Store or of a cache generation, if it remembers it.
-    pub(crate) fn hash_at(&self, generation: Option<u64>, index: u64) -> Option<StateHash> {
-        match generation {
-            None => self.values.hash_at(index),
-            Some(generation) => {
-                let cache = self.cache.load_full().filter(|cache| cache.generation == generation)?;
-                cache.group.hash_at(index)
-            }
-        }
+    fn cluster(&self) -> &Cluster {
+        self.leadership.cluster()
+    }
+
+    fn own_process(&self) -> NodeProcess {
+        NodeProcess { node: self.cluster().node, id: self.cluster().process }
     }
 
     /// Compares the states of a process that asks for its lease with this one's, and judges where they differ.
     pub(crate) async fn compare(&self, process: NodeProcess, renewal: &Renewal) {
-        if process == self.process() {
+        if process == self.own_process() {
             return;
         }
         match self.difference(renewal) {
@@ -86,14 +95,14 @@ impl PeerService {
     async fn end_doubt(&self, process: NodeProcess, renewal: &Renewal) {
         let is_in_doubt = {
             let leases = self.leadership.leases();
-            leases.is_doubted(process) || leases.is_doubted(self.process())
+            leases.is_doubted(process) || leases.is_doubted(self.own_process())
         };
         let samples: Vec<_> = samples(renewal).collect();
         if !is_in_doubt || samples.len() < 2 {
             return;
         }
         for (generation, Sample { index, hash }) in samples {
-            let is_equal = self.hash_at(generation, index) == Some(hash);
+            let is_equal = self.cluster().hash_at(generation, index) == Some(hash);
             if !is_equal || self.ask_all(generation, index, hash, Some((process, hash))).await != WhoIsWrong::Theirs {
                 return;
             }
@@ -101,12 +110,12 @@ impl PeerService {
         tracing::info!(node = %process.node, "a majority has the state of this node and of the other: both serve again");
         let mut leases = self.leadership.leases();
         leases.trust(process);
-        leases.trust(self.process());
+        leases.trust(self.own_process());
     }
 
     fn difference(&self, renewal: &Renewal) -> Option<Difference> {
         samples(renewal).find_map(|(generation, Sample { index, hash: theirs })| {
-            let ours = self.hash_at(generation, index).filter(|ours| *ours != theirs)?;
+            let ours = self.cluster().hash_at(generation, index).filter(|ours| *ours != theirs)?;
             let store = if generation.is_none() { "values" } else { "cache" };
             Some(Difference { store, generation, index, theirs, ours })
         })
@@ -132,7 +141,7 @@ impl PeerService {
                 self.lease.give_up();
                 // Its own next renewal finds this, and stops the node.
                 self.leadership.leases().condemn(
-                    self.process(),
+                    self.own_process(),
                     Condemned::Differs(format!(
                         "its {store} state at index {index} hashes to {ours}, a majority's to another hash"
                     )),
@@ -142,7 +151,7 @@ impl PeerService {
                 self.lease.suspend();
                 let is_new = {
                     let mut leases = self.leadership.leases();
-                    leases.doubt(self.process());
+                    leases.doubt(self.own_process());
                     leases.doubt(process)
                 };
                 if is_new {
@@ -164,14 +173,15 @@ impl PeerService {
         own: StateHash,
         said: Option<(NodeProcess, StateHash)>,
     ) -> WhoIsWrong {
+        let cluster = self.cluster();
         let members = match generation {
-            None => self.values.members(),
-            Some(generation) => match self.cache.load_full().filter(|cache| cache.generation == generation) {
+            None => cluster.values.members(),
+            Some(generation) => match cluster.cache.load_full().filter(|cache| cache.generation == generation) {
                 Some(cache) => cache.group.members(),
                 None => return WhoIsWrong::Unknown,
             },
         };
-        let others = members.members.iter().filter(|member| member.is_voter && member.id.node != self.node);
+        let others = members.members.iter().filter(|member| member.is_voter && member.id.node != cluster.node);
         let hashes = join_all(others.map(async |member| {
             if let Some((process, hash)) = said
                 && process.node == member.id.node
@@ -179,7 +189,7 @@ impl PeerService {
                 return Some(hash);
             }
             let ask = Ask::HashAt { generation, index };
-            match self.peers.ask(&self.address_of(member), &ask, HASH_WAIT_MAX).await {
+            match cluster.peers.ask(&cluster.address_of(member), &ask, HASH_WAIT_MAX).await {
                 Ok(Told::Hash(hash)) => hash,
                 Ok(_) | Err(_) => None,
             }

@@ -1,23 +1,19 @@
 //! This node as the leader of the `values` group: confirms that it leads, and keeps the leases that it grants.
 
 use std::{
-    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use consensus::{Group, env::Env};
-use state::ids::NodeId;
-use storage::disk::DiskEngine;
 use tokio::time::Instant;
 
 use super::granted::GrantedLeases;
+use crate::cluster::Cluster;
 
 /// This node's part as the leader of the `values` group, while it is one. Clones share the leases.
 #[derive(Clone)]
 pub(crate) struct Leadership {
-    values: Group<DiskEngine>,
-    env: Arc<dyn Env>,
+    cluster: Arc<Cluster>,
     leases: Arc<Mutex<GrantedLeases>>,
 }
 
@@ -31,44 +27,28 @@ pub(crate) struct Confirmed {
 }
 
 impl Leadership {
-    pub(crate) fn new(values: Group<DiskEngine>, env: Arc<dyn Env>) -> Self {
-        Self { values, env, leases: Arc::default() }
+    pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
+        Self { cluster, leases: Arc::default() }
     }
 
     pub(crate) fn leases(&self) -> MutexGuard<'_, GrantedLeases> {
         self.leases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Time, threads and randomness.
-    pub(crate) fn env(&self) -> &dyn Env {
-        &*self.env
-    }
-
-    /// The time by which leases are counted.
-    pub(crate) fn now(&self) -> Duration {
-        self.env.boottime()
+    pub(crate) fn cluster(&self) -> &Cluster {
+        &self.cluster
     }
 
     /// Confirms that this node leads, and has led since before this call. The leases are those of its term then.
     pub(crate) async fn confirm(&self, wait_max: Duration) -> Option<Confirmed> {
-        let before = self.values.status();
+        let before = self.cluster.values.status();
         if !before.is_leader {
             return None;
         }
-        self.values.read(Instant::now() + wait_max).await.ok()?;
-        let after = self.values.status();
+        self.cluster.values.read(Instant::now() + wait_max).await.ok()?;
+        let after = self.cluster.values.status();
         let is_confirmed = after.is_leader && before.term == after.term;
         let confirmed = Confirmed { term: after.term, applied: after.applied_index };
-        (is_confirmed && self.leases().enter(after.term, after.applied_index, self.now())).then_some(confirmed)
-    }
-
-    /// The nodes that belong to the group.
-    pub(crate) fn member_nodes(&self) -> BTreeSet<NodeId> {
-        self.values.members().members.iter().map(|member| member.id.node).collect()
-    }
-
-    /// The `values` group.
-    pub(crate) fn values(&self) -> &Group<DiskEngine> {
-        &self.values
+        (is_confirmed && self.leases().enter(after.term, after.applied_index, self.cluster.now())).then_some(confirmed)
     }
 }

@@ -7,97 +7,98 @@ use consensus::{
 use peer::message::{Ask, Condemned, Newcomer, Told};
 use state::{applied::FEATURE_LEVEL_FIRST, ids::NodeId};
 
-use super::{
-    admin::{Stop, UNDER_WAY},
-    majority::is_heard,
+use super::admin::{Admin, Stop, UNDER_WAY};
+use crate::{
+    cluster::{Cluster, is_heard},
+    feature_level,
+    timing::RENEWAL_WAIT_MAX,
 };
-use crate::{peer_service::PeerService, timing::RENEWAL_WAIT_MAX};
 
-impl PeerService {
-    /// Takes in a node that asks for it itself; one that was removed is told so.
-    pub async fn join(&self, newcomer: Newcomer) -> Told {
-        if self.has_removed(newcomer.node) { Told::Condemned(Condemned::Removed) } else { self.take_in(newcomer).await }
-    }
-
-    /// Whether the node was removed for good, also from the Cache's node set. Nobody needs its process any more then.
-    pub(crate) fn has_removed(&self, node: NodeId) -> bool {
-        let registry = self.values.local().registry().unwrap_or_default();
-        registry.removed.contains(&node) && registry.unsettled.is_none()
-    }
-
-    async fn take_in(&self, newcomer: Newcomer) -> Told {
-        let Ok(registry) = self.values.local().registry() else { return Told::Unknown };
-        let is_member = self.values.members().members.iter().any(|member| member.id.node == newcomer.node);
-        // A node in the cache's node set was a voter. The set follows a removal a moment later.
-        let was_voter = registry.nodes.contains_key(&newcomer.node);
-        if registry.removed.contains(&newcomer.node) || (was_voter && !is_member) {
-            return Told::Refused(format!(
-                "node {} was removed from the cluster; start it with an empty data directory to bring it back as a new one",
-                newcomer.node
-            ));
-        }
-        let Newcomer { node, address } = newcomer;
-        if self.runs_elsewhere(node, &address).await {
-            return Told::Condemned(Condemned::RunsTwice);
-        }
-        let level = self.level();
-        if !is_member && level > FEATURE_LEVEL_FIRST && self.knows_level(&address, level).await == Some(false) {
-            return Told::Refused(format!(
-                "node {node} runs an earlier release than this cluster, and could not read its log: install this release"
-            ));
-        }
-        let (own, at) = (self.values.member(), address.clone());
-        let told = self.carry_out(move |members| take_in(own, members, node, &at)).await;
-        if matches!(told, Told::Done) && self.fence().address(node).is_some_and(|known| known != address) {
-            self.fence().forget(node);
-        }
-        told
-    }
-
-    /// Whether another process than the one at `address` answers where the membership has the node.
-    async fn runs_elsewhere(&self, node: NodeId, address: &str) -> bool {
-        let members = self.values.members().members;
-        let Some(member) = members.iter().find(|member| member.id.node == node) else { return false };
-        let former = &member.peer.address;
-        if former == address || node == self.node {
-            return false;
-        }
-        let told = self.peers.ask(former, &Ask::Identify, RENEWAL_WAIT_MAX).await;
-        // A node that has another name for the same place says the new one.
-        matches!(told, Ok(Told::Identity(found)) if found.node == node && found.address != address)
-    }
-
-    pub(crate) async fn add(&self, address: &str) -> Told {
-        let identity = match self.peers.ask(address, &Ask::Identify, RENEWAL_WAIT_MAX).await {
-            Ok(Told::Identity(identity)) => identity,
-            Ok(_) => return Told::Refused(format!("the node at {address} does not say who it is")),
-            Err(error) => {
-                return Told::Refused(format!(
-                    "the node at {address} cannot be asked: {error}. A new node listens there once it has found its cluster: \
-                     start it with `join` naming nodes that run, and it comes in by itself"
-                ));
-            }
-        };
-        let members = self.values.members().members;
-        let known =
-            members.into_iter().find(|member| member.id.node == identity.node && member.peer.address != address);
-        if let Some(known) = known {
-            // The new name for the same place may be one that the other nodes cannot use, such as "localhost".
-            let old = &known.peer.address;
-            let told = self.peers.ask(old, &Ask::Identify, RENEWAL_WAIT_MAX).await;
-            if matches!(told, Ok(Told::Identity(old)) if old.node == identity.node) {
-                return Told::Refused(format!(
-                    "the node at {address} is node {}, a member already, and answers at {old}; to have it known by another \
-                     address, set its peer_advertise and start it again",
-                    identity.node
-                ));
-            }
-        }
-        self.take_in(Newcomer { node: identity.node, address: address.to_owned() }).await
+/// Takes in a node that asks for it itself; one that was removed is told so.
+pub(crate) async fn join(admin: &Admin, newcomer: Newcomer) -> Told {
+    if admin.cluster().has_removed(newcomer.node) {
+        Told::Condemned(Condemned::Removed)
+    } else {
+        take_in(admin, newcomer).await
     }
 }
 
-fn take_in(own: MemberId, members: &Members, node: NodeId, address: &str) -> Result<MemberChange, Stop> {
+async fn take_in(admin: &Admin, newcomer: Newcomer) -> Told {
+    let cluster = admin.cluster();
+    let Ok(registry) = cluster.values.local().registry() else { return Told::Unknown };
+    let is_member = cluster.values.members().members.iter().any(|member| member.id.node == newcomer.node);
+    // A node in the cache's node set was a voter. The set follows a removal a moment later.
+    let was_voter = registry.nodes.contains_key(&newcomer.node);
+    if registry.removed.contains(&newcomer.node) || (was_voter && !is_member) {
+        return Told::Refused(format!(
+            "node {} was removed from the cluster; start it with an empty data directory to bring it back as a new one",
+            newcomer.node
+        ));
+    }
+    let Newcomer { node, address } = newcomer;
+    if runs_elsewhere(cluster, node, &address).await {
+        return Told::Condemned(Condemned::RunsTwice);
+    }
+    let level = feature_level::current(cluster);
+    if !is_member
+        && level > FEATURE_LEVEL_FIRST
+        && feature_level::knows_level(cluster, &address, level).await == Some(false)
+    {
+        return Told::Refused(format!(
+            "node {node} runs an earlier release than this cluster, and could not read its log: install this release"
+        ));
+    }
+    let (own, at) = (cluster.values.member(), address.clone());
+    let told = admin.carry_out(move |members| decide(own, members, node, &at)).await;
+    if matches!(told, Told::Done) && cluster.fence.address(node).is_some_and(|known| known != address) {
+        cluster.fence.forget(node);
+    }
+    told
+}
+
+/// Whether another process than the one at `address` answers where the membership has the node.
+async fn runs_elsewhere(cluster: &Cluster, node: NodeId, address: &str) -> bool {
+    let members = cluster.values.members().members;
+    let Some(member) = members.iter().find(|member| member.id.node == node) else { return false };
+    let former = &member.peer.address;
+    if former == address || node == cluster.node {
+        return false;
+    }
+    let told = cluster.peers.ask(former, &Ask::Identify, RENEWAL_WAIT_MAX).await;
+    // A node that has another name for the same place says the new one.
+    matches!(told, Ok(Told::Identity(found)) if found.node == node && found.address != address)
+}
+
+pub(crate) async fn add(admin: &Admin, address: &str) -> Told {
+    let cluster = admin.cluster();
+    let identity = match cluster.peers.ask(address, &Ask::Identify, RENEWAL_WAIT_MAX).await {
+        Ok(Told::Identity(identity)) => identity,
+        Ok(_) => return Told::Refused(format!("the node at {address} does not say who it is")),
+        Err(error) => {
+            return Told::Refused(format!(
+                "the node at {address} cannot be asked: {error}. A new node listens there once it has found its cluster: \
+                 start it with `join` naming nodes that run, and it comes in by itself"
+            ));
+        }
+    };
+    let members = cluster.values.members().members;
+    let known = members.into_iter().find(|member| member.id.node == identity.node && member.peer.address != address);
+    if let Some(known) = known {
+        // The new name for the same place may be one that the other nodes cannot use, such as "localhost".
+        let old = &known.peer.address;
+        let told = cluster.peers.ask(old, &Ask::Identify, RENEWAL_WAIT_MAX).await;
+        if matches!(told, Ok(Told::Identity(old)) if old.node == identity.node) {
+            return Told::Refused(format!(
+                "the node at {address} is node {}, a member already, and answers at {old}; to have it known by another \
+                 address, set its peer_advertise and start it again",
+                identity.node
+            ));
+        }
+    }
+    take_in(admin, Newcomer { node: identity.node, address: address.to_owned() }).await
+}
+
+fn decide(own: MemberId, members: &Members, node: NodeId, address: &str) -> Result<MemberChange, Stop> {
     let (id, peer) = (MemberId { node, incarnation: 0 }, Peer { address: address.to_owned() });
     if members.members.iter().any(|member| member.id == id && member.peer == peer) {
         return Err(Stop::Done);
@@ -141,17 +142,17 @@ mod tests {
             (4, "a", "node 0000000000000001 is at a, and answers"),
             (2, "a", "node 0000000000000001 is at a, and answers"),
         ] {
-            assert_eq!(said(take_in(OWN, &all, NodeId(node), address)), expected);
+            assert_eq!(said(decide(OWN, &all, NodeId(node), address)), expected);
         }
         let mut unreachable = members(&[]);
         unreachable.members[0].peer.address.clear();
         assert_eq!(
-            said(take_in(OWN, &unreachable, NodeId(4), "d")),
+            said(decide(OWN, &unreachable, NodeId(4), "d")),
             "node 0000000000000001, which leads, has no address yet that others could reach"
         );
-        assert_eq!(said(take_in(OWN, &unreachable, NodeId(1), "a")), "add 1 at a");
+        assert_eq!(said(decide(OWN, &unreachable, NodeId(1), "a")), "add 1 at a");
         let unsettled = Members { is_settled: false, ..all };
-        assert_eq!(said(take_in(OWN, &unsettled, NodeId(4), "d")), UNDER_WAY);
-        assert_eq!(said(take_in(OWN, &unsettled, NodeId(2), "b")), "done");
+        assert_eq!(said(decide(OWN, &unsettled, NodeId(4), "d")), UNDER_WAY);
+        assert_eq!(said(decide(OWN, &unsettled, NodeId(2), "b")), "done");
     }
 }

@@ -50,46 +50,45 @@ impl Drop for Departure<'_> {
     }
 }
 
-impl Leadership {
-    /// Changes the members as `decide` says, which is asked again whenever the members may have changed. Must not be
-    /// dropped halfway: what was proposed may still be committed later, and a node that leaves by it must be granted
-    /// nothing until then.
-    ///
-    /// # Errors
-    /// The outer one is `decide`'s own.
-    pub(crate) async fn change<T>(
-        &self,
-        decide: impl Fn(&Members) -> Result<MemberChange, T>,
-    ) -> Result<Result<(), ChangeError>, T> {
-        let mut departures = BTreeMap::new();
-        let mut ready_since = None;
-        loop {
-            let (members, basis) = self.values().membership();
-            let change = decide(&members)?;
-            let nodes = who_leaves(&members, &change);
-            departures.retain(|node, _| nodes.contains(node));
-            for node in &nodes {
-                departures.entry(*node).or_insert_with(|| Departure::begin(self, *node));
-            }
-            let now = self.now();
-            let leave = self.leases().may_leave(basis.term(), &nodes, now);
-            if leave != Leave::Now {
-                // What was heard before the leases had ended counts for nothing.
-                ready_since = None;
-            }
-            match leave {
-                Leave::Now => {
-                    let ready_for = now.saturating_sub(*ready_since.get_or_insert(now));
-                    if can_be_finished(self.values().member(), &members, &change, ready_for) {
-                        return Ok(self.values().change_members(change, basis).await);
-                    }
-                    sleep(HEARD_LOOK).await;
+/// Changes the members as `decide` says, which is asked again whenever the members may have changed. Must not be
+/// dropped halfway: what was proposed may still be committed later, and a node that leaves by it must be granted
+/// nothing until then.
+///
+/// # Errors
+/// The outer one is `decide`'s own.
+pub(crate) async fn change<T>(
+    leadership: &Leadership,
+    decide: impl Fn(&Members) -> Result<MemberChange, T>,
+) -> Result<Result<(), ChangeError>, T> {
+    let cluster = leadership.cluster();
+    let mut departures = BTreeMap::new();
+    let mut ready_since = None;
+    loop {
+        let (members, basis) = cluster.values.membership();
+        let change = decide(&members)?;
+        let nodes = who_leaves(&members, &change);
+        departures.retain(|node, _| nodes.contains(node));
+        for node in &nodes {
+            departures.entry(*node).or_insert_with(|| Departure::begin(leadership, *node));
+        }
+        let now = cluster.now();
+        let leave = leadership.leases().may_leave(basis.term(), &nodes, now);
+        if leave != Leave::Now {
+            // What was heard before the leases had ended counts for nothing.
+            ready_since = None;
+        }
+        match leave {
+            Leave::Now => {
+                let ready_for = now.saturating_sub(*ready_since.get_or_insert(now));
+                if can_be_finished(cluster.values.member(), &members, &change, ready_for) {
+                    return Ok(cluster.values.change_members(change, basis).await);
                 }
-                Leave::At(at) => sleep(LOOK.min(at.saturating_sub(now))).await,
-                Leave::OtherTerm => {
-                    if self.confirm(RENEWAL_WAIT_MAX).await.is_none() {
-                        return Ok(Err(ChangeError::NotLeader));
-                    }
+                sleep(HEARD_LOOK).await;
+            }
+            Leave::At(at) => sleep(LOOK.min(at.saturating_sub(now))).await,
+            Leave::OtherTerm => {
+                if leadership.confirm(RENEWAL_WAIT_MAX).await.is_none() {
+                    return Ok(Err(ChangeError::NotLeader));
                 }
             }
         }

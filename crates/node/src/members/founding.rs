@@ -6,7 +6,8 @@ use peer::message::{Ask, Status, Told};
 use tokio::time::sleep;
 
 use crate::{
-    peer_service::PeerService,
+    cluster::Cluster,
+    lease::held::HeldLease,
     shutdown_reason::{End, Ending},
     timing,
 };
@@ -14,22 +15,27 @@ use crate::{
 /// The address of a peer that shows that the cluster was founded before: a peer of the same cluster that has entries in
 /// its log. Nodes that wait to be taken in have none. This node's permission to found was copied before it was used,
 /// then.
-pub(crate) async fn founded_before(peer_service: &PeerService, join: &[String]) -> Option<String> {
-    others(peer_service, join, |status| status.values.last_index > 0).await
+pub(crate) async fn founded_before(cluster: &Cluster, join: &[String]) -> Option<String> {
+    others(cluster, join, |status| status.values.last_index > 0).await
 }
 
 /// Goes on looking for as long as the node is alone in the cluster that it has founded, since peers that were down at
 /// first may be back. A peer shows that it was founded before when it follows, or is, another leader of this cluster.
 /// Peers that were removed from here do not count.
-pub(crate) async fn watch_for_first_founding(peer_service: Arc<PeerService>, join: Vec<String>, ending: Ending) {
-    while peer_service.values.members().members.len() < 2 {
-        let removed = peer_service.values.local().registry().unwrap_or_default().removed;
-        let found = others(&peer_service, &join, |status| {
-            let follows_another = status.values.leader.is_some_and(|leader| leader.node != peer_service.node);
-            status.node != peer_service.node && follows_another && !removed.contains(&status.node)
+pub(crate) async fn watch_for_first_founding(
+    cluster: Arc<Cluster>,
+    lease: Arc<HeldLease>,
+    join: Vec<String>,
+    ending: Ending,
+) {
+    while cluster.values.members().members.len() < 2 {
+        let removed = cluster.values.local().registry().unwrap_or_default().removed;
+        let found = others(&cluster, &join, |status| {
+            let follows_another = status.values.leader.is_some_and(|leader| leader.node != cluster.node);
+            status.node != cluster.node && follows_another && !removed.contains(&status.node)
         });
         if let Some(address) = found.await {
-            peer_service.lease.give_up();
+            lease.give_up();
             ending.send_replace(Some(End::Fault(second_founding(&address))));
             return;
         }
@@ -38,10 +44,9 @@ pub(crate) async fn watch_for_first_founding(peer_service: Arc<PeerService>, joi
 }
 
 /// The first of the peers whose status shows it.
-async fn others(peer_service: &PeerService, join: &[String], shows: impl Fn(&Status) -> bool) -> Option<String> {
-    for address in join.iter().filter(|address| *address != peer_service.address()) {
-        if let Ok(Told::Status(status)) =
-            peer_service.peers().ask(address, &Ask::Status, timing::FOUNDING_WAIT_MAX).await
+async fn others(cluster: &Cluster, join: &[String], shows: impl Fn(&Status) -> bool) -> Option<String> {
+    for address in join.iter().filter(|address| **address != cluster.address) {
+        if let Ok(Told::Status(status)) = cluster.peers.ask(address, &Ask::Status, timing::FOUNDING_WAIT_MAX).await
             && shows(&status)
         {
             return Some(address.clone());

@@ -2,16 +2,17 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use consensus::Group;
 use peer::{
     Peers,
     message::{Ask, Condemned, Identity, Newcomer, Told},
 };
-use storage::disk::DiskEngine;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::{peer_service::PeerService, timing};
+use crate::{
+    cluster::{Cluster, Dispatch},
+    timing,
+};
 
 /// The answer to a request to join: the node is taken in, or it is not this time, with the reason. Or it must end.
 type Asked = Result<Result<(), String>, Condemned>;
@@ -21,12 +22,13 @@ type Asked = Result<Result<(), String>, Condemned>;
 ///
 /// # Errors
 /// The reason why the node must end, when it is told that it must.
-pub async fn join(
-    peer_service: Arc<PeerService>,
-    values: Group<DiskEngine>,
+pub(crate) async fn join(
+    cluster: Arc<Cluster>,
+    dispatch: Arc<dyn Dispatch>,
     peers: Vec<String>,
 ) -> Result<Infallible, Condemned> {
-    let own = Newcomer { node: values.member().node, address: peer_service.address().to_owned() };
+    let values = &cluster.values;
+    let own = Newcomer { node: values.member().node, address: cluster.address.clone() };
     let is_known = || {
         let members = values.members().members;
         members.iter().any(|member| member.id == values.member() && member.peer.address == own.address)
@@ -35,7 +37,7 @@ pub async fn join(
     loop {
         // A membership that is not committed may be lost again, and the node's new address with it.
         while !is_known() {
-            let asked = ask_all(&peer_service, &peers, &own).await?;
+            let asked = ask_all(&cluster, &*dispatch, &peers, &own).await?;
             if Instant::now() >= patience {
                 patience = Instant::now() + timing::PATIENCE;
                 tracing::info!(reason = asked.err(), "the node asks to be taken into the cluster");
@@ -47,11 +49,11 @@ pub async fn join(
         patience = Instant::now() + timing::PATIENCE;
         while is_known() {
             sleep(timing::REJOIN_PAUSE).await;
-            if peer_service.heard_leader().is_some() {
+            if cluster.heard_leader().is_some() {
                 patience = Instant::now() + timing::PATIENCE;
                 continue;
             }
-            let asked = ask_all(&peer_service, &peers, &own).await?;
+            let asked = ask_all(&cluster, &*dispatch, &peers, &own).await?;
             if Instant::now() >= patience {
                 patience = Instant::now() + timing::PATIENCE;
                 tracing::warn!(reason = asked.err(), "no leader is known to this node");
@@ -61,11 +63,11 @@ pub async fn join(
 }
 
 /// Asks one peer after another to take the node in. Answers the last one's reason when none does.
-async fn ask_all(peer_service: &PeerService, peers: &[String], own: &Newcomer) -> Asked {
+async fn ask_all(cluster: &Cluster, dispatch: &dyn Dispatch, peers: &[String], own: &Newcomer) -> Asked {
     // A leader asks itself: it may be alone, with a new address. And when all the configured peers have moved, the
     // group may still know the leader.
-    if peer_service.values.status().leader.is_some() {
-        match peer_service.ask_leader(Ask::Join(own.clone()), timing::STEP_WAIT_MAX).await {
+    if cluster.values.status().leader.is_some() {
+        match cluster.ask_leader(dispatch, Ask::Join(own.clone()), timing::STEP_WAIT_MAX).await {
             Told::Done => return Ok(Ok(())),
             Told::Condemned(why) => return Err(why),
             Told::Refused(reason) => return Ok(Err(reason)),
@@ -74,7 +76,7 @@ async fn ask_all(peer_service: &PeerService, peers: &[String], own: &Newcomer) -
     }
     let mut said = "no peer answers".to_owned();
     for address in peers.iter().filter(|address| **address != own.address) {
-        match ask_to_join(peer_service, address, own).await {
+        match ask_to_join(cluster, address, own).await {
             Ok(Err(reason)) => said = reason,
             settled => return settled,
         }
@@ -82,13 +84,13 @@ async fn ask_all(peer_service: &PeerService, peers: &[String], own: &Newcomer) -
     Ok(Err(said))
 }
 
-async fn ask_to_join(peer_service: &PeerService, address: &str, own: &Newcomer) -> Asked {
+async fn ask_to_join(cluster: &Cluster, address: &str, own: &Newcomer) -> Asked {
     let ask = Ask::Join(own.clone());
     let not_now = |reason| Ok(Err(reason));
     let mut at = address.to_owned();
     // The first one may name the leader.
     for _ in 0..2 {
-        match peer_service.peers().ask(&at, &ask, timing::STEP_WAIT_MAX).await {
+        match cluster.peers.ask(&at, &ask, timing::STEP_WAIT_MAX).await {
             Ok(Told::Done) => return Ok(Ok(())),
             Ok(Told::NotLeader(Some(leader))) => at = leader.address,
             Ok(Told::Condemned(why)) => return Err(why),

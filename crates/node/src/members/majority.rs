@@ -2,15 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use consensus::{Member, Members, types::MemberId};
+use consensus::{Members, types::MemberId};
 use state::ids::NodeId;
 
-use crate::timing::CONTACT_AGE_MAX;
-
-/// Whether the member answers; on the leader, and not for the leader itself.
-pub(crate) fn is_heard(member: &Member) -> bool {
-    member.last_contact.is_some_and(|age| age <= CONTACT_AGE_MAX)
-}
+use crate::cluster::is_heard;
 
 /// What the remaining voters would lack to go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +46,7 @@ pub(crate) fn lack_without(own: MemberId, members: &Members, node: NodeId, full:
 mod tests {
     use std::time::Duration;
 
-    use consensus::types::Peer;
+    use consensus::{Member, types::Peer};
 
     use super::*;
 

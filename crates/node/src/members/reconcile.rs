@@ -21,8 +21,9 @@ use state::{
 use storage::disk::DiskEngine;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::majority::is_heard;
+use super::change::change;
 use crate::{
+    cluster::is_heard,
     lease::leadership::Leadership,
     timing::{LOOK, STEP_WAIT_MAX},
 };
@@ -44,7 +45,8 @@ enum Step {
 }
 
 /// Looks after the members for as long as the task lives.
-pub(crate) async fn run(values: Group<DiskEngine>, leadership: Leadership) {
+pub(crate) async fn run(leadership: Leadership) {
+    let values = &leadership.cluster().values;
     let mut looks = interval(LOOK);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -52,8 +54,8 @@ pub(crate) async fn run(values: Group<DiskEngine>, leadership: Leadership) {
         if !values.status().is_leader {
             continue;
         }
-        if let Some(step) = next(&values, &values.members())
-            && let Err(error) = carry_out(&values, &leadership, step.clone()).await
+        if let Some(step) = next(values, &values.members())
+            && let Err(error) = carry_out(values, &leadership, step.clone()).await
         {
             tracing::debug!(?step, error, "a step of the cluster's membership is tried again");
         }
@@ -76,7 +78,7 @@ async fn carry_out(values: &Group<DiskEngine>, leadership: &Leadership, step: St
                 Some(Step::SetVoters(now)) if now == voters => Ok(MemberChange::SetVoters(now)),
                 _ => Err("it is not the next step any more"),
             };
-            return match leadership.change(decide).await {
+            return match change(leadership, decide).await {
                 Ok(done) => done.map_err(|error| error.to_string()),
                 Err(moot) => Err(moot.to_owned()),
             };

@@ -12,11 +12,11 @@ use storage::disk::DiskEngine;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    admin::{Stop, UNDER_WAY},
+    admin::{Admin, Stop, UNDER_WAY},
     majority::{Lack, lack_without},
 };
 use crate::{
-    peer_service::PeerService,
+    cluster::Cluster,
     timing::{CACHE_WAIT_MAX, HAND_OVER_WAIT_MAX, LOOK},
 };
 
@@ -44,79 +44,78 @@ impl Past {
     }
 }
 
-impl PeerService {
-    pub(crate) async fn remove(&self, node: NodeId) -> Told {
-        if node == self.node {
-            self.await_majority_without(node).await;
-            // Decided before the leadership moves for nothing; the next leader decides again.
-            let lack = lack_without(self.values.member(), &self.values.members(), node, &self.full_nodes()());
-            return match lack {
-                Some(lack) if self.values.members().voters.len() > 1 => Told::Refused(lack.reason(node)),
-                Some(_) | None => self.leave_to_another().await,
-            };
-        }
-        let Ok(under_way) = self.removal.clone().try_lock_owned() else { return Told::Refused(UNDER_WAY.to_owned()) };
-        self.await_majority_without(node).await;
-        let (own, values, full_nodes) = (self.values.member(), self.values.clone(), self.full_nodes());
-        // `reconcile.rs` may make the second half of the change, here or on the next leader. A removal that was begun
-        // here and is done counts as made, not as refused.
-        let is_begun = AtomicBool::new(false);
-        let decide = move |members: &Members| {
-            // Held for as long as the change may be made, also when nobody waits for it any more.
-            let _ = &under_way;
-            let past = if is_begun.load(Ordering::Relaxed) { Past::Leaving } else { Past::of(&values, node) };
-            let decided = remove(own, members, node, past, &full_nodes());
-            if matches!(decided, Ok(_) | Err(Stop::HalfDone)) {
-                is_begun.store(true, Ordering::Relaxed);
-            }
-            decided
+pub(crate) async fn remove(admin: &Admin, node: NodeId) -> Told {
+    let cluster = admin.cluster();
+    if node == cluster.node {
+        await_majority_without(admin, node).await;
+        // Decided before the leadership moves for nothing; the next leader decides again.
+        let lack = lack_without(cluster.values.member(), &cluster.values.members(), node, &admin.full_nodes()());
+        return match lack {
+            Some(lack) if cluster.values.members().voters.len() > 1 => Told::Refused(lack.reason(node)),
+            Some(_) | None => leave_to_another(cluster).await,
         };
-        match self.carry_out(decide).await {
-            Told::Done => self.await_out_of_cache(node).await,
-            other => other,
-        }
     }
-
-    async fn await_majority_without(&self, node: NodeId) {
-        let own = self.values.member();
-        self.await_answers(|members| lack_without(own, members, node, &BTreeSet::new()) != Some(Lack::Answers)).await;
-    }
-
-    /// Waits until the Cache's members have followed those of the Value Store. Until then the death of the removed
-    /// process counts against the Cache's majority.
-    async fn await_out_of_cache(&self, node: NodeId) -> Told {
-        let until = Instant::now() + CACHE_WAIT_MAX;
-        loop {
-            let registry = self.values.local().registry();
-            if registry.is_ok_and(|registry| !registry.nodes.contains_key(&node) && registry.unsettled.is_none()) {
-                return Told::Done;
-            }
-            if Instant::now() >= until {
-                return Told::Refused(format!(
-                    "node {node} has been removed from the Value Store; the Cache's members have not followed yet. Leave its \
-                     process running until `insic cluster status` shows the Cache without it"
-                ));
-            }
-            sleep(LOOK).await;
+    let Some(under_way) = admin.begin_removal() else { return Told::Refused(UNDER_WAY.to_owned()) };
+    await_majority_without(admin, node).await;
+    let (own, values, full_nodes) = (cluster.values.member(), cluster.values.clone(), admin.full_nodes());
+    // `reconcile.rs` may make the second half of the change, here or on the next leader. A removal that was begun
+    // here and is done counts as made, not as refused.
+    let is_begun = AtomicBool::new(false);
+    let decide_now = move |members: &Members| {
+        // Held for as long as the change may be made, also when nobody waits for it any more.
+        let _ = &under_way;
+        let past = if is_begun.load(Ordering::Relaxed) { Past::Leaving } else { Past::of(&values, node) };
+        let decided = decide(own, members, node, past, &full_nodes());
+        if matches!(decided, Ok(_) | Err(Stop::HalfDone)) {
+            is_begun.store(true, Ordering::Relaxed);
         }
-    }
-
-    /// Removes this node, which leads. The leader cannot remove itself, so another node does it. The answer leads the
-    /// asker there.
-    async fn leave_to_another(&self) -> Told {
-        if self.values.members().voters.len() < 2 {
-            return Told::Refused("the node is the only voter: without it there is no cluster".to_owned());
-        }
-        self.values.hand_over(HAND_OVER_WAIT_MAX).await;
-        if self.values.status().is_leader {
-            Told::Refused("the node leads, and no other voter can take over".to_owned())
-        } else {
-            self.leader()
-        }
+        decided
+    };
+    match admin.carry_out(decide_now).await {
+        Told::Done => await_out_of_cache(cluster, node).await,
+        other => other,
     }
 }
 
-fn remove(
+async fn await_majority_without(admin: &Admin, node: NodeId) {
+    let own = admin.cluster().values.member();
+    admin.await_answers(|members| lack_without(own, members, node, &BTreeSet::new()) != Some(Lack::Answers)).await;
+}
+
+/// Waits until the Cache's members have followed those of the Value Store. Until then the death of the removed
+/// process counts against the Cache's majority.
+async fn await_out_of_cache(cluster: &Cluster, node: NodeId) -> Told {
+    let until = Instant::now() + CACHE_WAIT_MAX;
+    loop {
+        let registry = cluster.values.local().registry();
+        if registry.is_ok_and(|registry| !registry.nodes.contains_key(&node) && registry.unsettled.is_none()) {
+            return Told::Done;
+        }
+        if Instant::now() >= until {
+            return Told::Refused(format!(
+                "node {node} has been removed from the Value Store; the Cache's members have not followed yet. Leave its \
+                 process running until `insic cluster status` shows the Cache without it"
+            ));
+        }
+        sleep(LOOK).await;
+    }
+}
+
+/// Removes this node, which leads. The leader cannot remove itself, so another node does it. The answer leads the
+/// asker there.
+async fn leave_to_another(cluster: &Cluster) -> Told {
+    if cluster.values.members().voters.len() < 2 {
+        return Told::Refused("the node is the only voter: without it there is no cluster".to_owned());
+    }
+    cluster.values.hand_over(HAND_OVER_WAIT_MAX).await;
+    if cluster.values.status().is_leader {
+        Told::Refused("the node leads, and no other voter can take over".to_owned())
+    } else {
+        cluster.not_leader()
+    }
+}
+
+fn decide(
     own: MemberId,
     members: &Members,
     node: NodeId,
@@ -165,7 +164,7 @@ mod tests {
             format!("without node {node} the voters would have no majority that answers; bring the others back first")
         };
         let three = members(&[(2, true, "b", HEARD), (3, true, "c", SILENT), (4, false, "d", HEARD)]);
-        let remove = |members: &Members, node, past| said(remove(OWN, members, NodeId(node), past, &BTreeSet::new()));
+        let remove = |members: &Members, node, past| said(decide(OWN, members, NodeId(node), past, &BTreeSet::new()));
         for (node, past, expected) in [
             (3, Past::Leaving, "voters [1, 2]".to_owned()),
             (2, Past::Leaving, no_majority(2)),

@@ -4,103 +4,100 @@ use consensus::{Member, Members, types::MemberId};
 use peer::message::{Ask, Told};
 use state::ids::NodeId;
 
-use super::majority::is_heard;
+use super::admin::Admin;
 use crate::{
-    peer_service::PeerService,
+    cluster::{Cluster, is_heard},
     timing::{HAND_OVER_WAIT_MAX, RENEWAL_WAIT_MAX},
 };
 
-impl PeerService {
-    /// Hands the leadership of both groups to `to`, or to the voter that has come furthest. A refusal says which of the
-    /// two leaderships has moved.
-    pub async fn transfer(&self, to: Option<NodeId>) -> Told {
-        let own = self.values.member();
-        let to = to.map(|node| MemberId { node, incarnation: 0 });
-        if to != Some(own) {
-            self.await_answers(|members| successor(own, members, to) != Err(NoSuccessor::Silent)).await;
-            if !self.values.status().is_leader {
-                // A request that names a node may go on to the new leader. One that names none would make it hand over
-                // what it has just got.
-                let moved = || Told::Refused("another node has taken the leadership over meanwhile".to_owned());
-                return if to.is_some() { self.leader() } else { moved() };
-            }
-        }
-        let target = match (successor(own, &self.values.members(), to), to) {
-            (Ok(target), _) => target,
-            (Err(NoSuccessor::NoVoter), Some(to)) => return Told::Refused(format!("node {} is no voter", to.node)),
-            (Err(NoSuccessor::Silent), Some(to)) => {
-                return Told::Refused(format!("node {} does not answer; nothing was changed", to.node));
-            }
-            (Err(NoSuccessor::NoVoter), None) => return Told::Refused("there is no other voter".to_owned()),
-            (Err(NoSuccessor::Silent), None) => {
-                return Told::Refused("there is no other voter that answers".to_owned());
-            }
-        };
-        if self.full_nodes()().contains(&target.node) {
-            return Told::Refused(format!(
-                "node {}'s disk is full: make room there first; nothing was changed",
-                target.node
-            ));
-        }
-        // The cache's leadership first: once another node leads the Value Store, that node answers the request.
-        if let Err(reason) = self.transfer_cache_from_its_leader(target.node).await {
-            return Told::Refused(format!(
-                "the Cache's leadership was not taken over: {reason}; the Value Store's stays"
-            ));
-        }
-        if target == own {
-            return Told::Done;
-        }
-        match self.values.transfer(target, HAND_OVER_WAIT_MAX).await {
-            Ok(()) => Told::Done,
-            Err(error) => Told::Refused(format!(
-                "the Value Store's leadership was not taken over: {error}; node {} leads the Cache",
-                target.node
-            )),
+/// Hands the leadership of both groups to `to`, or to the voter that has come furthest. A refusal says which of the
+/// two leaderships has moved.
+pub(crate) async fn transfer(admin: &Admin, to: Option<NodeId>) -> Told {
+    let cluster = admin.cluster();
+    let own = cluster.values.member();
+    let to = to.map(|node| MemberId { node, incarnation: 0 });
+    if to != Some(own) {
+        admin.await_answers(|members| successor(own, members, to) != Err(NoSuccessor::Silent)).await;
+        if !cluster.values.status().is_leader {
+            // A request that names a node may go on to the new leader. One that names none would make it hand over
+            // what it has just got.
+            let moved = || Told::Refused("another node has taken the leadership over meanwhile".to_owned());
+            return if to.is_some() { cluster.not_leader() } else { moved() };
         }
     }
-
-    async fn transfer_cache_from_its_leader(&self, to: NodeId) -> Result<(), String> {
-        let Some(cache) = self.cache.load_full() else { return Err("this node has no part in it yet".to_owned()) };
-        let Some(leader) = cache.group.status().leader else { return Err("it has no leader now".to_owned()) };
-        if leader.node == to {
-            return Ok(());
+    let target = match (successor(own, &cluster.values.members(), to), to) {
+        (Ok(target), _) => target,
+        (Err(NoSuccessor::NoVoter), Some(to)) => return Told::Refused(format!("node {} is no voter", to.node)),
+        (Err(NoSuccessor::Silent), Some(to)) => {
+            return Told::Refused(format!("node {} does not answer; nothing was changed", to.node));
         }
-        let told = if leader.node == self.node {
-            self.transfer_cache(to).await
-        } else {
-            let members = self.values.members().members;
-            let member = members.iter().find(|member| member.id.node == leader.node);
-            let Some(address) = member.map(|member| self.address_of(member)) else {
-                return Err(format!("its leader {} is no member", leader.node));
-            };
-            let ask = Ask::TransferCache { node: to };
-            let wait_max = HAND_OVER_WAIT_MAX + RENEWAL_WAIT_MAX;
-            self.peers.ask(&address, &ask, wait_max).await.map_err(|error| error.to_string())?
-        };
-        match told {
-            Told::Done => Ok(()),
-            Told::Refused(reason) => Err(reason),
-            other => Err(format!("its leader {} answers {other:?}", leader.node)),
+        (Err(NoSuccessor::NoVoter), None) => return Told::Refused("there is no other voter".to_owned()),
+        (Err(NoSuccessor::Silent), None) => {
+            return Told::Refused("there is no other voter that answers".to_owned());
         }
+    };
+    if admin.full_nodes()().contains(&target.node) {
+        return Told::Refused(format!(
+            "node {}'s disk is full: make room there first; nothing was changed",
+            target.node
+        ));
     }
+    // The cache's leadership first: once another node leads the Value Store, that node answers the request.
+    if let Err(reason) = transfer_cache_from_its_leader(cluster, target.node).await {
+        return Told::Refused(format!("the Cache's leadership was not taken over: {reason}; the Value Store's stays"));
+    }
+    if target == own {
+        return Told::Done;
+    }
+    match cluster.values.transfer(target, HAND_OVER_WAIT_MAX).await {
+        Ok(()) => Told::Done,
+        Err(error) => Told::Refused(format!(
+            "the Value Store's leadership was not taken over: {error}; node {} leads the Cache",
+            target.node
+        )),
+    }
+}
 
-    /// Hands the cache group's leadership, which this node has, to the member of `to`.
-    pub(crate) async fn transfer_cache(&self, to: NodeId) -> Told {
-        let Some(cache) = self.cache.load_full() else {
-            return Told::Refused("this node has no member of the cache group".to_owned());
+async fn transfer_cache_from_its_leader(cluster: &Cluster, to: NodeId) -> Result<(), String> {
+    let Some(cache) = cluster.cache.load_full() else { return Err("this node has no part in it yet".to_owned()) };
+    let Some(leader) = cache.group.status().leader else { return Err("it has no leader now".to_owned()) };
+    if leader.node == to {
+        return Ok(());
+    }
+    let told = if leader.node == cluster.node {
+        transfer_cache(cluster, to).await
+    } else {
+        let members = cluster.values.members().members;
+        let member = members.iter().find(|member| member.id.node == leader.node);
+        let Some(address) = member.map(|member| cluster.address_of(member)) else {
+            return Err(format!("its leader {} is no member", leader.node));
         };
-        if !cache.group.status().is_leader {
-            return Told::Refused("this node does not lead the cache group".to_owned());
-        }
-        let voters = cache.group.members().voters;
-        let Some(target) = voters.iter().filter(|voter| voter.node == to).max() else {
-            return Told::Refused(format!("node {to} is no voter of the cache group"));
-        };
-        match cache.group.transfer(*target, HAND_OVER_WAIT_MAX).await {
-            Ok(()) => Told::Done,
-            Err(error) => Told::Refused(error.to_string()),
-        }
+        let ask = Ask::TransferCache { node: to };
+        let wait_max = HAND_OVER_WAIT_MAX + RENEWAL_WAIT_MAX;
+        cluster.peers.ask(&address, &ask, wait_max).await.map_err(|error| error.to_string())?
+    };
+    match told {
+        Told::Done => Ok(()),
+        Told::Refused(reason) => Err(reason),
+        other => Err(format!("its leader {} answers {other:?}", leader.node)),
+    }
+}
+
+/// Hands the cache group's leadership, which this node has, to the member of `to`.
+pub(crate) async fn transfer_cache(cluster: &Cluster, to: NodeId) -> Told {
+    let Some(cache) = cluster.cache.load_full() else {
+        return Told::Refused("this node has no member of the cache group".to_owned());
+    };
+    if !cache.group.status().is_leader {
+        return Told::Refused("this node does not lead the cache group".to_owned());
+    }
+    let voters = cache.group.members().voters;
+    let Some(target) = voters.iter().filter(|voter| voter.node == to).max() else {
+        return Told::Refused(format!("node {to} is no voter of the cache group"));
+    };
+    match cache.group.transfer(*target, HAND_OVER_WAIT_MAX).await {
+        Ok(()) => Told::Done,
+        Err(error) => Told::Refused(error.to_string()),
     }
 }
 

@@ -2,26 +2,23 @@
 
 use std::{sync::Arc, time::Duration};
 
-use consensus::{Group, env::Env};
 use peer::message::{Ask, Told};
 use state::ids::ScopeId;
-use storage::disk::DiskEngine;
 use tokio::{
     sync::mpsc::UnboundedReceiver,
     time::{Instant, sleep_until},
 };
 
 use crate::{
-    peer_service::PeerService,
+    cluster::{Cluster, Dispatch},
     rate_limit::NodeShares,
     timing::{RENEWAL, RENEWAL_WAIT_MAX, SHARES_PAUSE, SHARES_PAUSE_PER_SCOPE},
 };
 
 /// The task that holds this node's shares.
 pub(crate) struct ShareHolder {
-    pub peer_service: Arc<PeerService>,
-    pub values: Group<DiskEngine>,
-    pub env: Arc<dyn Env>,
+    pub cluster: Arc<Cluster>,
+    pub dispatch: Arc<dyn Dispatch>,
     pub(crate) shares: NodeShares,
     /// Scopes whose buckets send word.
     pub(crate) called: UnboundedReceiver<ScopeId>,
@@ -33,7 +30,7 @@ impl ShareHolder {
         let mut had_shares = false;
         loop {
             let began = Instant::now();
-            let reported_at = self.env.boottime();
+            let reported_at = self.cluster.now();
             let report = self.shares.report(reported_at);
             let has_shares = self.shares.has_shares();
             if had_shares && !has_shares {
@@ -42,8 +39,8 @@ impl ShareHolder {
                 );
             }
             had_shares = has_shares;
-            let peer_service = self.peer_service.clone();
-            let asked = peer_service.ask_leader(Ask::Shares(report), RENEWAL_WAIT_MAX);
+            let (cluster, dispatch) = (self.cluster.clone(), self.dispatch.clone());
+            let asked = cluster.ask_leader(&*dispatch, Ask::Shares(report), RENEWAL_WAIT_MAX);
             let told = match self.listen(asked, began).await {
                 Some(told) => told,
                 // A bucket gets low, and the leader must know at once. The answer to the earlier question is never
@@ -51,10 +48,10 @@ impl ShareHolder {
                 None => continue,
             };
             if let Told::Shares(told) = told {
-                self.shares.take(told, reported_at, self.env.boottime());
+                self.shares.take(told, reported_at, self.cluster.now());
                 self.rest(began + self.pause()).await;
             } else {
-                self.values.await_news(Instant::now() + RENEWAL).await;
+                self.cluster.values.await_news(Instant::now() + RENEWAL).await;
             }
         }
     }

@@ -30,15 +30,15 @@ impl ShareAllocator {
     /// Takes a report, and answers it when there is news for its node or a moment has passed. None when this node does
     /// not lead.
     pub(crate) async fn answer(&self, leadership: &Leadership, report: ShareReport) -> Option<Told> {
-        let node = report.node;
+        let (node, cluster) = (report.node, leadership.cluster());
         let (term, members) = confirm(leadership).await?;
         if !members.contains(&node) {
             return Some(Told::Refused(format!("node {node} is no member")));
         }
         let heard = {
             let mut shares = self.shares();
-            shares.enter(term, leadership.now());
-            shares.hear(&report, leadership.now())
+            shares.enter(term, cluster.now());
+            shares.hear(&report, cluster.now())
         };
         if heard.is_news {
             self.news.notify_waiters();
@@ -49,7 +49,7 @@ impl ShareAllocator {
             let news = self.news.notified();
             tokio::pin!(news);
             news.as_mut().enable();
-            if self.shares().has_news(node, &members, leadership.now()) {
+            if self.shares().has_news(node, &members, cluster.now()) {
                 break;
             }
             tokio::select! {
@@ -62,7 +62,7 @@ impl ShareAllocator {
         if still != term {
             return None;
         }
-        let now = leadership.now();
+        let now = cluster.now();
         let mut shares = self.shares();
         shares.enter(term, now);
         let answer = if shares.is_last(node, heard.visit) { shares.answer(node, &members, now) } else { None };
@@ -73,5 +73,5 @@ impl ShareAllocator {
 /// Confirms that this node leads, and has led since before this call. Answers its term and the group's nodes.
 async fn confirm(leadership: &Leadership) -> Option<(u64, BTreeSet<NodeId>)> {
     let confirmed = leadership.confirm(RENEWAL_WAIT_MAX).await?;
-    Some((confirmed.term, leadership.member_nodes()))
+    Some((confirmed.term, leadership.cluster().member_nodes()))
 }

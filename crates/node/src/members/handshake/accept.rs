@@ -1,6 +1,11 @@
 //! The side that is asked: decides whether to accept a process that introduces itself.
 
-use std::time::Duration;
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use consensus::env;
 use peer::{
@@ -10,10 +15,10 @@ use peer::{
 use state::ids::NodeId;
 use tokio::time::sleep;
 
-use super::{Handshakes, is_of_earlier_release};
 use crate::{
+    cluster::{Cluster, is_of_earlier_release},
     data_dir::starts,
-    peer_service::PeerService,
+    lease::leadership::Leadership,
     timing::{LOOK, RENEWAL_WAIT_MAX},
 };
 
@@ -65,40 +70,79 @@ fn judge(findings: Findings) -> Verdict {
     }
 }
 
-impl PeerService {
+/// Tracks how long the registered address of each node has been unresponsive.
+#[derive(Debug, Default)]
+struct SilenceTimers {
+    /// For each node: the process that asks to be accepted, and when the silence was first observed for that process.
+    started: Mutex<BTreeMap<NodeId, (u64, Duration)>>,
+}
+
+impl SilenceTimers {
+    /// Records the result of a probe and returns the duration of the silence. A reply or a new process resets it.
+    fn observe(&self, hello: &Hello, is_silent: bool, now: Duration) -> Duration {
+        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        if !is_silent {
+            started.remove(&hello.node);
+            return Duration::ZERO;
+        }
+        let (process, since) = started.entry(hello.node).or_insert((hello.process, now));
+        if *process != hello.process {
+            (*process, *since) = (hello.process, now);
+        }
+        now.saturating_sub(*since)
+    }
+}
+
+/// Answers the handshakes of other processes.
+pub(crate) struct Handshakes {
+    cluster: Arc<Cluster>,
+    leadership: Leadership,
+    /// The directory in which the accepted processes are saved.
+    data_dir: PathBuf,
+    /// Serializes acceptances, so that one of two processes with equal claims is first.
+    accepting: Arc<tokio::sync::Mutex<()>>,
+    silence: SilenceTimers,
+}
+
+impl Handshakes {
+    pub(crate) fn new(cluster: Arc<Cluster>, leadership: Leadership, data_dir: PathBuf) -> Self {
+        Self { cluster, leadership, data_dir, accepting: Arc::default(), silence: SilenceTimers::default() }
+    }
+
     /// Answers a process that introduces itself.
     pub(crate) async fn greet(&self, hello: Hello) -> Told {
         let (node, address) = (hello.node, hello.address.clone());
-        let verdict = if node == self.node { self.judge_namesake(&hello) } else { self.judge_peer(hello).await };
-        if verdict == Verdict::Accepted && node != self.node {
+        let verdict =
+            if node == self.cluster.node { self.judge_namesake(&hello) } else { self.judge_peer(hello).await };
+        if verdict == Verdict::Accepted && node != self.cluster.node {
             // It has to know this process too.
-            self.handshakes.fence.hear_of(node, address);
+            self.cluster.fence.hear_of(node, address);
         }
-        let accepted = self.handshakes.fence.all_accepted();
+        let accepted = self.cluster.fence.all_accepted();
         let addresses = accepted.into_iter().map(|(node, process)| (node, process.address)).collect();
-        Told::Handshake(Greeting { node: self.node, verdict, addresses })
+        Told::Handshake(Greeting { node: self.cluster.node, verdict, addresses })
     }
 
     /// A process of this very node: this one's own words by another way, or a copy.
     fn judge_namesake(&self, hello: &Hello) -> Verdict {
-        if hello.process == self.process {
+        if hello.process == self.cluster.process {
             Verdict::Accepted
         } else if self.is_at_home() {
-            Verdict::Condemned(Condemned::Copied { address: self.address().to_owned() })
+            Verdict::Condemned(Condemned::Copied { address: self.cluster.address.clone() })
         } else {
             Verdict::NotYet("another process of this node runs, and it is open which of the two is the copy".to_owned())
         }
     }
 
     async fn judge_peer(&self, hello: Hello) -> Verdict {
-        match self.handshakes.fence.accepted(hello.node) {
+        match self.cluster.fence.accepted(hello.node) {
             Some(known) if known.id == hello.process && known.address == hello.address => return Verdict::Accepted,
             Some(known) if !hello.starts.include(known.start) => return Verdict::Condemned(Condemned::StayedBehind),
             _ => {}
         }
         let (home, is_reached) = tokio::join!(self.look_at_home(&hello), self.is_at(&hello.address, &hello));
         let is_silent = matches!(home, Home::Silent(_));
-        let silence = self.handshakes.silence(&hello, is_silent, self.now());
+        let silence = self.silence.observe(&hello, is_silent, self.cluster.now());
         let has_moved = is_silent && is_reached && self.silence_min(&hello).await.is_some_and(|least| silence >= least);
         let verdict = judge(Findings { home, is_reached, has_moved });
         if verdict != Verdict::Accepted {
@@ -113,9 +157,13 @@ impl PeerService {
     /// How long a node's former address must have been silent before this peer accepts the node elsewhere. None when
     /// another peer decides that.
     async fn silence_min(&self, hello: &Hello) -> Option<Duration> {
-        if self.heard_leader().is_some_and(|leader| leader.node != self.node && leader.node != hello.node) {
+        if self
+            .cluster
+            .heard_leader()
+            .is_some_and(|leader| leader.node != self.cluster.node && leader.node != hello.node)
+        {
             None
-        } else if self.values.status().is_leader && self.leadership.confirm(RENEWAL_WAIT_MAX).await.is_some() {
+        } else if self.cluster.values.status().is_leader && self.leadership.confirm(RENEWAL_WAIT_MAX).await.is_some() {
             Some(SILENCE_MIN)
         } else if self.is_at_home() {
             Some(LEADERLESS_SILENCE_MIN)
@@ -127,15 +175,15 @@ impl PeerService {
     /// The verdict on the node's log, when there is one. A leader knows what a member has acknowledged, and a log that
     /// lacks it is an old copy or has lost something.
     async fn judge_log(&self, hello: &Hello) -> Option<Verdict> {
-        let members = self.values.members().members;
+        let members = self.cluster.values.members().members;
         let matched = members.iter().find(|member| member.id.node == hello.node)?.matched_index?;
-        if !self.values.status().is_leader || hello.last_index >= matched {
+        if !self.cluster.values.status().is_leader || hello.last_index >= matched {
             return None;
         }
         // What the caller said may be old by now: its log must stay short.
         for _ in 0..LOG_LOOKS {
             sleep(LOOK).await;
-            match self.peers.ask(&hello.address, &Ask::Status, LOOK_WAIT_MAX).await {
+            match self.cluster.peers.ask(&hello.address, &Ask::Status, LOOK_WAIT_MAX).await {
                 Ok(Told::Status(status)) if status.node == hello.node && status.values.last_index < matched => {}
                 Ok(Told::Status(status)) if status.node == hello.node => return None,
                 _ => return Some(Verdict::NotYet("it does not say how far its log goes".to_owned())),
@@ -149,7 +197,7 @@ impl PeerService {
     }
 
     async fn look_at_home(&self, hello: &Hello) -> Home {
-        let members = self.values.members().members;
+        let members = self.cluster.values.members().members;
         let member = members.into_iter().find(|member| member.id.node == hello.node);
         // A node that served alone had no address.
         let Some(address) = member.map(|member| member.peer.address).filter(|address| !address.is_empty()) else {
@@ -173,10 +221,10 @@ impl PeerService {
 
     /// The node at an address, and its process. Releases that do not know the question name no process.
     async fn who_is_at(&self, address: &str) -> Option<(NodeId, Option<u64>)> {
-        match self.peers.ask(address, &Ask::Process, LOOK_WAIT_MAX).await {
+        match self.cluster.peers.ask(address, &Ask::Process, LOOK_WAIT_MAX).await {
             Ok(Told::Process { node, process }) => Some((node, Some(process))),
             Err(error) if is_of_earlier_release(&error) => {
-                match self.peers.ask(address, &Ask::Identify, LOOK_WAIT_MAX).await {
+                match self.cluster.peers.ask(address, &Ask::Identify, LOOK_WAIT_MAX).await {
                     Ok(Told::Identity(identity)) => Some((identity.node, None)),
                     _ => None,
                 }
@@ -187,18 +235,21 @@ impl PeerService {
 
     /// Whether this node is where the membership has it, or is no member yet.
     fn is_at_home(&self) -> bool {
-        let members = self.values.members().members;
-        members.iter().find(|member| member.id.node == self.node).is_none_or(|own| own.peer.address == self.address())
+        let members = self.cluster.values.members().members;
+        members
+            .iter()
+            .find(|member| member.id.node == self.cluster.node)
+            .is_none_or(|own| own.peer.address == self.cluster.address)
     }
 
     async fn accept(&self, hello: Hello) -> Verdict {
-        let Handshakes { fence, data_dir, accepting, .. } = &self.handshakes;
-        let one_at_a_time = accepting.clone().lock_owned().await;
+        let fence = &self.cluster.fence;
+        let one_at_a_time = self.accepting.clone().lock_owned().await;
         if fence.accepted(hello.node).is_some_and(|known| !hello.starts.include(known.start)) {
             return Verdict::Condemned(Condemned::StayedBehind);
         }
         let process = AcceptedProcess { id: hello.process, start: hello.starts.newest(), address: hello.address };
-        let (fence, dir) = (fence.clone(), data_dir.clone());
+        let (fence, dir) = (fence.clone(), self.data_dir.clone());
         // It is carried out to its end also when the caller has stopped waiting.
         let accept = move || {
             let _until_done = one_at_a_time;
@@ -210,13 +261,15 @@ impl PeerService {
             }
             fence.accept(hello.node, process);
         };
-        env::blocking(self.leadership.env(), accept).await;
+        env::blocking(&*self.cluster.env, accept).await;
         Verdict::Accepted
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use peer::starts::Starts;
+
     use super::*;
 
     fn judged(home: &Home, is_reached: bool, has_moved: bool) -> &'static str {
@@ -240,5 +293,25 @@ mod tests {
         ] {
             assert_eq!(judged(&home, is_reached, has_moved), expected, "{home:?} {is_reached} {has_moved}");
         }
+    }
+
+    #[test]
+    fn the_silence_of_a_former_address_begins_anew_with_each_answer() {
+        let timers = SilenceTimers::default();
+        let hello = |process| Hello {
+            node: NodeId(2),
+            process,
+            starts: Starts::default(),
+            address: "db4:8082".to_owned(),
+            last_index: 1,
+        };
+        let second = Duration::from_secs(1);
+        let silence = |process, is_silent, at| timers.observe(&hello(process), is_silent, second * at);
+        assert_eq!(silence(7, true, 1), Duration::ZERO);
+        assert_eq!(silence(7, true, 7), second * 6);
+        assert_eq!(silence(8, true, 8), Duration::ZERO, "another process begins anew");
+        assert_eq!(silence(8, true, 9), second);
+        assert_eq!(silence(8, false, 10), Duration::ZERO);
+        assert_eq!(silence(8, true, 11), Duration::ZERO, "it has answered meanwhile");
     }
 }

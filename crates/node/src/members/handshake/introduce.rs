@@ -13,16 +13,17 @@ use peer::{
 use state::ids::NodeId;
 use tokio::time::{Instant, sleep};
 
-use super::is_of_earlier_release;
 use crate::{
-    peer_service::PeerService,
+    cluster::{Cluster, is_of_earlier_release},
+    lease::held::HeldLease,
     shutdown_reason::Ending,
     timing::{JOIN_PAUSE, STEP_WAIT_MAX},
 };
 
 /// Introduces this process to every member.
 pub(crate) struct Introducer {
-    pub peer_service: Arc<PeerService>,
+    pub cluster: Arc<Cluster>,
+    pub lease: Arc<HeldLease>,
     /// The starts of this node's data directory.
     pub(crate) starts: Starts,
     /// Peer addresses of the cluster, as configured.
@@ -46,7 +47,7 @@ impl Introducer {
             }
             tokio::select! {
                 Some(()) = calls.next() => {}
-                () = self.peer_service.fence().changed() => {}
+                () = self.cluster.fence.changed() => {}
                 () = sleep(JOIN_PAUSE) => {}
             }
         }
@@ -54,25 +55,21 @@ impl Introducer {
 
     /// Where somebody may be who has not accepted this process.
     fn targets(&self) -> BTreeSet<String> {
-        let (peer_service, fence) = (&self.peer_service, self.peer_service.fence());
-        let members = peer_service.values.members().members;
-        let own = members.iter().find(|member| member.id.node == peer_service.node).map(|own| own.peer.address.clone());
-        let others = members
-            .iter()
-            .filter(|member| member.id.node != peer_service.node && !fence.is_accepted_by(member.id.node));
+        let (cluster, fence) = (&self.cluster, &self.cluster.fence);
+        let members = cluster.values.members().members;
+        let own = members.iter().find(|member| member.id.node == cluster.node).map(|own| own.peer.address.clone());
+        let others =
+            members.iter().filter(|member| member.id.node != cluster.node && !fence.is_accepted_by(member.id.node));
         // Where a peer said that it was, it may have left again.
         let mut targets: BTreeSet<String> =
-            others.flat_map(|member| [peer_service.address_of(member), member.peer.address.clone()]).collect();
+            others.flat_map(|member| [cluster.address_of(member), member.peer.address.clone()]).collect();
         targets.extend(fence.heard_of());
-        if !targets.is_empty()
-            || peer_service.heard_leader().is_none()
-            || own.as_deref() != Some(peer_service.address())
-        {
+        if !targets.is_empty() || cluster.heard_leader().is_none() || own.as_deref() != Some(cluster.address.as_str()) {
             // The other nodes may have moved. And if this is a copy, its original is where the membership has this
             // node.
             targets.extend(self.join.iter().cloned().chain(own));
         }
-        targets.remove(peer_service.address());
+        targets.remove(&cluster.address);
         targets.remove("");
         targets
     }
@@ -80,22 +77,20 @@ impl Introducer {
     /// Introduces this process to whoever is at the address.
     async fn call(&self, address: String) {
         let hello = Hello {
-            node: self.peer_service.node,
-            process: self.peer_service.process,
+            node: self.cluster.node,
+            process: self.cluster.process,
             starts: self.starts.clone(),
-            address: self.peer_service.address().to_owned(),
-            last_index: self.peer_service.values.status().last_index,
+            address: self.cluster.address.clone(),
+            last_index: self.cluster.values.status().last_index,
         };
-        let fence = self.peer_service.fence();
-        match self.peer_service.peers().ask(&address, &Ask::Handshake(hello), STEP_WAIT_MAX).await {
+        let fence = &self.cluster.fence;
+        match self.cluster.peers.ask(&address, &Ask::Handshake(hello), STEP_WAIT_MAX).await {
             Ok(Told::Handshake(greeting)) => self.take(&address, greeting),
             Err(error) if is_of_earlier_release(&error) => {
                 // Such a peer accepts every process, as it always did. Only if this node's original runs there does it
                 // answer under this node's name.
-                if let Ok(Told::Identity(it)) =
-                    self.peer_service.peers().ask(&address, &Ask::Identify, STEP_WAIT_MAX).await
-                {
-                    let verdict = if it.node == self.peer_service.node {
+                if let Ok(Told::Identity(it)) = self.cluster.peers.ask(&address, &Ask::Identify, STEP_WAIT_MAX).await {
+                    let verdict = if it.node == self.cluster.node {
                         Verdict::Condemned(Condemned::Copied { address: address.clone() })
                     } else {
                         Verdict::Accepted
@@ -109,27 +104,27 @@ impl Introducer {
 
     fn take(&self, address: &str, greeting: Greeting) {
         let Greeting { node, verdict, addresses } = greeting;
-        let fence = self.peer_service.fence();
+        let fence = &self.cluster.fence;
         match verdict {
             Verdict::Accepted => fence.note_acceptance(node),
             Verdict::NotYet(reason) => tracing::debug!(address, reason, "a peer does not accept this process yet"),
             Verdict::Condemned(why) if self.is_credible(node, address) => {
-                self.peer_service.lease.give_up();
+                self.lease.give_up();
                 self.ending.send_replace(Some(why.into()));
             }
             Verdict::Condemned(why) => {
                 tracing::warn!(%node, address, reason = %why, "a process that may be a copy refuses this one");
             }
         }
-        for (node, address) in addresses.into_iter().filter(|(node, _)| *node != self.peer_service.node) {
+        for (node, address) in addresses.into_iter().filter(|(node, _)| *node != self.cluster.node) {
             fence.hear_of(node, address);
         }
     }
 
     /// Whether the node is known to be at the address. If not, it may be a copy itself, which must not end an original.
     fn is_credible(&self, node: NodeId, address: &str) -> bool {
-        let members = self.peer_service.values.members().members;
+        let members = self.cluster.values.members().members;
         members.iter().any(|member| member.id.node == node && member.peer.address == address)
-            || self.peer_service.fence().address(node).as_deref() == Some(address)
+            || self.cluster.fence.address(node).as_deref() == Some(address)
     }
 }

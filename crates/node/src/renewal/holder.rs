@@ -3,30 +3,26 @@
 
 use std::sync::Arc;
 
-use arc_swap::{ArcSwap, ArcSwapOption};
-use consensus::{Group, env::Env};
+use arc_swap::ArcSwap;
+use consensus::Group;
 use peer::message::{Ask, Renewal, Renewed, Sample, Told};
-use storage::{Engine, disk::DiskEngine};
+use storage::Engine;
 use tokio::time::Instant;
 
-use super::held::HeldLease;
 use crate::{
-    cache_group::{Cache, suspicion::SuspicionExchange},
-    peer_service::PeerService,
+    cache_group::suspicion::SuspicionExchange,
+    cluster::{Cluster, Dispatch},
+    lease::held::HeldLease,
     shutdown_reason::Ending,
     timing::{RENEWAL, RENEWAL_WAIT_MAX},
 };
 
 /// What the task works with.
 pub(crate) struct Renewer {
-    pub peer_service: Arc<PeerService>,
-    /// Which process this is.
-    pub process: u64,
+    pub cluster: Arc<Cluster>,
+    pub dispatch: Arc<dyn Dispatch>,
     pub lease: Arc<HeldLease>,
-    pub values: Group<DiskEngine>,
-    pub cache: Arc<ArcSwapOption<Cache>>,
     pub(crate) suspicion_exchange: Arc<SuspicionExchange>,
-    pub env: Arc<dyn Env>,
     pub leader_url: Arc<ArcSwap<String>>,
     pub ending: Ending,
 }
@@ -43,27 +39,27 @@ impl Renewer {
             if next > Instant::now() {
                 tokio::time::sleep_until(next).await;
             } else {
-                self.values.await_news(Instant::now() + RENEWAL).await;
+                self.cluster.values.await_news(Instant::now() + RENEWAL).await;
             }
         }
     }
 
     /// Asks once.
     async fn renew(&self) -> Asked {
-        let asked_at = self.env.boottime();
-        let cache = self.cache.load_full();
+        let asked_at = self.cluster.now();
+        let cache = self.cluster.cache.load_full();
         let renewal = Renewal {
-            node: self.values.member().node,
-            values: sample(&self.values),
+            node: self.cluster.values.member().node,
+            values: sample(&self.cluster.values),
             cache: cache.and_then(|cache| Some((cache.generation, sample(&cache.group)?))),
             suspects: self.suspicion_exchange.suspects(),
-            process: self.process,
+            process: self.cluster.process,
             // Not the sample's index: a new state is visible a moment before its control version is, which makes the
             // node look up its callers again.
-            applied: self.values.status().applied_index,
-            is_disk_full: self.values.is_disk_full(),
+            applied: self.cluster.values.status().applied_index,
+            is_disk_full: self.cluster.values.is_disk_full(),
         };
-        let told = self.peer_service.ask_leader(Ask::Renew(renewal), RENEWAL_WAIT_MAX).await;
+        let told = self.cluster.ask_leader(&*self.dispatch, Ask::Renew(renewal), RENEWAL_WAIT_MAX).await;
         let Told::Renewed(renewed) = told else {
             // The word to drop a generation is about those who suspect it now.
             self.suspicion_exchange.told_to_drop(None);

@@ -1,0 +1,83 @@
+//! The barrier: the leader delays the acknowledgement of a change until the change is in force on every node that holds
+//! a lease (`lease.rs`, rules 3 and 4).
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use peer::message::{Ask, Told};
+use tokio::time::{Instant, sleep};
+
+use super::{NodeProcess, granted::Barrier, leadership::Leadership};
+use crate::timing::LOOK;
+
+/// Answers once everything applied now is in force on every node that may serve.
+pub(crate) async fn pass(leadership: &Leadership, wait_max: Duration) -> Told {
+    let cluster = leadership.cluster();
+    let until = Instant::now() + wait_max;
+    let Some(confirmed) = leadership.confirm(wait_max).await else { return cluster.not_leader() };
+    let (term, index) = (confirmed.term, confirmed.applied);
+    let members = {
+        let mut leases = leadership.leases();
+        if !leases.enter(term, index, cluster.now()) {
+            return cluster.not_leader();
+        }
+        leases.raise_floor(index);
+        cluster.member_nodes()
+    };
+    loop {
+        let now = cluster.now();
+        let barrier = {
+            let mut leases = leadership.leases();
+            if !leases.enter(term, index, now) {
+                return cluster.not_leader();
+            }
+            leases.barrier(index, &members, now)
+        };
+        match barrier {
+            Barrier::Passed => return Told::InForce { index },
+            _ if Instant::now() >= until => return Told::Unknown,
+            // Until then every member may ask for its lease, which is sooner.
+            Barrier::TooEarly(at) => sleep(LOOK.min(at.saturating_sub(now))).await,
+            Barrier::Waits(processes) => await_processes(leadership, &processes, index, now, until).await,
+        }
+    }
+}
+
+/// Asks those who are behind; returns when each has answered, or its lease has run out.
+async fn await_processes(
+    leadership: &Leadership,
+    processes: &[(NodeProcess, Duration)],
+    index: u64,
+    now: Duration,
+    until: Instant,
+) {
+    let cluster = leadership.cluster();
+    let members = cluster.values.members();
+    join_all(processes.iter().map(async |(process, ends_at)| {
+        let wait = ends_at.saturating_sub(now).min(until.saturating_duration_since(Instant::now()));
+        let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+        let answer = if process.node == cluster.node {
+            Some(cluster.await_applied(index, wait).await)
+        } else {
+            let member = members.members.iter().find(|member| member.id.node == process.node);
+            let ask = Ask::AwaitApplied { index, wait_ms };
+            match member {
+                Some(member) => cluster.peers.ask(&cluster.address_of(member), &ask, wait).await.ok(),
+                None => None,
+            }
+        };
+        let answered = match answer {
+            Some(Told::Applied { process: id }) => Some(NodeProcess { node: process.node, id }),
+            _ => None,
+        };
+        if let Some(answered) = answered {
+            leadership.leases().applied(answered, index);
+        }
+        if answered != Some(*process) {
+            // A refused question may come back at once, and a process that has ended never answers. So do not ask
+            // again before the next look.
+            sleep(LOOK.min(wait)).await;
+        }
+    }))
+    .await;
+}

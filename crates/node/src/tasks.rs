@@ -1,0 +1,181 @@
+//! Wires the parts of a node together, and runs its peer listener and its background tasks.
+
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use peer::{ServeOptions, starts::Starts};
+use tokio::{
+    sync::watch,
+    task::{AbortHandle, JoinHandle},
+};
+
+use crate::{
+    cache_group::{
+        driver::Driver,
+        suspicion::{OwnSuspicion, SuspicionExchange},
+    },
+    cluster::Cluster,
+    data_dir::format::Format,
+    expiry, feature_level,
+    health::{HealthReports, disk_full_watch},
+    lease::{held::HeldLease, leadership::Leadership},
+    members::{
+        admin::Admin,
+        founding,
+        handshake::{accept::Handshakes, introduce::Introducer},
+        join, reconcile,
+    },
+    options::Options,
+    peer_probe,
+    peer_service::PeerService,
+    rate_limit::{Buckets, NodeShares},
+    rate_shares::{holder::ShareHolder, leader::ShareAllocator},
+    renewal::{holder::Renewer, leader::Renewals},
+    scope_cleanup,
+    shutdown_reason::{End, Ending},
+};
+
+/// The state that a node's tasks share with each other and with the crates above.
+pub(crate) struct Shared {
+    pub(crate) peer_service: Arc<PeerService>,
+    pub(crate) lease: Arc<HeldLease>,
+    pub(crate) leader_url: Arc<ArcSwap<String>>,
+    health: Arc<HealthReports>,
+}
+
+impl Shared {
+    pub(crate) fn new(options: &Options, cluster: Arc<Cluster>, format: Format) -> Self {
+        let (lease, health) = (Arc::<HeldLease>::default(), Arc::<HealthReports>::default());
+        let leadership = Leadership::new(cluster.clone());
+        let peer_service = PeerService {
+            renewals: Renewals::new(leadership.clone(), lease.clone(), health.clone(), options.public_url.clone()),
+            admin: Admin::new(leadership.clone(), health.clone()),
+            handshakes: Handshakes::new(cluster.clone(), leadership.clone(), options.data_dir.clone()),
+            shares: ShareAllocator::default(),
+            format: Arc::new(format),
+            leadership,
+            cluster,
+        };
+        Self { peer_service: Arc::new(peer_service), lease, leader_url: Arc::default(), health }
+    }
+}
+
+/// The running tasks of a node.
+pub(crate) struct Tasks {
+    /// The cache group's driver, which is stopped before the other tasks.
+    driver: Option<AbortHandle>,
+    background: Vec<AbortHandle>,
+    /// The peer listener. A node without peers has none.
+    listener: Option<JoinHandle<()>>,
+    stop_listener: watch::Sender<bool>,
+    ending: Ending,
+}
+
+impl Tasks {
+    /// Starts no task yet. A task that requires the node to shut down sends the reason to `ending`.
+    pub(crate) fn new(ending: Ending) -> Self {
+        Self { driver: None, background: Vec::new(), listener: None, stop_listener: watch::Sender::new(false), ending }
+    }
+
+    fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.background.push(tokio::spawn(task).abort_handle());
+    }
+
+    /// On a node that has just founded its cluster, keeps checking that the cluster did not exist before.
+    pub(crate) fn watch_founding(&mut self, options: &Options, shared: &Shared) {
+        let (cluster, join) = (shared.peer_service.cluster.clone(), options.peer.join.clone());
+        self.spawn(founding::watch_for_first_founding(cluster, shared.lease.clone(), join, self.ending.clone()));
+    }
+
+    /// Starts the peer listener, and introduces this process to the other nodes.
+    pub(crate) fn serve_peers(&mut self, options: &Options, shared: &Shared, starts: Starts) {
+        let (side, cluster) = (&options.peer, shared.peer_service.cluster.clone());
+        let cluster_id = Arc::new(OnceLock::from(cluster.id));
+        let options = ServeOptions { token: side.token.clone(), cluster_id, tls: side.tls.clone() };
+        let serving = side.network.serve(options, shared.peer_service.clone(), self.stop_listener.subscribe());
+        let ending = self.ending.clone();
+        self.listener = Some(tokio::spawn(async move {
+            if let Err(error) = serving.await {
+                ending.send_replace(Some(End::Fault(format!("{error:#}"))));
+            }
+        }));
+        let (lease, ending) = (shared.lease.clone(), self.ending.clone());
+        self.spawn(Introducer { cluster, lease, starts, join: side.join.clone(), ending }.run());
+    }
+
+    /// Starts the tasks that every node runs, with or without peers.
+    pub(crate) fn maintain_groups(&mut self, options: &Options, shared: &Shared) {
+        let Shared { peer_service, lease, leader_url, health } = shared;
+        let cluster = &peer_service.cluster;
+        let suspicion_exchange = Arc::<SuspicionExchange>::default();
+        let driver = Driver {
+            values: cluster.values.clone(),
+            address: cluster.address.clone(),
+            cache: cluster.cache.clone(),
+            wire: cluster.peers.clone(),
+            env: options.env.clone(),
+            runtime: options.runtimes.cache.clone(),
+            suspicion_exchange: suspicion_exchange.clone(),
+            reset_after: options.cache_reset_after,
+            bytes_max: options.cache_bytes_max,
+            ending: self.ending.clone(),
+            incarnation: None,
+            own_suspicion: OwnSuspicion::default(),
+            informed: None,
+            handed_over: None,
+        };
+        self.driver = Some(tokio::spawn(driver.run()).abort_handle());
+        let renewer = Renewer {
+            cluster: cluster.clone(),
+            dispatch: peer_service.clone(),
+            lease: lease.clone(),
+            suspicion_exchange,
+            leader_url: leader_url.clone(),
+            ending: self.ending.clone(),
+        };
+        self.spawn(renewer.run());
+        self.spawn(reconcile::run(peer_service.leadership.clone()));
+        self.spawn(peer_probe::run(cluster.values.clone(), cluster.peers.clone()));
+        self.spawn(scope_cleanup::run(cluster.values.clone(), cluster.cache.clone()));
+        self.spawn(feature_level::raise(cluster.clone(), peer_service.format.clone()));
+        self.spawn(expiry::of_values(cluster.values.clone()));
+        self.spawn(expiry::of_cache(cluster.cache.clone()));
+        let joining = join::join(cluster.clone(), peer_service.clone(), options.peer.join.clone());
+        let (lease, ending) = (lease.clone(), self.ending.clone());
+        self.spawn(async move {
+            let Err(condemned) = joining.await;
+            lease.give_up();
+            ending.send_replace(Some(condemned.into()));
+        });
+        self.spawn(disk_full_watch::run(cluster.clone(), health.clone()));
+    }
+
+    /// Starts exchanging rate limit shares with the leader. Returns the token buckets that the shares fill.
+    pub(crate) fn share_rate_limits(&mut self, shared: &Shared) -> Arc<Buckets> {
+        let (buckets, called) = Buckets::shared();
+        let (buckets, cluster) = (Arc::new(buckets), shared.peer_service.cluster.clone());
+        let shares = NodeShares::new(cluster.node, buckets.clone());
+        self.spawn(ShareHolder { cluster, dispatch: shared.peer_service.clone(), shares, called }.run());
+        buckets
+    }
+
+    /// Stops this node from taking part in changes of the cache group.
+    pub(crate) fn stop_driver(&self) {
+        self.driver.iter().for_each(AbortHandle::abort);
+    }
+
+    /// Stops all tasks except the peer listener.
+    pub(crate) fn stop_background(&self) {
+        self.stop_driver();
+        self.background.iter().for_each(AbortHandle::abort);
+    }
+
+    /// Stops the peer listener and waits for it, which takes at most a second.
+    pub(crate) async fn stop_listener(self) {
+        self.stop_listener.send_replace(true);
+        if let Some(listener) = self.listener {
+            // Joining fails only if the task panicked.
+            drop(listener.await);
+        }
+    }
+}
