@@ -10,6 +10,7 @@ mod configuration;
 mod dev_cluster;
 #[path = "../harness/mod.rs"]
 mod harness;
+mod imports;
 mod lifecycle;
 mod mock_bucket;
 mod reload;
