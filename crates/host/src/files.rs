@@ -1,4 +1,4 @@
-//! Files and directories for this user alone. Each file is written whole and durably, or not at all.
+//! Files and directories that only their owner can access. Files are written atomically and durably.
 
 use std::{
     fs::{File, OpenOptions, TryLockError},
@@ -12,7 +12,7 @@ use anyhow::{Context, bail};
 /// The file that [`lock`] creates.
 pub const LOCK: &str = "lock";
 
-/// Locks a directory against other processes until the answer is dropped.
+/// Locks a directory against other processes until the returned file is dropped.
 pub fn lock(path: &Path) -> anyhow::Result<File> {
     let file = path.join(LOCK);
     let lock = OpenOptions::new()
@@ -31,7 +31,7 @@ pub fn lock(path: &Path) -> anyhow::Result<File> {
     }
 }
 
-/// Makes a directory, and those above it, for this user alone.
+/// Creates a directory and its missing parents with mode 0700.
 pub fn create_private_dir(path: &Path) -> anyhow::Result<()> {
     std::fs::DirBuilder::new()
         .recursive(true)
@@ -40,8 +40,8 @@ pub fn create_private_dir(path: &Path) -> anyhow::Result<()> {
         .with_context(|| format!("cannot make the directory {}", path.display()))
 }
 
-/// Writes a file for this user alone: whole and durable, or not at all. One that holds the same already stays: on a full disk
-/// there may be no room for another.
+/// Writes a file with mode 0600, atomically and durably. A file that already has this content is not rewritten, so that
+/// the call also succeeds on a full disk.
 pub fn write_durably(dir: &Path, name: &str, content: &[u8]) -> anyhow::Result<()> {
     let target = dir.join(name);
     if std::fs::read(&target).is_ok_and(|found| found == content) {

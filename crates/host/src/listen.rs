@@ -1,9 +1,9 @@
-//! A listener: from connections to a protocol that serves them. HTTP and Redis clients come through the same loop.
+//! The accept loop that the HTTP and Redis listeners share.
 //!
-//! 1. A connection past the bound is surplus. Its protocol tells the client so, and closes it.
+//! 1. A connection beyond the connection limit is *surplus*. Its protocol sends the client an error and closes it.
 //! 2. With TLS, the handshake has a time limit of its own.
-//! 3. The [`Protocol`] serves the stream to its end.
-//! 4. At a shutdown nothing new is accepted. Each protocol finishes what its connections have in hand.
+//! 3. The [`Protocol`] serves the connection until it closes.
+//! 4. At shutdown the listener stops accepting, and each protocol finishes its requests in flight.
 
 use std::{collections::VecDeque, io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -20,86 +20,87 @@ use tokio_rustls::server::TlsStream;
 
 use crate::tls::acceptor::Acceptor;
 
-/// The most connections past the bound at a time. A new one evicts the oldest.
+/// The most surplus connections at a time. A new one evicts the oldest.
 const SURPLUS_MAX: usize = 64;
-/// How long a closed connection is read for the client to notice.
+/// How long to keep reading from a closing connection, so that the client receives the last reply (see [`close`]).
 pub const LINGER_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long a connection that is kept open may be silent at a shutdown before it is closed.
+/// At shutdown, how long an idle connection stays open for one more request.
 pub const FAREWELL_TIME_MAX: Duration = Duration::from_secs(1);
-/// How long a connection is silent before the system asks whether the other end is there, and how often it asks then.
+/// The idle time before the first TCP keepalive probe, and the interval between probes.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// The pause after the operating system could not accept a connection.
+/// The pause after `accept` has failed, for example for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// A connection's bytes, with TLS or without.
+/// A connection's byte stream, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for S {}
 
-/// What a listener speaks with its clients.
+/// The application protocol of a listener.
 pub trait Protocol: Send + Sync + 'static {
-    /// Serves one connection to its end.
+    /// Serves one connection until it closes.
     fn serve(&self, stream: impl Stream, connection: Connection) -> impl Future<Output = ()> + Send;
 }
 
-/// What a protocol knows of a connection beside its bytes.
+/// The context of an accepted connection.
 pub struct Connection {
-    /// The other end.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// Whether it is past the bound, and only to be told so.
+    /// Whether the connection exceeds the connection limit. The protocol must then only send an error.
     pub is_surplus: bool,
-    /// The times that it has to keep.
+    /// The timeouts that the protocol must enforce.
     pub times: Times,
-    /// Says true when the server stops.
+    /// Becomes true when the server shuts down.
     pub shutdown: watch::Receiver<bool>,
 }
 
-/// How long a connection may take for what.
+/// The timeouts of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Times {
-    /// For a request's head, from its first byte.
+    /// How long a request's head may take to arrive, from its first byte.
     pub head_max: Duration,
-    /// Without a request.
+    /// How long a connection may stay open without a request.
     pub idle_max: Duration,
-    /// Without taking a byte of an answer.
+    /// How long a client may go without reading any byte of a pending reply.
     pub write_stall_max: Duration,
 }
 
 /// How a listener treats its connections.
 pub struct Options {
-    /// The most connections.
+    /// The connection limit.
     pub connections_max: usize,
-    /// The times that a connection's stream keeps.
+    /// The timeouts of each connection.
     pub times: Times,
     /// TLS, when there is a certificate.
     pub tls: Option<Acceptor>,
-    /// The longest handshake.
+    /// The timeout of a TLS handshake.
     pub tls_handshake_time_max: Duration,
-    /// What is in flight at a shutdown has this long.
+    /// How long requests in flight may take to finish at shutdown.
     pub shutdown_time_max: Duration,
 }
 
-/// The threads that serve connections. Each is a runtime of its own, so that a connection stays with its thread, and an
-/// event wakes up that thread alone. The threads of one runtime would wake up each other to share the work.
+/// The threads that serve connections. Each has its own runtime, so a connection stays on one thread and its events
+/// wake only that thread. The threads of a shared runtime would wake each other to steal work.
 #[derive(Clone)]
 pub struct Threads(Vec<(Handle, Arc<()>)>);
 
 impl Threads {
-    /// Those of `runtimes`, of which there is one at least.
+    /// Uses these runtimes. There must be at least one.
     pub fn new(runtimes: impl IntoIterator<Item = Handle>) -> Self {
         Self(runtimes.into_iter().map(|runtime| (runtime, Arc::default())).collect())
     }
 
-    /// The one with the fewest connections, and what a connection holds while it lasts.
-    fn least(&self) -> (&Handle, Arc<()>) {
-        let least = self.0.iter().min_by_key(|(_, seats)| Arc::strong_count(seats));
-        let (runtime, seats) = least.expect("there is one at least");
-        (runtime, seats.clone())
+    /// Returns the runtime with the fewest connections, and a guard that counts one more connection until it is
+    /// dropped.
+    fn least_loaded(&self) -> (&Handle, Arc<()>) {
+        let least_loaded = self.0.iter().min_by_key(|(_, counter)| Arc::strong_count(counter));
+        let (runtime, counter) = least_loaded.expect("there is one at least");
+        (runtime, counter.clone())
     }
 }
 
-/// Serves connections until `shutdown` says true, then finishes what is in flight.
+/// Serves connections until `shutdown` becomes true, then waits for the requests in flight.
 pub async fn serve(
     listener: TcpListener,
     protocol: impl Protocol,
@@ -108,7 +109,7 @@ pub async fn serve(
     threads: Threads,
 ) {
     let protocol = Arc::new(protocol);
-    let places = Arc::new(Semaphore::new(options.connections_max));
+    let slots = Arc::new(Semaphore::new(options.connections_max));
     let mut surplus = Surplus::default();
     let mut connections = JoinSet::new();
     loop {
@@ -125,18 +126,18 @@ pub async fn serve(
                 continue;
             }
         };
-        // It is woken up where it is served, not where it was accepted.
+        // Detach the socket from this runtime, so that it can register with the runtime that serves it.
         let Ok(socket) = socket.into_std() else { continue };
-        let place = places.clone().try_acquire_owned().ok();
-        let is_surplus = place.is_none();
+        let slot = slots.clone().try_acquire_owned().ok();
+        let is_surplus = slot.is_none();
         let connection = Connection { peer, is_surplus, times: options.times, shutdown: shutdown.clone() };
-        let (thread, seat) = threads.least();
+        let (thread, guard) = threads.least_loaded();
         let (protocol, options) = (protocol.clone(), options.clone());
         let served = async move {
             if let Ok(socket) = TcpStream::from_std(socket) {
                 run(&*protocol, socket, connection, &options).await;
             }
-            drop((place, seat));
+            drop((slot, guard));
         };
         let task = connections.spawn_on(served, thread);
         if is_surplus {
@@ -152,12 +153,12 @@ pub async fn serve(
 
 /// Returns when the shutdown has begun.
 pub async fn told_to_stop(shutdown: &mut watch::Receiver<bool>) {
-    // When the sender is gone, so is the server that could serve anybody.
+    // A closed channel means that the server is gone, which counts as a shutdown.
     drop(shutdown.wait_for(|stop| *stop).await);
 }
 
-/// The connections past the bound, the oldest first. They are answered within moments. When more come than that, or
-/// they are silent, the newest is the likeliest to have a request that waits.
+/// The surplus connections, oldest first. Normally each gets its error within moments. If they pile up, the oldest is
+/// evicted, because the newest is the most likely to have a client waiting.
 #[derive(Default)]
 struct Surplus(VecDeque<AbortHandle>);
 
@@ -174,11 +175,11 @@ impl Surplus {
 }
 
 async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection, options: &Options) {
-    // Answers are small and whole: waiting to fill a packet would only delay them.
+    // Replies are small and written in one piece, so Nagle's algorithm would only delay them.
     if socket.set_nodelay(true).is_err() {
         return;
     }
-    // A client whose machine is gone says nothing, also where a protocol lets connections be idle.
+    // Keepalive detects clients whose machine has died, even if the protocol has no idle timeout.
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_INTERVAL);
     if SockRef::from(&socket).set_tcp_keepalive(&keepalive).is_err() {
         return;
@@ -186,14 +187,14 @@ async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection
     match &options.tls {
         None => protocol.serve(socket, connection).await,
         Some(tls) => {
-            if let Some(stream) = shake_hands(tls, socket, options.tls_handshake_time_max).await {
+            if let Some(stream) = handshake(tls, socket, options.tls_handshake_time_max).await {
                 protocol.serve(stream, connection).await;
             }
         }
     }
 }
 
-async fn shake_hands(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Option<TlsStream<TcpStream>> {
+async fn handshake(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Option<TlsStream<TcpStream>> {
     match timeout(time_max, tls.accept(socket)).await {
         Ok(Ok(stream)) => return Some(stream),
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
@@ -202,11 +203,11 @@ async fn shake_hands(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> O
     None
 }
 
-/// Closes softly: reads what the client still sends, so that it gets the last answer. Closing at once would make the
-/// client's kernel throw that answer away.
+/// Closes the write side, then discards input until the client closes too. Closing a socket with unread input sends a
+/// reset, which can make the client's kernel discard the last reply.
 pub async fn close(mut stream: impl Stream) -> io::Result<()> {
     stream.shutdown().await?;
-    // Not in the future itself, which lasts as long as the connection.
+    // Allocate on the heap. An array would enlarge the connection's future for its whole lifetime.
     let mut discarded = vec![0; 4096];
     while stream.read(&mut discarded).await? > 0 {}
     Ok(())
@@ -219,13 +220,13 @@ mod tests {
     #[tokio::test]
     async fn a_connection_goes_to_the_thread_with_the_fewest() {
         let threads = Threads::new(vec![Handle::current(); 2]);
-        let seats =
-            |threads: &Threads| threads.0.iter().map(|(_, seats)| Arc::strong_count(seats) - 1).collect::<Vec<_>>();
-        let mut held: Vec<_> = (0..5).map(|_| threads.least().1).collect();
-        assert_eq!(seats(&threads), [3, 2]);
-        // Those of the second thread end.
-        held.retain(|seat| Arc::ptr_eq(seat, &threads.0[0].1));
-        held.extend((0..3).map(|_| threads.least().1));
-        assert_eq!(seats(&threads), [3, 3]);
+        let counter =
+            |threads: &Threads| threads.0.iter().map(|(_, counter)| Arc::strong_count(counter) - 1).collect::<Vec<_>>();
+        let mut held: Vec<_> = (0..5).map(|_| threads.least_loaded().1).collect();
+        assert_eq!(counter(&threads), [3, 2]);
+        // Close the connections of the second thread.
+        held.retain(|guard| Arc::ptr_eq(guard, &threads.0[0].1));
+        held.extend((0..3).map(|_| threads.least_loaded().1));
+        assert_eq!(counter(&threads), [3, 3]);
     }
 }

@@ -5,8 +5,8 @@ pub mod identity;
 pub mod pem;
 mod validity;
 
-/// Makes ring the cryptography of the HTTP clients, which take the process's default.
+/// Installs `ring` as the process's default TLS provider, which the HTTP clients use.
 pub fn install_provider() {
-    // It fails when it was done before.
+    // This fails only if a provider is already installed.
     drop(rustls::crypto::ring::default_provider().install_default());
 }

@@ -1,13 +1,14 @@
-//! The cache group on this node: which generation this process belongs to, and as what.
+//! This node's part of the cache group: which generation it belongs to, and under which member id.
 //!
-//! A Raft member that forgot its vote and its log must never come back as itself. A group that lost its majority must
-//! be declared lost by somebody who can know it. That somebody is the `values` group (`ARCHITECTURE.md`, the volatile
-//! group; the rules themselves are in `state::registry`).
+//! The cache group keeps its Raft log and votes in memory. A member that has lost them must never return under the same
+//! id, and a group that has lost its majority must be replaced by a new, empty *generation*. The durable `values` group
+//! decides both, in its registry. `state::registry` has the rules, and `ARCHITECTURE.md` numbers them under "The
+//! volatile group".
 //!
-//! 1. [`driver`] looks at the registry and at this node's member, again and again.
-//! 2. [`decide`] says what to do next, as a pure function.
-//! 3. [`member`] starts members of a generation.
-//! 4. [`suspicion`] says when a generation is given up (rule 6).
+//! 1. `driver` polls the registry and this node's member.
+//! 2. `decide` chooses the next step, as a pure function.
+//! 3. `member` starts a member of a generation.
+//! 4. `suspicion` decides when a generation is abandoned (rule 6).
 
 pub(super) mod decide;
 pub(super) mod driver;
@@ -21,8 +22,8 @@ use storage::memory::MemoryEngine;
 
 /// This node's member of the running generation.
 pub struct Cache {
-    /// The generation's number: what `X-InsiDB-Cache-Generation` says.
+    /// The generation number, which clients see in the `X-InsiDB-Cache-Generation` header.
     pub generation: u64,
-    /// Its group.
+    /// The generation's Raft group.
     pub group: Group<MemoryEngine>,
 }

@@ -77,9 +77,9 @@ impl Cluster {
 
     /// The leader of the `values` group, if it is known to have had a quorum within the last lease period. Raft's own
     /// status is not enough: a learner starts no elections, so it keeps naming a leader that is long gone.
-    pub(crate) fn heard_leader(&self) -> Option<MemberId> {
-        let is_heard = self.values.quorum_age().is_some_and(|age| age <= NODE_LEASE);
-        self.values.status().leader.filter(|_| is_heard)
+    pub(crate) fn live_leader(&self) -> Option<MemberId> {
+        let is_responsive = self.values.quorum_age().is_some_and(|age| age <= NODE_LEASE);
+        self.values.status().leader.filter(|_| is_responsive)
     }
 
     /// The reply of a node that is not the leader. It names the leader if this node knows it.
@@ -140,7 +140,7 @@ impl Cluster {
 }
 
 /// Whether the member has replied to the leader recently. Only meaningful on the leader, and only for other members.
-pub(crate) fn is_heard(member: &Member) -> bool {
+pub(crate) fn is_responsive(member: &Member) -> bool {
     member.last_contact.is_some_and(|age| age <= CONTACT_AGE_MAX)
 }
 

@@ -1,13 +1,13 @@
-//! The data directory: which node it belongs to, in which format, and that only one process uses it.
+//! The data directory: its identity, its format version, and the lock that keeps other processes out.
 //!
 //! ```text
 //! DIR/lock         held by the running process
 //! DIR/node.json    format version, cluster id, node id, a checksum of them
 //! DIR/bootstrap    exists until the first start has founded the cluster
-//! DIR/joining      of a node that founds nothing: exists until its first start, which asks to be taken in
-//! DIR/starts.json  how often the directory was started, and as what: tells it from its copies
+//! DIR/joining      on a joining node: exists until the first start, which asks to join
+//! DIR/starts.json  the start history, which distinguishes the directory from its copies
 //! DIR/peers.json   the process of each other node that this one has accepted
-//! DIR/time         the time by which keys expire, beside the readings of this machine's clocks
+//! DIR/time         the group time by which keys expire, with readings of the local clocks
 //! DIR/log/         the log of the `values` group
 //! DIR/store/       its checkpoints
 //! ```
@@ -44,12 +44,12 @@ const STORE: &str = "store";
 /// The entries that `insid init`, `restore` and `recover` write into a data directory.
 pub const WRITTEN_OFFLINE: [&str; 6] = [LOG, STORE, TIME, LOCK, BOOTSTRAP, IDENTITY];
 
-/// What a new data directory is for.
+/// The role of a new data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// The first node of a new cluster.
     Founder,
-    /// A further node of a cluster that exists, or will.
+    /// A node that joins a cluster which another node founds.
     Joiner,
 }
 
@@ -67,7 +67,7 @@ impl DataDir {
         path.join(IDENTITY).exists()
     }
 
-    /// The cluster that the data directory at `path` belongs to; none when there is no such directory.
+    /// The id of the cluster that the data directory at `path` belongs to, or `None` if `path` is not a data directory.
     pub fn cluster_id(path: &Path) -> anyhow::Result<Option<Uuid>> {
         if !Self::exists(path) {
             return Ok(None);
@@ -80,13 +80,12 @@ impl DataDir {
         Self::exists(path) && path.join(BOOTSTRAP).exists()
     }
 
-    /// Whether `path` holds a data directory that `insid restore` or `insid recover` has made, and that no node has run in.
+    /// Whether `path` holds a data directory from `insid restore` or `insid recover` on which no node has started yet.
     pub fn is_freshly_restored(path: &Path) -> bool {
         Self::exists(path) && path.join(STORE).exists() && !path.join(starts::STARTS).exists()
     }
 
-    /// Makes a data directory. That of the first node of a new cluster gets the marker that lets its first start found
-    /// the cluster, once.
+    /// Creates a data directory. A founder's directory gets the bootstrap marker, which lets it found the cluster once.
     pub fn create(path: &Path, cluster_id: Uuid, node_id: NodeId, role: Role) -> anyhow::Result<()> {
         ensure!(!Self::exists(path), "{} is a data directory already; nothing was changed", path.display());
         create_private_dir(path)?;
@@ -99,8 +98,8 @@ impl DataDir {
                 leftover.display()
             );
         }
-        // The marker first, since a directory that has an identity and no marker has founded its cluster, or asked to
-        // be taken in.
+        // Write the marker first. An identity without a marker means that the node has already founded or asked to join
+        // its cluster.
         match role {
             Role::Founder => {
                 write_durably(path, BOOTSTRAP, b"the first start founds the cluster and removes this file\n")?;
@@ -131,7 +130,7 @@ impl DataDir {
     }
 
     /// The ids of the node and its cluster.
-    pub fn identity(&self) -> Identity {
+    pub(crate) fn identity(&self) -> Identity {
         self.identity
     }
 
@@ -139,7 +138,7 @@ impl DataDir {
         Format { dir: self.path.clone(), identity: self.identity.into() }
     }
 
-    /// Notes a start under this tag, durably: before the process says anything to a peer.
+    /// Durably adds this start to the directory's start history. Must be called before the process contacts any peer.
     pub(crate) fn begin_start(&self, tag: u64) -> anyhow::Result<Starts> {
         starts::begin(&self.path, tag)
     }
@@ -161,7 +160,7 @@ impl DataDir {
         self.path.join(STORE)
     }
 
-    /// Where snapshots on their way in are kept.
+    /// The directory in which incoming snapshots are staged.
     pub(crate) fn spool(&self) -> PathBuf {
         self.store()
     }
@@ -171,20 +170,20 @@ impl DataDir {
         self.path.join(BOOTSTRAP).exists()
     }
 
-    /// Whether the node has never asked to be taken in, so that it may begin with an empty log.
+    /// Whether the node has never asked to join, and so may start with an empty log.
     pub(crate) fn may_join(&self) -> bool {
         self.path.join(JOINING).exists()
     }
 
-    /// Ends the permission to begin with an empty log, durably. Called before the node asks to be taken in. From then
-    /// on it may have voted, and a directory that lost its log must not come back under the same identity.
+    /// Durably removes the marker that permits an empty log. Called before the node asks to join. From then on the node
+    /// may have voted, so it must not restart under the same identity if it loses its log.
     pub(crate) fn consume_joining(&self) -> anyhow::Result<()> {
         self.consume(JOINING)
     }
 
-    /// Ends the permission to found the cluster, durably. Called when the founding is durable, and before anything is
-    /// served. So a directory that lost its log can never found a second cluster under the same identity.
-    pub(crate) fn consume_marker(&self) -> anyhow::Result<()> {
+    /// Durably removes the bootstrap marker. Called once the founding is durable, and before the node serves anything.
+    /// So a directory that loses its log cannot found a second cluster under the same identity.
+    pub fn consume_marker(&self) -> anyhow::Result<()> {
         self.consume(BOOTSTRAP)
     }
 

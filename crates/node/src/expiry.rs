@@ -1,8 +1,9 @@
-//! Removes keys whose time has passed, in both stores, in bounded steps.
+//! Deletes expired keys from both stores, in bounded steps.
 //!
-//! Reads and writes do not wait for this: they do not see such keys any more. It gives back what they use. While keys are to
-//! expire and nothing else is written, an empty step a second puts the time into the log. A leader continues from that
-//! stamp if no member has a better reading of the time.
+//! Reads and writes treat an expired key as absent without waiting for this task, which only frees the key's storage
+//! and quota. While keys have pending expiries and nothing else is written, the task proposes an empty step every
+//! second to record the time in the log. A new leader continues from that timestamp if no member has a better reading
+//! of the time.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,31 +20,31 @@ use tokio::time::{Instant, sleep};
 
 use super::{cache_group::Cache, timing::STEP_WAIT_MAX};
 
-/// How often to look for what is due.
-const LOOK: Duration = Duration::from_millis(250);
-/// How fast keys go when many are due: a million within eight seconds.
+/// The interval at which the leader checks for expired keys.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The target deletion rate when many keys have expired: a million within eight seconds.
 const KEYS_PER_S: u32 = 130_000;
-/// Keys that the steps of one round remove together. Other tenants' writes wait for a round, and each round costs an entry in
-/// the log.
+/// The bounds on the keys that one round deletes, over all scopes. A large round delays other tenants' writes, and
+/// every round costs a log entry.
 const ROUND_KEYS_MIN: u32 = 16;
 const ROUND_KEYS_MAX: u32 = 512;
-/// The least that a step removes, however many scopes there are.
+/// The minimum batch size of a step, however many scopes share the round.
 const KEYS_MIN: u32 = 4;
-/// How old the last entry's time may become.
+/// The age of the newest log timestamp at which an empty step is proposed.
 const TIME_AGE_MAX_MS: u64 = 1_000;
 
-/// Removes expired keys of the Value Store for as long as the task lives.
+/// Deletes expired keys from the Value Store until the task is aborted.
 pub(crate) async fn of_values(values: Group<DiskEngine>) {
     let mut from = Slot::FIRST;
     loop {
         if remove_due(&values, &mut from).await {
-            tell_time(&values).await;
+            record_time(&values).await;
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The same for each generation of the Cache.
+/// Deletes expired keys from the current generation of the Cache until the task is aborted.
 pub(crate) async fn of_cache(cache: Arc<ArcSwapOption<Cache>>) {
     let (mut generation, mut from) = (0, Slot::FIRST);
     loop {
@@ -52,32 +53,34 @@ pub(crate) async fn of_cache(cache: Arc<ArcSwapOption<Cache>>) {
                 (generation, from) = (cache.generation, Slot::FIRST);
             }
             if remove_due(&cache.group, &mut from).await {
-                tell_time(&cache.group).await;
+                record_time(&cache.group).await;
             }
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Removes what is due now, a step of each scope at a time. What fails is due at the next look again. Before the slot `from`
-/// nothing is left. Returns whether keys are to expire later, and the last entry's time is old.
+/// Deletes the keys that have expired, in rounds of one step per scope. A failed step is retried by the next call.
+///
+/// `from` is a cursor in the expiry index: no key is left in an earlier slot. Returns whether the time should be
+/// recorded, because expiries are pending and the newest log timestamp is old.
 async fn remove_due<E: Engine>(group: &Group<E>, from: &mut Slot) -> bool {
     let mut round_keys = ROUND_KEYS_MIN;
     while group.status().is_leader {
         let (began, now_ms) = (Instant::now(), group.now_ms());
-        // The view ends here: what it holds would have to be copied by the steps.
+        // Drop the read view before proposing. While it is open, the steps must copy the pages that they change.
         let (due, applied) = {
             let reader = group.local();
             (reader.expiries_due(*from, now_ms), reader.applied())
         };
         let (Ok(due), Ok(applied)) = (due, applied) else { return false };
-        // What is not applied yet was stamped later than this state, and expires later still.
+        // Entries that are not applied yet have later timestamps, so their keys cannot expire before this slot.
         let present = Slot::of(applied.time_unix_ms);
         *from = due.from.map_or(present, |first| first.min(present));
         if due.scopes.is_empty() {
             return due.from.is_some() && applied.time_unix_ms + TIME_AGE_MAX_MS <= now_ms;
         }
-        // All scopes at once, so that none waits for another's million. Their steps may come into one entry.
+        // Step all scopes concurrently, so that none waits for another's backlog. The steps may share a log entry.
         let keys_max = (round_keys / u32::try_from(due.scopes.len()).unwrap_or(u32::MAX)).max(KEYS_MIN);
         let steps = due.scopes.into_iter().map(|(scope, slot)| step(group, Expire { scope, slot, keys_max }));
         if join_all(steps).await.contains(&false) {
@@ -88,20 +91,20 @@ async fn remove_due<E: Engine>(group: &Group<E>, from: &mut Slot) -> bool {
     false
 }
 
-/// The fewest keys that keep the pace when a round takes so long. Where the disk or the network is slow, rounds are larger, and
-/// other writes wait longer anyway.
+/// The smallest batch that sustains [`KEYS_PER_S`] if a round takes this long. A slow disk or network leads to larger
+/// batches, which is acceptable because other writes are slow then too.
 fn keys_after(round: Duration) -> u32 {
     let keys = u32::try_from(round.saturating_mul(KEYS_PER_S).as_secs()).unwrap_or(u32::MAX);
     keys.clamp(ROUND_KEYS_MIN, ROUND_KEYS_MAX)
 }
 
-/// A step that removes nothing.
-async fn tell_time<E: Engine>(group: &Group<E>) {
-    // Any scope will do, and a slot that is long over.
+/// Records the current time in the log by proposing a step that deletes nothing.
+async fn record_time<E: Engine>(group: &Group<E>) {
+    // The scope does not matter, and the first slot is long past.
     step(group, Expire { scope: ScopeId::ROOT, slot: Slot::FIRST, keys_max: 0 }).await;
 }
 
-/// One step. Answers whether it was done.
+/// Proposes one step, and returns whether it was applied.
 async fn step<E: Engine>(group: &Group<E>, step: Expire) -> bool {
     let done = group.submit(Command::Expire(step), Instant::now() + STEP_WAIT_MAX).await;
     matches!(done, Ok(Outcome::Done(_)))

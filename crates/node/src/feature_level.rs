@@ -1,10 +1,10 @@
-//! Raises the feature level once every member knows what came with it (`state/src/apply/level.rs`).
+//! Raises the cluster's feature level once every member supports it (`state/src/apply/level.rs`).
 //!
-//! During an upgrade, nodes of two releases run together. What the older one does not know is refused until then, with the
-//! name of the node that is in the way.
+//! During a rolling upgrade, nodes of two releases run together. Features that the older release lacks are refused
+//! until the level is raised, with an error that names the node to upgrade.
 //!
-//! Until then a node may also go back to the older release. So before the leader raises the level, every member *pins* it:
-//! it gives its data directory a format that the older release refuses.
+//! Until then a node can also be downgraded. So before the leader raises the level, every member *pins* it: the member
+//! marks its data directory with a format version that the older release refuses to open.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,34 +20,34 @@ use tokio::time::{Instant, sleep};
 use crate::{
     cluster::{Cluster, is_of_earlier_release},
     data_dir::format::Format,
-    timing::{LOOK, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
+    timing::{POLL_INTERVAL, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
 };
 
-/// How often the members are asked while one of them does not know the level.
+/// The pause before another attempt, after a member did not support the level or could not pin it.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs until the level is raised.
+/// Runs until the cluster has this release's feature level and this node has pinned it.
 pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
     while current(&cluster) < FEATURE_LEVEL {
         let is_leader = cluster.values.status().is_leader;
         let is_blocked = is_leader && try_raise(&cluster, &format).await.is_err();
-        sleep(if is_blocked { PAUSE } else { LOOK }).await;
+        sleep(if is_blocked { PAUSE } else { POLL_INTERVAL }).await;
     }
-    // A node that joined later was not asked.
+    // A node that joined after the level was raised has not been asked to pin it.
     while pin(&format, FEATURE_LEVEL).is_err() {
         sleep(PAUSE).await;
     }
 }
 
-/// The level that the log has reached.
+/// The cluster's feature level, as far as this node has applied the log.
 pub(crate) fn current(cluster: &Cluster) -> u32 {
     cluster.values.local().applied().map_or(FEATURE_LEVEL_FIRST, |applied| applied.feature_level)
 }
 
-/// Raises the level as far as every member knows it.
+/// Raises the feature level to the highest one that all members support.
 ///
 /// # Errors
-/// Who does not know that of this release, in a sentence.
+/// A sentence that names a member which does not support this release's level or could not pin it.
 async fn try_raise(cluster: &Cluster, format: &Format) -> Result<(), String> {
     let Ok(applied) = cluster.values.local().applied() else { return Ok(()) };
     let Some(membership) = applied.membership else { return Ok(()) };
@@ -57,7 +57,7 @@ async fn try_raise(cluster: &Cluster, format: &Format) -> Result<(), String> {
             Ok(()) => {
                 pin_everywhere(cluster, format, level).await?;
                 let raise = RaiseLevel { level, membership: membership.position };
-                // Where it is refused, the members have changed: the next look asks them anew.
+                // The command is refused if the membership has changed since the check. The next attempt checks again.
                 let until = Instant::now() + STEP_WAIT_MAX;
                 drop(cluster.values.submit_as(Command::RaiseLevel(raise), until, OnFollower::Refuse).await);
                 break;
@@ -68,7 +68,7 @@ async fn try_raise(cluster: &Cluster, format: &Format) -> Result<(), String> {
     known_by_all
 }
 
-/// Sees to it that no release without the level opens this node's data directory.
+/// Marks this node's data directory so that releases without this feature level refuse to open it.
 pub(super) fn pin(format: &Format, level: u32) -> Result<(), String> {
     if level > FEATURE_LEVEL {
         return Err(format!("this program does not know feature level {level}"));
@@ -77,7 +77,7 @@ pub(super) fn pin(format: &Format, level: u32) -> Result<(), String> {
 }
 
 async fn pin_everywhere(cluster: &Cluster, format: &Format, level: u32) -> Result<(), String> {
-    // Releases with an earlier level pin it when they open the directory.
+    // The releases that introduced the earlier levels pin them when they open the directory.
     if level < FEATURE_LEVEL_ACCESS {
         return Ok(());
     }
@@ -90,10 +90,10 @@ async fn pin_everywhere(cluster: &Cluster, format: &Format, level: u32) -> Resul
     pin(format, level)
 }
 
-/// Looks for a member that may not know the level.
+/// Asks every other member whether it supports the feature level.
 ///
 /// # Errors
-/// The first one, in a sentence.
+/// A sentence that names the first member that does not support the level or does not reply.
 pub(crate) async fn find_laggard(cluster: &Cluster, level: u32) -> Result<(), String> {
     let members = cluster.values.members().members;
     let others = members.iter().filter(|member| member.id.node != cluster.node);
@@ -109,7 +109,7 @@ async fn check_level(cluster: &Cluster, member: &Member, level: u32) -> Result<(
     }
 }
 
-/// Whether the node at the address knows the level; none when it does not say.
+/// Whether the node at `address` supports the feature level. Returns `None` if it does not reply.
 pub(super) async fn knows_level(cluster: &Cluster, address: &str, level: u32) -> Option<bool> {
     match cluster.peers.ask(address, &Ask::FeatureLevel, RENEWAL_WAIT_MAX).await {
         Ok(Told::FeatureLevel(known)) => Some(known >= level),

@@ -1,8 +1,10 @@
-//! What the leader learns of the nodes' health from their lease renewals, and what it does about it.
+//! Health checks that the leader runs on the data in lease renewals.
 //!
-//! 1. [`disk_full`]: a leader whose disk is full hands over to a voter that has room. [`disk_full_watch`] is its task.
-//! 2. [`duplicate_identity`]: two processes run under one identity. Both have to end.
-//! 3. [`divergence`]: two states differ at the same index. The one that a majority does not have must not be served.
+//! 1. [`disk_full`]: a leader with a full disk transfers its leadership to a voter with free space. [`disk_full_watch`]
+//!    is the task that does it.
+//! 2. [`duplicate_identity`]: two processes run with the same node id. Both must shut down.
+//! 3. [`divergence`]: two states differ at the same log index. The one that differs from the majority's must not be
+//!    served.
 
 pub(crate) mod disk_full;
 pub(crate) mod disk_full_watch;

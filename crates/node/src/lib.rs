@@ -94,8 +94,8 @@ impl Node {
         let (cluster, log, starts) = start::open(&options, &data_dir).await?;
         let has_founded = start::found_or_join(&cluster, &data_dir, &options.peer.join).await?;
         let shared = Shared::new(&options, cluster.clone(), data_dir.format());
-        let (ending, end) = watch::channel(None);
-        let mut tasks = Tasks::new(ending);
+        let (shutdown, end) = watch::channel(None);
+        let mut tasks = Tasks::new(shutdown);
         if has_founded {
             tasks.watch_founding(&options, &shared);
         }
@@ -110,13 +110,13 @@ impl Node {
         Ok(Self { cluster, shared, rates, log, tasks, end, runtime, _data_dir: data_dir })
     }
 
-    /// Returns when the node can serve linearizable reads and writes of both stores, however long the rest of the
-    /// cluster takes. Logs now and then what is missing.
+    /// Waits, without a timeout, until the node can serve linearizable reads and writes of both stores. Periodically
+    /// logs what it is waiting for.
     ///
     /// # Errors
     /// When a group has stopped on a fault.
     pub async fn await_serving(&self) -> anyhow::Result<()> {
-        let mut patience = Instant::now() + timing::PATIENCE;
+        let mut next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
         loop {
             let Some(missing) = self.missing().await? else {
                 let applied_index = self.cluster.values.status().applied_index;
@@ -124,15 +124,15 @@ impl Node {
                 tracing::info!(applied_index, cache_generation, "node serves");
                 return Ok(());
             };
-            if Instant::now() >= patience {
-                patience = Instant::now() + timing::PATIENCE;
+            if Instant::now() >= next_log_at {
+                next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
                 tracing::warn!(missing, "the node waits before it serves");
             }
-            sleep(timing::WATCH).await;
+            sleep(timing::READY_POLL_INTERVAL).await;
         }
     }
 
-    /// What keeps the node from serving; none when it serves.
+    /// The reason why the node cannot serve, or `None` if it can.
     ///
     /// # Errors
     /// When the durable group has stopped on a fault.
@@ -170,12 +170,12 @@ impl Node {
         &self.cluster.values
     }
 
-    /// The running generation of the cache group; empty while there is none.
+    /// This node's member of the cache group. Empty while it has none.
     pub fn cache(&self) -> Arc<ArcSwapOption<Cache>> {
         self.cluster.cache.clone()
     }
 
-    /// What the node asks of the cluster's leader.
+    /// The node's interface to the rest of the cluster.
     pub fn peer_service(&self) -> Arc<PeerService> {
         self.shared.peer_service.clone()
     }
@@ -185,17 +185,17 @@ impl Node {
         self.shared.lease.clone()
     }
 
-    /// The scopes' request rates.
+    /// The token buckets that enforce the scopes' rate limits.
     pub fn rates(&self) -> Arc<Buckets> {
         self.rates.clone()
     }
 
-    /// Where clients reach the leader, as it says itself.
+    /// The leader's public URL, as reported in the latest lease renewal.
     pub fn leader_url(&self) -> Arc<ArcSwap<String>> {
         self.shared.leader_url.clone()
     }
 
-    /// Returns when the process must end, with the reason.
+    /// Waits until the node must shut down, and returns the reason.
     pub async fn end(&self) -> End {
         let mut end = self.end.clone();
         let of_a_task = async {
@@ -212,9 +212,8 @@ impl Node {
         }
     }
 
-    /// Hands over what the node leads, so that its end costs nobody anything.
+    /// Transfers any leadership that this node holds, so that its shutdown causes no election timeout.
     pub async fn hand_over(&self) {
-        // From here on it takes no part in the cache group's changes either.
         self.tasks.stop_driver();
         let cache = self.cluster.cache.load_full();
         let cache = async {
@@ -238,13 +237,13 @@ impl Node {
         }
         match self.cluster.values.checkpoint().await {
             Ok(()) => {}
-            // The log has it all: the next start re-applies it.
+            // Nothing is lost: the next start replays the log.
             Err(storage::Error::DiskFull { path }) => tracing::warn!(path, "disk full: stopping without a checkpoint"),
             Err(storage::Error::GivenUp) => tracing::info!("stopping without a checkpoint, which would take long"),
             Err(error) => return Err(error).context("the last checkpoint"),
         }
         self.cluster.values.shutdown().await;
-        // Last, so that peers get their answers until here, also those to commands that they had forwarded.
+        // Stop the listener last, so that peers still get the replies to the commands that they forwarded.
         self.tasks.stop_listener().await;
         self.log.close().context("closing the log")
     }

@@ -1,14 +1,14 @@
-//! Who belongs to the cluster, and how that changes.
+//! The cluster's membership, and how it changes.
 //!
-//! 1. [`founding`]: the first node founds the cluster, unless a peer says that it was founded before.
-//! 2. [`join`]: every other node finds its cluster and asks to be taken in.
-//! 3. [`handshake`]: each process introduces itself to the other members, which tell an original from a copy of its
+//! 1. `founding`: the first node founds the cluster, unless a peer shows that the cluster exists already.
+//! 2. [`join`]: every other node finds the cluster and asks to join it.
+//! 3. `handshake`: each process introduces itself to the other members, which check that it does not run on a copied
 //!    data directory.
-//! 4. [`admin`]: the leader carries out what nodes and operators ask for. It takes nodes in ([`admission`]), removes
-//!    them ([`removal`]) and hands its leadership over ([`transfer`]).
-//! 5. [`reconcile`]: the leader makes learners voters once they have caught up, and the cache group's node set follows
-//!    the voters.
-//! 6. [`change`]: every change of the members goes this way, so that no node leaves while it holds a lease.
+//! 4. `admin`: the leader executes the requests of nodes and operators. It adds nodes (`admission`), removes them
+//!    (`removal`) and transfers its leadership (`transfer`).
+//! 5. `reconcile`: the leader promotes learners that have caught up, and keeps the cache group's node set equal to the
+//!    voters.
+//! 6. `change`: every membership change goes through this module, so that no node leaves while it holds a lease.
 
 pub(crate) mod admin;
 pub(crate) mod admission;

@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! The options for starting a node.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -8,11 +8,11 @@ use storage::fs::Disk;
 
 use super::runtimes::Runtimes;
 
-/// How a node is reached by the others.
+/// How this node communicates with the other nodes.
 pub struct PeerSide {
-    /// What carries messages.
+    /// The transport for peer messages.
     pub network: Box<dyn Network>,
-    /// What the others call it, as `host:port`; empty on a single node.
+    /// The address that this node advertises to its peers, as `host:port`. Empty on a single node.
     pub address: String,
     /// Peer addresses of the cluster.
     pub join: Vec<String>,
@@ -22,31 +22,31 @@ pub struct PeerSide {
     pub tls: Option<PeerTls>,
 }
 
-/// What a node is started with.
+/// The options for starting a node.
 pub struct Options {
     /// The data directory.
     pub data_dir: PathBuf,
     /// Bytes of one segment of the log.
     pub log_segment_bytes: u64,
-    /// Bytes of the log that are kept for members that lag.
+    /// Bytes of the log that are kept after a checkpoint, so that lagging members can catch up without a snapshot.
     pub log_tail_bytes: u64,
     /// Bytes of the disk engine's page cache.
     pub page_cache_bytes: usize,
-    /// When checkpoints are made, and how much may wait for one.
+    /// When to write a checkpoint, and how much unsaved state is allowed.
     pub checkpoints: CheckpointPolicy,
     /// The disk.
     pub disk: Arc<dyn Disk>,
-    /// Who is told of every sync of the log.
+    /// Is notified of every sync of the log.
     pub log_observer: Arc<dyn Observer>,
     /// The clock, randomness and threads.
     pub env: Arc<dyn Env>,
-    /// Where its tasks run.
+    /// The runtimes for the node's tasks.
     pub runtimes: Runtimes,
     /// How the others reach the node.
     pub peer: PeerSide,
-    /// The base of the URLs at which clients reach it.
+    /// The base URL at which clients reach this node.
     pub public_url: String,
-    /// How long the cache may be without a majority before it is given up.
+    /// How long the cache group may lack a majority before it is reset to an empty generation.
     pub cache_reset_after: Duration,
     /// The most bytes of keys and values that the cache may hold while this node leads the cache group.
     pub cache_bytes_max: u64,

@@ -1,8 +1,8 @@
 //! Keeps this node connected to every other member.
 //!
-//! Followers talk to their leader alone. When it dies they need each other at once, and must not have to look up names
-//! first. So every node asks each member now and then who it is. That keeps the connections open, and shows when
-//! another node answers at a member's address.
+//! Followers normally talk only to the leader. When the leader dies they need each other at once, with no time for DNS
+//! lookups. So every node periodically asks each member for its identity. This keeps the connections open, and detects
+//! when a different node answers at a member's address.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,20 +15,20 @@ use peer::{
 use storage::disk::DiskEngine;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// How often new members are looked for.
-const LOOK: Duration = Duration::from_millis(100);
-/// How often each one is asked. Connections that nobody uses are closed after a minute.
+/// The interval at which the task checks for new members.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between two probes of one member. It must stay below a minute, after which idle connections are closed.
 const PROBE_PAUSE: Duration = Duration::from_secs(5);
-/// How long an answer may take.
+/// The timeout of a probe.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Asks the other members for as long as the task lives.
+/// Probes the other members until the task is aborted.
 pub(super) async fn run(values: Group<DiskEngine>, peers: Peers) {
     let mut asked: BTreeMap<String, Instant> = BTreeMap::new();
-    let mut looks = interval(LOOK);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval(POLL_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        looks.tick().await;
+        ticks.tick().await;
         asked.retain(|_, at| at.elapsed() < PROBE_PAUSE);
         let mut others = values.members().members;
         others.retain(|member| member.id != values.member() && !asked.contains_key(&member.peer.address));

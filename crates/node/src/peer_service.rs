@@ -52,11 +52,6 @@ impl PeerService {
         self.cluster.ask_leader(self, ask, wait_max).await
     }
 
-    /// Reads the boot clock, by which leases are measured.
-    pub fn now(&self) -> Duration {
-        self.cluster.now()
-    }
-
     /// The client for requests to other nodes.
     pub fn peers(&self) -> &Peers {
         &self.cluster.peers

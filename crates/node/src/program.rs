@@ -1,4 +1,4 @@
-//! Which nodes still run an old program. Installing a new one restarts nothing.
+//! Finds nodes that still run an old executable. Installing a new release does not restart the running process.
 
 use std::{os::unix::fs::MetadataExt, time::Duration};
 
@@ -8,17 +8,18 @@ use state::{applied::FEATURE_LEVEL, ids::NodeId};
 
 use crate::cluster::{Cluster, is_of_earlier_release};
 
-/// What this process runs.
+/// The release that this process runs.
 pub(super) fn own() -> Program {
     let version = [env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR"), env!("CARGO_PKG_VERSION_PATCH")];
     Program {
         release: (FEATURE_LEVEL, version.map(|part| part.parse().expect("cargo gives numbers"))),
-        // Installers put a new file in its place, and the running one has no name left.
+        // An installer replaces the file, which leaves the running executable without any hard link.
         is_replaced: std::fs::metadata("/proc/self/exe").is_ok_and(|file| file.nlink() == 0),
     }
 }
 
-/// Of the members that answer, those whose program was replaced or is older than another's.
+/// Lists the members whose executable was replaced, or whose release is older than another member's. Members that do
+/// not reply are left out.
 pub(crate) async fn outdated_nodes(cluster: &Cluster, wait_max: Duration) -> Vec<NodeId> {
     let members = cluster.values.members().members;
     let asked = members.iter().map(async |member| {

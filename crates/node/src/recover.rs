@@ -1,11 +1,11 @@
-//! Makes a stopped node's data directory, or a copy of one, the first node of a new cluster.
+//! Turns the data directory of a stopped node, or a copy of it, into the first node of a new cluster.
 //!
-//! 1. [`Recovery::open`] locks the directory and reads all of log and store. Damage is refused here, and nothing is
-//!    changed yet.
-//! 2. [`Recovery::finish`] notes in `node.json` that the directory is between two nodes. It changes the store in one
-//!    transaction, and replaces the log with an empty one: the store holds all that was in it.
-//! 3. If the process is killed in between, the directory belongs to no node. The same two steps then finish the work.
-//!    Each of them finds what the one before has left, and can be repeated.
+//! 1. [`Recovery::open`] locks the directory and reads the whole log and store. It refuses damaged data and changes
+//!    nothing.
+//! 2. [`Recovery::finish`] records in `node.json` that a recovery is in progress. It updates the store in one
+//!    transaction. Then it replaces the log with an empty one, since the store now has all its entries.
+//! 3. If the process is killed during step 2, no node can start on the directory. Both steps are idempotent, so running
+//!    them again completes the recovery.
 
 use std::{path::Path, sync::Arc};
 
@@ -35,7 +35,7 @@ use crate::data_dir::identity::recovered_cluster_id;
 /// Bytes of the store file that are cached in memory.
 pub(super) const PAGE_CACHE_BYTES: usize = 256 << 20;
 
-/// A data directory that is to become another node's.
+/// A locked data directory that is being recovered.
 pub struct Recovery {
     handover: Handover,
     data: Data,
@@ -43,9 +43,9 @@ pub struct Recovery {
 }
 
 enum Data {
-    /// The former node's.
+    /// The store and the log still belong to the former node.
     Former { survivor: Box<Survivor<DiskEngine>>, log: DiskLog },
-    /// An earlier attempt has handed the store over, which holds all up to here.
+    /// An interrupted attempt has already converted the store, which has all entries up to this position.
     HandedOver(Position),
 }
 
@@ -73,17 +73,18 @@ impl Recovery {
         Ok(Self { handover, data: Data::Former { survivor, log }, env })
     }
 
-    /// Who the directory belonged to.
+    /// The identity of the node that the directory belonged to.
     pub fn former(&self) -> Identity {
         self.handover.data_dir.identity()
     }
 
-    /// What to add to a time of the store to get the time of day.
+    /// The milliseconds to add to a timestamp of the store to get Unix time.
     pub fn unix_offset_ms(&self) -> i64 {
         TimeFile::new(Arc::new(OsDisk), self.handover.data_dir.time()).unix_offset_ms().unwrap_or(0)
     }
 
-    /// What the directory holds. None when an earlier attempt has begun to change it: then it can only be finished.
+    /// A summary of the directory's contents. Returns `None` if an interrupted attempt has begun to change the
+    /// directory, which can then only be finished.
     pub fn findings(&self) -> Option<&Findings> {
         match &self.data {
             Data::Former { survivor, .. } if self.handover.successor.is_none() => Some(survivor.findings()),
@@ -91,11 +92,11 @@ impl Recovery {
         }
     }
 
-    /// Makes the directory the first node's of a new cluster, and answers who that is.
+    /// Makes the directory the first node of a new cluster, and returns the new identity.
     ///
     /// # Errors
-    /// When the disk fails or is full. The directory is still the former node's then, or says that it must be recovered
-    /// again.
+    /// When the disk fails or is full. The directory then either still belongs to the former node, or is marked as
+    /// needing another recovery.
     pub async fn finish(mut self) -> anyhow::Result<Identity> {
         let successor = match self.handover.successor {
             Some(successor) => successor,
@@ -146,7 +147,7 @@ pub(super) fn open_log(
     })
 }
 
-/// Removes the files in `dir`, durably: none of them may come back beside the new log's.
+/// Durably removes the files in `dir`, so that no old segment reappears beside the new log after a crash.
 fn empty(dir: &Path) -> std::io::Result<()> {
     for file in OsDisk.list(dir)? {
         OsDisk.remove(&dir.join(file))?;
@@ -154,7 +155,7 @@ fn empty(dir: &Path) -> std::io::Result<()> {
     OsDisk.sync_dir(dir)
 }
 
-/// Why log or store cannot be recovered from.
+/// Adds the operator's next step to an error from opening the log or the store.
 fn unusable(error: impl std::fmt::Display) -> anyhow::Error {
     anyhow!("{error}. Nothing was changed. {ELSEWHERE}")
 }

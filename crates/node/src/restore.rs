@@ -1,6 +1,7 @@
-//! Makes a data directory out of a backup: that of the first node of a new cluster.
+//! Restores a backup into a data directory, which becomes the first node of a new cluster.
 //!
-//! The identity is written last. Until then the directory is no node's, and after an error it is as before.
+//! The identity file is written last, so no node can start on a partial restore. After an error the directory is rolled
+//! back.
 
 use std::{io::Read, path::Path, sync::Arc};
 
@@ -29,20 +30,20 @@ use super::{
 };
 use crate::data_dir::identity::recovered_cluster_id;
 
-/// What a directory was made of.
+/// The result of a restore.
 pub struct Restored {
-    /// The head of the backup.
+    /// The backup's header.
     pub head: Head,
     /// The numbers of keys, bytes and API keys.
     pub totals: Totals,
-    /// Whose it is.
+    /// The ids of the new node and its new cluster.
     pub identity: Identity,
 }
 
 /// Restores the backup into the directory at `path`.
 ///
 /// # Errors
-/// When the backup is damaged, the directory is no [`RestoreTarget`], or the disk fails or is full.
+/// When the backup is damaged, the directory is in use or holds other data, or the disk fails or is full.
 pub async fn restore(source: impl Read, path: &Path, read_data_dir: ReadDataDir) -> anyhow::Result<Restored> {
     let target = RestoreTarget::claim(path, read_data_dir)?;
     let restored = fill(source, path).await;

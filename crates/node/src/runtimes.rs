@@ -1,20 +1,22 @@
-//! Where a node's tasks run.
+//! The Tokio runtimes of a node.
 
 use anyhow::Context;
 use tokio::{runtime::Handle, task::JoinSet};
 
-/// Where a node's tasks run. None of these runtimes serves clients, and neither group waits for the other.
+/// The runtimes for a node's tasks. None of them serves clients, and each Raft group has its own so that neither delays
+/// the other.
 #[derive(Clone, Debug)]
 pub struct Runtimes {
     /// The `values` group.
     pub values: Handle,
     /// The cache group.
     pub cache: Handle,
-    /// What the nodes have to do with each other besides.
+    /// All other tasks, including the peer listener.
     pub rest: Handle,
 }
 
-/// Runs `task` on another runtime, for as long as somebody waits for it. What it spawns stays there.
+/// Runs `task` on another runtime, and aborts it if the caller stops waiting. Tasks that it spawns stay on that
+/// runtime.
 pub(crate) async fn run_on<T: Send + 'static>(
     runtime: &Handle,
     task: impl Future<Output = anyhow::Result<T>> + Send + 'static,

@@ -1,13 +1,13 @@
-//! Removes the data of deleted API keys: all that their scopes hold in both stores, in bounded steps.
+//! Deletes the data of deleted API keys from both stores, in bounded steps.
 //!
-//! 1. The entry that deletes a key also marks its scope in the `values` group. The mark survives restarts and changes
-//!    of leader. From then on no write to the scope's values is accepted.
-//! 2. The cache group is told to refuse the scope. Writes that were in flight are refused after that.
-//! 3. Both stores remove the scope's rows, a bounded number in each step. A step is one entry, and those of other
-//!    tenants come in between.
+//! 1. The log entry that deletes an API key also marks its scope as deleted in the `values` group. The mark survives
+//!    restarts and leader changes. From then on the Value Store refuses writes to the scope.
+//! 2. The cache group closes the scope, so that writes still in flight are refused there too.
+//! 3. Both stores delete the scope's rows, a bounded number per log entry. Other tenants' writes run between those
+//!    entries.
 //! 4. When neither store holds a row, the mark is removed.
 //!
-//! Every step can be repeated, so a crash costs nothing but the repetition.
+//! Every step is idempotent, so after a crash the cleanup simply starts again.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,14 +25,14 @@ use tokio::time::Instant;
 
 use super::{cache_group::Cache, timing};
 
-/// How often to look for scopes to remove when nobody has said that there are any.
+/// The interval at which the leader checks for deleted scopes.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Removes deleted scopes for as long as the task lives.
+/// Cleans up deleted scopes until the task is aborted.
 pub(crate) async fn run(values: Group<DiskEngine>, cache: Arc<ArcSwapOption<Cache>>) {
     let mut failing = false;
     loop {
-        // Each step can be repeated, but it is a waste when three nodes do the same at once.
+        // Any node could run these idempotent steps. Only the leader does, to avoid duplicate work.
         if !values.status().is_leader {
             tokio::time::sleep(INTERVAL).await;
             continue;

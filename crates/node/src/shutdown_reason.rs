@@ -1,20 +1,20 @@
-//! The reasons for which a node ends by itself.
+//! The reasons for which a node shuts itself down.
 
 use std::fmt;
 
 use peer::message::Condemned;
 use tokio::sync::watch;
 
-/// Where a node's tasks say that it must end.
-pub(super) type Ending = watch::Sender<Option<End>>;
+/// The channel on which a task requests the node's shutdown.
+pub(super) type ShutdownSender = watch::Sender<Option<End>>;
 
-/// Why a node ends by itself.
+/// Why a node shuts itself down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Something is wrong with it: what, where, and what to do. It answers nobody any more.
+    /// The node has failed and stops serving at once. The text says what happened, where, and what to do.
     Fault(String),
-    /// An operator has removed it. Nothing is wrong, so requests in flight are answered: the removal itself may be one
-    /// of them.
+    /// An operator has removed the node. Requests in flight still complete, since the removal request may be one of
+    /// them.
     Removed,
 }
 

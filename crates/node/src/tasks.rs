@@ -32,7 +32,7 @@ use crate::{
     rate_shares::{holder::ShareHolder, leader::ShareAllocator},
     renewal::{holder::Renewer, leader::Renewals},
     scope_cleanup,
-    shutdown_reason::{End, Ending},
+    shutdown_reason::{End, ShutdownSender},
 };
 
 /// The state that a node's tasks share with each other and with the crates above.
@@ -68,13 +68,19 @@ pub(crate) struct Tasks {
     /// The peer listener. A node without peers has none.
     listener: Option<JoinHandle<()>>,
     stop_listener: watch::Sender<bool>,
-    ending: Ending,
+    shutdown: ShutdownSender,
 }
 
 impl Tasks {
-    /// Starts no task yet. A task that requires the node to shut down sends the reason to `ending`.
-    pub(crate) fn new(ending: Ending) -> Self {
-        Self { driver: None, background: Vec::new(), listener: None, stop_listener: watch::Sender::new(false), ending }
+    /// Starts no task yet. A task that requires the node to shut down sends the reason to `shutdown`.
+    pub(crate) fn new(shutdown: ShutdownSender) -> Self {
+        Self {
+            driver: None,
+            background: Vec::new(),
+            listener: None,
+            stop_listener: watch::Sender::new(false),
+            shutdown,
+        }
     }
 
     fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
@@ -84,7 +90,7 @@ impl Tasks {
     /// On a node that has just founded its cluster, keeps checking that the cluster did not exist before.
     pub(crate) fn watch_founding(&mut self, options: &Options, shared: &Shared) {
         let (cluster, join) = (shared.peer_service.cluster.clone(), options.peer.join.clone());
-        self.spawn(founding::watch_for_first_founding(cluster, shared.lease.clone(), join, self.ending.clone()));
+        self.spawn(founding::watch_for_first_founding(cluster, shared.lease.clone(), join, self.shutdown.clone()));
     }
 
     /// Starts the peer listener, and introduces this process to the other nodes.
@@ -93,14 +99,14 @@ impl Tasks {
         let cluster_id = Arc::new(OnceLock::from(cluster.id));
         let options = ServeOptions { token: side.token.clone(), cluster_id, tls: side.tls.clone() };
         let serving = side.network.serve(options, shared.peer_service.clone(), self.stop_listener.subscribe());
-        let ending = self.ending.clone();
+        let shutdown = self.shutdown.clone();
         self.listener = Some(tokio::spawn(async move {
             if let Err(error) = serving.await {
-                ending.send_replace(Some(End::Fault(format!("{error:#}"))));
+                shutdown.send_replace(Some(End::Fault(format!("{error:#}"))));
             }
         }));
-        let (lease, ending) = (shared.lease.clone(), self.ending.clone());
-        self.spawn(Introducer { cluster, lease, starts, join: side.join.clone(), ending }.run());
+        let (lease, shutdown) = (shared.lease.clone(), self.shutdown.clone());
+        self.spawn(Introducer { cluster, lease, starts, join: side.join.clone(), shutdown }.run());
     }
 
     /// Starts the tasks that every node runs, with or without peers.
@@ -118,7 +124,7 @@ impl Tasks {
             suspicion_exchange: suspicion_exchange.clone(),
             reset_after: options.cache_reset_after,
             bytes_max: options.cache_bytes_max,
-            ending: self.ending.clone(),
+            shutdown: self.shutdown.clone(),
             incarnation: None,
             own_suspicion: OwnSuspicion::default(),
             informed: None,
@@ -131,7 +137,7 @@ impl Tasks {
             lease: lease.clone(),
             suspicion_exchange,
             leader_url: leader_url.clone(),
-            ending: self.ending.clone(),
+            shutdown: self.shutdown.clone(),
         };
         self.spawn(renewer.run());
         self.spawn(reconcile::run(peer_service.leadership.clone()));
@@ -141,21 +147,21 @@ impl Tasks {
         self.spawn(expiry::of_values(cluster.values.clone()));
         self.spawn(expiry::of_cache(cluster.cache.clone()));
         let joining = join::join(cluster.clone(), peer_service.clone(), options.peer.join.clone());
-        let (lease, ending) = (lease.clone(), self.ending.clone());
+        let (lease, shutdown) = (lease.clone(), self.shutdown.clone());
         self.spawn(async move {
             let Err(condemned) = joining.await;
             lease.give_up();
-            ending.send_replace(Some(condemned.into()));
+            shutdown.send_replace(Some(condemned.into()));
         });
         self.spawn(disk_full_watch::run(cluster.clone(), health.clone()));
     }
 
     /// Starts exchanging rate limit shares with the leader. Returns the token buckets that the shares fill.
     pub(crate) fn share_rate_limits(&mut self, shared: &Shared) -> Arc<Buckets> {
-        let (buckets, called) = Buckets::shared();
+        let (buckets, notifications) = Buckets::shared();
         let (buckets, cluster) = (Arc::new(buckets), shared.peer_service.cluster.clone());
         let shares = NodeShares::new(cluster.node, buckets.clone());
-        self.spawn(ShareHolder { cluster, dispatch: shared.peer_service.clone(), shares, called }.run());
+        self.spawn(ShareHolder { cluster, dispatch: shared.peer_service.clone(), shares, notifications }.run());
         buckets
     }
 

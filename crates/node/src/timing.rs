@@ -1,59 +1,62 @@
-//! The node's timing. Short times make the death of a leader cheap; long ones keep a busy machine from looking dead.
+//! The node's timeouts and intervals. Short timeouts speed up failover. Long ones keep a busy machine from being taken
+//! for dead.
 
 use std::time::Duration;
 
-/// How often a leader is heard from.
+/// The interval between a Raft leader's heartbeats.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(50);
-/// The least silence before an election. The greatest is twice that, which is also the leader's lease.
+/// The minimum time without a heartbeat before an election. The maximum is twice this, which is also the length of the
+/// Raft leader's lease.
 pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(175);
-/// A leader's lease, and a margin for clocks that run at different speeds.
+/// The Raft leader's lease plus a margin for clock drift.
 pub(crate) const RAFT_LEASE_AND_MARGIN: Duration = Duration::from_millis(2 * 175 + 50);
-/// How long a node may serve from the moment at which it asked for its lease.
+/// How long a node may serve clients, counted from the moment it sent its lease renewal.
 pub(crate) const NODE_LEASE: Duration = Duration::from_secs(3);
-/// What the leader adds to a lease that it has granted, for clocks that run at different speeds.
+/// The margin for clock drift that the leader adds to each lease it grants.
 pub(crate) const NODE_LEASE_MARGIN: Duration = Duration::from_millis(150);
-/// How often a lease is renewed.
-pub(crate) const RENEWAL: Duration = Duration::from_millis(250);
-/// How long the leader may take to renew a lease.
+/// The interval between a node's lease renewals.
+pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_millis(250);
+/// The timeout of a lease renewal, and of other short requests to a peer.
 pub(crate) const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long a voter may take to say what its state hashes to.
+/// The timeout for asking a voter for its state hash.
 pub(crate) const HASH_WAIT_MAX: Duration = Duration::from_millis(300);
-/// How long a report of a suspicion counts.
+/// How long a node's report that it suspects the cache group stays valid.
 pub(crate) const SUSPICION_AGE_MAX: Duration = Duration::from_millis(1_500);
-/// How much of the time between two looks at the cache counts against it.
+/// The most time between two checks of the cache group that counts toward suspecting it. A longer gap means that this
+/// process was paused.
 pub(crate) const SUSPICION_GAP_MAX: Duration = Duration::from_millis(500);
-/// How often the cluster's members are looked at, and the cache's.
-pub const LOOK: Duration = Duration::from_millis(50);
-/// A member that was heard from within this time counts as living.
+/// The interval at which tasks poll for changes of leadership, membership and feature level.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A member that has replied within this time counts as alive.
 pub(crate) const CONTACT_AGE_MAX: Duration = Duration::from_millis(1_500);
-/// How long a change of the cache group's members is waited for.
+/// The timeout of a membership change in the cache group.
 pub(crate) const CHANGE_WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long the acknowledgement of a removal waits for the Cache's members to follow.
+/// How long the removal of a node waits for the cache group to remove that node too.
 pub(crate) const CACHE_WAIT_MAX: Duration = Duration::from_secs(5);
-/// How long one step of the node's own work waits for its group.
+/// The timeout of one read, proposal or peer request of a background task.
 pub(crate) const STEP_WAIT_MAX: Duration = Duration::from_secs(5);
-/// How long a leadership may take to be handed over at a stop.
+/// The timeout of a leadership transfer.
 pub(crate) const HAND_OVER_WAIT_MAX: Duration = Duration::from_secs(2);
-/// A node that could not do its part as the cache's leader hands the leadership over. When it gets it back within this
-/// time, it keeps it.
+/// A cache leader that has lost contact with the `values` group transfers its leadership. If it is elected again within
+/// this time, it stays the leader.
 pub(crate) const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);
-/// How often a node that waits says so.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// The pause between two askings to be taken into the cluster.
+/// The interval at which a waiting node logs what it is waiting for.
+pub(crate) const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// The pause between two requests to join the cluster.
 pub(crate) const JOIN_PAUSE: Duration = Duration::from_millis(200);
-/// How often a member that knows no leader asks its peers to take it in. Longer than an election, which is the usual
-/// reason.
+/// The interval at which a member without a leader asks its peers to join again. It is longer than an election, which
+/// is the usual reason for having no leader.
 pub(crate) const REJOIN_PAUSE: Duration = Duration::from_secs(3);
-/// How often a node that starts looks whether it serves.
-pub(crate) const WATCH: Duration = Duration::from_millis(5);
-/// How long the leader delays the answer to a report of shares when it has no news to give.
+/// The interval at which a starting node checks whether it is ready to serve.
+pub(crate) const READY_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long the leader holds back its reply to a share report while the node's shares are unchanged (a long poll).
 pub(crate) const SHARES_HOLD: Duration = Duration::from_millis(100);
-/// The least time between two reports of shares.
+/// The minimum time between two share reports of a node.
 pub(crate) const SHARES_PAUSE: Duration = Duration::from_millis(2);
-/// What each scope in a report adds to that.
+/// The time that each scope in a report adds to [`SHARES_PAUSE`].
 pub(crate) const SHARES_PAUSE_PER_SCOPE: Duration = Duration::from_micros(25);
-/// How often a node that has founded its cluster, and is alone in it, checks whether the cluster was founded before.
-pub(crate) const FOUNDING_LOOK: Duration = Duration::from_secs(1);
-/// How long a node that is about to found its cluster waits for each peer to say that it was founded before. The peer's
-/// name may take seconds to resolve.
+/// The interval at which a founder that is still alone checks whether its cluster existed before.
+pub(crate) const FOUNDING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a node that is about to found its cluster waits for each peer's status. Resolving the peer's name may take
+/// seconds.
 pub(crate) const FOUNDING_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -1,15 +1,14 @@
 //! Connections to the other nodes.
 //!
-//! 1. Each address has three connections, so that nothing delays a heartbeat: one for small questions, heartbeats among
-//!    them, one for large ones, and one for streams. They are made when they are first used, and again whenever they
-//!    broke.
-//! 2. A connection is made to the addresses that [`Names`] knows. Only a name that has never resolved is waited for,
-//!    and a message that fails there was not sent.
-//! 3. A peer that has answered nothing for [`SILENCE_MAX`], while questions were open, gets new connections: a network
-//!    that swallows everything looks the same as a slow peer. A peer that refuses, or turns out to be another node,
-//!    gets new connections as soon as its name leads elsewhere.
-//! 4. Connections that nobody has used for [`IDLE_MAX`] are closed: their node was removed, or has another address.
-//! 5. A stream whose answers nobody takes any more ends on the sending side too.
+//! 1. Each address has three connections, so that nothing delays a heartbeat: one for small requests such as
+//!    heartbeats, one for large requests, and one for streams. They connect on first use and reconnect after a failure.
+//! 2. Connections use the addresses that [`Names`] has cached. A request waits for DNS only if the name has never
+//!    resolved. A request that fails at that stage is known not to have been sent.
+//! 3. If all requests to a peer time out for [`SILENCE_MAX`], its connections are replaced, because a network that
+//!    drops all packets looks the same as a slow peer. If a peer refuses requests or turns out to be a different node,
+//!    its connections are replaced as soon as its name resolves to a new address.
+//! 4. Connections that stay unused for [`IDLE_MAX`] are closed, since their node was removed or has moved.
+//! 5. When the caller drops the response side of a stream, the request side ends too.
 
 use std::{
     collections::HashMap,
@@ -45,68 +44,68 @@ use super::{
     tls::PeerTls,
 };
 
-/// How long a connection may take to come about, once its address is known.
+/// The timeout for connecting to a resolved address.
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
-/// How often an open connection is probed, and how long the probe may stay unanswered.
+/// The interval between HTTP/2 pings, and also their timeout.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
-/// How long all questions may stay unanswered before the peer gets new connections. Longer than a busy machine pauses:
-/// a new connection costs a moment, and the answers that were on their way on the old one.
+/// How long all requests may go unanswered before the connections are replaced. It is longer than the pauses of a busy
+/// machine, because reconnecting takes time and loses the replies in flight.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// How long connections are kept that nobody uses. Members talk to each other many times a second.
+/// How long unused connections are kept. Members contact each other much more often.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-/// Refusals that go on for so long are logged: while nodes start and stop, some are in order.
+/// Refusals are logged only once they have lasted this long. Brief ones are normal while nodes start and stop.
 const REFUSED_MIN: Duration = Duration::from_secs(3);
-/// What comes so long after the last refusal is not the same any more.
+/// A refusal that comes this long after the previous one starts a new series.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
-/// Refusals of one peer are logged once in so long.
+/// The minimum interval between two log messages about one peer's refusals.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
-/// A question longer than this takes the connection for large ones.
+/// A request larger than this uses the connection for large requests.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
 
-/// The way to the other nodes over gRPC.
+/// The gRPC client for all other nodes.
 #[derive(Debug)]
 pub(super) struct Channels {
     options: PeerOptions,
     names: Names,
-    lanes: Mutex<HashMap<String, Arc<Lanes>>>,
+    connections: Mutex<HashMap<String, Arc<Connections>>>,
 }
 
 /// The connections to one address.
 #[derive(Debug)]
-struct Lanes {
+struct Connections {
     address: String,
-    /// Where the address led when they were made.
+    /// The socket addresses that the name resolved to when the connections were created.
     sockets: Vec<SocketAddr>,
-    /// The certificates that they were made with.
+    /// The TLS certificates with which the connections were created.
     identity: Option<Weak<Identity>>,
     small: PeerClient<Channel>,
     large: PeerClient<Channel>,
     streams: PeerClient<Channel>,
-    used: Mutex<Use>,
+    activity: Mutex<Activity>,
 }
 
-/// When the connections to one address were used.
+/// The recent activity on the connections to one address.
 #[derive(Debug)]
-struct Use {
+struct Activity {
     last: Instant,
-    /// Since when every question has stayed unanswered. None when the last one that ended was answered.
+    /// Since when every request has timed out. `None` if the most recently finished request did not time out.
     silent_since: Option<Instant>,
-    /// Whether another node may answer than the one that was meant.
+    /// Whether a different node than the intended one may be answering at this address.
     is_doubted: bool,
     refusals: Refusals,
 }
 
-/// How long a peer has refused this node. While processes and generations change, it refuses some messages and accepts
-/// others.
+/// Rate-limits the log messages about one peer's refusals. While processes or cache generations change, a peer refuses
+/// some messages and accepts others.
 #[derive(Debug, Default)]
 struct Refusals {
-    /// Since when, and when it last did.
+    /// The times of the first and the latest refusal in the current series.
     span: Option<(Instant, Instant)>,
     logged: Option<Instant>,
 }
 
 impl Refusals {
-    /// Notes one; whether it is to be logged.
+    /// Records a refusal, and returns whether to log it.
     fn note(&mut self, now: Instant) -> bool {
         let span = self.span.filter(|(_, last)| now.duration_since(*last) < REFUSED_PAUSE);
         let since = span.map_or(now, |(since, _)| since);
@@ -121,9 +120,9 @@ impl Refusals {
 }
 
 impl Channels {
-    /// No connections yet.
+    /// Creates the client without connecting.
     pub(super) fn new(options: PeerOptions, names: Names) -> Self {
-        Self { options, names, lanes: Mutex::default() }
+        Self { options, names, connections: Mutex::default() }
     }
 
     fn request<T>(&self, message: T, route: Option<Route>) -> Request<T> {
@@ -135,101 +134,102 @@ impl Channels {
         request
     }
 
-    /// The connections to an address. The first ones are made when its name has resolved.
-    async fn lanes(&self, address: &str) -> Result<Arc<Lanes>, WireError> {
-        if let Some(lanes) = self.open_lanes(address) {
-            return Ok(lanes);
+    /// Returns the connections to an address. If there are none, resolves the name and creates them.
+    async fn connections(&self, address: &str) -> Result<Arc<Connections>, WireError> {
+        if let Some(connections) = self.cached_connections(address) {
+            return Ok(connections);
         }
         let identity = self.options.tls.as_ref().map(PeerTls::present);
         let endpoint = self.endpoint(address)?;
         let sockets = self.names.resolve(address).await.map_err(|error| WireError::Unreachable(error.to_string()))?;
         let now = Instant::now();
         let mut all = self.all();
-        all.retain(|_, lanes| now.duration_since(lanes.used().last) < IDLE_MAX);
-        let lanes = all.entry(address.to_owned()).or_insert_with(|| {
+        all.retain(|_, connections| now.duration_since(connections.activity().last) < IDLE_MAX);
+        let connections = all.entry(address.to_owned()).or_insert_with(|| {
             let client = || self.client(&endpoint, address);
-            let used = Use { last: now, silent_since: None, is_doubted: false, refusals: Refusals::default() };
+            let activity = Activity { last: now, silent_since: None, is_doubted: false, refusals: Refusals::default() };
             let (small, large, streams) = (client(), client(), client());
-            Arc::new(Lanes {
+            Arc::new(Connections {
                 address: address.to_owned(),
                 sockets,
                 identity,
                 small,
                 large,
                 streams,
-                used: Mutex::new(used),
+                activity: Mutex::new(activity),
             })
         });
-        Ok(lanes.clone())
+        Ok(connections.clone())
     }
 
-    /// As [`Self::lanes`], for a question that is to be answered by then.
-    async fn lanes_until(&self, until: Instant, address: &str) -> Result<Arc<Lanes>, WireError> {
+    /// Like [`Self::connections`], with a deadline.
+    async fn connections_until(&self, until: Instant, address: &str) -> Result<Arc<Connections>, WireError> {
         let unresolved = |_| WireError::Unreachable(format!("the name in {address} is still being looked up"));
-        timeout_at(until, self.lanes(address)).await.map_err(unresolved)?
+        timeout_at(until, self.connections(address)).await.map_err(unresolved)?
     }
 
-    /// The existing connections to an address, unless they are doubted and its name leads elsewhere now.
-    fn open_lanes(&self, address: &str) -> Option<Arc<Lanes>> {
+    /// Returns the cached connections to an address. Discards them if the certificates were reloaded, or if the peer is
+    /// in doubt and its name now resolves to other addresses.
+    fn cached_connections(&self, address: &str) -> Option<Arc<Connections>> {
         let mut all = self.all();
-        let lanes = all.get(address)?.clone();
-        if lanes.identity.as_ref().is_some_and(|identity| identity.strong_count() == 0) {
-            // They would reconnect with the replaced certificates. What is under way on them goes on.
+        let connections = all.get(address)?.clone();
+        if connections.identity.as_ref().is_some_and(|identity| identity.strong_count() == 0) {
+            // These connections would reconnect with the old certificates. Requests in flight on them still complete.
             all.remove(address);
             return None;
         }
-        if lanes.used().is_doubted && self.names.leads_elsewhere(address, &lanes.sockets) {
+        if connections.activity().is_doubted && self.names.leads_elsewhere(address, &connections.sockets) {
             tracing::info!(address, "the peer's name leads elsewhere: connecting anew");
             all.remove(address);
             return None;
         }
-        lanes.used().last = Instant::now();
-        Some(lanes)
+        connections.activity().last = Instant::now();
+        Some(connections)
     }
 
-    fn all(&self) -> MutexGuard<'_, HashMap<String, Arc<Lanes>>> {
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn all(&self) -> MutexGuard<'_, HashMap<String, Arc<Connections>>> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The answer to a question, if it comes by then.
+    /// Awaits a reply until the deadline, and records whether the peer responded.
     async fn answered<T>(
         &self,
-        lanes: &Arc<Lanes>,
+        connections: &Arc<Connections>,
         until: Instant,
         answer: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, WireError> {
         let asked_at = Instant::now();
         match timeout_at(until, answer).await {
             Ok(answer) => {
-                lanes.used().silent_since = None;
-                self.note(lanes, answer.map_err(|status| wire_error(&status)))
+                connections.activity().silent_since = None;
+                self.note(connections, answer.map_err(|status| wire_error(&status)))
             }
             Err(_) => {
-                self.note_silence(lanes, asked_at);
+                self.note_silence(connections, asked_at);
                 Err(WireError::Broken("no answer in time".to_owned()))
             }
         }
     }
 
-    /// A question that was asked then has had no answer. Whoever asks next may get new connections.
-    fn note_silence(&self, lanes: &Arc<Lanes>, asked_at: Instant) {
-        let silent_since = *lanes.used().silent_since.get_or_insert(asked_at);
+    /// Records that a request sent at `asked_at` has timed out. After [`SILENCE_MAX`], discards the connections.
+    fn note_silence(&self, connections: &Arc<Connections>, asked_at: Instant) {
+        let silent_since = *connections.activity().silent_since.get_or_insert(asked_at);
         if silent_since.elapsed() < SILENCE_MAX {
             return;
         }
         let mut all = self.all();
-        if all.get(&lanes.address).is_some_and(|current| Arc::ptr_eq(current, lanes)) {
-            tracing::info!(address = lanes.address, "the peer does not answer: connecting anew");
-            all.remove(&lanes.address);
+        if all.get(&connections.address).is_some_and(|current| Arc::ptr_eq(current, connections)) {
+            tracing::info!(address = connections.address, "the peer does not answer: connecting anew");
+            all.remove(&connections.address);
         }
     }
 
-    /// Takes note of a refusal, and logs when a peer goes on refusing this node.
-    fn note<T>(&self, lanes: &Lanes, result: Result<T, WireError>) -> Result<T, WireError> {
+    /// If the result is a refusal, looks the peer's name up again, and logs refusals that persist.
+    fn note<T>(&self, connections: &Connections, result: Result<T, WireError>) -> Result<T, WireError> {
         if let Err(WireError::Refused(reason)) = &result {
-            self.doubt(&lanes.address);
-            if lanes.used().refusals.note(Instant::now()) {
-                tracing::warn!(address = lanes.address, reason, "the peer refuses this node's messages");
+            self.doubt(&connections.address);
+            if connections.activity().refusals.note(Instant::now()) {
+                tracing::warn!(address = connections.address, reason, "the peer refuses this node's messages");
             }
         }
         result
@@ -257,7 +257,8 @@ impl Channels {
         let mut connector = HttpConnector::new_with_resolver(resolver);
         connector.enforce_http(false);
         connector.set_nodelay(true);
-        // The endpoint's own time-out would count the lookup too, and would not prove that nothing was sent.
+        // Set the timeout on the connector. The endpoint's timeout would include the DNS lookup, and its error would
+        // not prove that nothing was sent.
         connector.set_connect_timeout(Some(CONNECT_TIME_MAX));
         PeerClient::new(endpoint.connect_with_connector_lazy(connector))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -265,7 +266,7 @@ impl Channels {
     }
 }
 
-/// What a status proves. A refusal carries a mark that only a peer of ours sets.
+/// Classifies a gRPC error by whether the request may have had an effect. Only an InsiDB peer sets the [`REFUSED`] key.
 fn wire_error(status: &Status) -> WireError {
     if status.metadata().contains_key(REFUSED) {
         return WireError::Refused(status.message().to_owned());
@@ -280,17 +281,17 @@ fn wire_error(status: &Status) -> WireError {
     WireError::Broken(status.message().to_owned())
 }
 
-impl Lanes {
-    fn used(&self) -> MutexGuard<'_, Use> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+impl Connections {
+    fn activity(&self) -> MutexGuard<'_, Activity> {
+        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Frames as payloads, for as long as anybody takes the answers. This has a type of its own because with the stream's
-/// own type the compiler cannot prove that the call may be sent between threads.
+/// The request side of a stream. It ends when the caller drops the response side. It is a named type because the
+/// compiler cannot prove that the call is `Send` with an anonymous stream type.
 struct Outgoing {
     frames: BoxStream<'static, Bytes>,
-    /// Ready when the answers were dropped.
+    /// Resolves when the response stream is dropped.
     abandoned: oneshot::Receiver<()>,
 }
 
@@ -315,11 +316,11 @@ impl Way for Channels {
     ) -> BoxFuture<'a, Result<Bytes, WireError>> {
         async move {
             let until = Instant::now() + wait_max;
-            let lanes = self.lanes_until(until, address).await?;
-            let lane = if message.len() <= SMALL_BYTES_MAX { &lanes.small } else { &lanes.large };
-            let mut client = lane.clone();
+            let connections = self.connections_until(until, address).await?;
+            let connection = if message.len() <= SMALL_BYTES_MAX { &connections.small } else { &connections.large };
+            let mut client = connection.clone();
             let request = self.request(Payload { body: message }, Some(route));
-            let answer = self.answered(&lanes, until, client.group(request)).await?;
+            let answer = self.answered(&connections, until, client.group(request)).await?;
             Ok(answer.into_inner().body)
         }
         .boxed()
@@ -332,15 +333,15 @@ impl Way for Channels {
         frames: BoxStream<'static, Bytes>,
     ) -> BoxFuture<'a, Result<Frames, WireError>> {
         async move {
-            let lanes = self.lanes(address).await?;
+            let connections = self.connections(address).await?;
             let (taken, abandoned) = oneshot::channel::<()>();
             let request = self.request(Outgoing { frames, abandoned }, Some(route));
-            let mut client = lanes.streams.clone();
+            let mut client = connections.streams.clone();
             let opened = client.group_stream(request).await.map_err(|status| wire_error(&status));
-            let answers = self.note(&lanes, opened)?.into_inner();
+            let answers = self.note(&connections, opened)?.into_inner();
             Ok(answers
                 .map(move |answer| {
-                    // Lives and dies with the answers.
+                    // The closure owns the sender, so dropping the response stream also ends the request side.
                     let _ = &taken;
                     answer.map(|Payload { body }| body).map_err(|status| wire_error(&status))
                 })
@@ -352,11 +353,11 @@ impl Way for Channels {
     fn ask<'a>(&'a self, address: &'a str, ask: &'a Ask, wait_max: Duration) -> BoxFuture<'a, Result<Told, WireError>> {
         async move {
             let until = Instant::now() + wait_max;
-            let lanes = self.lanes_until(until, address).await?;
+            let connections = self.connections_until(until, address).await?;
             let body = postcard::to_stdvec(ask).expect("a question is plain data: encoding cannot fail");
             let request = self.request(Payload { body: body.into() }, None);
-            let mut client = lanes.small.clone();
-            let answer = self.answered(&lanes, until, client.node(request)).await?;
+            let mut client = connections.small.clone();
+            let answer = self.answered(&connections, until, client.node(request)).await?;
             postcard::from_bytes(&answer.into_inner().body)
                 .map_err(|error| WireError::Broken(format!("the answer of {address} cannot be decoded: {error}")))
         }
@@ -364,8 +365,8 @@ impl Way for Channels {
     }
 
     fn doubt(&self, address: &str) {
-        if let Some(lanes) = self.all().get(address) {
-            lanes.used().is_doubted = true;
+        if let Some(connections) = self.all().get(address) {
+            connections.activity().is_doubted = true;
         }
         self.names.refresh(address);
     }
@@ -380,7 +381,7 @@ mod tests {
         let mut refusals = Refusals::default();
         let start = Instant::now();
         let mut logged_at = Vec::new();
-        // While a node starts; then of one that stays refused.
+        // First the brief refusals while a node starts, then persistent ones.
         for second in [0, 1, 2, 15, 16, 17, 18, 19, 28, 37, 46, 55, 64, 73, 78, 79] {
             if refusals.note(start + Duration::from_secs(second)) {
                 logged_at.push(second);

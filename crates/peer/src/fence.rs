@@ -1,14 +1,14 @@
-//! Which process of each node this node talks to.
+//! Fencing: accepts messages from only one process of each node.
 //!
-//! A copied data directory has its original's identity and the cluster's token. Two processes must never act as one
-//! member, since they could vote twice. So:
+//! A copied data directory has the identity of its original and the cluster's token. Two processes must never act as
+//! one Raft member, since that member could then vote twice. So:
 //!
-//! 1. A process introduces itself to its peers, and each of them accepts it or not (`node/members/handshake.rs`).
-//! 2. A message of a process that was not accepted is refused. Messages that name no process come from releases before
-//!    this rule, and are taken as they always were.
-//! 3. A Raft message of a peer that has not accepted this process is refused too, since this process may be the copy.
-//! 4. An accepted process says where it is reached. That wins over the membership, which learns new addresses only from
-//!    a leader. When all nodes have moved, there is none.
+//! 1. A process introduces itself to its peers, and each peer accepts or refuses it (`members/handshake.rs` in `node`).
+//! 2. Messages from a process that was not accepted are refused. Messages without a process id come from releases
+//!    without handshakes, and are accepted.
+//! 3. Raft messages from a peer that has not accepted this process are refused too, since this process may be the copy.
+//! 4. An accepted process announces its address, which takes precedence over the address in the Raft membership. Only a
+//!    leader can update the membership, and there is no leader after all nodes have moved.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,9 +29,9 @@ const UNACCEPTED: &str = "this node has not been accepted by the sender yet";
 /// A process that was accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptedProcess {
-    /// The random number that it drew when it started.
+    /// The process id, chosen at random when the process started.
     pub id: u64,
-    /// Its start of the node's data directory.
+    /// The start of the node's data directory that this process recorded.
     pub start: Start,
     /// Where its peers reach it, as `host:port`.
     pub address: String,
@@ -40,11 +40,11 @@ pub struct AcceptedProcess {
 /// The accepted process of each node.
 pub type Accepted = BTreeMap<NodeId, AcceptedProcess>;
 
-/// See the module.
+/// Records which peer processes this node has accepted, and which peers have accepted this process.
 #[derive(Debug, Default)]
 pub struct Fence {
     state: Mutex<State>,
-    /// Somebody has to be introduced to.
+    /// Wakes the task that sends handshakes.
     changed: Notify,
 }
 
@@ -52,12 +52,12 @@ pub struct Fence {
 struct State {
     accepted: Accepted,
     accepted_by: BTreeSet<NodeId>,
-    /// Where peers were heard of that have not accepted this process.
+    /// The last known addresses of peers that have not accepted this process.
     heard_of: BTreeMap<NodeId, String>,
 }
 
 impl Fence {
-    /// With the processes that were accepted before this node started.
+    /// Creates the fence with the accepted processes that were saved before this start.
     pub fn new(accepted: Accepted) -> Self {
         Self { state: Mutex::new(State { accepted, ..State::default() }), changed: Notify::new() }
     }
@@ -66,14 +66,14 @@ impl Fence {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a question of this sender may be answered.
+    /// Refuses a request unless it comes from the accepted process of its node.
     pub fn check(&self, sender: Sender) -> Result<(), Refusal> {
         let Some(process) = sender.process else { return Ok(()) };
         let is_accepted = self.state().accepted.get(&sender.node).is_some_and(|accepted| accepted.id == process);
         if is_accepted { Ok(()) } else { Err(Refusal(UNKNOWN.to_owned())) }
     }
 
-    /// Whether a Raft message of this sender may be taken.
+    /// Refuses a Raft message unless the sender and this process have accepted each other.
     pub fn check_member(&self, sender: Sender) -> Result<(), Refusal> {
         self.check(sender)?;
         if sender.process.is_none() || self.state().accepted_by.contains(&sender.node) {
@@ -93,17 +93,17 @@ impl Fence {
         self.state().accepted.clone()
     }
 
-    /// From here on this process speaks for the node.
+    /// Accepts this process as the only valid one of its node.
     pub fn accept(&self, node: NodeId, process: AcceptedProcess) {
         self.state().accepted.insert(node, process);
     }
 
-    /// Forgets where a node's process is: a release without handshakes runs there now.
+    /// Forgets a node's accepted process and address, because a release without handshakes now runs that node.
     pub fn forget(&self, node: NodeId) {
         self.state().accepted.remove(&node);
     }
 
-    /// Where a node is reached, if it has said so itself.
+    /// The address that the node's accepted process has announced.
     pub fn address(&self, node: NodeId) -> Option<String> {
         self.state().accepted.get(&node).map(|process| process.address.clone())
     }
@@ -113,14 +113,14 @@ impl Fence {
         self.state().accepted_by.contains(&node)
     }
 
-    /// A peer has accepted this process.
+    /// Records that a peer has accepted this process.
     pub fn note_acceptance(&self, node: NodeId) {
         let mut state = self.state();
         state.accepted_by.insert(node);
         state.heard_of.remove(&node);
     }
 
-    /// A peer answered `reason`: it may have forgotten this process.
+    /// Handles a peer's refusal. If the peer no longer knows this process, triggers a new handshake.
     pub(super) fn note_refusal(&self, node: NodeId, reason: &str) {
         if reason == UNKNOWN {
             self.state().accepted_by.remove(&node);
@@ -128,7 +128,7 @@ impl Fence {
         }
     }
 
-    /// A peer that has not accepted this process may be reached there.
+    /// Records an address for a peer, and triggers a handshake, unless that peer has already accepted this process.
     pub fn hear_of(&self, node: NodeId, address: String) {
         let mut state = self.state();
         if !state.accepted_by.contains(&node) && state.heard_of.insert(node, address.clone()) != Some(address) {
@@ -136,17 +136,17 @@ impl Fence {
         }
     }
 
-    /// Where peers may be reached that have not accepted this process, beside the members.
+    /// The addresses recorded by [`Self::hear_of`] that still need a handshake.
     pub fn heard_of(&self) -> Vec<String> {
         self.state().heard_of.values().cloned().collect()
     }
 
-    /// Nobody answers there. A peer that runs introduces itself again.
+    /// Stops sending handshakes to an address that does not answer. A live peer will introduce itself again.
     pub fn note_silence(&self, address: &str) {
         self.state().heard_of.retain(|_, known| known != address);
     }
 
-    /// Returns when this process may have to introduce itself to somebody.
+    /// Waits until a new handshake may be needed.
     pub async fn changed(&self) {
         self.changed.notified().await;
     }

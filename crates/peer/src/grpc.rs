@@ -17,18 +17,18 @@ use super::{
 pub struct Grpc {
     serves: bool,
     names: Names,
-    /// Until it is served.
+    /// Taken by the call of `serve`.
     listener: Mutex<Option<TcpListener>>,
 }
 
 impl Grpc {
-    /// Listens there; a single node does not.
+    /// Serves peers on `listener`. A single node passes `None`.
     pub fn new(listener: Option<TcpListener>) -> Self {
         let (serves, names) = (listener.is_some(), Names::new(SystemLookup));
         Self { serves, names, listener: Mutex::new(listener) }
     }
 
-    /// Finds the peers by these names.
+    /// Uses `names` to resolve the peers' host names.
     pub fn with_names(self, names: Names) -> Self {
         Self { names, ..self }
     }

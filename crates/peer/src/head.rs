@@ -10,20 +10,20 @@ use subtle::{Choice, ConstantTimeEq};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use uuid::Uuid;
 
-/// The version of everything that nodes say to one another.
+/// The version of the protocol among nodes.
 pub(crate) const PROTOCOL: u32 = 2;
 
 const TOKEN: &str = "authorization";
-/// While the instance secret changes: the token of the new one.
+/// Carries the token of the new instance secret while the secret is being rotated.
 const NEXT_TOKEN: &str = "insidb-next-token";
 const VERSION: &str = "insidb-protocol";
 const HEAD: &str = "insidb-head-bin";
-/// Beside the head, whose encoding earlier releases know.
+/// The process id has its own key, so that the head keeps the encoding that earlier releases read.
 const PROCESS: &str = "insidb-process";
 /// The metadata key that marks an error status as a refusal, which guarantees that the request had no effect.
 pub(crate) const REFUSED: &str = "insidb-refused";
 
-/// What all nodes of a cluster know, and nobody else. Its `Debug` shows nothing.
+/// The shared secret with which the nodes of a cluster authenticate each other. Its `Debug` output hides it.
 #[derive(Clone)]
 pub struct Token {
     sent: String,
@@ -32,29 +32,29 @@ pub struct Token {
 }
 
 impl Token {
-    /// A token from the bytes that were derived for it.
+    /// Creates a token from bytes that were derived from the instance secret.
     pub fn new(bytes: &[u8]) -> Self {
         Self { sent: format!("Bearer {}", URL_SAFE_NO_PAD.encode(bytes)), next: None, also_taken: Vec::new() }
     }
 
-    /// This token, with another that callers may send in its place.
+    /// Also accepts `other` from callers.
     pub fn or(mut self, other: Self) -> Self {
         self.also_taken.push(other.sent);
         self.also_taken.extend(other.also_taken);
         self
     }
 
-    /// Sends and takes both, so that the node talks to nodes that know either.
+    /// Sends and accepts both this token and `next`, so that the node can talk to peers that know either one.
     pub fn changing_to(self, next: Self) -> Self {
         Self { next: Some(next.sent.clone()), ..self }.or(next)
     }
 
-    /// What a caller sends.
+    /// The value of the `authorization` metadata that this node sends.
     pub fn as_bytes(&self) -> &[u8] {
         self.sent.as_bytes()
     }
 
-    /// Whether a caller that sends this knows the token.
+    /// Whether `given` is one of the accepted tokens. The comparison takes constant time.
     pub fn takes(&self, given: &[u8]) -> bool {
         let taken = [&self.sent].into_iter().chain(&self.also_taken);
         taken.fold(Choice::from(0), |found, token| found | given.ct_eq(token.as_bytes())).into()
@@ -67,21 +67,21 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Who sends, and to whom.
+/// The sender and the destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// The sender's cluster; none for a node that waits to be taken into one.
+    /// The sender's cluster, or `None` if the sender has not found one yet.
     pub cluster_id: Option<Uuid>,
     /// The sending node.
     pub node: NodeId,
-    /// For the messages of Raft's groups.
+    /// The group and members that a Raft message is between. `None` for other requests.
     pub route: Option<Route>,
-    /// The sending process: a random number. None from releases that do not say it.
+    /// The sender's process id. Releases without handshakes do not send it.
     #[serde(skip)]
     pub process: Option<u64>,
 }
 
-/// Puts a head into a call's metadata.
+/// Writes the token, the protocol version and the head into a call's metadata.
 pub fn write(metadata: &mut MetadataMap, token: &Token, head: &Head) {
     let value = |token: &[u8]| MetadataValue::try_from(token).expect("a token is letters and digits");
     metadata.insert(TOKEN, value(token.as_bytes()));
@@ -99,7 +99,8 @@ pub fn write(metadata: &mut MetadataMap, token: &Token, head: &Head) {
 /// Reads the head from a call's metadata.
 ///
 /// # Errors
-/// A sentence for the logs of both nodes, when the sender is none of this cluster's.
+/// A sentence for the logs of both nodes, if the token, the protocol version or the cluster id is wrong, or the head is
+/// malformed.
 pub fn read(metadata: &MetadataMap, token: &Token, cluster_id: Option<Uuid>) -> Result<Head, String> {
     let mut given = [TOKEN, NEXT_TOKEN].into_iter().filter_map(|name| metadata.get(name));
     if !given.any(|given| token.takes(given.as_bytes())) {

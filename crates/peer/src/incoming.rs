@@ -1,14 +1,13 @@
-//! Bounds the connections to the peers' listener. Whoever reaches it, with or without the cluster's token, takes no
-//! more than [`CONNECTIONS_MAX`] of them, and cannot lock a peer out by waiting.
+//! Limits the connections to the peer listener to [`CONNECTIONS_MAX`], in a way that clients without the cluster's
+//! token cannot lock a peer out by holding idle connections.
 //!
-//! 1. A new connection is a *stranger's* until a call on it has shown the cluster's token ([`Guest::prove`]). A
-//!    stranger that has not done so within [`STRANGER_TIME_MAX`] is disconnected, wherever it is: before, during or
-//!    after a handshake.
-//! 2. Strangers have places of their own. When none is left, a new connection evicts an old one: the oldest of the
-//!    network that has the most. A peer needs only a moment to show the token. It is evicted only when hundreds of
-//!    connections come within that moment from its own network, or from very many networks.
-//! 3. A connection that has shown the token stays, and takes one of [`KNOWN_MAX`] places, of which each address has
-//!    [`KNOWN_OF_ADDRESS_MAX`]. Only holders of the token can use them up.
+//! 1. A new connection is *unauthenticated* until a call on it presents the token ([`Slot::authenticate`]). If that
+//!    takes longer than [`AUTHENTICATION_TIME_MAX`], the connection is closed, even during a TLS handshake.
+//! 2. Unauthenticated connections have their own slots. When those are full, a new connection evicts the oldest one
+//!    from the network that has the most. A peer authenticates within moments. It is evicted only if hundreds of
+//!    connections arrive in that time, from its own network or from very many networks.
+//! 3. An authenticated connection is never evicted. It takes one of [`AUTHENTICATED_MAX`] slots, with at most
+//!    [`AUTHENTICATED_PER_ADDRESS_MAX`] for each address. Only holders of the token can exhaust those.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -32,187 +31,193 @@ use tokio::{
 };
 use tonic::transport::server::{Connected, TcpIncoming};
 
-/// Connections that are open at a time.
-pub const CONNECTIONS_MAX: usize = KNOWN_MAX + STRANGERS_MAX;
-/// Connections that have shown the token. A peer has three, and for a moment also those that they replace.
-const KNOWN_MAX: usize = 768;
-/// Those of one address: room for a few nodes on one machine.
-const KNOWN_OF_ADDRESS_MAX: usize = 128;
-/// Connections that have not shown the token.
-const STRANGERS_MAX: usize = 256;
-/// Those of one [`network`].
-const STRANGERS_OF_NETWORK_MAX: usize = 128;
-/// How long one may take to show the token: a handshake and a call, on a busy machine.
-const STRANGER_TIME_MAX: Duration = Duration::from_secs(10);
+/// The most connections that the peer listener keeps open.
+pub const CONNECTIONS_MAX: usize = AUTHENTICATED_MAX + UNAUTHENTICATED_MAX;
+/// The most authenticated connections. A peer has three, and briefly also the three that those replace.
+const AUTHENTICATED_MAX: usize = 768;
+/// The most authenticated connections from one address. It allows for several nodes on one machine.
+const AUTHENTICATED_PER_ADDRESS_MAX: usize = 128;
+/// The most unauthenticated connections.
+const UNAUTHENTICATED_MAX: usize = 256;
+/// The most unauthenticated connections from one [`network`].
+const UNAUTHENTICATED_PER_NETWORK_MAX: usize = 128;
+/// How long a connection may take to authenticate. It allows for a TLS handshake and one call on a busy machine.
+const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// What is told of an address: why a connection of it was shown out.
+/// Called with the client's address and the reason when an unauthenticated connection is closed.
 pub(super) type OnRefusal = Arc<dyn Fn(IpAddr, &str) + Send + Sync>;
 
-/// A connection that has its place until it is dropped.
-pub(super) struct Placed {
+/// A TCP stream that occupies a slot until it is dropped.
+pub(super) struct LimitedStream {
     stream: TcpStream,
-    guest: Guest,
+    slot: Slot,
     state: ConnectionState,
     on_refusal: OnRefusal,
 }
 
-/// How far a connection has come. One that is out can neither read nor write.
+/// Whether a connection has authenticated. Reads and writes fail on an evicted connection.
 enum ConnectionState {
-    /// Until this says what becomes of it.
-    Stranger(BoxFuture<'static, Verdict>),
-    Known,
-    Out,
+    /// The future resolves when the connection authenticates, times out or is evicted.
+    Unauthenticated(BoxFuture<'static, Verdict>),
+    Authenticated,
+    Evicted,
 }
 
-/// What becomes of a stranger.
+/// How the unauthenticated phase of a connection ends.
 enum Verdict {
-    Known,
-    Out(&'static str),
+    Authenticated,
+    Evicted(&'static str),
 }
 
-/// Gives each connection a place. A connection that is evicted for that is closed, and `on_refusal` is told.
-pub(super) fn bounded(incoming: TcpIncoming, on_refusal: OnRefusal) -> impl Stream<Item = io::Result<Placed>> + Send {
-    let places = Places::default();
+/// Assigns a slot to each incoming connection, evicting another connection if necessary. Evictions are reported to
+/// `on_refusal`.
+pub(super) fn bounded(
+    incoming: TcpIncoming,
+    on_refusal: OnRefusal,
+) -> impl Stream<Item = io::Result<LimitedStream>> + Send {
+    let slots = Slots::default();
     incoming.map(move |accepted| {
         let stream = accepted?;
         let address = stream.peer_addr()?.ip();
-        Ok(Placed::new(stream, &places, address, STRANGER_TIME_MAX, on_refusal.clone()))
+        Ok(LimitedStream::new(stream, &slots, address, AUTHENTICATION_TIME_MAX, on_refusal.clone()))
     })
 }
 
-impl Placed {
-    fn new(stream: TcpStream, places: &Places, address: IpAddr, time_max: Duration, on_refusal: OnRefusal) -> Self {
-        let (guest, shown_out) = places.enter(address);
+impl LimitedStream {
+    fn new(stream: TcpStream, slots: &Slots, address: IpAddr, time_max: Duration, on_refusal: OnRefusal) -> Self {
+        let (slot, evicted) = slots.enter(address);
         let verdict = async move {
-            match timeout(time_max, shown_out).await {
-                Ok(Ok(())) => Verdict::Out("it had made no call that was taken, and others came"),
-                Ok(Err(_)) => Verdict::Known, // nobody can show it out any more
-                Err(_) => Verdict::Out("it has made no call that was taken in time"),
+            match timeout(time_max, evicted).await {
+                Ok(Ok(())) => Verdict::Evicted("it had made no call that was taken, and others came"),
+                Ok(Err(_)) => Verdict::Authenticated, // Authentication drops the sender.
+                Err(_) => Verdict::Evicted("it has made no call that was taken in time"),
             }
         };
-        Self { stream, guest, state: ConnectionState::Stranger(verdict.boxed()), on_refusal }
+        Self { stream, slot, state: ConnectionState::Unauthenticated(verdict.boxed()), on_refusal }
     }
 
-    /// An error for whoever is out.
+    /// Fails if the connection was evicted or did not authenticate in time.
     fn admit(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        if let ConnectionState::Stranger(verdict) = &mut self.state
+        if let ConnectionState::Unauthenticated(verdict) = &mut self.state
             && let Poll::Ready(verdict) = verdict.poll_unpin(cx)
         {
             self.state = match verdict {
-                Verdict::Known => ConnectionState::Known,
-                Verdict::Out(reason) => {
-                    (self.on_refusal)(self.guest.address, reason);
-                    ConnectionState::Out
+                Verdict::Authenticated => ConnectionState::Authenticated,
+                Verdict::Evicted(reason) => {
+                    (self.on_refusal)(self.slot.address, reason);
+                    ConnectionState::Evicted
                 }
             };
         }
         match self.state {
-            ConnectionState::Stranger(_) | ConnectionState::Known => Ok(()),
-            ConnectionState::Out => Err(io::ErrorKind::TimedOut.into()),
+            ConnectionState::Unauthenticated(_) | ConnectionState::Authenticated => Ok(()),
+            ConnectionState::Evicted => Err(io::ErrorKind::TimedOut.into()),
         }
     }
 }
 
-impl Drop for Placed {
+impl Drop for LimitedStream {
     fn drop(&mut self) {
-        self.guest.places.lock().connections.remove(&self.guest.ticket);
+        self.slot.slots.lock().connections.remove(&self.slot.ticket);
     }
 }
 
-/// The place of a connection, as its calls see it.
+/// A handle to a connection's slot. Each call on the connection carries a clone.
 #[derive(Clone)]
-pub(super) struct Guest {
-    places: Places,
-    /// Ascending in the order in which connections came.
+pub(super) struct Slot {
+    slots: Slots,
+    /// The connection's sequence number, in order of arrival.
     ticket: u64,
     address: IpAddr,
-    /// Whether it has a place among the known.
-    known: Arc<AtomicBool>,
+    /// Whether the connection has authenticated.
+    authenticated: Arc<AtomicBool>,
 }
 
-impl Guest {
-    /// Whose it is.
+impl Slot {
+    /// The client's IP address.
     pub(super) fn address(&self) -> IpAddr {
         self.address
     }
 
-    /// A call has shown the token, and from now on the connection stays. Answers false when connections that have shown
-    /// it have taken all their places.
-    pub(super) fn prove(&self) -> bool {
-        if self.known.load(Ordering::Relaxed) {
+    /// Marks the connection as authenticated, which protects it from eviction. Returns false if no slot for an
+    /// authenticated connection is free.
+    pub(super) fn authenticate(&self) -> bool {
+        if self.authenticated.load(Ordering::Relaxed) {
             return true;
         }
-        let mut taken = self.places.lock();
-        let known = || taken.connections.values().filter(|connection| connection.show_out.is_none());
-        let of_all = known().count();
-        let of_address = known().filter(|connection| connection.address == self.address).count();
-        if of_all >= KNOWN_MAX || of_address >= KNOWN_OF_ADDRESS_MAX {
+        let mut table = self.slots.lock();
+        let authenticated = || table.connections.values().filter(|connection| connection.evict.is_none());
+        let of_all = authenticated().count();
+        let of_address = authenticated().filter(|connection| connection.address == self.address).count();
+        if of_all >= AUTHENTICATED_MAX || of_address >= AUTHENTICATED_PER_ADDRESS_MAX {
             return false;
         }
-        // One that is gone, or was just shown out, needs no place any more.
-        if let Some(connection) = taken.connections.get_mut(&self.ticket) {
-            connection.show_out = None;
+        // The entry is missing if the connection has just closed or been evicted.
+        if let Some(connection) = table.connections.get_mut(&self.ticket) {
+            connection.evict = None;
         }
-        self.known.store(true, Ordering::Relaxed);
+        self.authenticated.store(true, Ordering::Relaxed);
         true
     }
 }
 
-/// The connections that are open.
+/// The table of open connections.
 #[derive(Clone, Default)]
-struct Places(Arc<Mutex<Taken>>);
+struct Slots(Arc<Mutex<Table>>);
 
 #[derive(Default)]
-struct Taken {
-    /// By their tickets.
+struct Table {
+    /// Keyed by sequence number.
     connections: BTreeMap<u64, Connection>,
     next_ticket: u64,
 }
 
 struct Connection {
     address: IpAddr,
-    /// Shows a stranger out. None for those who are known.
-    show_out: Option<oneshot::Sender<()>>,
+    /// Evicts the connection. `None` once it has authenticated.
+    evict: Option<oneshot::Sender<()>>,
 }
 
-impl Places {
-    /// A place for a stranger, and what tells him to go; or, by its end, that nobody will.
-    fn enter(&self, address: IpAddr) -> (Guest, oneshot::Receiver<()>) {
-        let (show_out, shown_out) = oneshot::channel();
-        let mut taken = self.lock();
-        taken.make_room(address);
-        let ticket = taken.next_ticket;
-        taken.next_ticket += 1;
-        taken.connections.insert(ticket, Connection { address, show_out: Some(show_out) });
-        drop(taken);
-        (Guest { places: self.clone(), ticket, address, known: Arc::default() }, shown_out)
+impl Slots {
+    /// Assigns a slot to a new connection. The receiver gets a message on eviction, and is closed on authentication.
+    fn enter(&self, address: IpAddr) -> (Slot, oneshot::Receiver<()>) {
+        let (evict, evicted) = oneshot::channel();
+        let mut table = self.lock();
+        table.evict_if_full(address);
+        let ticket = table.next_ticket;
+        table.next_ticket += 1;
+        table.connections.insert(ticket, Connection { address, evict: Some(evict) });
+        drop(table);
+        (Slot { slots: self.clone(), ticket, address, authenticated: Arc::default() }, evicted)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Taken> {
+    fn lock(&self) -> MutexGuard<'_, Table> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Taken {
-    /// Evicts a stranger when one more connection of this address would be too many: the first that came from its
-    /// network, or from the network that has the most.
-    fn make_room(&mut self, address: IpAddr) {
-        let mut strangers: HashMap<IpAddr, Vec<u64>> = HashMap::new();
-        for (ticket, connection) in self.connections.iter().filter(|(_, connection)| connection.show_out.is_some()) {
-            strangers.entry(network(connection.address)).or_default().push(*ticket);
+impl Table {
+    /// Evicts an unauthenticated connection if a new one from `address` would exceed a limit. The victim is the oldest
+    /// from the same network if that network is at its limit, or else from the network that has the most.
+    fn evict_if_full(&mut self, address: IpAddr) {
+        let mut unauthenticated: HashMap<IpAddr, Vec<u64>> = HashMap::new();
+        for (ticket, connection) in self.connections.iter().filter(|(_, connection)| connection.evict.is_some()) {
+            unauthenticated.entry(network(connection.address)).or_default().push(*ticket);
         }
-        let of_network = strangers.get(&network(address)).filter(|tickets| tickets.len() >= STRANGERS_OF_NETWORK_MAX);
-        let is_full = strangers.values().map(Vec::len).sum::<usize>() >= STRANGERS_MAX;
-        let crowd = of_network.or_else(|| strangers.values().max_by_key(|tickets| tickets.len()).filter(|_| is_full));
+        let of_network =
+            unauthenticated.get(&network(address)).filter(|tickets| tickets.len() >= UNAUTHENTICATED_PER_NETWORK_MAX);
+        let is_full = unauthenticated.values().map(Vec::len).sum::<usize>() >= UNAUTHENTICATED_MAX;
+        let crowd =
+            of_network.or_else(|| unauthenticated.values().max_by_key(|tickets| tickets.len()).filter(|_| is_full));
         if let Some(first) = crowd.and_then(|tickets| tickets.first())
-            && let Some(Connection { show_out: Some(show_out), .. }) = self.connections.remove(first)
+            && let Some(Connection { evict: Some(evict), .. }) = self.connections.remove(first)
         {
-            let _ = show_out.send(()); // it may have gone by itself
+            let _ = evict.send(()); // The connection may have closed already.
         }
     }
 }
 
-/// What stands for everybody who can choose this address for himself: of IPv6, 64 bits of it.
+/// Groups the addresses that one client can choose among: a single IPv4 address, or an IPv6 /64 prefix.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -220,22 +225,22 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-impl Connected for Placed {
-    type ConnectInfo = Guest;
+impl Connected for LimitedStream {
+    type ConnectInfo = Slot;
 
-    fn connect_info(&self) -> Guest {
-        self.guest.clone()
+    fn connect_info(&self) -> Slot {
+        self.slot.clone()
     }
 }
 
-impl AsyncRead for Placed {
+impl AsyncRead for LimitedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.admit(cx)?;
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
-impl AsyncWrite for Placed {
+impl AsyncWrite for LimitedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.admit(cx)?;
         Pin::new(&mut self.stream).poll_write(cx, buf)
@@ -272,59 +277,60 @@ mod tests {
 
     use super::*;
 
-    /// For a stranger of these tests.
+    /// The authentication timeout in these tests.
     const TIME_MAX: Duration = Duration::from_millis(50);
 
     fn address(n: usize) -> IpAddr {
         IpAddr::from(Ipv4Addr::new(10, 0, 0, u8::try_from(n).unwrap()))
     }
 
-    fn leave(guest: &Guest) {
-        guest.places.lock().connections.remove(&guest.ticket);
+    fn leave(slot: &Slot) {
+        slot.slots.lock().connections.remove(&slot.ticket);
     }
 
     #[test]
     fn who_is_known_has_a_place_of_its_address_and_of_all() {
-        let places = Places::default();
-        let known = |n| {
-            let (guest, shown_out) = places.enter(address(n));
-            let is_known = guest.prove();
-            assert_eq!(is_known, guest.prove(), "to prove it twice changes nothing");
-            drop(shown_out);
-            is_known.then_some(guest).ok_or(())
+        let slots = Slots::default();
+        let authenticated = |n| {
+            let (slot, evicted) = slots.enter(address(n));
+            let is_known = slot.authenticate();
+            assert_eq!(is_known, slot.authenticate(), "to prove it twice changes nothing");
+            drop(evicted);
+            is_known.then_some(slot).ok_or(())
         };
-        let mut guests: Vec<Guest> = (0..KNOWN_OF_ADDRESS_MAX).map(|_| known(1).unwrap()).collect();
-        known(1).map(|_| ()).expect_err("one address has what it may");
-        leave(&guests.pop().unwrap());
-        guests.push(known(1).expect("a place that was given back"));
-        for n in 2..=KNOWN_MAX / KNOWN_OF_ADDRESS_MAX {
-            guests.extend((0..KNOWN_OF_ADDRESS_MAX).map(|_| known(n).unwrap()));
+        let mut held: Vec<Slot> = (0..AUTHENTICATED_PER_ADDRESS_MAX).map(|_| authenticated(1).unwrap()).collect();
+        authenticated(1).map(|_| ()).expect_err("one address has what it may");
+        leave(&held.pop().unwrap());
+        held.push(authenticated(1).expect("a place that was given back"));
+        for n in 2..=AUTHENTICATED_MAX / AUTHENTICATED_PER_ADDRESS_MAX {
+            held.extend((0..AUTHENTICATED_PER_ADDRESS_MAX).map(|_| authenticated(n).unwrap()));
         }
-        known(99).map(|_| ()).expect_err("all places are taken");
-        let strangers = places.lock().connections.values().filter(|connection| connection.show_out.is_some()).count();
-        assert_eq!(strangers, 2, "those who were refused are strangers still");
+        authenticated(99).map(|_| ()).expect_err("all places are taken");
+        let unauthenticated = slots.lock().connections.values().filter(|connection| connection.evict.is_some()).count();
+        assert_eq!(unauthenticated, 2, "those who were refused are strangers still");
     }
 
     #[test]
     fn the_stranger_that_came_first_goes_for_the_one_that_comes() {
-        let places = Places::default();
-        let (peer, mut of_peer) = places.enter(address(1));
-        assert!(peer.prove());
-        let mut of_address: Vec<_> = (0..STRANGERS_OF_NETWORK_MAX).map(|_| places.enter(address(1)).1).collect();
+        let slots = Slots::default();
+        let (peer, mut of_peer) = slots.enter(address(1));
+        assert!(peer.authenticate());
+        let mut of_address: Vec<_> = (0..UNAUTHENTICATED_PER_NETWORK_MAX).map(|_| slots.enter(address(1)).1).collect();
         of_address[0].try_recv().expect_err("there was room");
-        of_address.push(places.enter(address(1)).1);
+        of_address.push(slots.enter(address(1)).1);
         of_address[0].try_recv().expect("the first of the address goes");
         of_address[1].try_recv().expect_err("and no other");
 
-        let mut lone = places.enter(address(2)).1;
-        let mut of_others: Vec<_> = (of_address.len()..STRANGERS_MAX).map(|_| places.enter(address(3)).1).collect();
+        let mut lone = slots.enter(address(2)).1;
+        let mut of_others: Vec<_> =
+            (of_address.len()..UNAUTHENTICATED_MAX).map(|_| slots.enter(address(3)).1).collect();
         of_address[1].try_recv().expect_err("there was room");
-        of_others.push(places.enter(address(3)).1);
+        of_others.push(slots.enter(address(3)).1);
         of_address[1].try_recv().expect("the first of those goes that are the most");
         lone.try_recv().expect_err("however long the only one of an address has been there");
         of_others[0].try_recv().expect_err("these are not the most");
         assert_eq!(of_peer.try_recv(), Err(oneshot::error::TryRecvError::Closed), "who is known stays");
-        assert_eq!(places.lock().connections.len(), 1 + STRANGERS_MAX);
+        assert_eq!(slots.lock().connections.len(), 1 + UNAUTHENTICATED_MAX);
     }
 
     #[test]
@@ -341,25 +347,25 @@ mod tests {
         }
     }
 
-    /// Two ends of a connection, of which the one is placed.
-    async fn placed(places: &Places) -> (Placed, TcpStream) {
+    /// Returns the server's and the client's end of a new connection.
+    async fn limited(slots: &Slots) -> (LimitedStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (there, here) = tokio::join!(TcpStream::connect(listener.local_addr().unwrap()), listener.accept());
-        let placed = Placed::new(here.unwrap().0, places, address(1), TIME_MAX, Arc::new(|_, _| ()));
-        (placed, there.unwrap())
+        let limited = LimitedStream::new(here.unwrap().0, slots, address(1), TIME_MAX, Arc::new(|_, _| ()));
+        (limited, there.unwrap())
     }
 
     #[tokio::test]
     async fn who_shows_no_token_goes_when_the_time_is_over_and_who_does_stays() {
-        let places = Places::default();
-        let (mut stranger, _open) = placed(&places).await;
+        let slots = Slots::default();
+        let (mut stranger, _open) = limited(&slots).await;
         let error = stranger.read_u8().await.expect_err("nothing was sent");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         drop(stranger);
-        assert!(places.lock().connections.is_empty(), "nothing is kept of one that is gone");
+        assert!(slots.lock().connections.is_empty(), "nothing is kept of one that is gone");
 
-        let (mut peer, _open) = placed(&places).await;
-        assert!(peer.guest.prove());
+        let (mut peer, _open) = limited(&slots).await;
+        assert!(peer.slot.authenticate());
         let waited = timeout(4 * TIME_MAX, peer.read_u8()).await;
         assert!(waited.is_err(), "it was shown out: {waited:?}");
     }

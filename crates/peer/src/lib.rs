@@ -1,10 +1,10 @@
-//! Messages among the nodes: gRPC on a listener of its own, for the nodes of this cluster alone.
+//! Communication among the nodes of a cluster, over gRPC on a separate listener.
 //!
-//! 1. Every call and stream carries the cluster's token, the cluster's id, the protocol's version and the sender. The
-//!    listener refuses what does not fit before it reads anything else.
-//! 2. Messages of the Raft groups pass through as bytes. `Peers` is the wire of `consensus`, and [`Inbound`] hands them
-//!    to the group.
-//! 3. Everything else that nodes say to each other is in [`message`]: joining, leases, shares of rate limits.
+//! 1. Every call and stream carries the cluster's token, the cluster's id, the protocol version and the sender. The
+//!    listener checks them before it reads the body.
+//! 2. Raft messages pass through as opaque bytes. [`Peers`] sends them for `consensus`, and [`Inbound`] delivers them
+//!    to their group.
+//! 3. [`message`] defines all other requests: joining, leases, and shares of rate limits.
 
 mod bounds;
 mod client;

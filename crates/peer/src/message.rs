@@ -1,4 +1,4 @@
-//! What nodes say to each other beside Raft's own messages.
+//! The requests and replies that nodes exchange, apart from Raft's own messages.
 //!
 //! The messages are encoded with postcard, under the protocol version that every call carries. The order of variants
 //! and fields **is the format**: new ones go to the end.
@@ -15,78 +15,79 @@ use uuid::Uuid;
 
 use super::{share::Share, starts::Starts};
 
-/// A question to a node.
+/// A request to a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Ask {
-    /// Who are you? For a node that looks for its cluster, and for a leader that is told to add a node.
+    /// Asks for the node's identity. Used to find a cluster, to add a node, and to probe an address.
     Identify,
-    /// Take this node into the cluster, or note its new address. Only the leader of the `values` group does it.
+    /// Asks the leader of the `values` group to add this node to the cluster, or to update its address.
     Join(Newcomer),
-    /// Carry out a change of the cluster that an operator asked another node for. Only the leader does it.
+    /// Asks the leader to make a change that an operator has requested.
     Change(Change),
-    /// What do you know of both groups?
+    /// Asks for the node's status in both groups.
     Status,
-    /// Renew my lease. Only the leader does it.
+    /// Asks the leader to renew the sender's lease.
     Renew(Renewal),
-    /// Answer once everything applied now is applied by every node that holds a lease. Only the leader can.
+    /// Asks the leader to reply once every node with a lease has applied everything that the leader has applied so far.
     Barrier {
-        /// How long the asker waits, in milliseconds.
+        /// The timeout, in milliseconds.
         wait_ms: u64,
     },
-    /// Answer once you have applied the `values` group's entry at `index`.
+    /// Asks the node to reply once it has applied the `values` log up to `index`.
     AwaitApplied {
         /// The index.
         index: u64,
-        /// How long the asker waits, in milliseconds.
+        /// The timeout, in milliseconds.
         wait_ms: u64,
     },
-    /// What did your state hash to behind the entry at `index`?
+    /// Asks for the node's state hash after the log entry at `index`.
     HashAt {
-        /// Of this generation of the cache group; none for the `values` group.
+        /// The generation of the cache group, or `None` for the `values` group.
         generation: Option<u64>,
         /// The index.
         index: u64,
     },
-    /// Hand the cache group's leadership to this node's member. Only the leader of that group does it.
+    /// Asks the leader of the cache group to transfer its leadership to `node`.
     TransferCache {
         /// The node.
         node: NodeId,
     },
-    /// This is what I hold of the scopes' rate limits, and what I was asked for. Only the leader answers, and not before it
-    /// has something to say or a moment has passed.
+    /// Reports the sender's rate limit shares and demand to the leader. The leader delays its reply briefly unless the
+    /// shares change.
     Shares(ShareReport),
-    /// This process speaks for its node from now on: do you accept it?
+    /// Asks the node to accept the sending process as the only valid process of its node.
     Handshake(Hello),
-    /// Which process are you?
+    /// Asks for the ids of the node and its process.
     Process,
-    /// What time is it for the `values` group? Only releases before feature level 6 ask this.
+    /// Asks for the time of the `values` group. Only releases before feature level 6 send this.
     Time,
-    /// Which feature level does your program know?
+    /// Asks for the highest feature level that the node's release supports.
     FeatureLevel,
-    /// The level is about to be raised to this: see to it that no release which lacks it opens your data directory.
+    /// Asks the node to mark its data directory so that releases without this feature level refuse it. Sent before the
+    /// level is raised.
     PinLevel(u32),
-    /// Which program do you run?
+    /// Asks which release the node runs.
     Program,
 }
 
-/// A node's answer.
+/// A node's reply to an [`Ask`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Told {
     /// To [`Ask::Identify`].
     Identity(Identity),
-    /// Done.
+    /// The request succeeded.
     Done,
-    /// Not by this node: ask the leader, if one is known.
+    /// This node is not the leader. Names the leader if it is known.
     NotLeader(Option<Leader>),
-    /// Refused, with the reason, for an operator to read.
+    /// The request was refused. The reason is written for an operator.
     Refused(String),
     /// To [`Ask::Status`].
     Status(Box<Status>),
     /// To [`Ask::Renew`].
     Renewed(Renewed),
-    /// Time was up first, or the answer cannot be known: what was asked for may yet come true.
+    /// The request timed out or its outcome is unknown. It may still take effect.
     Unknown,
-    /// To [`Ask::AwaitApplied`]: this process has.
+    /// To [`Ask::AwaitApplied`]: the process has applied the index.
     Applied {
         /// The process that answers; see [`Renewal::process`].
         process: u64,
@@ -96,11 +97,11 @@ pub enum Told {
         /// Up to this index of the `values` group's log everything is in force on every node that may serve.
         index: u64,
     },
-    /// To [`Ask::HashAt`]: the hash, if it is remembered.
+    /// To [`Ask::HashAt`]: the hash, if the node still has it.
     Hash(Option<StateHash>),
     /// To [`Ask::Shares`].
     Shares(Shares),
-    /// To [`Ask::Join`]: the node is not taken in, now or later, and must end.
+    /// To [`Ask::Join`]: the node can never join and must shut down.
     Condemned(Condemned),
     /// To [`Ask::Handshake`].
     Handshake(Greeting),
@@ -108,7 +109,7 @@ pub enum Told {
     Process {
         /// The node.
         node: NodeId,
-        /// The random number that its process drew when it started.
+        /// The process id, chosen at random when the process started.
         process: u64,
     },
     /// To [`Ask::Time`].
@@ -122,23 +123,23 @@ pub enum Told {
     Program(Program),
 }
 
-/// What a node runs.
+/// The executable that a node runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Program {
-    /// The feature level that it knows, and then its version: major, minor, patch. A later release has a greater one.
+    /// The highest supported feature level, then the major, minor and patch version. A later release compares greater.
     pub release: (u32, [u32; 3]),
-    /// Whether its file was replaced since the start.
+    /// Whether the executable file was replaced after the process started.
     pub is_replaced: bool,
 }
 
-/// A process introduces itself to its node's peers (`node/members/handshake.rs`).
+/// The handshake by which a process introduces itself to a peer (`members/handshake.rs` in `node`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The node.
     pub node: NodeId,
-    /// The random number that the process drew when it started.
+    /// The process id, chosen at random when the process started.
     pub process: u64,
-    /// The starts of its data directory.
+    /// The start history of its data directory.
     pub starts: Starts,
     /// Where its peers reach it, as `host:port`.
     pub address: String,
@@ -153,25 +154,25 @@ pub struct Greeting {
     pub node: NodeId,
     /// Whether it accepts the process.
     pub verdict: Verdict,
-    /// Where the other nodes have said that they are reached.
+    /// The addresses that the other nodes have announced in their handshakes.
     pub addresses: Vec<(NodeId, String)>,
 }
 
-/// Whether a process may speak for its node.
+/// A peer's decision on a handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// It may.
+    /// The process is accepted.
     Accepted,
-    /// This cannot be told yet, with the reason: ask again.
+    /// The peer cannot decide yet, for this reason. The process should try again.
     NotYet(String),
-    /// It must not, and has to end.
+    /// The process is refused and must shut down.
     Condemned(Condemned),
 }
 
-/// Who a node is.
+/// A node's ids and address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Its cluster; none for a node that waits to be taken into one.
+    /// The node's cluster, or `None` if it has not found one yet.
     pub cluster_id: Option<Uuid>,
     /// The node.
     pub node: NodeId,
@@ -188,7 +189,7 @@ pub struct Leader {
     pub address: String,
 }
 
-/// A node that wants to be in the cluster.
+/// A node that asks to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Newcomer {
     /// The node.
@@ -197,27 +198,27 @@ pub struct Newcomer {
     pub address: String,
 }
 
-/// What an operator asks for.
+/// A change of the cluster that an operator requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Take in the node that listens at this peer address.
+    /// Add the node that listens at this peer address.
     Add {
         /// `host:port`.
         address: String,
     },
-    /// Remove a node for good, alive or not.
+    /// Remove a node permanently, whether or not it is running.
     Remove {
         /// The node.
         node: NodeId,
     },
-    /// Hand both groups' leadership to a node; to any good one when none is named.
+    /// Transfer the leadership of both groups to a node, or by default to the voter with the most up-to-date log.
     Transfer {
         /// The node.
         node: Option<NodeId>,
     },
 }
 
-/// What a node knows of both groups, and of itself.
+/// A node's status in both groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     /// The node that answers.
@@ -247,41 +248,41 @@ pub struct GroupStatus {
     pub applied_index: u64,
     /// The hash of its state at that index; none before the first entry.
     pub state_hash: Option<StateHash>,
-    /// What it knows of the others, when it leads.
+    /// The replication progress of the members. Empty unless this member is the leader.
     pub followers: Vec<Follower>,
 }
 
-/// What a leader knows of a member.
+/// A member's replication progress, as the leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Follower {
     /// The member.
     pub member: MemberId,
-    /// Up to where its log is known to be the leader's.
+    /// The last index at which the member's log is known to match the leader's.
     pub matched_index: Option<u64>,
     /// How long ago it last answered.
     pub last_contact: Option<Duration>,
 }
 
-/// A node asks for its lease, and says what the leader has to know of it.
+/// A node's request for a lease, with a report on its state and health.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Renewal {
     /// The node.
     pub node: NodeId,
-    /// How far its `values` state has come; none before the first entry.
+    /// The index and hash of its `values` state. `None` before the first entry.
     pub values: Option<Sample>,
-    /// How far its cache state has come, with its generation.
+    /// The generation, index and hash of its cache state.
     pub cache: Option<(u64, Sample)>,
     /// The cache generation that it suspects to have lost its majority (`ARCHITECTURE.md`, rule 6).
     pub suspects: Option<u64>,
-    /// Which process of the node asks: a random number that it drew when it started.
+    /// The id of the requesting process, chosen at random when it started.
     pub process: u64,
-    /// Up to which index the process has applied the `values` group's log, so that every request since sees it.
+    /// The applied index of the `values` log. Every later client request on this process sees at least that state.
     pub applied: u64,
-    /// Whether it takes no entries for want of disk space.
+    /// Whether the node refuses log entries because its disk is full.
     pub is_disk_full: bool,
 }
 
-/// A state, named by how far it has come.
+/// A state hash, with the log index at which it was taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {
     /// The last applied index.
@@ -295,31 +296,31 @@ pub struct Sample {
 pub struct Renewed {
     /// Whether the lease is granted, for its full length from the moment the renewal was sent.
     pub granted: bool,
-    /// What the node must have applied before a lease is granted to it.
+    /// The applied index that the node needs to get a lease.
     pub floor: u64,
-    /// Where clients reach the leader: the base of its public URLs.
+    /// The base URL at which clients reach the leader.
     pub leader_public_url: String,
-    /// The cache generation whose members shall end themselves: enough of its nodes suspect it.
+    /// The cache generation whose members must shut down, because enough nodes suspect it.
     pub drop_generation: Option<u64>,
-    /// Why the process must end, if it must.
+    /// Why the process must shut down, if it must.
     pub condemned: Option<Condemned>,
-    /// Whether the node must not serve for now: its state differs from the leader's, or another's does, and no majority is
-    /// known to have either.
+    /// Whether the node must stop serving for now, because its state differs from another node's and no majority has
+    /// decided which is correct.
     pub is_doubted: bool,
 }
 
-/// Why a process must end.
+/// Why a process must shut down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condemned {
-    /// Its state differs from what a majority has: where, and the hashes.
+    /// Its state differs from the majority's. The text gives the index and the hashes.
     Differs(String),
-    /// Its log has lost what it had acknowledged.
+    /// Its log has lost entries that it had acknowledged.
     LogWentBack,
     /// Another process runs under the same identity.
     RunsTwice,
     /// The node was removed from the cluster, and both groups go on without it.
     Removed,
-    /// Its data directory is a copy, whose original runs.
+    /// Its data directory is a copy, and the original is running.
     Copied {
         /// Where the original is reached, as `host:port`.
         address: String,
@@ -361,49 +362,49 @@ impl std::fmt::Display for Condemned {
     }
 }
 
-/// Which answer about shares a node took up last: a later report proves that it was made after that.
+/// Identifies one reply with [`Shares`]. A node repeats it in its next report, to acknowledge that reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Round {
-    /// The term of the leader that gave it.
+    /// The term of the leader that sent the reply.
     pub term: u64,
-    /// Its number in that term, from 1; 0 is none.
+    /// The reply's number within the term, from 1. Zero means that there was no reply.
     pub number: u64,
 }
 
-/// A node says what it holds of the scopes' limits, and what it was asked for (`rate_limit.rs`).
+/// A node's report of its rate limit shares and its clients' demand (`rate_limit.rs` in `node`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareReport {
     /// The node.
     pub node: NodeId,
-    /// The answer that it took up last.
+    /// The latest reply that the node has applied.
     pub taken: Round,
-    /// What it holds of every scope's limit that has no share of its own.
+    /// The node's share of every scope that has no specific share.
     pub default: Share,
-    /// The scopes with shares of their own, and those that were asked for much.
+    /// The scopes that have specific shares or significant demand.
     pub scopes: Vec<ScopeReport>,
 }
 
-/// What a node says of one scope.
+/// The part of a [`ShareReport`] about one scope.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScopeReport {
     /// The scope.
     pub scope: ScopeId,
-    /// What the node holds of its limit; the default when none.
+    /// The node's share of the scope's limit, or `None` if it uses the default.
     pub share: Option<Share>,
-    /// What was asked for in the last second, granted or not, as a part of the limit.
+    /// The requests in the last second, granted or refused, as a fraction of the limit.
     pub demand: Share,
-    /// Whether the node could do with more.
+    /// Whether the scope's token bucket has run low since the previous report.
     pub is_short: bool,
-    /// What the node hands in, in nanoseconds of the limit.
+    /// The tokens that the node returns to the leader, as nanoseconds of refill at the full limit.
     pub returned_ns: u32,
 }
 
-/// The leader's answer to a [`ShareReport`]: what is different from now on.
+/// The leader's reply to a [`ShareReport`], with the node's new shares.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shares {
-    /// This answer.
+    /// Identifies this reply.
     pub round: Round,
-    /// What the node shall hold of every scope's limit that has no share of its own.
+    /// The node's share of every scope that has no specific share.
     pub default: Share,
     /// The scopes whose shares change.
     pub scopes: Vec<ScopeShare>,
@@ -414,8 +415,8 @@ pub struct Shares {
 pub struct ScopeShare {
     /// The scope.
     pub scope: ScopeId,
-    /// The node's part of its limit; the default when none.
+    /// The node's share of the scope's limit, or `None` to use the default.
     pub share: Option<Share>,
-    /// What the node is given at once, in nanoseconds of the limit.
+    /// The tokens to add to the bucket at once, as nanoseconds of refill at the full limit.
     pub gift_ns: u32,
 }

@@ -1,10 +1,10 @@
-//! Turns the peers' addresses (`host:port`) into socket addresses, so that no connection waits for a name server.
+//! A DNS cache for the peers' addresses (`host:port`), so that connections do not wait for a name server.
 //!
-//! 1. A name that has resolved once is answered at once, with the addresses found last. Each answer also starts a new lookup
-//!    in the background, so that the next connection follows a node that has moved.
-//! 2. A lookup that fails changes nothing: the last good addresses stay in use for as long as names fail.
-//! 3. Only the first lookup of a name is waited for. If it fails or takes long, the addresses that an earlier process of
-//!    the node has saved are used (`names/saved.rs`).
+//! 1. A name that has resolved before is answered from the cache. Each use also starts a lookup in the background, so
+//!    that the next connection finds a node that has moved.
+//! 2. A failed lookup changes nothing: the last good addresses stay in use.
+//! 3. Callers wait only for the first lookup of a name. If it fails or is slow, the cache uses the addresses that an
+//!    earlier process saved in the data directory (`names/saved.rs`).
 
 mod name;
 mod resolver;
@@ -30,11 +30,11 @@ use tokio::{
 pub(super) use self::resolver::Resolver;
 use self::{name::Name, saved::Saved};
 
-/// Lookups that may be under way at a time: the operating system blocks a thread for each.
+/// The most concurrent lookups. Each one blocks a thread.
 const LOOKUPS_MAX: usize = 8;
-/// Names that are remembered.
+/// The most names in the cache.
 const NAMES_MAX: usize = 256;
-/// Why a name has no answer that was forgotten while it was looked up.
+/// The error for a name that was evicted from the cache during its lookup.
 const CROWDED: &str = "too many other names are looked up";
 
 /// When lookups are made, and how long one is waited for.
@@ -48,10 +48,10 @@ struct Timing {
 
 const TIMING: Timing = Timing { pause: Duration::from_millis(500), first_wait_max: Duration::from_secs(2) };
 
-/// Looks names up: the operating system, or what a test or a simulator puts in its place.
+/// Resolves host names. Tests and the simulator replace the operating system's resolver through this trait.
 pub trait Lookup: fmt::Debug + Send + Sync + 'static {
-    /// The socket addresses of `address`, which is `host:port`. This may take as long as it likes. Only callers without
-    /// an earlier answer wait for it, and the next lookup of the same name starts after it has ended.
+    /// Resolves `address`, which is `host:port`. The lookup needs no timeout: only callers without a cached result wait
+    /// for it, and lookups of one name never overlap.
     fn look_up(&self, address: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 }
 
@@ -66,7 +66,7 @@ impl Lookup for SystemLookup {
     }
 }
 
-/// The names that a node has looked up. Clones share them.
+/// The cache of resolved names. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Names(Arc<Shared>);
 
@@ -75,26 +75,27 @@ struct Shared {
     lookup: Box<dyn Lookup>,
     timing: Timing,
     names: Mutex<BTreeMap<String, Name>>,
-    /// Sent to whenever a first answer may be there.
+    /// Signals waiting callers whenever a lookup has finished or fallen back to saved addresses.
     news: watch::Sender<()>,
     slots: Semaphore,
     saved: Option<Saved>,
 }
 
 impl Names {
-    /// Names that `lookup` looks up.
+    /// Creates an empty cache that resolves names with `lookup`.
     pub fn new(lookup: impl Lookup) -> Self {
         Self::with(Box::new(lookup), None, TIMING)
     }
 
-    /// Names that `lookup` looks up, and where an earlier process of the node has found them.
+    /// Creates a cache that falls back to `earlier`, the addresses that an earlier process of the node found.
     pub fn found_before(lookup: impl Lookup, earlier: BTreeMap<String, Vec<SocketAddr>>) -> Self {
         let names = Self::new(lookup);
         names.names().extend(earlier.into_iter().map(|(address, saved)| (address, Name::saved(saved))));
         names
     }
 
-    /// The names that the operating system looks up. Their addresses are saved in the data directory for the next start.
+    /// Creates a cache that uses the operating system's resolver, and saves its results in the data directory for the
+    /// next start.
     pub fn saved_in(data_dir: &Path) -> Self {
         Self::with(Box::new(SystemLookup), Some(Saved::new(data_dir)), TIMING)
     }
@@ -127,7 +128,7 @@ impl Names {
         answer.map_err(|reason| io::Error::other(format!("the name in {address} does not resolve: {reason}")))
     }
 
-    /// Looks the name up anew in the background, unless that has just been done.
+    /// Starts a background lookup of the name, unless one is running or has just finished.
     pub fn refresh(&self, address: &str) {
         if address.parse::<SocketAddr>().is_ok() {
             return;
@@ -141,7 +142,7 @@ impl Names {
         }
     }
 
-    /// Whether the name has come to lead somewhere else than to `former`, its earlier addresses.
+    /// Whether the name now resolves only to addresses that are not in `former`.
     pub(super) fn leads_elsewhere(&self, address: &str, former: &[SocketAddr]) -> bool {
         let names = self.names();
         let now = names.get(address).map_or(&[][..], Name::addresses);
@@ -166,7 +167,7 @@ impl Names {
         }
     }
 
-    /// Changes what is known of a name, and tells those who wait for it.
+    /// Updates a name's cache entry, and wakes the waiting callers.
     fn change<T>(&self, address: &str, change: impl FnOnce(&mut Name) -> T) -> Option<T> {
         let changed = self.names().get_mut(address).map(change);
         self.0.news.send_replace(());
@@ -184,7 +185,7 @@ impl Names {
     }
 }
 
-/// Makes place for another name.
+/// Evicts the least recently used name.
 fn forget_oldest(names: &mut BTreeMap<String, Name>) {
     let oldest = names.iter().min_by_key(|(_, name)| name.asked_at()).map(|(address, _)| address.clone());
     if let Some(oldest) = oldest {

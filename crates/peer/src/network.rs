@@ -1,4 +1,4 @@
-//! What a node needs of its network, and what the network needs of a node.
+//! The traits between a node and its network. The simulator implements them in place of gRPC.
 
 use std::{
     fmt,
@@ -19,12 +19,12 @@ use super::{
     tls::PeerTls,
 };
 
-/// What a node says of itself to the others.
+/// The identity and credentials that a node sends with its requests.
 #[derive(Clone, Debug)]
 pub struct PeerOptions {
     /// The node.
     pub node: NodeId,
-    /// Its process: a random number. None for a node that still looks for its cluster.
+    /// The process id, chosen at random. `None` while the node is still looking for its cluster.
     pub process: Option<u64>,
     /// Its cluster, once it has one.
     pub cluster_id: Arc<OnceLock<Uuid>>,
@@ -34,7 +34,7 @@ pub struct PeerOptions {
     pub tls: Option<PeerTls>,
 }
 
-/// What the listener needs to know of its node.
+/// The credentials against which the listener checks incoming calls.
 pub struct ServeOptions {
     /// The cluster's token.
     pub token: Token,
@@ -44,13 +44,14 @@ pub struct ServeOptions {
     pub tls: Option<PeerTls>,
 }
 
-/// Carries messages between a node and the others: gRPC, or what a simulator puts in its place.
+/// Carries messages between this node and the others: gRPC, or a simulated network.
 pub trait Network: Send + Sync + 'static {
-    /// Whether the others can reach this node; a single node has none.
+    /// Whether this node listens for peers. False on a single node.
     fn serves(&self) -> bool;
-    /// The way to the others, for a node that says this of itself.
+    /// Creates a client that sends requests with this identity.
     fn way(&self, options: PeerOptions) -> Arc<dyn Way>;
-    /// Receives what the others send until `stopping` says true, and fails when it cannot go on. Called once.
+    /// Passes incoming messages to `inbound` until `stopping` becomes true or the listener fails. Must be called only
+    /// once.
     fn serve(
         &self,
         options: ServeOptions,
@@ -59,7 +60,8 @@ pub trait Network: Send + Sync + 'static {
     ) -> BoxFuture<'static, anyhow::Result<()>>;
 }
 
-/// A node's way to the others: [`Wire`](consensus::transport::wire::Wire) as an object, and questions beside Raft's messages.
+/// The client side of the network: an object-safe [`Wire`](consensus::transport::wire::Wire) for Raft messages, plus
+/// other requests.
 pub trait Way: fmt::Debug + Send + Sync + 'static {
     /// See [`Wire::call`](consensus::transport::wire::Wire::call).
     fn call<'a>(
@@ -76,23 +78,23 @@ pub trait Way: fmt::Debug + Send + Sync + 'static {
         route: Route,
         frames: BoxStream<'static, Bytes>,
     ) -> BoxFuture<'a, Result<Frames, WireError>>;
-    /// Asks the node at `address` (`host:port`); the answer comes within `wait_max`.
+    /// Sends a request to the node at `address` (`host:port`), with a timeout of `wait_max`.
     fn ask<'a>(&'a self, address: &'a str, ask: &'a Ask, wait_max: Duration) -> BoxFuture<'a, Result<Told, WireError>>;
-    /// Notes that another node than the expected one answers at `address`. Its name is looked up again, and new
-    /// connections are made as soon as it leads elsewhere.
+    /// Reports that an unexpected node answers at `address`. The name is looked up again, and the connections are
+    /// replaced as soon as it resolves to other addresses.
     fn doubt(&self, address: &str);
 }
 
-/// Who sends a message.
+/// The sender of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
     /// The node.
     pub node: NodeId,
-    /// The random number of its process. None from releases whose processes do not introduce themselves.
+    /// The sender's process id. Releases without handshakes do not send it.
     pub process: Option<u64>,
 }
 
-/// What a node does with what its peers send. One object for the whole node.
+/// Handles the messages that arrive from peers. A node has one such handler.
 pub trait Inbound: Send + Sync + 'static {
     /// A message for one of the Raft groups.
     fn group_call(&self, sender: Sender, route: Route, message: Bytes) -> BoxFuture<'_, Result<Bytes, Refusal>>;
@@ -103,6 +105,6 @@ pub trait Inbound: Send + Sync + 'static {
         route: Route,
         frames: Frames,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Refusal>>;
-    /// A question for the node.
+    /// Any other request.
     fn ask(&self, sender: Sender, ask: Ask) -> BoxFuture<'_, Result<Told, Refusal>>;
 }

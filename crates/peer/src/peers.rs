@@ -1,4 +1,4 @@
-//! The way to the other nodes. Each is reached where its process says that it is.
+//! The client for requests to other nodes. It sends each Raft message to the address that the receiver has announced.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use super::{
     network::Way,
 };
 
-/// The way to the other nodes. Clones share its connections.
+/// The client for requests to other nodes. Clones share its connections.
 #[derive(Clone, Debug)]
 pub struct Peers {
     way: Arc<dyn Way>,
@@ -21,7 +21,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// On this way, to the processes that `fence` has accepted.
+    /// Creates a client that sends through `way`, to the addresses of the processes that `fence` has accepted.
     pub fn new(way: Arc<dyn Way>, fence: Arc<Fence>) -> Self {
         Self { way, fence }
     }
@@ -31,13 +31,13 @@ impl Peers {
         self.way.ask(address, ask, wait_max).await
     }
 
-    /// Where a member is reached: by its own word, or else where the membership has it.
+    /// The address that the node announced in its handshake, or else `known`, its address in the Raft membership.
     pub fn address_of(&self, node: NodeId, known: &str) -> String {
         self.fence.address(node).unwrap_or_else(|| known.to_owned())
     }
 
-    /// The outcome of a message to a member, which may have refused this process.
-    fn heed<T>(&self, route: &Route, outcome: Result<T, WireError>) -> Result<T, WireError> {
+    /// Passes a member's refusal to the fence, which may trigger a new handshake. Returns `outcome` unchanged.
+    fn note_refusal<T>(&self, route: &Route, outcome: Result<T, WireError>) -> Result<T, WireError> {
         if let Err(WireError::Refused(reason)) = &outcome {
             self.fence.note_refusal(route.to.node, reason);
         }
@@ -53,7 +53,7 @@ impl Peers {
 impl Wire for Peers {
     async fn call(&self, address: &str, route: Route, message: Bytes, wait_max: Duration) -> Result<Bytes, WireError> {
         let address = &self.address_of(route.to.node, address);
-        self.heed(&route, self.way.call(address, route.clone(), message, wait_max).await)
+        self.note_refusal(&route, self.way.call(address, route.clone(), message, wait_max).await)
     }
 
     async fn stream(
@@ -63,6 +63,6 @@ impl Wire for Peers {
         frames: BoxStream<'static, Bytes>,
     ) -> Result<Frames, WireError> {
         let address = &self.address_of(route.to.node, address);
-        self.heed(&route, self.way.stream(address, route.clone(), frames).await)
+        self.note_refusal(&route, self.way.stream(address, route.clone(), frames).await)
     }
 }

@@ -32,25 +32,25 @@ use super::{
         peer_server::{Peer, PeerServer},
     },
     head::{self, Head, REFUSED, Token},
-    incoming::{CONNECTIONS_MAX, Guest, OnRefusal, bounded},
+    incoming::{CONNECTIONS_MAX, OnRefusal, Slot, bounded},
     message::Ask,
     network::{Inbound, Sender, ServeOptions},
 };
 
-/// Calls and streams of one connection that may be open at a time.
+/// The most concurrent calls and streams on one connection.
 const STREAMS_MAX: u32 = 4_096;
-/// A peer that is silent for so long is pinged, and given up when it stays silent for as long again.
+/// The idle time after which a peer is pinged, and the timeout of that ping.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// How long open calls may take to end at a stop.
+/// How long open calls may take to finish at shutdown.
 const STOP_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The same refusal of the same address is logged once in so long.
+/// The minimum interval between two log messages for the same address and reason.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
-/// Different refusals of one address that are logged in that time.
+/// The most distinct reasons that are logged for one address within [`LOG_PAUSE`].
 const REASONS_MAX: usize = 4;
-/// Addresses whose refusals are remembered.
+/// The most addresses whose refusals are logged within [`LOG_PAUSE`].
 const LOGGED_MAX: usize = 1_024;
 
-/// Serves the peers until `stopping` says true.
+/// Serves the peers until `stopping` becomes true.
 ///
 /// # Errors
 /// When the listener fails.
@@ -67,23 +67,25 @@ pub(super) async fn serve(
         .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE));
-    let doorman = Arc::new(Doorman { token: options.token, cluster_id: options.cluster_id, logged: Mutex::default() });
+    let authenticator =
+        Arc::new(Authenticator { token: options.token, cluster_id: options.cluster_id, logged: Mutex::default() });
     let mut told = stopping.clone();
     let stopped: Stopped = async move { drop(told.wait_for(|stop| *stop).await) }.boxed().shared();
     let peer = PeerServer::new(GrpcService { inbound, stopped: stopped.clone() })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let porter = doorman.clone();
-    let service = InterceptedService::new(peer, move |request| doorman.let_in(request));
-    let on_refusal: OnRefusal = Arc::new(move |from, reason| porter.log(from, reason));
+    let logger = authenticator.clone();
+    let service = InterceptedService::new(peer, move |request| authenticator.check(request));
+    let on_refusal: OnRefusal = Arc::new(move |from, reason| logger.log(from, reason));
     let incoming = bounded(TcpIncoming::from(listener).with_nodelay(Some(true)), on_refusal);
     let router = server.add_service(service);
     let serving = match options.tls {
         None => router.serve_with_incoming_shutdown(incoming, stopped).boxed(),
-        // tonic's own TLS keeps its first certificate. A stranger's handshake ends with its place.
+        // tonic's own TLS cannot reload certificates, so the handshake happens here. Evicting an unauthenticated
+        // connection also aborts its handshake.
         Some(tls) => {
-            let handshakes = incoming.map(move |placed| {
-                let handshake = placed.map(|placed| tls.0.accept(placed));
+            let handshakes = incoming.map(move |limited| {
+                let handshake = limited.map(|limited| tls.0.accept(limited));
                 async move { handshake?.await }
             });
             let secured = handshakes.buffer_unordered(2 * CONNECTIONS_MAX).filter(|secured| {
@@ -101,30 +103,30 @@ pub(super) async fn serve(
     }
 }
 
-/// The refusals of one address that were logged lately: why, and when.
+/// The recently logged refusals of one address: the reason and the time of each.
 type Logged = Vec<(String, Instant)>;
 
-/// Looks at each call's head before anything else of it is read.
-struct Doorman {
+/// Checks each call's token and head before its body is read.
+struct Authenticator {
     token: Token,
     cluster_id: Arc<OnceLock<Uuid>>,
     logged: Mutex<HashMap<IpAddr, Logged>>,
 }
 
-impl Doorman {
-    fn let_in(&self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let secured = || request.extensions().get::<TlsConnectInfo<Guest>>().map(TlsConnectInfo::get_ref);
-        let guest =
-            request.extensions().get::<Guest>().or_else(secured).expect("every connection that comes in is placed");
+impl Authenticator {
+    fn check(&self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        let secured = || request.extensions().get::<TlsConnectInfo<Slot>>().map(TlsConnectInfo::get_ref);
+        let slot =
+            request.extensions().get::<Slot>().or_else(secured).expect("every connection that comes in is placed");
         let read = head::read(request.metadata(), &self.token, self.cluster_id.get().copied());
         let crowded = || "it has too many connections, or all peers together have".to_owned();
-        match read.and_then(|head| guest.prove().then_some(head).ok_or_else(crowded)) {
+        match read.and_then(|head| slot.authenticate().then_some(head).ok_or_else(crowded)) {
             Ok(head) => {
                 request.extensions_mut().insert(head);
                 Ok(request)
             }
             Err(reason) => {
-                self.log(guest.address(), &reason);
+                self.log(slot.address(), &reason);
                 Err(refused(reason))
             }
         }
@@ -136,7 +138,7 @@ impl Doorman {
         if logged.len() >= LOGGED_MAX && !logged.contains_key(&from) {
             logged.retain(|_, reasons| reasons.iter().any(|(_, at)| now.duration_since(*at) < LOG_PAUSE));
             if logged.len() >= LOGGED_MAX {
-                return; // whoever looks has enough to read
+                return; // The log has enough refusals for this interval.
             }
         }
         let of_address = logged.entry(from).or_default();
@@ -149,14 +151,14 @@ impl Doorman {
     }
 }
 
-/// A refusal that proves that nothing was done.
+/// Builds the status of a refusal, which tells the sender that its request had no effect.
 fn refused(reason: String) -> Status {
     let mut status = Status::new(Code::FailedPrecondition, reason);
     status.metadata_mut().insert(REFUSED, MetadataValue::from_static("1"));
     status
 }
 
-/// Ready when the node stops.
+/// Resolves when the node shuts down.
 type Stopped = Shared<futures_util::future::BoxFuture<'static, ()>>;
 
 struct GrpcService {
@@ -168,7 +170,7 @@ fn head_of<T>(request: &Request<T>) -> Result<Head, Status> {
     request.extensions().get().cloned().ok_or_else(|| refused("the call has no head".to_owned()))
 }
 
-/// Sender and route of a group's message. The sender must be who the head says.
+/// Extracts the sender and the route of a Raft message. Refuses a route whose source is not the node in the head.
 fn route_of<T>(request: &Request<T>) -> Result<(Sender, Route), Status> {
     let Head { cluster_id, node, route, process } = head_of(request)?;
     match (cluster_id, route) {
@@ -201,7 +203,7 @@ impl Peer for GrpcService {
             Ok(Payload { body }) => Ok(body),
             Err(status) => Err(WireError::Broken(status.to_string())),
         });
-        // A stop ends both directions: whoever waits at either end learns of it.
+        // End both directions at shutdown, so that neither side keeps waiting.
         let frames = frames.take_until(self.stopped.clone()).boxed();
         let answers = self.inbound.group_stream(sender, route, frames).await.map_err(status_of)?;
         let answers = answers.take_until(self.stopped.clone());
@@ -212,8 +214,8 @@ impl Peer for GrpcService {
         let Head { cluster_id, node, process, .. } = head_of(&request)?;
         let ask: Ask = postcard::from_bytes(&request.into_inner().body)
             .map_err(|error| refused(format!("the question cannot be decoded: {error}")))?;
-        let is_for_strangers = matches!(ask, Ask::Identify | Ask::Join(_) | Ask::Handshake(_) | Ask::Process);
-        if cluster_id.is_none() && !is_for_strangers {
+        let needs_no_cluster = matches!(ask, Ask::Identify | Ask::Join(_) | Ask::Handshake(_) | Ask::Process);
+        if cluster_id.is_none() && !needs_no_cluster {
             return Err(refused(format!("node {node} has no cluster yet")));
         }
         let told = self.inbound.ask(Sender { node, process }, ask).await.map_err(status_of)?;

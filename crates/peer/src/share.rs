@@ -2,27 +2,27 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A part of a scope's limit: of the requests per second, and of the burst. In units of 2^-30.
+/// A fraction of a scope's rate limit and burst, in units of 2^-30.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Share(pub u32);
 
 impl Share {
-    /// Nothing.
+    /// No share.
     pub const NONE: Self = Self(0);
-    /// All of it.
+    /// The whole limit.
     pub const WHOLE: Self = Self(1 << 30);
 
-    /// This part of `amount`, rounded down.
+    /// This fraction of `amount`, rounded down.
     pub fn of(self, amount: u64) -> u64 {
         u64::try_from((u128::from(amount) * u128::from(self.0)) >> 30).unwrap_or(u64::MAX)
     }
 
-    /// An even part for each of `count`.
+    /// One of `count` equal shares.
     pub fn even(count: usize) -> Self {
         Self(Self::WHOLE.0 / u32::try_from(count.max(1)).unwrap_or(u32::MAX))
     }
 
-    /// `part` of `whole`; all of it where that is more.
+    /// The fraction `part / whole`, capped at 1. Zero if `whole` is 0.
     pub fn ratio(part: u64, whole: u64) -> Self {
         let units = (u128::from(part) * u128::from(Self::WHOLE.0)).checked_div(u128::from(whole)).unwrap_or(0);
         Self(u32::try_from(units).unwrap_or(u32::MAX).min(Self::WHOLE.0))

@@ -1,4 +1,4 @@
-//! How often a data directory was started, and under which tags. This tells the peers an original from its copies.
+//! The start history of a data directory. Peers use it to distinguish the directory from its copies.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,34 +10,34 @@ const TAGS_MAX: usize = 64;
 pub struct Start {
     /// How many starts there were, this one included.
     pub count: u64,
-    /// A random number that this start alone has.
+    /// A random number that identifies this start.
     pub tag: u64,
 }
 
-/// The starts of a data directory.
+/// The start history of a data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Starts {
-    /// How many there were.
+    /// The total number of starts.
     pub count: u64,
-    /// The tags of the last ones, the newest first.
+    /// The tags of the most recent starts, newest first.
     pub tags: Vec<u64>,
 }
 
 impl Starts {
-    /// These starts and one more.
+    /// Returns this history with one more start.
     #[must_use]
     pub fn and(&self, tag: u64) -> Self {
         let tags = [tag].into_iter().chain(self.tags.iter().copied()).take(TAGS_MAX).collect();
         Self { count: self.count + 1, tags }
     }
 
-    /// The newest one.
+    /// The most recent start.
     pub fn newest(&self) -> Start {
         Start { count: self.count, tag: self.tags.first().copied().unwrap_or_default() }
     }
 
-    /// Whether `start` is one of these. A copy lacks the starts that its original has made since, and the other way round.
-    /// A start that is too old to be remembered counts as one of these.
+    /// Whether `start` is part of this history. A copy and its original each lack the starts that the other has made
+    /// since the copy. A start that is too old to be remembered counts as included.
     pub fn include(&self, start: Start) -> bool {
         let Some(age) = self.count.checked_sub(start.count) else { return false };
         usize::try_from(age).ok().and_then(|age| self.tags.get(age)).is_none_or(|tag| *tag == start.tag)

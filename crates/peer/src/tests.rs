@@ -163,7 +163,7 @@ async fn strangers_are_refused_with_the_reason() {
             other => panic!("{other:?}"),
         }
     }
-    // A node without a cluster may ask who is there, and nothing else.
+    // A node without a cluster may ask for a peer's identity, but not for its status.
     let newcomer = peers(b"secret", None, None);
     let address = node.address.to_string();
     assert!(matches!(newcomer.ask(&address, &Ask::Identify, WAIT).await, Ok(Told::Identity(_))));
@@ -181,7 +181,7 @@ async fn only_a_connection_that_never_came_about_proves_that_nothing_was_sent() 
     let short = Duration::from_millis(200);
     let late = own().call(&address, route(), Bytes::from_static(b"hang"), short).await;
     assert!(matches!(late, Err(WireError::Broken(_))), "{late:?}");
-    // One that hangs holds nobody up.
+    // A hanging call does not block the others.
     let peers = own();
     let hanging = tokio::spawn({
         let (peers, address) = (peers.clone(), address.clone());
@@ -220,7 +220,7 @@ async fn a_stream_holds_its_sender_back_and_arrives_in_order() {
         Bytes::from(frame)
     });
     let mut answers = own().stream(&node.address.to_string(), route(), frames.boxed()).await.unwrap();
-    // The echo is not read: after some windows of both directions nobody can go on.
+    // Nothing reads the echo, so flow control blocks both directions after a few windows.
     let mut last = u64::MAX;
     while last != sent.load(Ordering::SeqCst) {
         last = sent.load(Ordering::SeqCst);
@@ -235,7 +235,7 @@ async fn a_stream_holds_its_sender_back_and_arrives_in_order() {
     assert_eq!(node.frames.load(Ordering::SeqCst), FRAMES);
 }
 
-/// Counts down what is left when it is dropped.
+/// Decrements a counter when it is dropped.
 struct Held(Arc<AtomicU64>);
 
 impl Drop for Held {
@@ -287,7 +287,7 @@ async fn a_stop_ends_open_streams() {
     node.serving.await.unwrap().unwrap();
 }
 
-/// Forwards to `to` until it is told to swallow: then it takes what comes, and passes nothing on.
+/// A TCP proxy to `to`. When switched, it keeps reading but forwards nothing.
 async fn swallower(to: SocketAddr) -> (SocketAddr, Arc<AtomicU64>, watch::Sender<bool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -298,7 +298,7 @@ async fn swallower(to: SocketAddr) -> (SocketAddr, Arc<AtomicU64>, watch::Sender
         while let Ok((mut near, _)) = listener.accept().await {
             count.fetch_add(1, Ordering::SeqCst);
             let mut swallows = swallows.clone();
-            // Only what is open when the switch is thrown is swallowed.
+            // The proxy drops traffic only on the connections that are open when it is switched.
             swallows.mark_unchanged();
             tokio::spawn(async move {
                 let mut far = tokio::net::TcpStream::connect(to).await.unwrap();
@@ -463,7 +463,7 @@ async fn the_certificate_must_be_that_of_the_name_and_not_of_the_address_it_lead
     }
 }
 
-/// Silent connections, more than there are places: they say nothing, or only the begin of a handshake.
+/// Opens more connections than there are slots. They send nothing, or only the start of a handshake.
 async fn crowd(node: &Node, begin: &[u8]) -> Vec<TcpStream> {
     let mut crowd = Vec::new();
     for _ in 0..300 {
@@ -477,7 +477,7 @@ async fn crowd(node: &Node, begin: &[u8]) -> Vec<TcpStream> {
 #[tokio::test]
 async fn a_silent_crowd_keeps_no_peer_out_and_ends_no_connection_of_one() {
     let (ours, _) = certificates();
-    // A record of TLS that is not whole; and of HTTP/2 the begin of the preface.
+    // An incomplete TLS record, and the start of the HTTP/2 preface.
     for (tls, begin) in [(Some(ours), &b"\x16\x03\x01\x02"[..]), (None, b"PRI"), (None, b"")] {
         let node = start_at("127.0.0.1:0", tls.clone()).await;
         let before = peers(b"secret", Some(CLUSTER), tls.clone());

@@ -12,7 +12,7 @@ use host::tls::{
 };
 use tonic::transport::{self, Certificate, ClientTlsConfig};
 
-/// The certificates of mutual TLS among the nodes. Clones see a reload. Its `Debug` shows nothing.
+/// The certificates for mutual TLS among the nodes. A reload affects all clones. The `Debug` output hides the keys.
 #[derive(Clone)]
 pub struct PeerTls(pub Acceptor);
 
@@ -26,12 +26,12 @@ impl PeerTls {
     /// Reads the three PEM files.
     ///
     /// # Errors
-    /// When one cannot be read or holds no such thing, or certificate and key do not fit together.
+    /// When a file cannot be read or lacks the expected PEM section, or the key does not match the certificate.
     pub fn read(certificate: &Path, key: &Path, ca: &Path) -> anyhow::Result<Self> {
         Identity::read(Files { certificate, key, ca: Some(ca) }, None).map(Acceptor::new).map(Self)
     }
 
-    /// The present certificates. They are gone once a reload has replaced them.
+    /// A reference to the current certificates. It becomes dangling once a reload has replaced them.
     pub(super) fn present(&self) -> Weak<Identity> {
         Arc::downgrade(&self.0.identity())
     }

@@ -1,7 +1,7 @@
 //! What a reader is told of a key that expires, and what the cluster must know before any key does.
 
 use futures_util::future::BoxFuture;
-use node::timing::LOOK;
+use node::timing::POLL_INTERVAL;
 use state::{
     bounds::EXPIRE_KEYS_MAX,
     command::{Command, Expire},
@@ -114,7 +114,7 @@ impl Service {
             if Instant::now() >= deadline {
                 return Err(Error::NoLeader);
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

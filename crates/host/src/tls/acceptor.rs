@@ -1,4 +1,4 @@
-//! TLS of a listener. A new certificate counts for the next handshake, and open connections go on.
+//! The TLS side of a listener. A reloaded certificate applies to new handshakes, and open connections are unaffected.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use tokio_rustls::{Accept, TlsAcceptor};
 
 use super::identity::Identity;
 
-/// Clones share the identity.
+/// Accepts TLS connections with a certificate that can be replaced. Clones share the certificate.
 #[derive(Clone)]
 pub struct Acceptor(Arc<ArcSwap<Identity>>);
 
@@ -23,7 +23,7 @@ impl Acceptor {
         TlsAcceptor::from(self.0.load().config.clone()).accept(stream)
     }
 
-    /// The identity in force.
+    /// The current certificate and key.
     pub fn identity(&self) -> Arc<Identity> {
         self.0.load_full()
     }

@@ -1,4 +1,4 @@
-//! What a listener shows of itself, and whom it accepts, as the files had it at one moment.
+//! A listener's certificate, private key and trusted authorities, as read from their files.
 
 use std::{path::Path, sync::Arc};
 
@@ -18,18 +18,18 @@ pub struct Files<'a> {
     pub certificate: &'a Path,
     /// The private key.
     pub key: &'a Path,
-    /// Among the nodes: the authorities whose certificates both ends must have.
+    /// For the peer listener: the certificate authorities that must have signed the certificates of both sides.
     pub ca: Option<&'a Path>,
 }
 
-/// What those files hold.
+/// The contents of a listener's PEM files.
 #[derive(PartialEq, Eq)]
 pub struct Pems {
     /// The certificate chain.
     pub certificate: Vec<u8>,
     /// The private key.
     pub key: Vec<u8>,
-    /// Empty for the listeners of clients.
+    /// The trusted certificate authorities. Empty except on the peer listener.
     pub ca: Vec<u8>,
 }
 
@@ -41,22 +41,23 @@ impl Files<'_> {
     }
 }
 
-/// Files that were read and fit together.
+/// A certificate and its matching private key, ready for TLS handshakes.
 pub struct Identity {
     /// The contents of the files from which it was made.
     pub pems: Pems,
     pub(super) config: Arc<ServerConfig>,
-    /// When the certificate ends, in seconds since the Unix epoch.
+    /// When the certificate expires, in seconds since the Unix epoch.
     pub expires_unix_s: Option<i64>,
     /// Why clients, or nodes with the same authorities, would have refused this certificate when it was read.
     pub refusal: Option<String>,
 }
 
 impl Identity {
-    /// `peer_host` is the name or IP address by which other nodes call this one, if it is known.
+    /// Reads and checks the files. `peer_host` is the name or IP address by which other nodes reach this one, if it is
+    /// known.
     ///
     /// # Errors
-    /// When a file cannot be read or holds no such thing, or certificate and key do not fit together.
+    /// When a file cannot be read or lacks the expected PEM section, or the key does not match the certificate.
     pub fn read(files: Files<'_>, peer_host: Option<&str>) -> anyhow::Result<Self> {
         let pems = files.read()?;
         let chain = pem::certificates(&pems.certificate, files.certificate)?;

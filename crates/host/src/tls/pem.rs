@@ -8,12 +8,12 @@ use rustls_pki_types::{
     pem::{Error, PemObject},
 };
 
-/// What an encrypted key's section says of itself.
+/// The word that marks the PEM section of an encrypted key.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
-/// Behind a message that a file holds nothing: Windows exports another format as a rule.
+/// Appended to the error for a file without PEM sections. Windows usually exports a different format.
 const EXPECTED: &str = ": it must be in PEM, with a line that begins with -----BEGIN";
 
-/// Reads a PEM file. What stands around its sections may be in any encoding that leaves ASCII as it is.
+/// Reads a PEM file. Text outside its sections may be in any ASCII-compatible encoding.
 ///
 /// # Errors
 /// When it cannot be read.
@@ -22,7 +22,7 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(text::file::decode(&bytes).map_or(bytes, String::into_bytes))
 }
 
-/// The certificates in a PEM file's content, one at least; `path` is for errors.
+/// Parses the certificates in a PEM file's content. `path` is used only in error messages.
 ///
 /// # Errors
 /// When there is none, or one is damaged.
@@ -33,7 +33,7 @@ pub fn certificates(pem: &[u8], path: &Path) -> anyhow::Result<Vec<CertificateDe
     Ok(chain)
 }
 
-/// The private key in a PEM file's content; `path` is for errors.
+/// Parses the private key in a PEM file's content. `path` is used only in error messages.
 ///
 /// # Errors
 /// When there is none, or it is damaged or encrypted.
@@ -49,7 +49,7 @@ pub(crate) fn private_key(pem: &[u8], path: &Path) -> anyhow::Result<PrivateKeyD
     }
 }
 
-/// What is wrong, without what the file holds.
+/// Describes a PEM error without quoting the file, which may hold a private key.
 fn fault(error: &Error) -> &'static str {
     match error {
         Error::MissingSectionEnd { .. } => "a section has no end",

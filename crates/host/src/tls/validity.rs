@@ -25,7 +25,7 @@ impl Period {
         let fields = |der: &[u8]| yasna::parse_der(der, |it| it.collect_sequence_of(|field| field.read_der())).ok();
         let signed = fields(fields(certificate)?.first()?)?;
         let has_version = yasna::parse_der(signed.first()?, |it| it.read_tagged_der()).ok()?.tag() == Tag::context(0);
-        // After the serial number, the algorithm and the issuer.
+        // The validity field follows the serial number, the signature algorithm and the issuer.
         let validity = fields(signed.get(3 + usize::from(has_version))?)?;
         let time = |at: usize| yasna::parse_der(validity.get(at)?, unix_s).ok();
         Some(Self { not_before: time(0)?, not_after: time(1)? })
@@ -53,7 +53,8 @@ fn unix_s(time: BERReader<'_, '_>) -> ASN1Result<i64> {
     }
 }
 
-/// The checks that a peer with the same authorities makes. Each node is both a client and a server of the others.
+/// Repeats the certificate checks of a peer that trusts the same authorities. Each node is both a TLS client and a TLS
+/// server of the others.
 pub(super) struct PeerChecks<'a> {
     pub(super) provider: &'a CryptoProvider,
     pub(super) authorities: Arc<RootCertStore>,

@@ -1,4 +1,4 @@
-//! Decides the next step for the cache group: a pure function of what this process sees.
+//! Decides the next step for the cache group, as a pure function of what this process observes.
 
 use std::collections::BTreeSet;
 
@@ -14,22 +14,22 @@ use super::member::Start;
 /// How far behind the leader's log a learner may be to become a voter, in entries.
 const LAG_MAX: u64 = 200;
 
-/// What this process can see.
+/// The input of one decision.
 #[derive(Clone, Debug)]
-pub(super) struct Seen {
+pub(super) struct Observation {
     /// This node.
     pub(super) node: NodeId,
     /// The registry, as this node has applied it.
     pub(super) registry: RegistryState,
-    /// What this process has registered as.
+    /// The incarnation under which this process is registered.
     pub(super) incarnation: Option<u64>,
-    /// Whether this node leads the `values` group. The founder does, and so knows that the node set begins with it.
+    /// Whether this node leads the `values` group. In a new cluster this identifies the founder, which registers first.
     pub(super) leads_values: bool,
     /// The generation of this process's member.
     pub(super) generation: Option<u64>,
-    /// What the member sees when it leads with a quorum behind it.
-    pub(super) leads: Option<Leads>,
-    /// The word to drop this generation.
+    /// Present if this process's member is the cache leader and has a quorum.
+    pub(super) leads: Option<LeaderView>,
+    /// The generation that the `values` leader has ordered its members to drop.
     pub(super) drop_generation: Option<u64>,
     /// Whether this process suspects the running generation itself.
     pub(super) suspects: bool,
@@ -37,70 +37,70 @@ pub(super) struct Seen {
     pub(super) hears_values: bool,
 }
 
-/// What the leader of the cache group sees.
+/// The cache leader's view of its group.
 #[derive(Clone, Debug)]
-pub(super) struct Leads {
+pub(super) struct LeaderView {
     /// The term of this leadership.
     pub(super) term: u64,
     /// The members.
     pub(super) members: Members,
     /// The last index of the leader's log.
     pub(super) last_index: u64,
-    /// Whether the registry is no older than this leadership.
+    /// Whether this leader has read the registry since it was elected.
     pub(super) is_informed: bool,
 }
 
-/// The next thing to do.
+/// The next action of the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Nothing, but wait for something to change.
+    /// Wait for something to change.
     Wait,
-    /// End the member, if there is one, and register this process anew.
+    /// Shut down the current member, if any, and register a new incarnation.
     Register {
-        /// What the node registered as last.
+        /// The node's previous incarnation.
         previous: Option<u64>,
     },
-    /// End the member, if there is one, and start this one.
+    /// Shut down the current member, if any, and start this one.
     Start(Start),
     /// Propose this to the registry.
     Propose(Registry),
-    /// As the leader: bring the registry up to what was committed before this leadership began.
+    /// As the leader: wait until the local registry has everything that was committed before this leadership began.
     ReadRegistry {
         /// The generation that this member leads.
         generation: u64,
-        /// In which term.
+        /// The term of the leadership.
         term: u64,
     },
-    /// As the leader: take this member in as a learner.
+    /// As the leader: add this member as a learner.
     AddLearner(MemberId),
-    /// As the leader: these shall vote.
+    /// As the leader: make exactly these members the voters.
     SetVoters(BTreeSet<MemberId>),
-    /// As the leader: take this learner out.
+    /// As the leader: remove this learner.
     RemoveLearner(MemberId),
-    /// As the leader: report that the voters are the node set, when a quorum confirms that this member leads and the
-    /// voters are still these ones.
+    /// As the leader: report that the voters match the node set, once a quorum has confirmed the leadership and these
+    /// voters.
     Report {
         /// The generation.
         generation: u64,
-        /// The change of the node set that is settled by it, by its number.
+        /// The number of the node set change that the report settles.
         change: u64,
-        /// The voters, as they were seen.
+        /// The voters that were observed.
         voters: BTreeSet<MemberId>,
     },
-    /// As the leader: let another voter lead.
+    /// As the leader: transfer the leadership to another voter.
     HandOver,
 }
 
-/// Decides.
-pub(super) fn decide(seen: &Seen) -> Step {
+/// Chooses the driver's next step.
+pub(super) fn decide(seen: &Observation) -> Step {
     let registry = &seen.registry;
     let standing = match registry.nodes.get(&seen.node) {
         Some(standing) => *standing,
-        // The founder's registration begins the node set; every other node waits until it is in it.
+        // The founder's registration creates the node set. Every other node waits until it has been added.
         None if registry.nodes.is_empty() && registry.generation == 0 && seen.leads_values => {
             return Step::Register { previous: None };
         }
-        // A removed node must not lead the others: it could not bring their voters in order.
+        // A removed node must not stay the leader, because it could not reconcile the voters.
         None => return if seen.leads.is_some() { Step::HandOver } else { Step::Wait },
     };
     if seen.incarnation.is_none() || standing.incarnation() != seen.incarnation {
@@ -119,7 +119,7 @@ pub(super) fn decide(seen: &Seen) -> Step {
             }
             match &seen.leads {
                 None => Step::Wait,
-                // It would not see who waits to be taken in, nor that it was removed itself.
+                // With a stale registry this leader would miss nodes that wait to join, and its own removal.
                 Some(_) if !seen.hears_values => Step::HandOver,
                 Some(leads) => lead(registry, leads),
             }
@@ -127,7 +127,7 @@ pub(super) fn decide(seen: &Seen) -> Step {
     }
 }
 
-fn start(seen: &Seen, generation: u64, incarnation: u64) -> Start {
+fn start(seen: &Observation, generation: u64, incarnation: u64) -> Start {
     let member = MemberId { node: seen.node, incarnation };
     let first = seen.registry.first_voters.iter();
     let founders: Vec<MemberId> =
@@ -141,17 +141,17 @@ fn start(seen: &Seen, generation: u64, incarnation: u64) -> Start {
     }
 }
 
-/// What the generation's leader does to make the voters those of the node set, one step at a time.
-fn lead(registry: &RegistryState, leads: &Leads) -> Step {
+/// The cache leader's next step toward making the voters match the node set.
+fn lead(registry: &RegistryState, leads: &LeaderView) -> Step {
     let members = &leads.members;
-    // An older leader may have made the voters those of a node set that this node has not heard of, and reported that.
-    // With the old set in hand this leader would undo it, and the next change would find voters that it does not expect
-    // (rule 5). Changes that come after this leadership began are no danger, since only its own reports settle them.
+    // An earlier leader may have matched the voters to a newer node set and reported that. With a stale registry this
+    // leader would undo it, and the next change would start from unexpected voters (rule 5). Changes made after this
+    // leadership began are safe, since only this leader's reports can settle them.
     if !leads.is_informed {
         return Step::ReadRegistry { generation: registry.generation, term: leads.term };
     }
     if !members.is_settled {
-        // Another leader has left this change half done. A change of our own is awaited before the next look.
+        // An earlier leader left this change half done. It cannot be ours, since each of our changes is awaited.
         return Step::SetVoters(members.voters.clone());
     }
     let generation = registry.generation;
@@ -161,7 +161,7 @@ fn lead(registry: &RegistryState, leads: &Leads) -> Step {
         }
         Standing::In { .. } | Standing::Out { .. } | Standing::Unregistered => None,
     };
-    // A process that waits outside joins before it becomes anything in the group.
+    // A registered process must join in the registry before it becomes a learner (rule 3).
     for (node, standing) in &registry.nodes {
         if let Standing::Out { incarnation } = standing {
             return Step::Propose(Registry::Join { node: *node, incarnation: *incarnation, generation });
@@ -172,7 +172,7 @@ fn lead(registry: &RegistryState, leads: &Leads) -> Step {
         match known(&id) {
             None => return Step::AddLearner(id),
             Some(member) if !member.is_voter && is_caught_up(member, leads.last_index) => {
-                // It takes the place of its dead predecessor in the same change.
+                // The same change removes the node's previous incarnation from the voters.
                 let mut voters: BTreeSet<MemberId> =
                     members.voters.iter().filter(|voter| voter.node != id.node).copied().collect();
                 voters.insert(id);
@@ -234,8 +234,8 @@ mod tests {
     }
 
     /// Node A, whose process is incarnation 1.
-    fn seen(registry: RegistryState) -> Seen {
-        Seen {
+    fn seen(registry: RegistryState) -> Observation {
+        Observation {
             node: A,
             registry,
             incarnation: Some(1),
@@ -252,7 +252,7 @@ mod tests {
         MemberId { node, incarnation }
     }
 
-    fn leads(voters: &[MemberId], learners: &[MemberId]) -> Option<Leads> {
+    fn leads(voters: &[MemberId], learners: &[MemberId]) -> Option<LeaderView> {
         let member = |id: &MemberId, is_voter| Member {
             id: *id,
             peer: Peer::default(),
@@ -263,7 +263,7 @@ mod tests {
         let members = voters.iter().map(|id| member(id, true)).chain(learners.iter().map(|id| member(id, false)));
         let members =
             Members { members: members.collect(), voters: voters.iter().copied().collect(), is_settled: true };
-        Some(Leads { term: 3, members, last_index: 120, is_informed: true })
+        Some(LeaderView { term: 3, members, last_index: 120, is_informed: true })
     }
 
     #[test]
@@ -272,7 +272,7 @@ mod tests {
         new.incarnation = None;
         new.generation = None;
         assert_eq!(decide(&new), Step::Register { previous: Some(1) });
-        // So does one whose node has been registered by another process since.
+        // A process also registers again if another process has registered its node since.
         let other = seen(registry(&[(A, out(9)), (B, inside(2)), (C, inside(3))]));
         assert_eq!(decide(&other), Step::Register { previous: Some(9) });
         let mut founder = seen(RegistryState::default());
@@ -331,7 +331,7 @@ mod tests {
         leader.leads = leads(&[id(A, 1), id(B, 2)], &[]);
         let voters = [id(A, 1), id(B, 2)].into();
         assert_eq!(decide(&leader), Step::Report { generation: 4, change: 6, voters });
-        // Not while the node that was added is no voter, or a change is half done.
+        // No report while the added node is not a voter, or while a change is half done.
         leader.registry = registry(&[(A, inside(1)), (B, inside(2)), (C, Standing::Unregistered)]);
         leader.registry.unsettled = Some(NodeChange::Added(C));
         assert_eq!(decide(&leader), Step::Wait);
@@ -341,7 +341,8 @@ mod tests {
         assert_eq!(decide(&leader), Step::SetVoters([id(A, 1), id(B, 2)].into()));
     }
 
-    /// What an uninformed leader would undo: the registry's next steps would then end a generation that has a quorum.
+    /// A leader with a stale registry would undo a settled change, and the registry could then end a generation that
+    /// still has a quorum.
     #[test]
     fn a_new_leader_learns_of_the_node_set_before_it_touches_the_voters() {
         let d = NodeId(4);

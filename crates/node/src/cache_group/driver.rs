@@ -1,4 +1,4 @@
-//! The task that keeps this node's part of the cache group in order.
+//! The task that manages this node's member of the cache group: it observes, calls `decide`, and executes the step.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,53 +29,53 @@ use tokio::{
 
 use super::{
     Cache,
-    decide::{Leads, Seen, Step, decide},
+    decide::{LeaderView, Observation, Step, decide},
     member::{self, Limits},
     suspicion::{OwnSuspicion, SuspicionExchange},
 };
 use crate::{
     runtimes::run_on,
-    shutdown_reason::{End, Ending},
+    shutdown_reason::{End, ShutdownSender},
     timing::{
-        CHANGE_WAIT_MAX, CONTACT_AGE_MAX, HAND_OVER_PAUSE, HAND_OVER_WAIT_MAX, LOOK, NODE_LEASE, RAFT_LEASE_AND_MARGIN,
-        STEP_WAIT_MAX,
+        CHANGE_WAIT_MAX, CONTACT_AGE_MAX, HAND_OVER_PAUSE, HAND_OVER_WAIT_MAX, NODE_LEASE, POLL_INTERVAL,
+        RAFT_LEASE_AND_MARGIN, STEP_WAIT_MAX,
     },
 };
 
-/// The driver of one process.
+/// The state of the driver task.
 pub(crate) struct Driver<W> {
     /// The `values` group, which keeps the registry.
-    pub values: Group<DiskEngine>,
-    /// Where the others reach this node; empty when they cannot.
-    pub address: String,
+    pub(crate) values: Group<DiskEngine>,
+    /// This node's peer address. Empty on a node without peers.
+    pub(crate) address: String,
     /// This process's member; empty while there is none.
-    pub cache: Arc<ArcSwapOption<Cache>>,
-    /// The way to the other members.
-    pub wire: W,
+    pub(crate) cache: Arc<ArcSwapOption<Cache>>,
+    /// The transport to the other members.
+    pub(crate) wire: W,
     /// Time and randomness.
-    pub env: Arc<dyn Env>,
+    pub(crate) env: Arc<dyn Env>,
     /// Where the members' tasks run.
-    pub runtime: Handle,
-    /// What lease renewals carry.
+    pub(crate) runtime: Handle,
+    /// Passes suspicions to the lease renewals, and the leader's orders back.
     pub(crate) suspicion_exchange: Arc<SuspicionExchange>,
-    /// How long nothing good is heard of a generation before it is suspected.
+    /// How long a generation may lack a leader with a quorum before this process suspects it.
     pub(crate) reset_after: Duration,
-    /// The most bytes of keys and values that the cache may hold under this node's lead.
-    pub bytes_max: u64,
-    /// Told when a member stops on a fault.
-    pub ending: Ending,
-    /// What this process has registered as.
-    pub incarnation: Option<u64>,
-    /// Its suspicion.
+    /// The most bytes of keys and values that the cache may hold while this node is its leader.
+    pub(crate) bytes_max: u64,
+    /// Shuts the node down when its member fails.
+    pub(crate) shutdown: ShutdownSender,
+    /// The incarnation under which this process is registered.
+    pub(crate) incarnation: Option<u64>,
+    /// Tracks how long the current generation has lacked a quorum.
     pub(crate) own_suspicion: OwnSuspicion,
-    /// The leadership, by generation and term, for which the registry was read.
+    /// The generation and term in which this node, as the cache leader, last read the registry.
     pub(crate) informed: Option<(u64, u64)>,
-    /// When it last wanted another to lead the cache.
+    /// When this node last tried to transfer the cache group's leadership.
     pub(crate) handed_over: Option<Duration>,
 }
 
 impl<W: Wire> Driver<W> {
-    /// Runs for as long as the task lives.
+    /// Runs until the task is aborted.
     pub(crate) async fn run(mut self) {
         let mut is_failing = false;
         loop {
@@ -83,33 +83,33 @@ impl<W: Wire> Driver<W> {
                 Ok(true) => is_failing = false,
                 Ok(false) => {
                     is_failing = false;
-                    self.values.await_news(Instant::now() + LOOK).await;
+                    self.values.await_news(Instant::now() + POLL_INTERVAL).await;
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut is_failing, true) {
                         tracing::warn!(error = format!("{error:#}"), "a step of the cache group is tried again");
                     }
-                    sleep(LOOK).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             }
         }
     }
 
-    /// One step; false when there was nothing to do.
+    /// Executes one step. Returns false if the driver should wait before the next one.
     async fn step(&mut self) -> anyhow::Result<bool> {
         let reader = self.values.local();
         let registry = reader.registry()?;
-        let seen = self.look(registry);
+        let seen = self.observe(registry);
         match decide(&seen) {
             Step::Wait => return Ok(false),
             Step::Register { previous } => self.register(previous).await?,
             Step::Start(start) => {
                 self.end().await;
                 tracing::info!(generation = start.generation, member = %start.member, "starting in the cache group");
-                // A member that fails to start counts as one that has run: it never starts again under this name (rule
-                // 2).
+                // Clear the incarnation until the start succeeds. A member that fails to start counts as having run,
+                // and its id must never be used again (rule 2).
                 let incarnation = self.incarnation.take();
-                // From the very view that has the generation.
+                // Read this from the same view as the registry that named the generation.
                 let first_revision = reader.first_revision(start.generation)?;
                 let limits = Limits { bytes_max: self.bytes_max, first_revision };
                 let starting = member::start(start, self.peers(), limits, self.wire.clone(), self.env.clone());
@@ -120,7 +120,7 @@ impl<W: Wire> Driver<W> {
                 self.watch(cache);
             }
             Step::Propose(change) => self.propose(change).await?,
-            // This counts for the leadership that was seen. One that begins meanwhile needs a reading of its own.
+            // The read counts only for the observed term. A leadership that begins later needs its own read.
             Step::ReadRegistry { generation, term } => {
                 self.values.read(Instant::now() + STEP_WAIT_MAX).await?;
                 self.informed = Some((generation, term));
@@ -142,7 +142,7 @@ impl<W: Wire> Driver<W> {
         Ok(true)
     }
 
-    fn look(&mut self, registry: RegistryState) -> Seen {
+    fn observe(&mut self, registry: RegistryState) -> Observation {
         let node = self.values.member().node;
         let cache = self.cache.load_full();
         let quorum_age = cache.as_ref().and_then(|cache| cache.group.quorum_age());
@@ -150,16 +150,16 @@ impl<W: Wire> Driver<W> {
         let suspects = match registry.nodes.get(&node) {
             Some(Standing::In { generation, .. }) => {
                 let now = self.env.boottime();
-                self.own_suspicion.look(*generation, quorum_age, values_confirmed, now, self.reset_after)
+                self.own_suspicion.observe(*generation, quorum_age, values_confirmed, now, self.reset_after)
             }
             Some(Standing::Out { .. } | Standing::Unregistered) | None => {
-                // Once this process is in, it gives the generation its whole time, whatever it suspected before.
+                // Reset the timer, so that it starts from zero when this process joins the generation.
                 self.own_suspicion = OwnSuspicion::default();
                 false
             }
         };
         let drop_generation = self.suspicion_exchange.exchange(suspects.then_some(registry.generation));
-        Seen {
+        Observation {
             node,
             incarnation: self.incarnation,
             leads_values: self.values.status().is_leader,
@@ -172,8 +172,8 @@ impl<W: Wire> Driver<W> {
         }
     }
 
-    /// Whether this node handed over the cache's leadership a short while ago. When no node hears from `values`, the
-    /// leadership would go round and round.
+    /// Whether this node transferred the cache group's leadership recently. Without this check the leadership would
+    /// circulate forever while no node can reach the `values` group.
     fn has_handed_over(&self) -> bool {
         self.handed_over.is_some_and(|at| self.env.boottime().saturating_sub(at) < HAND_OVER_PAUSE)
     }
@@ -185,22 +185,22 @@ impl<W: Wire> Driver<W> {
         }
     }
 
-    /// Where the nodes are reached. A node knows its own address better than the group, which may not have heard of a
-    /// new one.
+    /// The peer address of each node. This node's comes from its configuration, since the membership may be out of
+    /// date.
     fn peers(&self) -> BTreeMap<NodeId, Peer> {
         let members = self.values.members().members.into_iter().map(|member| (member.id.node, member.peer));
         let own = (self.values.member().node, Peer { address: self.address.clone() });
         members.chain([own]).collect()
     }
 
-    /// Ends this process's member: from here on it acknowledges nothing.
+    /// Shuts down this process's member, so that it acknowledges nothing more.
     async fn end(&self) {
         if let Some(cache) = self.cache.swap(None) {
             cache.group.shutdown().await;
         }
     }
 
-    /// Rule 1: the former member has ended before it is declared to have.
+    /// Registers a new incarnation. The old member is shut down before the registry declares it gone (rule 1).
     async fn register(&mut self, previous: Option<u64>) -> anyhow::Result<()> {
         self.incarnation = None;
         self.end().await;
@@ -218,7 +218,7 @@ impl<W: Wire> Driver<W> {
                 self.incarnation = Some(incarnation);
                 Ok(())
             }
-            // An incarnation whose answer was lost belongs to nobody. The next attempt sees it as the former one.
+            // If the reply was lost, the new incarnation stays unused. The next attempt names it as the previous one.
             Err(Error::OutcomeUnknown) | Ok(Outcome::Refused(Rejection::RegistryConflict)) => {
                 self.values.read(Instant::now() + STEP_WAIT_MAX).await?;
                 Ok(())
@@ -228,17 +228,19 @@ impl<W: Wire> Driver<W> {
         }
     }
 
-    /// A refusal means that the registry has moved on: what it says now is waited for.
+    /// Proposes a registry change, then waits until the local registry is current. A refusal only means that another
+    /// change came first.
     async fn propose(&self, change: Registry) -> anyhow::Result<()> {
         self.values.submit(Command::Registry(change), Instant::now() + STEP_WAIT_MAX).await?;
         self.values.read(Instant::now() + STEP_WAIT_MAX).await?;
         Ok(())
     }
 
-    /// Reports that the voters are those of the node set (rule 5). The next change of the node set builds on this
-    /// report, so it must be true whatever this member does not know. A quorum confirms the leadership after the
-    /// registry was read. So whoever leads later learns of this change before it touches the voters, and leaves them as
-    /// the node set is, for as long as this change is the last one.
+    /// Reports that the voters match the node set (rule 5).
+    ///
+    /// The next change of the node set relies on this report, so it must hold even if this member's view is stale. A
+    /// quorum therefore confirms the leadership after the registry was read. Any later leader then learns of this
+    /// change before it touches the voters, and keeps them equal to the node set until the next change.
     async fn report(&self, generation: u64, change: u64, voters: BTreeSet<MemberId>) -> anyhow::Result<()> {
         let confirmed = self.group()?.confirmed_voters(Instant::now() + CHANGE_WAIT_MAX).await?;
         if confirmed != Some(voters) {
@@ -258,22 +260,22 @@ impl<W: Wire> Driver<W> {
         Ok(())
     }
 
-    /// Reports a fault of this member, unless the member was ended on purpose. Then it is not the running one any more,
-    /// although the next generation's member may have its name.
+    /// Shuts the node down if this member fails. A member that was stopped on purpose is no longer the running one and
+    /// is ignored. Members are compared by pointer, because the next generation's member may have the same id.
     fn watch(&self, watched: Arc<Cache>) {
-        let (running, ending) = (self.cache.clone(), self.ending.clone());
+        let (running, shutdown) = (self.cache.clone(), self.shutdown.clone());
         tokio::spawn(async move {
             let said = watched.group.fault().await;
             if running.load_full().is_some_and(|running| Arc::ptr_eq(&running, &watched)) {
-                ending.send_replace(Some(End::Fault(said)));
+                shutdown.send_replace(Some(End::Fault(said)));
             }
         });
     }
 }
 
-/// A change of the group's members, given up when it takes too long. Without a quorum it would last as long as this
-/// member leads. Its suspicion, the word to drop the generation and the next generation would all wait for it. The next
-/// look shows what became of the change.
+/// Awaits a membership change of the cache group, with a timeout. Without a quorum the change would block the driver
+/// for as long as this member leads, and the driver could neither suspect nor replace the generation. The next
+/// observation shows whether the change took effect.
 async fn change(change: impl Future<Output = Result<(), Error>>) -> anyhow::Result<()> {
     match timeout(CHANGE_WAIT_MAX, change).await {
         Ok(done) => Ok(done?),
@@ -281,11 +283,11 @@ async fn change(change: impl Future<Output = Result<(), Error>>) -> anyhow::Resu
     }
 }
 
-/// What the member sees, when it leads and has had a quorum lately.
-fn leads(cache: &Cache, quorum_age: Option<Duration>, informed: Option<(u64, u64)>) -> Option<Leads> {
+/// The leader's view of the group, if this member is the leader and has had a quorum recently.
+fn leads(cache: &Cache, quorum_age: Option<Duration>, informed: Option<(u64, u64)>) -> Option<LeaderView> {
     let status = cache.group.status();
     let has_quorum = quorum_age.is_some_and(|age| age <= RAFT_LEASE_AND_MARGIN);
-    (status.is_leader && has_quorum).then(|| Leads {
+    (status.is_leader && has_quorum).then(|| LeaderView {
         members: cache.group.members(),
         last_index: status.last_index,
         term: status.term,

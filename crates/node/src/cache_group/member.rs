@@ -15,38 +15,39 @@ use storage::memory::MemoryEngine;
 use super::Cache;
 use crate::timing;
 
-/// The cache's log is cut after this many bytes of commands. Not later, since on a single node all of it is cut while
-/// it is still in the processor's caches (see the log's own cache in `consensus`). Not sooner, since in a cluster each
-/// cut goes through the tail that stays.
+/// The cache's log is truncated after this many bytes of commands. A larger value slows a single node, which frees its
+/// whole log while it is still in the CPU caches (see the log's own cache in `consensus`). A smaller value slows a
+/// cluster, where each truncation walks the retained tail.
 const LOG_BYTES_MAX: u64 = 2 * 1_048_576;
-/// How many bytes of it stay then: a member that lags further takes a snapshot.
+/// The bytes of log that a truncation retains. A member that lags further needs a snapshot.
 const LOG_TAIL_BYTES: u64 = 16 * 1_048_576;
-/// The cache's log is cut after this time, when anything was applied.
+/// The cache's log is also truncated at this interval, if anything was applied.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What a member is started as.
+/// The parameters for starting a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Start {
     /// The generation.
     pub(super) generation: u64,
     /// The member.
     pub(super) member: MemberId,
-    /// The generation's first voters when this is one of them; else the leader takes it in.
+    /// The generation's initial voters, if this member is one of them. Otherwise empty, and the leader adds this
+    /// member.
     pub(super) founders: Vec<MemberId>,
     /// Whether a member of an older generation may still serve.
     pub(super) former_may_serve: bool,
 }
 
-/// What the member's state is held to.
+/// The settings of a member's state machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// The most bytes of keys and values, while the member leads.
     pub(super) bytes_max: u64,
-    /// Where scopes begin to count their writes.
+    /// The revision at which each scope starts in this generation.
     pub(super) first_revision: u64,
 }
 
-/// Starts the member, empty.
+/// Starts a member with an empty log and an empty state.
 pub(super) async fn start<W: Wire>(
     start: Start,
     peers: BTreeMap<state::ids::NodeId, Peer>,

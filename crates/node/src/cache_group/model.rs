@@ -5,8 +5,8 @@
 //! group are abstract; the latter is a register that takes one change after another. Each rule can be left out
 //! ([`rules`]), and then the search must find the failure that the rule prevents.
 //!
-//! - [`cluster`]: the state, and what processes do; [`group`]: what their members do.
-//! - [`calm`]: what becomes of a state once nothing fails any more.
+//! - [`cluster`]: the state, and the actions of processes. [`group`]: the actions of their Raft members.
+//! - [`calm`]: checks that a state recovers once faults stop.
 //! - [`searches`]: the clusters that are searched, with all rules and without each one.
 
 mod calm;
@@ -38,20 +38,20 @@ struct Cluster {
     budget: Budget,
     /// The rule that is left out.
     without: Option<Rule>,
-    /// What is not looked for, to see what comes of it.
+    /// A violation that the search ignores, to explore its consequences.
     overlooked: Option<Wrong>,
-    /// Whether to look, from every state, what becomes of it in calm.
+    /// Whether to check that every state recovers once faults stop.
     calm: bool,
     /// The states that are known to serve again, by their hash.
     serve_again: Mutex<HashSet<u64>>,
 }
 
-/// What may happen.
+/// An event that the search can choose.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Action {
     /// A process does what it has decided.
     Act(NodeId),
-    /// It does, and has no answer from `values`.
+    /// A process executes its step, but gets no reply from `values`.
     ActUnanswered(NodeId),
     /// A process drops its generation.
     Drop(NodeId),
@@ -59,7 +59,7 @@ enum Action {
     Restart(NodeId),
     /// A node falls behind with the registry.
     Lag(NodeId),
-    /// It has caught up.
+    /// A lagging node catches up with the registry.
     Learn(NodeId),
     /// A member is elected by these nodes.
     Elect(NodeId, Vec<NodeId>),
@@ -71,11 +71,11 @@ enum Action {
     QuietEnds(NodeId),
     /// An operator, or the voters of `values`, want a node in the set.
     Add(NodeId),
-    /// Or out of it.
+    /// A node is to be removed from the set.
     Remove(NodeId),
     /// An unanswered proposal is committed after all.
     Late(usize),
-    /// Somebody begins a generation, in turn or out of it: only where that rule is left out.
+    /// A new generation starts without its precondition. Possible only when that rule is left out.
     ResetAnyway,
 }
 
@@ -189,7 +189,7 @@ impl Cluster {
             }
             Action::Late(at) => {
                 let change = state.late.remove(at);
-                // A refusal is as good as a proposal that is never committed.
+                // A refused proposal is equivalent to one that is never committed.
                 state.commit(&change, without).ok().map(drop)
             }
             Action::ResetAnyway => {
@@ -232,7 +232,7 @@ impl Model for Cluster {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = last.clone();
         self.take(&mut state, action)?;
-        state.look();
+        state.check_safety();
         Some(state)
     }
 

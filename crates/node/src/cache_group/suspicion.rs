@@ -1,5 +1,5 @@
-//! When a process suspects that the running generation of the cache has lost its majority, and when enough of them do
-//! (`ARCHITECTURE.md`, the volatile group, rule 6).
+//! Decides when a process *suspects* that the current cache generation has lost its majority, and when enough processes
+//! suspect it to drop it (`ARCHITECTURE.md`, the volatile group, rule 6).
 
 use std::{
     collections::BTreeMap,
@@ -14,14 +14,14 @@ use state::{
 
 use crate::timing::{SUSPICION_AGE_MAX, SUSPICION_GAP_MAX};
 
-/// The reports that the leader of the `values` group has.
+/// The suspicions that the nodes have reported to the leader of the `values` group.
 #[derive(Debug, Default)]
 pub(crate) struct SuspicionReports {
     reports: BTreeMap<NodeId, (u64, Duration)>,
 }
 
 impl SuspicionReports {
-    /// Takes a node's report: the generation that it suspects, if it does.
+    /// Records the generation that a node suspects, or that it suspects none.
     pub(crate) fn report(&mut self, node: NodeId, suspects: Option<u64>, now: Duration) {
         match suspects {
             Some(generation) => drop(self.reports.insert(node, (generation, now))),
@@ -29,8 +29,8 @@ impl SuspicionReports {
         }
     }
 
-    /// The running generation, if it is to be dropped: the nodes that are out and those that suspect it make a majority
-    /// of the node set.
+    /// Returns the current generation if it should be dropped. That is the case when the nodes that suspect it,
+    /// together with the registered nodes outside it, are a majority of the node set.
     pub(crate) fn generation_to_drop(&self, registry: &RegistryState, now: Duration) -> Option<u64> {
         let generation = registry.generation;
         let suspects = |node: &NodeId| {
@@ -47,25 +47,25 @@ impl SuspicionReports {
     }
 }
 
-/// One process's own suspicion.
+/// Tracks whether this process suspects the current generation.
 #[derive(Debug, Default)]
 pub(crate) struct OwnSuspicion {
-    /// The generation, and since when it has had no leader with a quorum. Only time in which the `values` group had one
-    /// counts, as far as this process knows.
+    /// The generation, and since when it has lacked a leader with a quorum. Only time during which this process knew of
+    /// a working `values` leader counts.
     since: Option<(u64, Duration)>,
-    /// When it was looked at last.
-    looked_at: Duration,
+    /// The time of the previous observation.
+    observed_at: Duration,
 }
 
 impl OwnSuspicion {
-    /// Looks at the generation, and answers whether it is suspected. `quorum_age` is how long ago its leader last had a
-    /// quorum, as far as this process has heard. It is suspected when that is longer ago than `after`, all of it under
-    /// a confirmed leader of the `values` group.
+    /// Records an observation, and returns whether the generation is suspected. `quorum_age` is the time since its
+    /// leader last had a quorum, as far as this process knows. The generation is suspected once that time reaches
+    /// `after`, with a confirmed `values` leader throughout.
     ///
-    /// Time without such a leader does not count. A pause or an outage that silences both groups says nothing about the
-    /// cache, whose members may all be there when it ends. Nor does most of the time between two looks that are far
-    /// apart. This process did not run then, and messages for it may still wait to be read.
-    pub(crate) fn look(
+    /// An outage that silences both groups says nothing about the cache, whose members may all be alive when it ends.
+    /// So time without a `values` leader does not count. Nor does most of a long gap between two observations: this
+    /// process was paused then, and may have unread messages.
+    pub(crate) fn observe(
         &mut self,
         generation: u64,
         quorum_age: Option<Duration>,
@@ -74,14 +74,14 @@ impl OwnSuspicion {
         after: Duration,
     ) -> bool {
         let good_at = quorum_age.map(|age| now.saturating_sub(age));
-        let slept = now.saturating_sub(self.looked_at).saturating_sub(SUSPICION_GAP_MAX);
-        self.looked_at = now;
+        let slept = now.saturating_sub(self.observed_at).saturating_sub(SUSPICION_GAP_MAX);
+        self.observed_at = now;
         let since = match (self.since, good_at) {
             (Some((known, since)), Some(good_at)) if values_confirmed && known == generation => {
                 (since + slept).max(good_at)
             }
             (Some((known, since)), None) if values_confirmed && known == generation => since + slept,
-            // A generation that was not known before gets its whole time.
+            // Restart the timer for a new generation, and while `values` has no confirmed leader.
             _ => now,
         };
         self.since = Some((generation, since));
@@ -89,15 +89,15 @@ impl OwnSuspicion {
     }
 }
 
-/// What this process and the leader of the `values` group tell each other about the running generation. Lease renewals carry
-/// it both ways, for the driver.
+/// The mailbox between the driver and the renewal task. Renewals carry the driver's suspicion to the `values` leader,
+/// and bring back the leader's order to drop a generation.
 #[derive(Debug, Default)]
 pub(crate) struct SuspicionExchange {
-    words: Mutex<Words>,
+    mailbox: Mutex<Mailbox>,
 }
 
 #[derive(Debug, Default)]
-struct Words {
+struct Mailbox {
     suspects: Option<u64>,
     drop_generation: Option<u64>,
 }
@@ -105,23 +105,23 @@ struct Words {
 impl SuspicionExchange {
     /// The generation that this process suspects.
     pub(crate) fn suspects(&self) -> Option<u64> {
-        self.words().suspects
+        self.mailbox().suspects
     }
 
-    /// The leader's word which generation to drop.
+    /// Stores the generation that the leader has ordered to be dropped, if any.
     pub(crate) fn told_to_drop(&self, generation: Option<u64>) {
-        self.words().drop_generation = generation;
+        self.mailbox().drop_generation = generation;
     }
 
-    /// Notes what this process suspects now; answers which generation it is told to drop.
+    /// Stores this process's current suspicion, and returns the generation that it was ordered to drop.
     pub(crate) fn exchange(&self, suspects: Option<u64>) -> Option<u64> {
-        let mut words = self.words();
-        words.suspects = suspects;
-        words.drop_generation
+        let mut mailbox = self.mailbox();
+        mailbox.suspects = suspects;
+        mailbox.drop_generation
     }
 
-    fn words(&self) -> MutexGuard<'_, Words> {
-        self.words.lock().unwrap_or_else(PoisonError::into_inner)
+    fn mailbox(&self) -> MutexGuard<'_, Mailbox> {
+        self.mailbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -135,13 +135,13 @@ mod tests {
         Duration::from_secs_f64(seconds)
     }
 
-    /// Looks at generation `generation` every tenth of a second from `from` to `to`, where the last good news is from the
-    /// moment `good_at`; answers what it says in the end.
+    /// Observes the generation every 100 ms from `from` to `to`, with its last quorum at `good_at`. Returns whether it
+    /// is suspected at the end.
     fn watch(suspicion: &mut OwnSuspicion, generation: u64, good_at: Option<f64>, from: f64, to: f64) -> bool {
-        let looks = (from * 10.0).round() as u32..=(to * 10.0).round() as u32;
-        looks.fold(false, |_, look| {
-            let now = s(0.1) * look;
-            suspicion.look(generation, good_at.map(|at| now.saturating_sub(s(at))), true, now, AFTER)
+        let ticks = (from * 10.0).round() as u32..=(to * 10.0).round() as u32;
+        ticks.fold(false, |_, observe| {
+            let now = s(0.1) * observe;
+            suspicion.observe(generation, good_at.map(|at| now.saturating_sub(s(at))), true, now, AFTER)
         })
     }
 
@@ -151,7 +151,7 @@ mod tests {
         assert!(!watch(&mut suspicion, 1, None, 0.0, 2.9));
         assert!(watch(&mut suspicion, 1, None, 3.0, 3.0));
         assert!(!watch(&mut suspicion, 1, Some(3.0), 3.1, 5.9));
-        // A leader that is heard, but has no quorum itself, is nothing good.
+        // A leader that is reachable but has no quorum does not reset the timer.
         assert!(watch(&mut suspicion, 1, Some(3.0), 6.0, 6.0));
         assert!(!watch(&mut suspicion, 2, None, 6.1, 9.0), "a new generation gets its whole time");
         assert!(watch(&mut suspicion, 2, None, 9.1, 9.1));
@@ -161,18 +161,18 @@ mod tests {
     fn an_outage_of_both_groups_casts_no_doubt_on_the_cache() {
         let mut suspicion = OwnSuspicion::default();
         assert!(!watch(&mut suspicion, 1, Some(0.0), 0.0, 1.0));
-        assert!(!suspicion.look(1, Some(s(5.0)), false, s(5.0), AFTER), "everyone was cut off");
+        assert!(!suspicion.observe(1, Some(s(5.0)), false, s(5.0), AFTER), "everyone was cut off");
         assert!(!watch(&mut suspicion, 1, Some(0.0), 5.1, 7.9), "`values` has a leader first");
         assert!(watch(&mut suspicion, 1, Some(0.0), 8.0, 8.0), "the cache has had its whole time");
     }
 
-    /// A process that was stopped finds the leader of `values` heard of again before that of the cache, or the other way
-    /// round: that all of them were stopped must not look like a majority that is gone.
+    /// After a pause, a process may hear from the `values` leader before the cache leader. A pause of all processes
+    /// must not look like a lost majority.
     #[test]
     fn a_pause_of_the_process_casts_no_doubt_on_the_cache() {
         let mut suspicion = OwnSuspicion::default();
         assert!(!watch(&mut suspicion, 1, Some(1.0), 0.0, 1.0));
-        assert!(!suspicion.look(1, Some(s(5.0)), true, s(6.0), AFTER), "it says what it said before");
+        assert!(!suspicion.observe(1, Some(s(5.0)), true, s(6.0), AFTER), "it says what it said before");
         assert!(!watch(&mut suspicion, 1, Some(1.0), 6.1, 8.0));
         assert!(watch(&mut suspicion, 1, Some(1.0), 8.1, 9.0), "but it does not wait for ever");
     }

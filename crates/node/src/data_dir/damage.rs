@@ -3,11 +3,11 @@
 use anyhow::anyhow;
 use consensus::log::disk::Error as LogError;
 
-/// What is said beside every damage.
+/// The advice that is appended to every error about a damaged data directory.
 pub(crate) const REBUILD: &str = "A node of a cluster is rebuilt from the others: remove this data directory, and start \
                                   the node again. A single node has its data nowhere else: restore a backup";
 
-/// Why the store does not open.
+/// Converts an error from opening the store, adding advice if the store is damaged.
 pub(crate) fn of_store(error: storage::Error) -> anyhow::Error {
     match error {
         storage::Error::Corrupt { .. } => anyhow!("{error}. {REBUILD}"),
@@ -15,7 +15,7 @@ pub(crate) fn of_store(error: storage::Error) -> anyhow::Error {
     }
 }
 
-/// Why the log does not open.
+/// Converts an error from opening the log, adding advice if the log is damaged.
 pub(crate) fn of_log(error: LogError) -> anyhow::Error {
     match error {
         LogError::Corrupt { .. } | LogError::Missing { .. } | LogError::Foreign { .. } => anyhow!("{error}. {REBUILD}"),

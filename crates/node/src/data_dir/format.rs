@@ -1,4 +1,5 @@
-//! The last step of an upgrade: from then on, the release before refuses the directory.
+//! Raises the data directory's format version. This is the last step of an upgrade: afterwards the previous release
+//! refuses the directory.
 
 use std::{
     path::PathBuf,

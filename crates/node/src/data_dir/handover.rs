@@ -1,7 +1,7 @@
-//! A data directory on its way from one node to another, as `insid recover` takes it.
+//! Changes the identity of a data directory, for `insid recover`.
 //!
-//! `node.json` says how far the handover is, and is only ever replaced as a whole. It names the former node, then both,
-//! and in the end the new one. While it names both, no program takes the directory for a node's, whatever state log and
+//! `node.json` records the progress and is always replaced atomically. It first names the former node, then both nodes,
+//! and finally the new node. While it names both, no node can start on the directory, whatever state the log and the
 //! store are in.
 
 use std::path::Path;
@@ -18,28 +18,29 @@ use super::{
     starts::{PEERS, STARTS},
 };
 
-/// What the former node knew of itself and its peers, beside log and store.
+/// The files, apart from the log and the store, that describe the former node and its peers.
 const NOTES: [&str; 5] = [BOOTSTRAP, JOINING, STARTS, PEERS, "peer_addresses.json"];
 
-/// What is said beside damage: the others, from which a node is rebuilt, are gone.
+/// The advice that is appended to an error about damage. During a recovery there is no cluster left to rebuild the node
+/// from.
 pub(crate) const ELSEWHERE: &str = "Recover from another node's directory, or from an older copy of this one";
 
-/// A locked data directory that is to become another node's.
+/// A locked data directory whose identity is being changed.
 #[derive(Debug)]
 pub(crate) struct Handover {
     /// The directory; its identity is the former node's.
-    pub data_dir: DataDir,
-    /// Who the directory will be, once the handover has begun.
-    pub successor: Option<Identity>,
+    pub(crate) data_dir: DataDir,
+    /// The directory's new identity, once the handover has begun.
+    pub(crate) successor: Option<Identity>,
 }
 
-/// [`IDENTITY`]'s content in between.
+/// The content of [`IDENTITY`] during a handover.
 #[derive(Serialize, Deserialize)]
 struct Both {
     format: u32,
     former: Identity,
     successor: Identity,
-    /// CRC-32C of the checksums of both.
+    /// CRC-32C of the two identities' checksums.
     checksum: u32,
 }
 
@@ -49,7 +50,7 @@ impl Both {
         Self { format: HANDOVER_UNDER_WAY, former, successor, checksum: crc32c::crc32c(&checksums) }
     }
 
-    /// None when the file names one node, or nothing that can be read.
+    /// Returns `None` if the file does not carry the format number of a handover.
     fn read(dir: &Path) -> anyhow::Result<Option<Self>> {
         let file = dir.join(IDENTITY);
         let json = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
@@ -74,7 +75,7 @@ impl Handover {
         Ok(Self { data_dir: DataDir { path: path.to_owned(), identity, _lock: lock }, successor })
     }
 
-    /// Begins it, durably: from here on it can only be ended.
+    /// Durably begins the handover. It cannot be undone, only completed.
     pub(crate) fn begin(&mut self, cluster_id: Uuid, node_id: NodeId) -> anyhow::Result<Identity> {
         let successor = Identity { format: FORMAT, cluster_id, node_id };
         let both = Both::new(self.data_dir.identity, successor);
@@ -84,7 +85,7 @@ impl Handover {
         Ok(successor)
     }
 
-    /// Ends the handover, durably. The directory is the successor's, and its log and store are in place.
+    /// Durably completes the handover. The successor's log and store must already be in place.
     pub(crate) fn end(self, successor: Identity) -> anyhow::Result<()> {
         let path = &self.data_dir.path;
         for note in NOTES.map(|name| path.join(name)) {

@@ -12,23 +12,23 @@ use serde::{Deserialize, Serialize};
 use state::ids::NodeId;
 use uuid::Uuid;
 
-/// The format of this release. Since 5 the store consists of sorted runs, since 6 keys may expire, since 7 answers to
-/// requests are kept, since 9 API keys have rights, and since 10 the log may hold the commands of feature level 6. There
-/// are no formats 4 and 8: one flipped bit would turn those digits into [`HANDOVER_UNDER_WAY`].
+/// The data directory format of this release. Format 5 introduced sorted runs, 6 expiring keys, 7 idempotency records,
+/// 9 rights of API keys, and 10 the commands of feature level 6. Formats 4 and 8 are skipped: one flipped bit would
+/// turn those digits into [`HANDOVER_UNDER_WAY`].
 pub(crate) const FORMAT: u32 = 10;
 /// The format of feature level 5.
 pub(crate) const FORMAT_WITH_RIGHTS: u32 = 9;
-/// The format that opening raises an older directory to. The directory keeps it until all nodes run this release, so that a
-/// node can go back to the release before.
+/// Opening an older directory raises it to this format. It stays there until all nodes are upgraded, so that a node can
+/// still be downgraded.
 pub(crate) const FORMAT_DURING_UPGRADE: u32 = 7;
 /// The oldest format that this program reads.
 const FORMAT_MIN: u32 = 2;
 pub(crate) const IDENTITY: &str = "node.json";
-/// Stands in place of a format while the directory is handed from one node to another. No program has ever written or
-/// read this format.
+/// The format number in `node.json` while a recovery is in progress. No release opens a directory with this format.
 pub(crate) const HANDOVER_UNDER_WAY: u32 = 0;
 
-/// Which node it is. Drawn when the directory is made, so a wiped or rebuilt directory is another node.
+/// The identity of a node. It is generated when the directory is created, so a wiped directory becomes a different
+/// node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// The version of the data directory's format.
@@ -44,8 +44,8 @@ pub struct Identity {
 struct Stored {
     #[serde(flatten)]
     identity: Identity,
-    /// CRC-32C of the identity's fields. With one digit damaged they would still look like a valid identity.
-    /// Directories that earlier versions made have no checksum.
+    /// CRC-32C of the identity's fields, which would otherwise still parse with a damaged digit. Directories of early
+    /// releases have no checksum.
     checksum: Option<u32>,
 }
 
@@ -56,7 +56,7 @@ impl Identity {
         crc32c::crc32c(&fields)
     }
 
-    /// Reads the identity of the directory. `or_else` tells what to do if it is damaged and has no copy.
+    /// Reads the directory's identity. `or_else` is the advice to append if the file is damaged.
     pub(crate) fn read(dir: &Path, or_else: &str) -> anyhow::Result<Self> {
         let file = dir.join(IDENTITY);
         let json = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
@@ -83,20 +83,20 @@ impl Identity {
         write_durably(dir, IDENTITY, &json)
     }
 
-    /// How the log names its owner: by the cluster's id, which no tenant ever sees, and the node's.
+    /// The owner id that is written into the log: the cluster id, which no tenant ever sees, and the node id.
     pub(crate) fn of_log(self) -> LogIdentity {
         let bytes = [self.cluster_id.as_bytes().as_slice(), &self.node_id.0.to_le_bytes()].concat();
         LogIdentity::new(bytes).expect("24 bytes are not too many")
     }
 }
 
-/// What every format's identity begins with.
+/// The one field that `node.json` has in every format.
 #[derive(Deserialize)]
 pub(crate) struct FormatOnly {
     pub format: u32,
 }
 
-/// Makes the identity durable as it is found. The process before may have ended in the middle of a change, or the
+/// Syncs the identity file and its directory. The previous process may have crashed before syncing a change, or the
 /// directory may be a copy that was never synced.
 pub(crate) fn sync_identity(path: &Path) -> anyhow::Result<()> {
     let file = path.join(IDENTITY);
@@ -105,8 +105,8 @@ pub(crate) fn sync_identity(path: &Path) -> anyhow::Result<()> {
     sync_dir(path)
 }
 
-/// An id for a cluster that is made from the data of another. It is a UUID of version 8, where a founded cluster has
-/// one of version 4. So the id tells which kind of token the cluster has.
+/// Generates the id of a restored or recovered cluster. It is a version 8 UUID, while a founded cluster has version 4.
+/// So the id shows how the cluster's token must be derived.
 pub fn recovered_cluster_id(env: &dyn Env) -> Uuid {
     uuid::Builder::from_custom_bytes(random_bytes(env)).into_uuid()
 }

@@ -83,7 +83,8 @@ fn refuse_used(path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Other files suggest a mistyped path, unless a configuration file among them names the directory as its `data_dir`.
+/// Refuses a directory with unrelated files, which suggest a mistyped path. Such files are allowed if a configuration
+/// file among them names this directory as its `data_dir`.
 fn refuse_foreign(path: &Path, read_data_dir: ReadDataDir) -> anyhow::Result<()> {
     let (shown, config) = (path.display(), path.join(CONFIG_FILE));
     if config.exists() {

@@ -1,7 +1,8 @@
-//! What tells a data directory from its copies: its own starts, and the processes of other nodes that it has accepted.
+//! The two files that distinguish a data directory from its copies: its own start history, and the peer processes that
+//! it has accepted.
 //!
-//! Both files are small and written whole. A damaged one counts as missing. The peers then take the directory for a
-//! copy, and say so.
+//! Both files are small and replaced atomically. A damaged file is treated as missing. Without its start history, the
+//! peers refuse the directory as a copy.
 
 use std::{io::ErrorKind, path::Path};
 
@@ -20,7 +21,7 @@ struct Checked<T> {
     checksum: u32,
 }
 
-/// Notes one more start, durably. On a full disk the process goes on under the directory's last start.
+/// Durably records one more start. If the disk is full, the process runs with the unchanged history.
 pub(super) fn begin(dir: &Path, tag: u64) -> anyhow::Result<Starts> {
     let before: Starts = read(dir, STARTS);
     let now = before.and(tag);
@@ -39,7 +40,7 @@ pub(super) fn accepted(dir: &Path) -> Accepted {
     read(dir, PEERS)
 }
 
-/// Keeps the processes that this node has accepted.
+/// Saves the processes that this node has accepted.
 pub(crate) fn write_accepted(dir: &Path, accepted: &Accepted) -> anyhow::Result<()> {
     write(dir, PEERS, accepted)
 }

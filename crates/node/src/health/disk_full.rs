@@ -1,10 +1,10 @@
-//! Full disks: one of them must not stop the writes of the whole cluster.
+//! The rules for full disks. One full disk must not stop the writes of the whole cluster.
 //!
 //! 1. Every node tells the leader with its lease renewals whether its disk is full ([`DiskReports`]).
-//! 2. A leader whose own disk is full hands over to a voter that has room.
-//! 3. It stays when so many disks are full that a majority has no room. The next leader could not commit its first
-//!    entry, and without that nobody could read, while this one still answers for what is committed. It refuses writes
-//!    at once, and removes no node whose room the others need.
+//! 2. A leader whose own disk is full transfers its leadership to a voter with free space.
+//! 3. The leader stays if no majority has free space. A new leader could not commit its first entry, and so could not
+//!    serve reads, while the current one still can. It refuses writes at once, and refuses to remove a node whose disk
+//!    space the majority needs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,9 +14,9 @@ use std::{
 use consensus::{Member, types::MemberId};
 use state::ids::NodeId;
 
-use crate::{cluster::is_heard, timing::CONTACT_AGE_MAX};
+use crate::{cluster::is_responsive, timing::CONTACT_AGE_MAX};
 
-/// What the nodes have said of their disks.
+/// The latest disk status that each node has reported.
 #[derive(Debug, Default)]
 pub(crate) struct DiskReports {
     nodes: BTreeMap<NodeId, Report>,
@@ -29,43 +29,43 @@ struct Report {
 }
 
 impl Report {
-    fn is_of_now(&self, now: Duration) -> bool {
+    fn is_recent(&self, now: Duration) -> bool {
         now.saturating_sub(self.at) <= CONTACT_AGE_MAX
     }
 }
 
-/// Whether nothing that needs room can be committed, because too many voters are full or silent, and one at least is
-/// full.
-pub(crate) fn lacks_room(own: MemberId, members: &[Member], full: &BTreeSet<NodeId>) -> bool {
+/// Whether writes cannot commit for lack of disk space: at least one voter is full, and the responsive voters with free
+/// space are not a majority.
+pub(crate) fn lacks_disk_space(own: MemberId, members: &[Member], full: &BTreeSet<NodeId>) -> bool {
     let voters = || members.iter().filter(|member| member.is_voter);
     let is_full = |member: &Member| full.contains(&member.id.node);
-    let fit = voters().filter(|member| (member.id == own || is_heard(member)) && !is_full(member)).count();
+    let fit = voters().filter(|member| (member.id == own || is_responsive(member)) && !is_full(member)).count();
     voters().any(is_full) && 2 * fit <= voters().count()
 }
 
 impl DiskReports {
-    /// Takes up what a node says when it asks for its lease.
+    /// Records the disk status from a node's lease renewal.
     pub(crate) fn report(&mut self, node: NodeId, is_disk_full: bool, now: Duration) {
         self.nodes.insert(node, Report { is_disk_full, at: now });
     }
 
-    fn has_room(&self, node: NodeId, now: Duration) -> bool {
-        self.nodes.get(&node).is_some_and(|report| report.is_of_now(now) && !report.is_disk_full)
+    fn has_disk_space(&self, node: NodeId, now: Duration) -> bool {
+        self.nodes.get(&node).is_some_and(|report| report.is_recent(now) && !report.is_disk_full)
     }
 
-    /// The nodes that have said lately that their disk is full.
+    /// The nodes that have recently reported a full disk.
     pub(crate) fn full(&self, now: Duration) -> BTreeSet<NodeId> {
-        let full = self.nodes.iter().filter(|(_, report)| report.is_of_now(now) && report.is_disk_full);
+        let full = self.nodes.iter().filter(|(_, report)| report.is_recent(now) && report.is_disk_full);
         full.map(|(node, _)| *node).collect()
     }
 
-    /// The voter that a leader with a full disk hands over to. None when a majority could not take what the next leader
-    /// writes.
+    /// Chooses the voter that takes over from a leader with a full disk. Returns `None` unless a majority of the voters
+    /// is responsive and has free space.
     pub(crate) fn successor(&self, own: MemberId, members: &[Member], now: Duration) -> Option<MemberId> {
         let voters = || members.iter().filter(|member| member.is_voter);
         let fit = || {
-            let others = voters().filter(|member| member.id != own && is_heard(member));
-            others.filter(|member| self.has_room(member.id.node, now))
+            let others = voters().filter(|member| member.id != own && is_responsive(member));
+            others.filter(|member| self.has_disk_space(member.id.node, now))
         };
         let is_majority = fit().count() * 2 > voters().count();
         is_majority.then(fit)?.max_by_key(|member| member.matched_index).map(|member| member.id)
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_majority_needs_room_and_life() {
-        // Nodes 1, the leader, and 3 are full; 9 is silent, and 8 as well, but no voter.
+        // Node 1 is the leader. Nodes 1 and 3 are full, 8 and 9 are unresponsive, and 8 is a learner.
         let (own, full) = (MemberId::from(1), [NodeId(1), NodeId(3)].into());
         let member = |node: &u64| Member {
             id: MemberId::from(*node),
@@ -112,10 +112,10 @@ mod tests {
             (&[1, 2, 3, 4, 5], false),
         ] {
             let members: Vec<Member> = nodes.iter().map(member).collect();
-            assert_eq!(lacks_room(own, &members, &full), expected, "{nodes:?}");
+            assert_eq!(lacks_disk_space(own, &members, &full), expected, "{nodes:?}");
         }
         let none_is_full: Vec<Member> = [1, 9, 9].iter().map(member).collect();
-        assert!(!lacks_room(own, &none_is_full, &BTreeSet::new()), "that is a lack of another kind");
+        assert!(!lacks_disk_space(own, &none_is_full, &BTreeSet::new()), "that is a lack of another kind");
     }
 
     #[test]

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::{HealthReports, disk_full::lacks_room};
+use super::{HealthReports, disk_full::lacks_disk_space};
 use crate::{
     cluster::Cluster,
-    timing::{HAND_OVER_WAIT_MAX, LOOK},
+    timing::{HAND_OVER_WAIT_MAX, POLL_INTERVAL},
 };
 
-/// Acts on full disks while this node leads the `values` group, for as long as the task lives. It has writes refused
-/// while a majority has no room, and hands over when only this node has none.
+/// Acts on full disks whenever this node leads the `values` group, until the task is aborted. It makes the group refuse
+/// writes while no majority has free space, and transfers the leadership if this node is full and a majority is not.
 pub(crate) async fn run(cluster: Arc<Cluster>, health: Arc<HealthReports>) {
     let values = &cluster.values;
     let full_nodes = || health.disks().full(cluster.now());
-    let mut looks = interval(LOOK);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval(POLL_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        looks.tick().await;
+        ticks.tick().await;
         let leads = values.status().is_leader;
-        values.note_majority(leads && lacks_room(values.member(), &values.members().members, &full_nodes()));
+        values.note_majority(leads && lacks_disk_space(values.member(), &values.members().members, &full_nodes()));
         if !(values.is_disk_full() && leads) {
             continue;
         }

@@ -1,17 +1,17 @@
-//! Two states that differ at the same place in the log: one of them is wrong, and must not be served.
+//! Detects nodes whose states differ at the same log index. One of those states is corrupt and must not be served.
 //!
-//! 1. Each lease renewal carries the hash of the node's state and the index where it was taken. The leader compares it
-//!    with its own hash at that index, as far as it remembers (the newest 4,096 entries).
-//! 2. Where they differ, the leader asks every other voter for its hash there. A hash that the majority does not have
-//!    is wrong. If it is the node's, the node is granted no lease again and stops. If it is the leader's, the leader
-//!    gives up its lease at once and stops.
-//! 3. There may be no majority for either hash: there are two voters, there is a tie, or voters do not answer. Then
-//!    neither node is granted a lease, and the leases that they have end at once, since no answer is better than a
-//!    wrong one. A voter that answers later decides it. Between two voters the operator decides, by a third voter,
-//!    which copies the leader, or by a backup.
+//! 1. Each lease renewal carries the node's state hash and its log index. The leader compares that with its own hash at
+//!    the same index. It keeps the hashes of the newest 4,096 entries.
+//! 2. If they differ, the leader asks every other voter for its hash at that index, and the majority wins. If the node
+//!    is wrong, it never gets a lease again and shuts down. If the leader is wrong, it gives up its lease at once and
+//!    shuts down.
+//! 3. Neither hash may have a majority: there are only two voters, the vote is tied, or voters do not reply. Then both
+//!    nodes lose their leases at once, since an error is better than a wrong answer. A voter that replies later settles
+//!    it. With two voters the operator must settle it, by restoring a backup or by adding a third voter, which copies
+//!    the leader.
 //!
-//! Some hashes cannot be compared: the leader has no member of that cache generation, or the node is further ahead or
-//! behind than it remembers. A later renewal is compared then.
+//! A hash cannot be compared if the leader has no member of that cache generation, or has no hash for that index. The
+//! check then waits for a later renewal.
 
 use std::sync::Arc;
 
@@ -28,15 +28,16 @@ use crate::{
 /// Who is wrong when two hashes differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WhoIsWrong {
-    /// A majority has the leader's.
+    /// The other node is wrong: a majority has the leader's hash.
     Theirs,
-    /// A majority has another one than the leader's.
+    /// The leader is wrong: a majority agrees on a different hash.
     Ours,
-    /// No majority is known to have the same.
+    /// No hash is known to have a majority.
     Unknown,
 }
 
-/// Judges by the hashes of all voters at one index: the leader's own, and what the others have answered.
+/// Decides by majority among the voters' hashes at one index. `own` is the leader's, and `None` stands for a voter that
+/// gave no hash.
 fn judge(own: StateHash, others: &[Option<StateHash>]) -> WhoIsWrong {
     let has_majority = |hash: StateHash| {
         let same = others.iter().filter(|other| **other == Some(hash)).count() + usize::from(hash == own);
@@ -51,7 +52,7 @@ fn judge(own: StateHash, others: &[Option<StateHash>]) -> WhoIsWrong {
     }
 }
 
-/// A place at which two states differ.
+/// A log index at which two states differ.
 struct Difference {
     store: &'static str,
     generation: Option<u64>,
@@ -80,7 +81,7 @@ impl DivergenceCheck {
         NodeProcess { node: self.cluster().node, id: self.cluster().process }
     }
 
-    /// Compares the states of a process that asks for its lease with this one's, and judges where they differ.
+    /// Compares the state hashes in a renewal with this node's, and acts on any difference.
     pub(crate) async fn compare(&self, process: NodeProcess, renewal: &Renewal) {
         if process == self.own_process() {
             return;
@@ -91,7 +92,7 @@ impl DivergenceCheck {
         }
     }
 
-    /// Ends the doubt about this process and the other one when a majority has the same hashes as both, in both stores.
+    /// Lets the leader and the other process serve again once a majority agrees with both of them, in both stores.
     async fn end_doubt(&self, process: NodeProcess, renewal: &Renewal) {
         let is_in_doubt = {
             let leases = self.leadership.leases();
@@ -139,7 +140,7 @@ impl DivergenceCheck {
             WhoIsWrong::Ours => {
                 tracing::error!(%node, store, index, %theirs, %ours, "states differ, and a majority has not this node's");
                 self.lease.give_up();
-                // Its own next renewal finds this, and stops the node.
+                // This node's next renewal is refused with this reason, which shuts the node down.
                 self.leadership.leases().condemn(
                     self.own_process(),
                     Condemned::Differs(format!(
@@ -164,8 +165,8 @@ impl DivergenceCheck {
         }
     }
 
-    /// Asks the other voters of the store's group for their hash at `index`, except the process that has already said
-    /// its own.
+    /// Asks the group's other voters for their hashes at `index`, and judges them. `said` is a process that has already
+    /// reported its hash and is not asked again.
     async fn ask_all(
         &self,
         generation: Option<u64>,
@@ -199,7 +200,7 @@ impl DivergenceCheck {
     }
 }
 
-/// What a renewal says of the states, each with its cache generation.
+/// The state hashes in a renewal, each with its cache generation, or `None` for the `values` group.
 fn samples(renewal: &Renewal) -> impl Iterator<Item = (Option<u64>, Sample)> {
     let values = renewal.values.map(|sample| (None, sample));
     let cache = renewal.cache.map(|(generation, sample)| (Some(generation), sample));
@@ -224,7 +225,7 @@ mod tests {
             (vec![b, c], WhoIsWrong::Unknown),
             (vec![b, None], WhoIsWrong::Unknown),
             (vec![a, None], WhoIsWrong::Theirs),
-            // Two voters: nobody can tell.
+            // With two voters there is no majority.
             (vec![b], WhoIsWrong::Unknown),
             // A tie.
             (vec![a, b, b], WhoIsWrong::Unknown),

@@ -1,7 +1,7 @@
-//! Two processes that run under one identity: somebody has copied a data directory.
+//! Detects two processes with the same node id, which happens when a data directory was copied.
 //!
-//! The leader notices them because both keep renewing their lease, in turn. A process that has ended does not come
-//! back. A message or two of its last moment may arrive late, so it takes [`RETURNS_MAX`] returns to be sure.
+//! The leader sees their lease renewals alternate. After a normal restart the old process sends nothing more, but its
+//! last few messages may arrive late. So the leader is certain only after [`RETURNS_MAX`] alternations.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,10 +9,10 @@ use state::ids::NodeId;
 
 use crate::lease::NodeProcess;
 
-/// How often a former process of a node may ask after its successor has, before it is certain that both run.
+/// How many times renewals must alternate between two processes of a node to prove that both are running.
 const RETURNS_MAX: u32 = 4;
 
-/// The newest process of each node, as far as the leader has heard.
+/// For each node, the process that sent the latest renewal.
 #[derive(Debug, Default)]
 pub(crate) struct NewestProcesses {
     nodes: BTreeMap<NodeId, Newest>,
@@ -26,17 +26,17 @@ struct Newest {
     since: Duration,
 }
 
-/// What is known of a process.
+/// What the leader knows about a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProcessSeen {
-    /// For how long it has been the node's newest.
+    /// How long ago the node's renewals last switched to this process.
     pub(crate) known_for: Duration,
-    /// Whether another one runs under the same identity.
+    /// Whether another process runs with the same node id.
     pub(crate) runs_twice: bool,
 }
 
 impl NewestProcesses {
-    /// Takes note of a process that asks for its lease.
+    /// Records a lease renewal of the process.
     pub(crate) fn report(&mut self, process: NodeProcess, now: Duration) -> ProcessSeen {
         let NodeProcess { node, id } = process;
         let first = Newest { process: id, former: None, returns: 0, since: now };
@@ -62,7 +62,7 @@ mod tests {
     fn processes_of_one_node_that_ask_in_turn_are_two_that_run() {
         let now = Duration::ZERO;
         let mut processes = NewestProcesses::default();
-        // Restarts, each with a late word of the one before.
+        // Restarts, each followed by a late renewal of the previous process.
         for id in 1..20 {
             for asks in [id, id, id - 1, id] {
                 assert!(!processes.report(process(asks), now).runs_twice);

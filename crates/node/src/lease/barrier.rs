@@ -8,9 +8,9 @@ use peer::message::{Ask, Told};
 use tokio::time::{Instant, sleep};
 
 use super::{NodeProcess, granted::Barrier, leadership::Leadership};
-use crate::timing::LOOK;
+use crate::timing::POLL_INTERVAL;
 
-/// Answers once everything applied now is in force on every node that may serve.
+/// Replies once everything that the leader has applied so far is in force on every node that may serve.
 pub(crate) async fn pass(leadership: &Leadership, wait_max: Duration) -> Told {
     let cluster = leadership.cluster();
     let until = Instant::now() + wait_max;
@@ -36,14 +36,15 @@ pub(crate) async fn pass(leadership: &Leadership, wait_max: Duration) -> Told {
         match barrier {
             Barrier::Passed => return Told::InForce { index },
             _ if Instant::now() >= until => return Told::Unknown,
-            // Until then every member may ask for its lease, which is sooner.
-            Barrier::TooEarly(at) => sleep(LOOK.min(at.saturating_sub(now))).await,
+            // Poll, because the wait ends early once every member has asked for its lease.
+            Barrier::TooEarly(at) => sleep(POLL_INTERVAL.min(at.saturating_sub(now))).await,
             Barrier::Waits(processes) => await_processes(leadership, &processes, index, now, until).await,
         }
     }
 }
 
-/// Asks those who are behind; returns when each has answered, or its lease has run out.
+/// Asks the lagging processes to report when they have applied `index`. Returns when each has replied or its lease has
+/// expired.
 async fn await_processes(
     leadership: &Leadership,
     processes: &[(NodeProcess, Duration)],
@@ -74,9 +75,8 @@ async fn await_processes(
             leadership.leases().applied(answered, index);
         }
         if answered != Some(*process) {
-            // A refused question may come back at once, and a process that has ended never answers. So do not ask
-            // again before the next look.
-            sleep(LOOK.min(wait)).await;
+            // Pause to avoid a busy loop: a refusal returns at once, and a dead process never confirms.
+            sleep(POLL_INTERVAL.min(wait)).await;
         }
     }))
     .await;

@@ -1,4 +1,4 @@
-//! The rules by which a leader grants leases, and the leases that it has granted. `lease.rs` has the argument.
+//! The leader's table of granted leases, and its rules for granting them. `lease.rs` explains why they are safe.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,20 +11,21 @@ use state::ids::NodeId;
 use super::NodeProcess;
 use crate::timing::{NODE_LEASE, NODE_LEASE_MARGIN};
 
-/// The leases that one leader has granted in one term, and what it knows of processes beyond that.
+/// The leases granted in the current term, and the processes and nodes that are barred from getting one.
 #[derive(Debug, Default)]
 pub(crate) struct GrantedLeases {
     pub(super) term: u64,
     leads_since: Duration,
     floor: u64,
-    /// Every process that has asked in this term. At least one of each node stays, as the sign that the node has asked.
+    /// Every process that has asked for a lease in this term. At least one entry per node is kept, to record that the
+    /// node has asked.
     pub(super) grants: BTreeMap<NodeProcess, Grant>,
-    /// Nodes that are granted nothing since they are being removed, with the number of attempts under way. Outlasts the
-    /// term.
+    /// Nodes that get no lease because they are being removed, with the number of removals in progress. Kept across
+    /// terms.
     leaving: BTreeMap<NodeId, u32>,
-    /// Processes that must end, and why. For good.
+    /// Processes that must shut down, with the reason. Entries are never removed.
     condemned: BTreeMap<NodeProcess, Condemned>,
-    /// Processes of which two differ, and it is not known who is right.
+    /// Processes whose state differs from another's while no majority has decided which is correct.
     doubted: BTreeSet<NodeProcess>,
 }
 
@@ -34,40 +35,40 @@ pub(super) struct Grant {
     applied: u64,
 }
 
-/// What became of a renewal.
+/// The leader's decision on a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RenewalOutcome {
     /// Whether the lease is granted.
     pub(crate) granted: bool,
-    /// What a process must have applied for that.
+    /// The applied index that a process needs to get a lease.
     pub(crate) floor: u64,
 }
 
-/// Whom a barrier waits for.
+/// The progress of a barrier.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Barrier {
-    /// Nobody: it has passed.
+    /// The barrier has passed.
     Passed,
-    /// A new leader, for old leases to end: until this moment at the latest.
+    /// The leader is new, and leases of earlier terms may be valid until this time.
     TooEarly(Duration),
-    /// These processes, each until this moment at the latest.
+    /// These processes have not applied the change. Each is listed with the time at which its lease expires.
     Waits(Vec<(NodeProcess, Duration)>),
 }
 
 /// Whether nodes may leave the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leave {
-    /// Now: no lease of theirs can run.
+    /// Yes: all their leases have expired.
     Now,
-    /// Not before this moment.
+    /// Not before this time.
     At(Duration),
-    /// That is not known of this term.
+    /// Unknown, because the lease table belongs to a different term.
     OtherTerm,
 }
 
 impl GrantedLeases {
-    /// Begins anew when `term` is a later one. `applied` is what the leader had applied after it was confirmed. Answers
-    /// false when the term is over: a confirmation that took too long counts for nothing.
+    /// Resets the grants if `term` is new. `applied` is the leader's applied index after it confirmed its leadership.
+    /// Returns false if `term` is already over, which happens when a confirmation arrives late.
     pub(crate) fn enter(&mut self, term: u64, applied: u64, now: Duration) -> bool {
         if term > self.term {
             (self.term, self.leads_since, self.floor) = (term, now, applied);
@@ -76,8 +77,8 @@ impl GrantedLeases {
         term == self.term
     }
 
-    /// Grants or refuses a lease to a process that has applied up to `applied`. The leader has confirmed its leadership
-    /// since it was asked.
+    /// Grants or refuses a lease to a process that has applied the log up to `applied`. The caller must have confirmed
+    /// its leadership after receiving the request.
     pub(crate) fn renew(
         &mut self,
         process: NodeProcess,
@@ -97,18 +98,18 @@ impl GrantedLeases {
             if granted {
                 grant.ends_at = grant.ends_at.max(now + NODE_LEASE + NODE_LEASE_MARGIN);
             }
-            // Former processes of the node, once nothing of theirs can run.
+            // Forget the node's earlier processes once their leases have expired.
             self.grants.retain(|other, grant| other.node != process.node || *other == process || now < grant.ends_at);
         }
         RenewalOutcome { granted, floor: self.floor }
     }
 
-    /// A change up to `index` waits to be in force. From here on no process that has applied less is granted a lease.
+    /// From now on, refuses leases to processes that have not applied the log up to `index`.
     pub(crate) fn raise_floor(&mut self, index: u64) {
         self.floor = self.floor.max(index);
     }
 
-    /// The process has said that it has applied up to `index`.
+    /// Records that the process has applied the log up to `index`.
     pub(crate) fn applied(&mut self, process: NodeProcess, index: u64) {
         if let Some(grant) = self.grants.get_mut(&process) {
             grant.applied = grant.applied.max(index);
@@ -126,12 +127,12 @@ impl GrantedLeases {
         if behind.is_empty() { Barrier::Passed } else { Barrier::Waits(behind) }
     }
 
-    /// From here on the node is granted nothing, until [`GrantedLeases::end_departure`] has been called as often.
+    /// Refuses leases to the node until each call has been matched by a call of [`GrantedLeases::end_departure`].
     pub(crate) fn begin_departure(&mut self, node: NodeId) {
         *self.leaving.entry(node).or_default() += 1;
     }
 
-    /// The node has left, or its removal has not come about.
+    /// Ends one removal attempt, whether it succeeded or not.
     pub(crate) fn end_departure(&mut self, node: NodeId) {
         let Some(attempts) = self.leaving.get_mut(&node) else { return };
         *attempts -= 1;
@@ -140,7 +141,8 @@ impl GrantedLeases {
         }
     }
 
-    /// Whether these nodes, whose departure has begun, may leave by a change that is proposed in `term`.
+    /// Whether a change proposed in `term` may remove these nodes. [`Self::begin_departure`] must have been called for
+    /// each.
     pub(crate) fn may_leave(&self, term: u64, nodes: &BTreeSet<NodeId>, now: Duration) -> Leave {
         if term != self.term {
             return Leave::OtherTerm;
@@ -155,23 +157,23 @@ impl GrantedLeases {
         }
     }
 
-    /// The process must end: it is granted nothing any more.
+    /// Records that the process must shut down. It never gets a lease again.
     pub(crate) fn condemn(&mut self, process: NodeProcess, why: Condemned) {
         self.condemned.insert(process, why);
     }
 
-    /// Why the process is condemned, if it is.
+    /// Why the process must shut down, if it must.
     pub(crate) fn condemned(&self, process: NodeProcess) -> Option<Condemned> {
         self.condemned.get(&process).cloned()
     }
 
-    /// The process's state differs from another's, and it is not known whose is right. It is granted nothing until that
-    /// is known. True when it was not in doubt before.
+    /// Suspends leases for a process whose state may have diverged, until [`Self::trust`] is called. Returns true if
+    /// the process was not in doubt before.
     pub(crate) fn doubt(&mut self, process: NodeProcess) -> bool {
         self.doubted.insert(process)
     }
 
-    /// The process's state is a majority's.
+    /// Ends the doubt about a process, because a majority has the same state.
     pub(crate) fn trust(&mut self, process: NodeProcess) {
         self.doubted.remove(&process);
     }
@@ -181,7 +183,7 @@ impl GrantedLeases {
         self.doubted.contains(&process)
     }
 
-    /// When every lease of an earlier term has ended.
+    /// The time by which every lease of an earlier term has expired.
     fn settled_at(&self) -> Duration {
         self.leads_since + NODE_LEASE + NODE_LEASE_MARGIN
     }

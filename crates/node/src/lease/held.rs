@@ -1,4 +1,4 @@
-//! The lease that this node holds: until when it may serve.
+//! The lease that this node holds, which says until when it may serve clients.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -10,26 +10,27 @@ use crate::timing::NODE_LEASE;
 /// This node's lease.
 #[derive(Debug, Default)]
 pub struct HeldLease {
-    /// When it ends, in nanoseconds. [`GIVEN_UP`] is later than any time, and means that it never begins again.
+    /// The expiry time on the boot clock, in nanoseconds. [`GIVEN_UP`] is the largest value, so no grant can replace
+    /// it.
     valid_until_ns: AtomicU64,
 }
 
 const GIVEN_UP: u64 = u64::MAX;
 
 impl HeldLease {
-    /// Takes a lease that was asked for at the moment `asked_at`, unless the lease was given up for good.
+    /// Extends the lease by a grant that was requested at `asked_at`. Has no effect after [`Self::give_up`].
     pub(crate) fn granted(&self, asked_at: Duration) {
         self.valid_until_ns.fetch_max(nanos(asked_at + NODE_LEASE), Ordering::AcqRel);
     }
 
-    /// Ends the lease; the next grant begins another.
+    /// Ends the current lease. A later grant starts a new one.
     pub(crate) fn suspend(&self) {
         let until = |until_ns| (until_ns != GIVEN_UP).then_some(0);
-        // It fails only where it is given up already.
+        // The update fails only if the lease was given up, and then it must stay so.
         let _ = self.valid_until_ns.fetch_update(Ordering::AcqRel, Ordering::Acquire, until);
     }
 
-    /// Gives the lease up for good: this process must not serve any more, whatever it is granted.
+    /// Ends the lease permanently: this process never serves again, whatever it is granted.
     pub(crate) fn give_up(&self) {
         self.valid_until_ns.store(GIVEN_UP, Ordering::Release);
     }

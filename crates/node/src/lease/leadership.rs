@@ -1,4 +1,4 @@
-//! This node as the leader of the `values` group: confirms that it leads, and keeps the leases that it grants.
+//! Confirms that this node is the leader of the `values` group, and holds the leases that it grants.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -10,20 +10,20 @@ use tokio::time::Instant;
 use super::granted::GrantedLeases;
 use crate::cluster::Cluster;
 
-/// This node's part as the leader of the `values` group, while it is one. Clones share the leases.
+/// The state that this node keeps as the leader of the `values` group. Clones share the granted leases.
 #[derive(Clone)]
 pub(crate) struct Leadership {
     cluster: Arc<Cluster>,
     leases: Arc<Mutex<GrantedLeases>>,
 }
 
-/// Proof that this node leads, and has led since before it was asked.
+/// Proof that this node was the leader throughout a call of [`Leadership::confirm`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Confirmed {
-    /// In which term.
-    pub term: u64,
-    /// What it had applied since.
-    pub applied: u64,
+    /// The term of the leadership.
+    pub(crate) term: u64,
+    /// The leader's applied index after the confirmation.
+    pub(crate) applied: u64,
 }
 
 impl Leadership {
@@ -39,7 +39,8 @@ impl Leadership {
         &self.cluster
     }
 
-    /// Confirms that this node leads, and has led since before this call. The leases are those of its term then.
+    /// Confirms by a linearizable read that this node is the leader, in the same term as before the call. On success
+    /// the granted leases belong to that term.
     pub(crate) async fn confirm(&self, wait_max: Duration) -> Option<Confirmed> {
         let before = self.cluster.values.status();
         if !before.is_leader {

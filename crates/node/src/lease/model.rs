@@ -1,5 +1,5 @@
-//! The rules of leases under random schedules. Three nodes with clocks of different speeds restart, are removed, and
-//! lead one after another without the former leader's knowing. Messages arrive late.
+//! A model of the lease rules under random schedules. Three nodes with drifting clocks restart, are removed, and
+//! replace the leader without its knowledge. Messages arrive late.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,14 +15,14 @@ use crate::timing::NODE_LEASE_MARGIN;
 
 const NODES: usize = 3;
 
-/// Something that happens.
+/// An event of a schedule.
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// The node asks the leader, whose confirmation, grant and answer each take their time.
+    /// The node requests a lease. The leader's confirmation, grant and reply are each delayed.
     Renew { node: usize, up_ms: u64, hold_ms: u64, down_ms: u64 },
     /// The node applies what is committed.
     Apply { node: usize },
-    /// The node tells the leader how far it has come, which is heard later.
+    /// The node reports its applied index, and the report arrives late.
     Report { node: usize, after_ms: u64 },
     /// A change is committed.
     Change,
@@ -34,9 +34,9 @@ enum Step {
     Restart { node: usize, lost: u64 },
     /// The leader begins to remove a node.
     Depart { node: usize },
-    /// The leaders look whether those who leave may.
-    Look,
-    /// The leaders that have found so propose the removal.
+    /// Each leader checks whether its departing nodes may leave.
+    CheckDepartures,
+    /// Each leader whose check succeeded proposes the removal.
     Propose,
     /// Time passes.
     Wait { ms: u64 },
@@ -55,7 +55,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => node().prop_map(|node| Step::Elect { node }),
         1 => (node(), 0_u64..4).prop_map(|(node, lost)| Step::Restart { node, lost }),
         1 => node().prop_map(|node| Step::Depart { node }),
-        1 => Just(Step::Look),
+        1 => Just(Step::CheckDepartures),
         1 => Just(Step::Propose),
         4 => (1_u64..2_000).prop_map(|ms| Step::Wait { ms }),
     ]
@@ -75,7 +75,7 @@ enum Without {
     ProposingInTheSameTerm,
 }
 
-/// A question of a node's.
+/// A node's lease request.
 #[derive(Clone, Copy, Debug)]
 struct Question {
     node: usize,
@@ -99,13 +99,13 @@ struct Node {
     lease: HeldLease,
     leases: GrantedLeases,
     applied: u64,
-    /// The number of the last question.
+    /// The number of the node's latest lease request.
     asked: u64,
     /// How fast its clock runs.
     rate: f64,
 }
 
-/// Somebody who waits, at a leader that has confirmed itself.
+/// A barrier in progress on a leader that has confirmed its leadership.
 struct Waiting {
     at: usize,
     process: u64,
@@ -184,7 +184,7 @@ impl Model {
     fn elect(&mut self, node: usize) {
         self.term += 1;
         self.leader = Some(node);
-        // Its first entry.
+        // The new leader commits its first entry.
         self.committed += 1;
         self.nodes[node].applied = self.committed;
         let (term, applied, now) = (self.term, self.committed, self.clock(node));
@@ -218,14 +218,14 @@ impl Model {
             Step::Change => self.change(),
             Step::Barrier => self.barrier(),
             Step::Elect { node } => {
-                // Who is no member any more is elected by nobody.
+                // A removed node cannot be elected.
                 if self.members.contains(&id(node)) {
                     self.elect(node);
                 }
             }
             Step::Restart { node, lost } => self.restart(node, lost),
             Step::Depart { node } => self.depart(node),
-            Step::Look => self.look(),
+            Step::CheckDepartures => self.look(),
             Step::Propose => self.propose(),
             Step::Wait { ms } => wait = Duration::from_millis(ms),
         }
@@ -285,7 +285,7 @@ impl Model {
         self.removals = removals;
     }
 
-    /// What a leader proposes that was deposed is never committed; nor is what is bound to another term.
+    /// A proposal is never committed if its leader was deposed, or if it is bound to a different term.
     fn propose(&mut self) {
         let removals = std::mem::take(&mut self.removals);
         let (ready, rest): (Vec<_>, Vec<_>) = removals.into_iter().partition(|removal| removal.may_leave);
@@ -356,7 +356,7 @@ impl Model {
         }
     }
 
-    /// Acknowledges what may be, and looks whether a node then serves that has not applied it.
+    /// Acknowledges the changes whose barriers have passed, then checks whether a serving node lacks one of them.
     fn check(&mut self) {
         let barriers = std::mem::take(&mut self.barriers);
         for barrier in barriers {
@@ -399,7 +399,7 @@ proptest! {
 
 #[test]
 fn each_rule_is_needed() {
-    use Step::{Apply, Barrier, Change, Depart, Elect, Look, Propose, Restart, Wait};
+    use Step::{Apply, Barrier, Change, CheckDepartures, Depart, Elect, Propose, Restart, Wait};
     let renew = |node| Step::Renew { node, up_ms: 0, hold_ms: 0, down_ms: 0 };
     let settled = Wait { ms: 4_000 };
     // Node 2 leads, the others but node 1 have asked it, and a change is acknowledged.
@@ -433,16 +433,20 @@ fn each_rule_is_needed() {
         (
             Without::WaitingBeforeANodeLeaves,
             EQUAL,
-            followed_by_it(&[settled, renew(1), Depart { node: 1 }, Look, Propose]),
+            followed_by_it(&[settled, renew(1), Depart { node: 1 }, CheckDepartures, Propose]),
         ),
-        (Without::RefusingWhoLeaves, EQUAL, followed_by_it(&[settled, Depart { node: 1 }, Look, renew(1), Propose])),
+        (
+            Without::RefusingWhoLeaves,
+            EQUAL,
+            followed_by_it(&[settled, Depart { node: 1 }, CheckDepartures, renew(1), Propose]),
+        ),
         (
             Without::ProposingInTheSameTerm,
             EQUAL,
             followed_by_it(&[
                 settled,
                 Depart { node: 1 },
-                Look,
+                CheckDepartures,
                 Elect { node: 2 },
                 Apply { node: 1 },
                 renew(1),
@@ -455,7 +459,7 @@ fn each_rule_is_needed() {
         assert!(breaks(rates, &steps, without), "{without:?} does not break");
         assert!(!breaks(rates, &steps, Without::Nothing), "{without:?}");
     }
-    // And in all this something is acknowledged, and somebody serves.
+    // Guards against a vacuous model: some change must be acknowledged, and some node must serve.
     let mut model = Model::new(EQUAL, Without::Nothing);
     let usual = [renew(0), renew(1), renew(2), Change, Barrier, Apply { node: 1 }, Apply { node: 2 }];
     let reports = (0..NODES).map(|node| Step::Report { node, after_ms: 0 });

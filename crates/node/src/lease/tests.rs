@@ -1,4 +1,4 @@
-//! The rules one by one.
+//! Tests each lease rule on its own.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -85,9 +85,9 @@ fn a_new_leader_waits_for_the_leases_of_its_predecessors() {
     leases.renew(A, 5, true, s(100.1));
     assert_eq!(leases.barrier(5, &members(), s(103.1)), Barrier::TooEarly(s(103.15)));
     assert_eq!(leases.barrier(5, &members(), s(103.15)), Barrier::Passed);
-    // A single node holds what it granted itself.
+    // A single node's only lease is the one that it granted itself.
     assert_eq!(leases.barrier(5, &[A.node].into(), s(100.2)), Barrier::Passed);
-    // One that is refused a lease may hold an old one as long as anybody may, and no longer for asking again.
+    // A refused process may still hold a lease of an earlier term. Asking again does not extend that wait.
     leases.raise_floor(6);
     leases.renew(A, 6, true, s(101.0));
     leases.renew(B, 4, true, s(101.0));
@@ -108,15 +108,16 @@ fn what_a_process_has_applied_is_not_its_successors() {
     let mut leases = leases(1, 0, 0.0);
     leases.renew(A, 10, true, s(10.0));
     leases.renew(B, 9, true, s(10.0));
-    // It has died, and what comes back applies its log anew. A late answer to its predecessor changes nothing for it.
+    // The process dies and its successor replays the log. A late reply about the old process does not count for the new
+    // one.
     leases.renew(B_AGAIN, 3, true, s(11.0));
     leases.applied(B, 10);
     assert_eq!(leases.barrier(10, &members(), s(11.0)), Barrier::Waits(vec![(B_AGAIN, s(14.15))]));
-    // Nor is its predecessor's lease taken for shorter.
+    // The old process's lease is not shortened either.
     leases.applied(B_AGAIN, 12);
     leases.renew(A, 12, true, s(11.0));
     assert_eq!(leases.barrier(12, &members(), s(11.0)), Barrier::Waits(vec![(B, s(13.15))]));
-    // Once it has run out it is forgotten.
+    // The old process is forgotten once its lease has expired.
     leases.renew(B_AGAIN, 12, true, s(13.15));
     assert_eq!(leases.grants.keys().collect::<Vec<_>>(), [&A, &B_AGAIN]);
 }
@@ -132,13 +133,13 @@ fn a_node_that_leaves_is_granted_nothing_and_waited_out() {
     assert!(!leases.renew(B, 9, true, s(11.0)).granted && !leases.renew(B_AGAIN, 9, true, s(11.0)).granted);
     assert_eq!(leases.may_leave(1, &nodes, s(11.0)), Leave::At(s(13.15)), "a refusal makes it no longer");
     assert_eq!(leases.may_leave(1, &nodes, s(13.15)), Leave::Now);
-    // Of another term it is not known: the leader may have been another one meanwhile.
+    // Nothing is known about a different term, in which another leader may have granted leases.
     assert_eq!(leases.may_leave(3, &nodes, s(13.15)), Leave::OtherTerm);
     assert!(leases.enter(3, 9, s(14.0)));
     assert_eq!(leases.may_leave(1, &nodes, s(14.0)), Leave::OtherTerm);
     assert_eq!(leases.may_leave(3, &nodes, s(14.0)), Leave::At(s(17.15)));
     assert!(!leases.renew(B, 9, true, s(14.0)).granted, "it leaves still");
-    // Two attempts at once, of which one comes to nothing.
+    // Two concurrent removals, one of which fails.
     leases.begin_departure(B.node);
     leases.end_departure(B.node);
     assert!(!leases.renew(B, 9, true, s(15.0)).granted);

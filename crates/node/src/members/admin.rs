@@ -1,8 +1,8 @@
-//! Changes of the cluster that an operator or a starting node asks for. The leader of the `values` group makes them.
+//! Executes the membership changes that an operator or a starting node requests from the leader of the `values` group.
 //!
-//! 1. [`PeerService::change`] passes a request on to its kind: `admission.rs`, `removal.rs` or `transfer.rs`.
-//! 2. The kind decides on the present members whether the change is made, is done already, or is refused with a reason.
-//! 3. [`PeerService::carry_out`] makes the change in a task of its own. It goes on when the asker goes away.
+//! 1. The request goes to `admission.rs`, `removal.rs` or `transfer.rs`.
+//! 2. That module decides, from the current membership, whether the change is needed, already done, or refused.
+//! 3. [`Admin::carry_out`] makes the change in a separate task, which continues if the client disconnects.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,20 +19,20 @@ use crate::{
     cluster::Cluster,
     health::HealthReports,
     lease::leadership::Leadership,
-    timing::{CONTACT_AGE_MAX, LOOK, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
+    timing::{CONTACT_AGE_MAX, POLL_INTERVAL, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
 };
 
 const UNHEARD: &str = "the leader does not hear from a majority of the voters; bring nodes back first";
 pub(crate) const UNDER_WAY: &str = "another change of the cluster's members is under way; try again when it is done";
 
-/// Why a change is not made.
+/// Why no membership change is proposed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Stop {
-    /// It is done already.
+pub(crate) enum NoChange {
+    /// The membership is already as requested.
     Done,
-    /// It must not be made, with the reason.
+    /// The change is not allowed, for this reason.
     Refused(String),
-    /// It is half done: it is decided when that has come to an end.
+    /// The same change is in progress. Decide again when it has finished.
     HalfDone,
 }
 
@@ -65,20 +65,20 @@ impl Admin {
         move || health.disks().full(leadership.cluster().now())
     }
 
-    /// Waits a moment until enough members have answered. A leader that has just begun has not heard from all of them
-    /// yet, and must not say that they do not answer.
+    /// Waits briefly until enough members have replied to this leader. A new leader has not heard from all members yet,
+    /// and must not report them as unreachable for that reason.
     pub(crate) async fn await_answers(&self, are_enough: impl Fn(&Members) -> bool) {
         let cluster = self.cluster();
         let until = Instant::now() + CONTACT_AGE_MAX;
         while !are_enough(&cluster.values.members()) && cluster.values.status().is_leader && Instant::now() < until {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Makes one change of the members, in a task of its own: see `Leadership::change`.
+    /// Makes one membership change. It runs in a separate task because [`change`] must not be cancelled.
     pub(crate) async fn carry_out(
         &self,
-        decide: impl Fn(&Members) -> Result<MemberChange, Stop> + Send + Sync + 'static,
+        decide: impl Fn(&Members) -> Result<MemberChange, NoChange> + Send + Sync + 'static,
     ) -> Told {
         let cluster = self.cluster();
         if self.leadership.confirm(RENEWAL_WAIT_MAX).await.is_none() {
@@ -93,23 +93,23 @@ impl Admin {
             let until = Instant::now() + STEP_WAIT_MAX;
             loop {
                 match change(&leadership, &decide).await {
-                    // Somebody else was quicker: what is to be done is decided anew.
+                    // Another change came first. Decide again on the new membership.
                     Ok(Err(ChangeError::Overtaken)) => {}
-                    // It may be the second half of this one, of which no refusal must be made.
-                    Ok(Err(ChangeError::UnderWay)) | Err(Stop::HalfDone)
+                    // The change in progress may be the second half of this one, so wait for it and do not refuse.
+                    Ok(Err(ChangeError::UnderWay)) | Err(NoChange::HalfDone)
                         if values.status().is_leader && Instant::now() < until =>
                     {
-                        sleep(LOOK).await;
+                        sleep(POLL_INTERVAL).await;
                     }
                     other => return other,
                 }
             }
         });
         match changed.await {
-            Ok(Ok(Ok(())) | Err(Stop::Done)) => Told::Done,
+            Ok(Ok(Ok(())) | Err(NoChange::Done)) => Told::Done,
             Ok(Ok(Err(ChangeError::NotLeader | ChangeError::Overtaken))) => cluster.not_leader(),
-            Ok(Err(Stop::Refused(reason))) => Told::Refused(reason),
-            Ok(Ok(Err(ChangeError::UnderWay | ChangeError::OutcomeUnknown)) | Err(Stop::HalfDone)) | Err(_) => {
+            Ok(Err(NoChange::Refused(reason))) => Told::Refused(reason),
+            Ok(Ok(Err(ChangeError::UnderWay | ChangeError::OutcomeUnknown)) | Err(NoChange::HalfDone)) | Err(_) => {
                 Told::Unknown
             }
         }

@@ -1,4 +1,4 @@
-//! Takes a node into the cluster, or notes its new address, when the node itself or an operator asks for it.
+//! Adds a node to the cluster, or updates its address, at the request of the node or of an operator.
 
 use consensus::{
     Member, MemberChange, Members,
@@ -7,27 +7,27 @@ use consensus::{
 use peer::message::{Ask, Condemned, Newcomer, Told};
 use state::{applied::FEATURE_LEVEL_FIRST, ids::NodeId};
 
-use super::admin::{Admin, Stop, UNDER_WAY};
+use super::admin::{Admin, NoChange, UNDER_WAY};
 use crate::{
-    cluster::{Cluster, is_heard},
+    cluster::{Cluster, is_responsive},
     feature_level,
     timing::RENEWAL_WAIT_MAX,
 };
 
-/// Takes in a node that asks for it itself; one that was removed is told so.
+/// Handles a node's own request to join. A node that was removed is told to shut down.
 pub(crate) async fn join(admin: &Admin, newcomer: Newcomer) -> Told {
     if admin.cluster().has_removed(newcomer.node) {
         Told::Condemned(Condemned::Removed)
     } else {
-        take_in(admin, newcomer).await
+        admit(admin, newcomer).await
     }
 }
 
-async fn take_in(admin: &Admin, newcomer: Newcomer) -> Told {
+async fn admit(admin: &Admin, newcomer: Newcomer) -> Told {
     let cluster = admin.cluster();
     let Ok(registry) = cluster.values.local().registry() else { return Told::Unknown };
     let is_member = cluster.values.members().members.iter().any(|member| member.id.node == newcomer.node);
-    // A node in the cache's node set was a voter. The set follows a removal a moment later.
+    // A node in the cache group's node set is or was a voter, because a removal reaches that set only later.
     let was_voter = registry.nodes.contains_key(&newcomer.node);
     if registry.removed.contains(&newcomer.node) || (was_voter && !is_member) {
         return Told::Refused(format!(
@@ -56,7 +56,8 @@ async fn take_in(admin: &Admin, newcomer: Newcomer) -> Told {
     told
 }
 
-/// Whether another process than the one at `address` answers where the membership has the node.
+/// Whether another process of the node still answers at the node's registered address, although the node asks to join
+/// from `address`.
 async fn runs_elsewhere(cluster: &Cluster, node: NodeId, address: &str) -> bool {
     let members = cluster.values.members().members;
     let Some(member) = members.iter().find(|member| member.id.node == node) else { return false };
@@ -65,7 +66,7 @@ async fn runs_elsewhere(cluster: &Cluster, node: NodeId, address: &str) -> bool 
         return false;
     }
     let told = cluster.peers.ask(former, &Ask::Identify, RENEWAL_WAIT_MAX).await;
-    // A node that has another name for the same place says the new one.
+    // If both addresses lead to the same process, that process advertises the new one.
     matches!(told, Ok(Told::Identity(found)) if found.node == node && found.address != address)
 }
 
@@ -84,7 +85,7 @@ pub(crate) async fn add(admin: &Admin, address: &str) -> Told {
     let members = cluster.values.members().members;
     let known = members.into_iter().find(|member| member.id.node == identity.node && member.peer.address != address);
     if let Some(known) = known {
-        // The new name for the same place may be one that the other nodes cannot use, such as "localhost".
+        // Refuse a second name for a running member: the other nodes may be unable to use it, as with "localhost".
         let old = &known.peer.address;
         let told = cluster.peers.ask(old, &Ask::Identify, RENEWAL_WAIT_MAX).await;
         if matches!(told, Ok(Told::Identity(old)) if old.node == identity.node) {
@@ -95,29 +96,29 @@ pub(crate) async fn add(admin: &Admin, address: &str) -> Told {
             ));
         }
     }
-    take_in(admin, Newcomer { node: identity.node, address: address.to_owned() }).await
+    admit(admin, Newcomer { node: identity.node, address: address.to_owned() }).await
 }
 
-fn decide(own: MemberId, members: &Members, node: NodeId, address: &str) -> Result<MemberChange, Stop> {
+fn decide(own: MemberId, members: &Members, node: NodeId, address: &str) -> Result<MemberChange, NoChange> {
     let (id, peer) = (MemberId { node, incarnation: 0 }, Peer { address: address.to_owned() });
     if members.members.iter().any(|member| member.id == id && member.peer == peer) {
-        return Err(Stop::Done);
+        return Err(NoChange::Done);
     }
-    // If a node joined that cannot reach the leader, the voters might have no majority that hears each other.
+    // If a node joined that cannot reach the leader, the voters could be left without a connected majority.
     let is_unreachable = |member: &Member| member.id == own && member.peer.address.is_empty();
     if id != own && members.members.iter().any(is_unreachable) {
-        return Err(Stop::Refused(format!(
+        return Err(NoChange::Refused(format!(
             "node {}, which leads, has no address yet that others could reach",
             own.node
         )));
     }
-    // One that is silent may have lost its disk, and comes back at its address as another.
-    let lives = |member: &&Member| member.id == own || is_heard(member);
+    // An unresponsive member does not block its address: it may have lost its disk and be rejoining under a new id.
+    let lives = |member: &&Member| member.id == own || is_responsive(member);
     if let Some(other) = members.members.iter().filter(|member| member.id != id && member.peer == peer).find(lives) {
-        return Err(Stop::Refused(format!("node {} is at {address}, and answers", other.id.node)));
+        return Err(NoChange::Refused(format!("node {} is at {address}, and answers", other.id.node)));
     }
     if !members.is_settled {
-        return Err(Stop::Refused(UNDER_WAY.to_owned()));
+        return Err(NoChange::Refused(UNDER_WAY.to_owned()));
     }
     tracing::info!(%node, address, "a node joins, or has a new address");
     Ok(MemberChange::AddLearner(id, peer))

@@ -1,4 +1,4 @@
-//! For the tests of this folder: memberships to decide on, and decisions as text.
+//! Test fixtures: builds memberships, and renders decisions as text.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use consensus::{
 };
 use state::ids::NodeId;
 
-use super::admin::Stop;
+use super::admin::NoChange;
 
 pub(crate) const HEARD: Option<Duration> = Some(Duration::from_millis(40));
 pub(crate) const SILENT: Option<Duration> = Some(Duration::from_secs(9));
@@ -28,15 +28,15 @@ pub(crate) fn members(others: &[(u64, bool, &str, Option<Duration>)]) -> Members
     Members { members, voters, is_settled: true }
 }
 
-pub(crate) fn said(decided: Result<MemberChange, Stop>) -> String {
+pub(crate) fn said(decided: Result<MemberChange, NoChange>) -> String {
     match decided {
         Ok(MemberChange::AddLearner(id, peer)) => format!("add {} at {peer}", id.node.0),
         Ok(MemberChange::SetVoters(voters)) => {
             format!("voters {:?}", voters.iter().map(|voter| voter.node.0).collect::<Vec<_>>())
         }
         Ok(MemberChange::RemoveLearner(id)) => format!("remove learner {}", id.node.0),
-        Err(Stop::Done) => "done".to_owned(),
-        Err(Stop::HalfDone) => "half done".to_owned(),
-        Err(Stop::Refused(reason)) => reason,
+        Err(NoChange::Done) => "done".to_owned(),
+        Err(NoChange::HalfDone) => "half done".to_owned(),
+        Err(NoChange::Refused(reason)) => reason,
     }
 }

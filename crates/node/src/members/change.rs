@@ -1,18 +1,17 @@
-//! Changes the members of the `values` group. There is no other way to do it.
+//! The only code that changes the membership of the `values` group.
 //!
-//! A node that leaves must hold no lease, since the next leader would not wait for it (`lease.rs`, rule 6). So
-//! [`Leadership::change`] works in these steps:
+//! A node must hold no lease when it leaves, because the next leader would not wait for that lease (`lease.rs`, rule
+//! 6). So [`change`] takes these steps:
 //!
-//! 1. Decide what to change, on the present membership. The nodes that leave by the change are granted nothing from
-//!    here on.
-//! 2. While one of their leases may still run, wait a little and decide again, since the decision may be out of date.
-//! 3. Then wait until the required majorities have answered again. A change of voters that is begun and cannot be
-//!    finished stops the group, and only the return of the missing voters ends that.
-//! 4. Propose the change in the term in which the leases were found to have ended, and on the membership on which it
-//!    was decided, or not at all.
+//! 1. Decide on the change from the current membership. Stop granting leases to the nodes that it removes.
+//! 2. While one of their leases may be valid, wait briefly and decide again, since the decision may be out of date.
+//! 3. Wait for fresh replies from majorities of the old and the new voters. A change of voters that starts but cannot
+//!    finish blocks the group until the missing voters return.
+//! 4. Propose the change only in the term in which the leases were seen to expire, and only on the membership on which
+//!    it was decided.
 //!
-//! Everybody who changes the members goes through it: requests of operators (`admin.rs`), a machine with a new disk
-//! that takes the place of a voter, and the second half of a change that another leader has left (`reconcile.rs`).
+//! The callers are `admin.rs`, for requests of operators and nodes, and `reconcile.rs`, which promotes learners,
+//! replaces voters that lost their disks, and completes changes that an earlier leader began.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,13 +24,13 @@ use tokio::time::sleep;
 
 use crate::{
     lease::{granted::Leave, leadership::Leadership},
-    timing::{LOOK, RENEWAL_WAIT_MAX},
+    timing::{POLL_INTERVAL, RENEWAL_WAIT_MAX},
 };
 
-/// How often to look whether somebody was heard: between two heartbeats.
-const HEARD_LOOK: Duration = Duration::from_millis(5);
+/// The interval at which to check for fresh replies from the voters. It is much shorter than a heartbeat.
+const CONTACT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A node that is about to leave. It is granted nothing until this is dropped.
+/// A guard that denies leases to a departing node until it is dropped.
 struct Departure<'a> {
     leadership: &'a Leadership,
     node: NodeId,
@@ -50,12 +49,13 @@ impl Drop for Departure<'_> {
     }
 }
 
-/// Changes the members as `decide` says, which is asked again whenever the members may have changed. Must not be
-/// dropped halfway: what was proposed may still be committed later, and a node that leaves by it must be granted
-/// nothing until then.
+/// Makes the change that `decide` returns, calling it again whenever the membership may have changed.
+///
+/// This future must not be cancelled. A proposal may still commit later, and a departing node must get no lease until
+/// then.
 ///
 /// # Errors
-/// The outer one is `decide`'s own.
+/// The outer error comes from `decide`, and the inner one from Raft.
 pub(crate) async fn change<T>(
     leadership: &Leadership,
     decide: impl Fn(&Members) -> Result<MemberChange, T>,
@@ -74,7 +74,7 @@ pub(crate) async fn change<T>(
         let now = cluster.now();
         let leave = leadership.leases().may_leave(basis.term(), &nodes, now);
         if leave != Leave::Now {
-            // What was heard before the leases had ended counts for nothing.
+            // Only replies that arrive after the leases have expired count as fresh.
             ready_since = None;
         }
         match leave {
@@ -83,9 +83,9 @@ pub(crate) async fn change<T>(
                 if can_be_finished(cluster.values.member(), &members, &change, ready_for) {
                     return Ok(cluster.values.change_members(change, basis).await);
                 }
-                sleep(HEARD_LOOK).await;
+                sleep(CONTACT_POLL_INTERVAL).await;
             }
-            Leave::At(at) => sleep(LOOK.min(at.saturating_sub(now))).await,
+            Leave::At(at) => sleep(POLL_INTERVAL.min(at.saturating_sub(now))).await,
             Leave::OtherTerm => {
                 if leadership.confirm(RENEWAL_WAIT_MAX).await.is_none() {
                     return Ok(Err(ChangeError::NotLeader));
@@ -95,8 +95,8 @@ pub(crate) async fn change<T>(
     }
 }
 
-/// Whether majorities of the voters before and after the change have answered to what was sent to them within this last
-/// time. A change that is half done is finished in any case.
+/// Whether majorities of both the old and the new voters have replied to messages sent within the last `within`. A
+/// change that is already half done may always proceed.
 fn can_be_finished(own: MemberId, members: &Members, change: &MemberChange, within: Duration) -> bool {
     let MemberChange::SetVoters(after) = change else { return true };
     let is_fresh = |id: &&MemberId| {
@@ -107,7 +107,7 @@ fn can_be_finished(own: MemberId, members: &Members, change: &MemberChange, with
     !members.is_settled || (has_majority(&members.voters) && has_majority(after))
 }
 
-/// Who is a member no more after the change.
+/// The nodes that the change removes from the membership.
 fn who_leaves(members: &Members, change: &MemberChange) -> BTreeSet<NodeId> {
     match change {
         MemberChange::AddLearner(..) => BTreeSet::new(),
@@ -164,7 +164,7 @@ mod tests {
         };
         let members = Members {
             members: vec![member(1, true), member(2, true), member(3, true), member(4, false)],
-            // A transition in which 3 is on its way out: it is a member still.
+            // A joint configuration that removes node 3, which is still a member.
             voters: [1, 2].map(MemberId::from).into(),
             is_settled: false,
         };

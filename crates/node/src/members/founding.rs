@@ -1,4 +1,4 @@
-//! Keeps a node from founding its cluster a second time: its permission to do so may have been copied.
+//! Prevents a cluster from being founded twice, which a copied bootstrap marker would otherwise allow.
 
 use std::sync::Arc;
 
@@ -8,25 +8,24 @@ use tokio::time::sleep;
 use crate::{
     cluster::Cluster,
     lease::held::HeldLease,
-    shutdown_reason::{End, Ending},
+    shutdown_reason::{End, ShutdownSender},
     timing,
 };
 
-/// The address of a peer that shows that the cluster was founded before: a peer of the same cluster that has entries in
-/// its log. Nodes that wait to be taken in have none. This node's permission to found was copied before it was used,
-/// then.
+/// Returns the address of a peer of the same cluster whose log is not empty. Nodes that are waiting to join have empty
+/// logs, so such a peer proves that the cluster exists and that this node's bootstrap marker is a copy.
 pub(crate) async fn founded_before(cluster: &Cluster, join: &[String]) -> Option<String> {
     others(cluster, join, |status| status.values.last_index > 0).await
 }
 
-/// Goes on looking for as long as the node is alone in the cluster that it has founded, since peers that were down at
-/// first may be back. A peer shows that it was founded before when it follows, or is, another leader of this cluster.
-/// Peers that were removed from here do not count.
+/// Keeps checking the peers while this node is alone in the cluster that it founded, since they may have been down at
+/// first. Shuts the node down if a peer knows another leader of the same cluster. Peers that this cluster has removed
+/// are ignored.
 pub(crate) async fn watch_for_first_founding(
     cluster: Arc<Cluster>,
     lease: Arc<HeldLease>,
     join: Vec<String>,
-    ending: Ending,
+    shutdown: ShutdownSender,
 ) {
     while cluster.values.members().members.len() < 2 {
         let removed = cluster.values.local().registry().unwrap_or_default().removed;
@@ -36,14 +35,14 @@ pub(crate) async fn watch_for_first_founding(
         });
         if let Some(address) = found.await {
             lease.give_up();
-            ending.send_replace(Some(End::Fault(second_founding(&address))));
+            shutdown.send_replace(Some(End::Fault(second_founding(&address))));
             return;
         }
-        sleep(timing::FOUNDING_LOOK).await;
+        sleep(timing::FOUNDING_CHECK_INTERVAL).await;
     }
 }
 
-/// The first of the peers whose status shows it.
+/// Returns the first address in `join`, other than this node's, whose status satisfies `shows`.
 async fn others(cluster: &Cluster, join: &[String], shows: impl Fn(&Status) -> bool) -> Option<String> {
     for address in join.iter().filter(|address| **address != cluster.address) {
         if let Ok(Told::Status(status)) = cluster.peers.ask(address, &Ask::Status, timing::FOUNDING_WAIT_MAX).await

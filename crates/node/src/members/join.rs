@@ -1,4 +1,4 @@
-//! How a node finds its cluster, and asks to be taken in.
+//! How a node finds its cluster and asks to join it.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -14,14 +14,15 @@ use crate::{
     timing,
 };
 
-/// The answer to a request to join: the node is taken in, or it is not this time, with the reason. Or it must end.
-type Asked = Result<Result<(), String>, Condemned>;
+/// The result of a join request. The inner error is a reason to try again. The outer error means that the node must
+/// shut down.
+type JoinResult = Result<Result<(), String>, Condemned>;
 
-/// Asks to be taken in until the node is a member at its present address. From then on it asks whenever it has had no
-/// leader for long.
+/// Asks to join until the node is a member at its current address. Afterwards, asks again whenever the node has had no
+/// leader for a while.
 ///
 /// # Errors
-/// The reason why the node must end, when it is told that it must.
+/// Returns only when the cluster tells the node to shut down, with the reason.
 pub(crate) async fn join(
     cluster: Arc<Cluster>,
     dispatch: Arc<dyn Dispatch>,
@@ -33,45 +34,45 @@ pub(crate) async fn join(
         let members = values.members().members;
         members.iter().any(|member| member.id == values.member() && member.peer.address == own.address)
     };
-    let mut patience = Instant::now();
+    let mut next_log_at = Instant::now();
     loop {
-        // A membership that is not committed may be lost again, and the node's new address with it.
+        // This loop may run again: an uncommitted membership can be lost, and the node's new address with it.
         while !is_known() {
             let asked = ask_all(&cluster, &*dispatch, &peers, &own).await?;
-            if Instant::now() >= patience {
-                patience = Instant::now() + timing::PATIENCE;
+            if Instant::now() >= next_log_at {
+                next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
                 tracing::info!(reason = asked.err(), "the node asks to be taken into the cluster");
             }
             sleep(timing::JOIN_PAUSE).await;
         }
-        // A node that was removed, or whose address another node has taken, hears no more of its cluster. Only by
-        // asking does it learn that, or is heard again.
-        patience = Instant::now() + timing::PATIENCE;
+        // The cluster stops contacting a node that was removed, or whose address another node has taken. The node must
+        // ask in order to learn that, or to be contacted again.
+        next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
         while is_known() {
             sleep(timing::REJOIN_PAUSE).await;
-            if cluster.heard_leader().is_some() {
-                patience = Instant::now() + timing::PATIENCE;
+            if cluster.live_leader().is_some() {
+                next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
                 continue;
             }
             let asked = ask_all(&cluster, &*dispatch, &peers, &own).await?;
-            if Instant::now() >= patience {
-                patience = Instant::now() + timing::PATIENCE;
+            if Instant::now() >= next_log_at {
+                next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
                 tracing::warn!(reason = asked.err(), "no leader is known to this node");
             }
         }
     }
 }
 
-/// Asks one peer after another to take the node in. Answers the last one's reason when none does.
-async fn ask_all(cluster: &Cluster, dispatch: &dyn Dispatch, peers: &[String], own: &Newcomer) -> Asked {
-    // A leader asks itself: it may be alone, with a new address. And when all the configured peers have moved, the
-    // group may still know the leader.
+/// Sends the join request to one peer after another. If none accepts it, returns the last peer's reason.
+async fn ask_all(cluster: &Cluster, dispatch: &dyn Dispatch, peers: &[String], own: &Newcomer) -> JoinResult {
+    // Try the leader that Raft knows first. It may be this node, alone and with a new address. It may also be the only
+    // reachable peer, if all configured addresses are out of date.
     if cluster.values.status().leader.is_some() {
         match cluster.ask_leader(dispatch, Ask::Join(own.clone()), timing::STEP_WAIT_MAX).await {
             Told::Done => return Ok(Ok(())),
             Told::Condemned(why) => return Err(why),
             Told::Refused(reason) => return Ok(Err(reason)),
-            _ => {} // it leads no more: the others may know who does
+            _ => {} // That node is no longer the leader. Ask the other peers.
         }
     }
     let mut said = "no peer answers".to_owned();
@@ -84,11 +85,11 @@ async fn ask_all(cluster: &Cluster, dispatch: &dyn Dispatch, peers: &[String], o
     Ok(Err(said))
 }
 
-async fn ask_to_join(cluster: &Cluster, address: &str, own: &Newcomer) -> Asked {
+async fn ask_to_join(cluster: &Cluster, address: &str, own: &Newcomer) -> JoinResult {
     let ask = Ask::Join(own.clone());
     let not_now = |reason| Ok(Err(reason));
     let mut at = address.to_owned();
-    // The first one may name the leader.
+    // Follow at most one redirect to the leader.
     for _ in 0..2 {
         match cluster.peers.ask(&at, &ask, timing::STEP_WAIT_MAX).await {
             Ok(Told::Done) => return Ok(Ok(())),
@@ -103,10 +104,10 @@ async fn ask_to_join(cluster: &Cluster, address: &str, own: &Newcomer) -> Asked 
     not_now("the leader has changed meanwhile".to_owned())
 }
 
-/// The cluster of the first node that answers at one of these addresses. Asks again and again until one does.
-/// With `may_found`, none when all of them answer that they have no cluster.
+/// Asks the nodes at these addresses until one of them belongs to a cluster, and returns that cluster's id. With
+/// `may_found`, returns `None` once all of them have replied that they have no cluster.
 pub async fn find_cluster(peers: &Peers, join: &[String], may_found: bool) -> Option<Uuid> {
-    let mut patience = Instant::now();
+    let mut next_log_at = Instant::now();
     loop {
         let (mut reasons, mut have_all_answered) = (Vec::new(), true);
         for address in join {
@@ -122,8 +123,8 @@ pub async fn find_cluster(peers: &Peers, join: &[String], may_found: bool) -> Op
         if may_found && have_all_answered {
             return None;
         }
-        if Instant::now() >= patience {
-            patience = Instant::now() + timing::PATIENCE;
+        if Instant::now() >= next_log_at {
+            next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
             tracing::info!(?reasons, "no node of a cluster answers yet; this one waits");
         }
         sleep(timing::JOIN_PAUSE).await;

@@ -1,14 +1,13 @@
-//! The leader's task that brings the voters and the cache group's node set in line with the members.
+//! The leader's task that promotes learners and keeps the cache group's node set equal to the voters.
 //!
 //! 1. A node that asks to join becomes a learner (`admission.rs`).
-//! 2. A learner that has caught up becomes a voter. It may be at the peer address of a voter that does not answer any
-//!    more. Then it is the same machine with a new disk, and replaces that voter in the same change, once no lease of
-//!    the old node can run (`change.rs`).
+//! 2. A learner that has caught up becomes a voter. If it has the peer address of an unresponsive voter, it is taken to
+//!    be the same machine with a new disk. It then replaces that voter in the same change, once the old node's leases
+//!    have expired (`change.rs`).
 //! 3. The cache group's node set follows the voters, one node at a time (`ARCHITECTURE.md`, the volatile group, rule
 //!    5).
 //!
-//! Each step is decided anew from the present state, so that after a crash or a change of leader the work goes on where
-//! it was.
+//! Each step is decided from the current state alone, so the work resumes after a crash or a leader change.
 
 use std::collections::BTreeSet;
 
@@ -23,34 +22,34 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::change::change;
 use crate::{
-    cluster::is_heard,
+    cluster::is_responsive,
     lease::leadership::Leadership,
-    timing::{LOOK, STEP_WAIT_MAX},
+    timing::{POLL_INTERVAL, STEP_WAIT_MAX},
 };
 
-/// The most voters. More would make each write slower and the cluster no safer. Further nodes stay learners.
+/// The maximum number of voters. More would slow down writes for little gain in safety. Further nodes stay learners.
 const VOTERS_MAX: usize = 7;
 /// How far behind the leader's log a learner may be to become a voter, in entries.
 const LAG_MAX: u64 = 200;
 
-/// The next thing to do.
+/// The next change to make.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
-    /// These shall vote; former voters leave.
+    /// Make exactly these members the voters. Other voters leave the cluster.
     SetVoters(BTreeSet<MemberId>),
-    /// A node is a voter, and not yet in the cache's node set.
+    /// Add a voter to the cache group's node set.
     Add(NodeId),
-    /// A node is in the cache's node set, and no voter any more.
+    /// Remove a former voter from the cache group's node set.
     Remove(NodeId),
 }
 
-/// Looks after the members for as long as the task lives.
+/// Reconciles the membership whenever this node is the leader, until the task is aborted.
 pub(crate) async fn run(leadership: Leadership) {
     let values = &leadership.cluster().values;
-    let mut looks = interval(LOOK);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval(POLL_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        looks.tick().await;
+        ticks.tick().await;
         if !values.status().is_leader {
             continue;
         }
@@ -63,7 +62,7 @@ pub(crate) async fn run(leadership: Leadership) {
 }
 
 fn next(values: &Group<DiskEngine>, members: &Members) -> Option<Step> {
-    // A state that cannot be read stops the node elsewhere.
+    // A read error can be ignored here: the Raft group reports it and stops the node.
     let registry = values.local().registry().ok()?;
     decide(values.member(), members, &registry, values.status().last_index)
 }
@@ -73,7 +72,7 @@ async fn carry_out(values: &Group<DiskEngine>, leadership: &Leadership, step: St
         Step::SetVoters(voters) => {
             let names = voters.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
             tracing::info!(voters = names, "changing the voters");
-            // Decided anew for as long as a lease is waited for: who was silent may be back.
+            // Decide again while waiting for leases to expire, because an unresponsive voter may have come back.
             let decide = |members: &Members| match next(values, members) {
                 Some(Step::SetVoters(now)) if now == voters => Ok(MemberChange::SetVoters(now)),
                 _ => Err("it is not the next step any more"),
@@ -86,32 +85,32 @@ async fn carry_out(values: &Group<DiskEngine>, leadership: &Leadership, step: St
         Step::Add(node) => Command::Registry(Registry::AddNode(node)),
         Step::Remove(node) => Command::Registry(Registry::RemoveNode(node)),
     };
-    // A refusal means that the registry has moved on: the next look sees it.
+    // A refusal means that the registry has changed. The next iteration sees the new state.
     let submitted = values.submit(command, Instant::now() + STEP_WAIT_MAX).await;
     submitted.map(drop).map_err(|error| error.to_string())
 }
 
 fn decide(own: MemberId, members: &Members, registry: &RegistryState, last_index: u64) -> Option<Step> {
     if !members.is_settled {
-        // Another leader has left this change half done. A change of our own is awaited before the next look.
+        // An earlier leader left this change half done. It cannot be ours, since each of our changes is awaited.
         return Some(Step::SetVoters(members.voters.clone()));
     }
     next_set(members, registry)
         .or_else(|| members.members.iter().find_map(|member| promotion(own, members, member, last_index)))
 }
 
-/// The node set's next step towards the voters.
+/// The next step that brings the cache group's node set closer to the voters.
 fn next_set(members: &Members, registry: &RegistryState) -> Option<Step> {
-    // Before the founder has registered there is no set to change. The leader itself may not be in the set yet, for
-    // example when it has replaced a node that lost its disk.
+    // The set is empty until the founder has registered. Do not test for the leader itself: it may be missing from the
+    // set, for example after it replaced a node that lost its disk.
     if registry.nodes.is_empty() {
         return None;
     }
     let voters: BTreeSet<NodeId> = members.voters.iter().map(|member| member.node).collect();
     match registry.unsettled {
         None => {}
-        // The node may have died before it voted in the cache, and then nothing would ever settle its addition. So an
-        // addition, and only an addition, may be taken back (rule 5).
+        // If the node died before it became a voter of the cache group, its addition would never settle. So an
+        // unsettled addition may be reverted, unlike a removal (rule 5).
         Some(NodeChange::Added(node)) if !voters.contains(&node) => return Some(Step::Remove(node)),
         Some(NodeChange::Added(_) | NodeChange::Removed(_)) => return None,
     }
@@ -122,11 +121,11 @@ fn next_set(members: &Members, registry: &RegistryState) -> Option<Step> {
 
 fn promotion(own: MemberId, members: &Members, learner: &Member, last_index: u64) -> Option<Step> {
     let is_caught_up = learner.matched_index.is_some_and(|matched| matched + LAG_MAX >= last_index);
-    if learner.is_voter || !is_caught_up || !is_heard(learner) {
+    if learner.is_voter || !is_caught_up || !is_responsive(learner) {
         return None;
     }
     let is_predecessor =
-        |member: &&Member| member.is_voter && member.peer == learner.peer && member.id != own && !is_heard(member);
+        |member: &&Member| member.is_voter && member.peer == learner.peer && member.id != own && !is_responsive(member);
     let predecessor = members.members.iter().find(is_predecessor);
     let mut voters = members.voters.clone();
     match predecessor {

@@ -1,4 +1,4 @@
-//! Removes a node from the cluster for good, whether it runs or not.
+//! Removes a node from the cluster permanently, whether or not it is running.
 
 use std::{
     collections::BTreeSet,
@@ -12,34 +12,34 @@ use storage::disk::DiskEngine;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    admin::{Admin, Stop, UNDER_WAY},
-    majority::{Lack, lack_without},
+    admin::{Admin, NoChange, UNDER_WAY},
+    majority::{Shortfall, shortfall_without},
 };
 use crate::{
     cluster::Cluster,
-    timing::{CACHE_WAIT_MAX, HAND_OVER_WAIT_MAX, LOOK},
+    timing::{CACHE_WAIT_MAX, HAND_OVER_WAIT_MAX, POLL_INTERVAL},
 };
 
-/// What is known of a node, should it be no member.
+/// The history of a node that is not in the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Past {
-    /// It never was one.
-    Stranger,
-    /// It is leaving: its removal was begun here, or the Cache has not followed yet.
+enum History {
+    /// The node was never a member.
+    NeverMember,
+    /// This request began the node's removal, or the cache group has not removed the node yet.
     Leaving,
-    /// It was removed.
-    Gone,
+    /// The node was removed earlier.
+    Removed,
 }
 
-impl Past {
+impl History {
     fn of(values: &Group<DiskEngine>, node: NodeId) -> Self {
         let registry = values.local().registry().unwrap_or_default();
         if registry.nodes.contains_key(&node) || registry.unsettled == Some(NodeChange::Removed(node)) {
             Self::Leaving
         } else if registry.removed.contains(&node) {
-            Self::Gone
+            Self::Removed
         } else {
-            Self::Stranger
+            Self::NeverMember
         }
     }
 }
@@ -48,25 +48,26 @@ pub(crate) async fn remove(admin: &Admin, node: NodeId) -> Told {
     let cluster = admin.cluster();
     if node == cluster.node {
         await_majority_without(admin, node).await;
-        // Decided before the leadership moves for nothing; the next leader decides again.
-        let lack = lack_without(cluster.values.member(), &cluster.values.members(), node, &admin.full_nodes()());
-        return match lack {
-            Some(lack) if cluster.values.members().voters.len() > 1 => Told::Refused(lack.reason(node)),
-            Some(_) | None => leave_to_another(cluster).await,
+        // Check now to avoid a pointless leadership transfer. The next leader checks again.
+        let shortfall =
+            shortfall_without(cluster.values.member(), &cluster.values.members(), node, &admin.full_nodes()());
+        return match shortfall {
+            Some(shortfall) if cluster.values.members().voters.len() > 1 => Told::Refused(shortfall.reason(node)),
+            Some(_) | None => transfer_for_removal(cluster).await,
         };
     }
     let Some(under_way) = admin.begin_removal() else { return Told::Refused(UNDER_WAY.to_owned()) };
     await_majority_without(admin, node).await;
     let (own, values, full_nodes) = (cluster.values.member(), cluster.values.clone(), admin.full_nodes());
-    // `reconcile.rs` may make the second half of the change, here or on the next leader. A removal that was begun
-    // here and is done counts as made, not as refused.
+    // `reconcile.rs` may complete the second half of the change, on this node or on the next leader. A removal that
+    // this request began must then succeed, and not fail with "removed already".
     let is_begun = AtomicBool::new(false);
     let decide_now = move |members: &Members| {
-        // Held for as long as the change may be made, also when nobody waits for it any more.
+        // The closure owns the lock, so the lock is held until the change ends, even if the client has gone.
         let _ = &under_way;
-        let past = if is_begun.load(Ordering::Relaxed) { Past::Leaving } else { Past::of(&values, node) };
-        let decided = decide(own, members, node, past, &full_nodes());
-        if matches!(decided, Ok(_) | Err(Stop::HalfDone)) {
+        let history = if is_begun.load(Ordering::Relaxed) { History::Leaving } else { History::of(&values, node) };
+        let decided = decide(own, members, node, history, &full_nodes());
+        if matches!(decided, Ok(_) | Err(NoChange::HalfDone)) {
             is_begun.store(true, Ordering::Relaxed);
         }
         decided
@@ -79,11 +80,13 @@ pub(crate) async fn remove(admin: &Admin, node: NodeId) -> Told {
 
 async fn await_majority_without(admin: &Admin, node: NodeId) {
     let own = admin.cluster().values.member();
-    admin.await_answers(|members| lack_without(own, members, node, &BTreeSet::new()) != Some(Lack::Answers)).await;
+    admin
+        .await_answers(|members| shortfall_without(own, members, node, &BTreeSet::new()) != Some(Shortfall::Responsive))
+        .await;
 }
 
-/// Waits until the Cache's members have followed those of the Value Store. Until then the death of the removed
-/// process counts against the Cache's majority.
+/// Waits until the cache group has removed the node too. Until then, stopping the node's process counts as a failure in
+/// the cache group's quorum.
 async fn await_out_of_cache(cluster: &Cluster, node: NodeId) -> Told {
     let until = Instant::now() + CACHE_WAIT_MAX;
     loop {
@@ -97,13 +100,13 @@ async fn await_out_of_cache(cluster: &Cluster, node: NodeId) -> Told {
                  process running until `insic cluster status` shows the Cache without it"
             ));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Removes this node, which leads. The leader cannot remove itself, so another node does it. The answer leads the
-/// asker there.
-async fn leave_to_another(cluster: &Cluster) -> Told {
+/// Handles a request to remove the leader itself. It transfers the leadership, and redirects the caller to the new
+/// leader, which does the removal.
+async fn transfer_for_removal(cluster: &Cluster) -> Told {
     if cluster.values.members().voters.len() < 2 {
         return Told::Refused("the node is the only voter: without it there is no cluster".to_owned());
     }
@@ -119,23 +122,23 @@ fn decide(
     own: MemberId,
     members: &Members,
     node: NodeId,
-    past: Past,
+    history: History,
     full: &BTreeSet<NodeId>,
-) -> Result<MemberChange, Stop> {
+) -> Result<MemberChange, NoChange> {
     let id = MemberId { node, incarnation: 0 };
-    let refused = |reason: String| Err(Stop::Refused(reason));
+    let refused = |reason: String| Err(NoChange::Refused(reason));
     let Some(member) = members.members.iter().find(|member| member.id == id) else {
-        return match past {
-            // What a leader has in its log may not be committed yet.
-            Past::Leaving if !members.is_settled => Err(Stop::HalfDone),
-            Past::Leaving => Err(Stop::Done),
-            Past::Gone => refused(format!("node {node} has been removed already")),
-            Past::Stranger => refused(format!("there is no node {node} in the cluster")),
+        return match history {
+            // The membership without the node may not be committed yet.
+            History::Leaving if !members.is_settled => Err(NoChange::HalfDone),
+            History::Leaving => Err(NoChange::Done),
+            History::Removed => refused(format!("node {node} has been removed already")),
+            History::NeverMember => refused(format!("there is no node {node} in the cluster")),
         };
     };
     if !members.is_settled && member.is_voter && !members.voters.contains(&id) {
-        // This very removal, which another leader has begun.
-        return Err(Stop::HalfDone);
+        // An earlier leader has begun this same removal.
+        return Err(NoChange::HalfDone);
     }
     if !members.is_settled {
         return refused(UNDER_WAY.to_owned());
@@ -143,8 +146,8 @@ fn decide(
     if !member.is_voter {
         return Ok(MemberChange::RemoveLearner(id));
     }
-    if let Some(lack) = lack_without(own, members, node, full) {
-        return refused(lack.reason(node));
+    if let Some(shortfall) = shortfall_without(own, members, node, full) {
+        return refused(shortfall.reason(node));
     }
     let voters = members.voters.iter().copied().filter(|voter| *voter != id).collect();
     Ok(MemberChange::SetVoters(voters))
@@ -164,29 +167,30 @@ mod tests {
             format!("without node {node} the voters would have no majority that answers; bring the others back first")
         };
         let three = members(&[(2, true, "b", HEARD), (3, true, "c", SILENT), (4, false, "d", HEARD)]);
-        let remove = |members: &Members, node, past| said(decide(OWN, members, NodeId(node), past, &BTreeSet::new()));
-        for (node, past, expected) in [
-            (3, Past::Leaving, "voters [1, 2]".to_owned()),
-            (2, Past::Leaving, no_majority(2)),
-            (4, Past::Stranger, "remove learner 4".to_owned()),
-            (9, Past::Stranger, "there is no node 0000000000000009 in the cluster".to_owned()),
-            (9, Past::Gone, "node 0000000000000009 has been removed already".to_owned()),
-            (9, Past::Leaving, "done".to_owned()),
+        let remove =
+            |members: &Members, node, history| said(decide(OWN, members, NodeId(node), history, &BTreeSet::new()));
+        for (node, history, expected) in [
+            (3, History::Leaving, "voters [1, 2]".to_owned()),
+            (2, History::Leaving, no_majority(2)),
+            (4, History::NeverMember, "remove learner 4".to_owned()),
+            (9, History::NeverMember, "there is no node 0000000000000009 in the cluster".to_owned()),
+            (9, History::Removed, "node 0000000000000009 has been removed already".to_owned()),
+            (9, History::Leaving, "done".to_owned()),
         ] {
-            assert_eq!(remove(&three, node, past), expected);
+            assert_eq!(remove(&three, node, history), expected);
         }
-        // Learners give no majority.
+        // Learners do not count toward a majority.
         let two = members(&[(2, true, "b", SILENT), (3, true, "c", SILENT), (4, false, "d", HEARD)]);
-        assert_eq!(remove(&two, 2, Past::Leaving), no_majority(2));
+        assert_eq!(remove(&two, 2, History::Leaving), no_majority(2));
         let pair = members(&[(2, true, "b", SILENT)]);
-        assert_eq!(remove(&pair, 2, Past::Leaving), "voters [1]");
+        assert_eq!(remove(&pair, 2, History::Leaving), "voters [1]");
         let unsettled = Members { is_settled: false, ..three };
-        assert_eq!(remove(&unsettled, 3, Past::Leaving), UNDER_WAY);
-        assert_eq!(remove(&unsettled, 9, Past::Leaving), "half done");
-        assert_eq!(remove(&unsettled, 9, Past::Gone), "node 0000000000000009 has been removed already");
-        // The voters that shall be are without it: it is on its way out.
+        assert_eq!(remove(&unsettled, 3, History::Leaving), UNDER_WAY);
+        assert_eq!(remove(&unsettled, 9, History::Leaving), "half done");
+        assert_eq!(remove(&unsettled, 9, History::Removed), "node 0000000000000009 has been removed already");
+        // The new voters exclude node 3, so its removal is in progress.
         let half_done = Members { voters: [OWN, MemberId::from(2)].into(), ..unsettled };
-        assert_eq!(remove(&half_done, 3, Past::Leaving), "half done");
-        assert_eq!(remove(&half_done, 2, Past::Leaving), UNDER_WAY);
+        assert_eq!(remove(&half_done, 3, History::Leaving), "half done");
+        assert_eq!(remove(&half_done, 2, History::Leaving), UNDER_WAY);
     }
 }

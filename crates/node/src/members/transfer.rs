@@ -1,4 +1,4 @@
-//! Hands the leadership of both groups to another node.
+//! Transfers the leadership of both groups to another node.
 
 use consensus::{Member, Members, types::MemberId};
 use peer::message::{Ask, Told};
@@ -6,12 +6,12 @@ use state::ids::NodeId;
 
 use super::admin::Admin;
 use crate::{
-    cluster::{Cluster, is_heard},
+    cluster::{Cluster, is_responsive},
     timing::{HAND_OVER_WAIT_MAX, RENEWAL_WAIT_MAX},
 };
 
-/// Hands the leadership of both groups to `to`, or to the voter that has come furthest. A refusal says which of the
-/// two leaderships has moved.
+/// Transfers the leadership of both groups to `to`, or by default to the voter with the most up-to-date log. A refusal
+/// says whether either leadership has moved.
 pub(crate) async fn transfer(admin: &Admin, to: Option<NodeId>) -> Told {
     let cluster = admin.cluster();
     let own = cluster.values.member();
@@ -19,8 +19,8 @@ pub(crate) async fn transfer(admin: &Admin, to: Option<NodeId>) -> Told {
     if to != Some(own) {
         admin.await_answers(|members| successor(own, members, to) != Err(NoSuccessor::Silent)).await;
         if !cluster.values.status().is_leader {
-            // A request that names a node may go on to the new leader. One that names none would make it hand over
-            // what it has just got.
+            // Redirect a request that names a target. A request without one would make the new leader give away the
+            // leadership that it has just won.
             let moved = || Told::Refused("another node has taken the leadership over meanwhile".to_owned());
             return if to.is_some() { cluster.not_leader() } else { moved() };
         }
@@ -42,7 +42,7 @@ pub(crate) async fn transfer(admin: &Admin, to: Option<NodeId>) -> Told {
             target.node
         ));
     }
-    // The cache's leadership first: once another node leads the Value Store, that node answers the request.
+    // Transfer the cache group first: this node can finish the request only while it leads the `values` group.
     if let Err(reason) = transfer_cache_from_its_leader(cluster, target.node).await {
         return Told::Refused(format!("the Cache's leadership was not taken over: {reason}; the Value Store's stays"));
     }
@@ -83,7 +83,7 @@ async fn transfer_cache_from_its_leader(cluster: &Cluster, to: NodeId) -> Result
     }
 }
 
-/// Hands the cache group's leadership, which this node has, to the member of `to`.
+/// Transfers the leadership of the cache group from this node to node `to`.
 pub(crate) async fn transfer_cache(cluster: &Cluster, to: NodeId) -> Told {
     let Some(cache) = cluster.cache.load_full() else {
         return Told::Refused("this node has no member of the cache group".to_owned());
@@ -101,20 +101,21 @@ pub(crate) async fn transfer_cache(cluster: &Cluster, to: NodeId) -> Told {
     }
 }
 
-/// Why the leadership cannot be handed to the one that was asked for.
+/// Why the leadership cannot be transferred to the requested node.
 #[derive(Debug, PartialEq, Eq)]
 enum NoSuccessor {
     NoVoter,
-    /// The attempt itself would cost the group its writes for as long as it is waited for.
+    /// The target does not reply. Trying anyway would block the group's writes until the transfer times out.
     Silent,
 }
 
-/// Which member is to lead: `to`, or else the other voter that has come furthest. Asked on the leader, which is `own`.
+/// Chooses the next leader: `to`, or else the responsive voter with the most up-to-date log. `own` is the current
+/// leader.
 fn successor(own: MemberId, members: &Members, to: Option<MemberId>) -> Result<MemberId, NoSuccessor> {
-    // Not one that is about to be none.
+    // `members.voters` excludes voters that a change in progress is removing.
     let is_other = |member: &&Member| members.voters.contains(&member.id) && member.id != own;
     let others = || members.members.iter().filter(is_other);
-    let heard = || others().filter(|member| is_heard(member));
+    let heard = || others().filter(|member| is_responsive(member));
     let furthest = || heard().max_by_key(|member| member.matched_index).map(|member| member.id);
     match to {
         None if others().next().is_none() => Err(NoSuccessor::NoVoter),

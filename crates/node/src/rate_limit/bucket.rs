@@ -1,10 +1,10 @@
 //! One scope's token bucket on one node.
 //!
-//! The bucket counts in *time of the limit*: a token is the time that one request takes at the limit. With a share of a
-//! third, such time passes at a third of the clock's speed. Two words hold everything: how that time passes (the slope,
-//! which only a changed share replaces), and the moment up to which it is spent. The time between that moment and now
-//! is the bucket's content, as far as the bucket can hold it. Taking a token moves the moment. So there is no timer, a
-//! changed limit is in force with the next request, and a changed share makes no tokens.
+//! The bucket counts in *virtual time*, in which one token is worth `1 / limit` seconds. Virtual time passes at the
+//! node's share of real time: with a share of one third, at a third of the clock's speed. The state is two words: the
+//! slope of virtual time, which only a new share replaces, and the virtual time up to which tokens are spent. The time
+//! from there to now is the bucket's content, capped at its size. Taking a token advances the spent time. So there is
+//! no timer, a new limit applies from the next request, and a new share creates no tokens.
 //!
 //! This is the generic cell rate algorithm (ITU-T I.371) with a clock of variable speed.
 
@@ -23,27 +23,27 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::Share;
 
 pub(super) const SECOND_NS: u64 = 1_000_000_000;
-/// Where the time of a limit begins: far enough from 0 for whatever is subtracted.
+/// The origin of virtual time. It is far enough from 0 that subtractions cannot underflow.
 const BEGIN_NS: u64 = 1 << 36;
 
-/// What a client whose limit is 0 is told to wait, in seconds: only a changed limit will help it.
+/// The `Retry-After` for a limit of 0, in seconds. It is long because only a new limit can help the client.
 const RETRY_AFTER_REFUSE_ALL_S: u64 = 60;
-/// The most that any other client is told to wait, in seconds. By then its node has a share, if there is demand.
+/// The longest `Retry-After` for any other limit, in seconds. By then the demand has earned the node a share.
 const RETRY_AFTER_MAX_S: u64 = 3;
 
 /// How long after the start of a shortage requests wait for a larger share, in nanoseconds.
 const EXCHANGE_WAIT_MAX_NS: u64 = 300_000_000;
 
-/// Nobody looks after the bucket: at its next request it sends word.
-const ALONE: u8 = 0;
-/// It is looked after, and has enough.
-const CALM: u8 = 1;
-/// It gets low, and has sent word.
-const SHORT: u8 = 2;
-/// It got low before the last report; if it does again, the next report is soon enough.
-const WATCHED: u8 = 3;
+/// The share task does not track this bucket. The next request notifies the task.
+const UNTRACKED: u8 = 0;
+/// The bucket is tracked and has enough tokens.
+const TRACKED: u8 = 1;
+/// The bucket has run low since the last report.
+const LOW: u8 = 2;
+/// The last report said that the bucket was low. If it runs low again, that can wait for the next regular report.
+const REPORTED_LOW: u8 = 3;
 
-/// A refusal for want of a token.
+/// A request was refused because the bucket was empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limited {
     /// The limit that was in force: requests per second, and the burst.
@@ -57,21 +57,20 @@ pub struct Limited {
 pub enum Refused {
     /// The scope has used its limit, or this node's share of it.
     Limited(Limited),
-    /// This node has no share of the limit now. Either it has not heard from the leader for as long as a share lasts,
-    /// or the leader knows too little yet to give it one.
+    /// This node has no share of the limit. Either its shares have expired, or a new leader has not assigned any yet.
     NoShare,
 }
 
-/// What all buckets of a node have in common.
+/// The state that all buckets of a node share.
 #[derive(Debug)]
 pub(super) struct Source {
-    /// Until when their shares are good, in nanoseconds of the monotonic clock.
+    /// When the node's shares expire, in nanoseconds of the boot clock.
     pub(super) valid_until_ns: AtomicU64,
-    /// Where to send word; nowhere on a node that is alone.
-    pub(super) calls: Option<UnboundedSender<ScopeId>>,
+    /// Notifies the share task of a scope. `None` on a node without peers.
+    pub(super) notifier: Option<UnboundedSender<ScopeId>>,
 }
 
-/// How a limit's time passes.
+/// Maps real time to virtual time.
 #[derive(Clone, Copy, Debug)]
 struct Slope {
     share: Share,
@@ -80,7 +79,7 @@ struct Slope {
 }
 
 impl Slope {
-    /// The limit's time at the moment `now_ns`.
+    /// The virtual time at the real time `now_ns`.
     fn at(&self, now_ns: u64) -> u64 {
         self.from_limit_ns.saturating_add(self.share.of(now_ns.saturating_sub(self.from_ns)))
     }
@@ -101,25 +100,25 @@ pub struct Bucket {
     scope: ScopeId,
     source: Arc<Source>,
     slope: ArcSwap<Slope>,
-    /// In the limit's time.
+    /// The virtual time up to which tokens have been spent.
     spent_until_ns: AtomicU64,
-    /// The limit as the last request named it; 0 before the first.
+    /// The limit that the latest request passed in, or 0 before the first request.
     per_second: AtomicU64,
-    /// The time that overflowed before the first request. Until then the size of a token is unknown, so the bucket cannot keep one.
+    /// The virtual time that overflowed before the first request. Until then the size of a token is unknown, so the
+    /// bucket cannot reserve one.
     overflow_ns: AtomicU64,
     asked: AtomicU64,
-    attention: AtomicU8,
+    tracking: AtomicU8,
     shortage: Mutex<Option<Shortage>>,
 }
 
-/// One token in the limit's time. Rounded up, so that the rate may fall short of the limit by a billionth of a second a
-/// request, but never exceeds it.
+/// The value of one token in virtual time. It is rounded up to a nanosecond, so the rate never exceeds the limit.
 fn token_ns(per_second: NonZeroU64) -> u64 {
     SECOND_NS.div_ceil(per_second.get())
 }
 
-/// The most that a bucket holds: its share of the burst and 0.9 of a token, and one token at least (`rate_limit.rs`
-/// says why).
+/// The bucket's capacity in virtual time: its share of the burst plus 0.9 of a token, and at least one token
+/// (`rate_limit.rs` says why).
 fn size_ns(share: Share, per_second: u64) -> u64 {
     match NonZeroU64::new(per_second) {
         None => share.of(SECOND_NS),
@@ -143,7 +142,7 @@ impl Bucket {
             per_second: AtomicU64::default(),
             overflow_ns: AtomicU64::default(),
             asked: AtomicU64::default(),
-            attention: AtomicU8::new(ALONE),
+            tracking: AtomicU8::new(UNTRACKED),
             shortage: Mutex::default(),
         }
     }
@@ -160,7 +159,7 @@ impl Bucket {
     /// Takes one token at the moment `now_ns`, under a limit of `per_second`.
     ///
     /// # Errors
-    /// When there is none; the bucket is then as it was.
+    /// When no token is available. A refused request consumes nothing.
     pub fn take(&self, now_ns: u64, per_second: u64) -> Result<(), Refused> {
         self.asked.fetch_add(u64::from(per_second > 0), Ordering::Relaxed);
         self.take_again(now_ns, per_second)
@@ -186,7 +185,7 @@ impl Bucket {
         let mut is_low = false;
         let mut wait = (0, Share::NONE);
         let taken = self.spent_until_ns.fetch_update(Ordering::AcqRel, Ordering::Acquire, |spent_until_ns| {
-            // Looked at again with every try: a changed share moves the moment too.
+            // Reload the slope on every retry, since a new share also changes `spent_until_ns`.
             let slope = self.slope.load();
             let limit_now_ns = slope.at(now_ns);
             let size_ns = size_ns(slope.share, per_second);
@@ -198,7 +197,7 @@ impl Bucket {
         self.note(is_low);
         match taken {
             Ok(_) => Ok(()),
-            // A leader that has just begun shares nothing out yet: that is no word about the scope.
+            // A new leader has assigned no share yet. This does not mean that the scope has reached its limit.
             Err(_) if wait.1 == Share::NONE => Err(Refused::NoShare),
             Err(_) => Err(limited(retry_after_s(wait.0, wait.1))),
         }
@@ -211,63 +210,64 @@ impl Bucket {
     pub fn awaits_exchange(&self, now_ns: u64) -> bool {
         let share = self.slope.load().share;
         let mut shortage = self.shortage.lock().unwrap_or_else(PoisonError::into_inner);
-        // A share that was halved meanwhile has gone to another node, which makes this a new shortage.
+        // If the share has since been halved, it went to another node, and this counts as a new shortage.
         let ongoing = shortage.filter(|known| now_ns < known.last_ns + SECOND_NS && share.0 > known.share.0 / 2);
         let began_ns = ongoing.map_or(now_ns, |known| known.began_ns);
         *shortage = Some(Shortage { began_ns, last_ns: now_ns, share });
         share < Share::WHOLE && now_ns < began_ns + EXCHANGE_WAIT_MAX_NS
     }
 
-    /// Sends word where nobody knows yet that the bucket is in use, or that it gets low.
+    /// Notifies the share task when an untracked bucket is used, or when a bucket starts to run low.
     fn note(&self, is_low: bool) {
-        let Some(calls) = &self.source.calls else { return };
-        let attention = self.attention.load(Ordering::Acquire);
-        let (next, sends) = match (attention, is_low) {
-            (ALONE, false) => (CALM, true),
-            (ALONE | CALM, true) => (SHORT, true),
-            (WATCHED, true) => (SHORT, false),
+        let Some(notifier) = &self.source.notifier else { return };
+        let tracking = self.tracking.load(Ordering::Acquire);
+        let (next, sends) = match (tracking, is_low) {
+            (UNTRACKED, false) => (TRACKED, true),
+            (UNTRACKED | TRACKED, true) => (LOW, true),
+            (REPORTED_LOW, true) => (LOW, false),
             _ => return,
         };
-        let changed = self.attention.compare_exchange(attention, next, Ordering::AcqRel, Ordering::Acquire);
+        let changed = self.tracking.compare_exchange(tracking, next, Ordering::AcqRel, Ordering::Acquire);
         if changed.is_ok() && sends {
-            // Nobody listens any more at the node's end.
-            let _ = calls.send(self.scope);
+            // Sending fails only while the node is shutting down.
+            let _ = notifier.send(self.scope);
         }
     }
 
-    /// Whether the bucket got low since the last report, which this one is.
+    /// Returns whether the bucket has run low since the previous report, and resets that flag. Called once per report.
     pub(super) fn report_short(&self) -> bool {
-        let next = |attention| match attention {
-            SHORT => Some(WATCHED),
-            WATCHED => Some(CALM),
+        let next = |tracking| match tracking {
+            LOW => Some(REPORTED_LOW),
+            REPORTED_LOW => Some(TRACKED),
             _ => None,
         };
-        self.attention.fetch_update(Ordering::AcqRel, Ordering::Acquire, next) == Ok(SHORT)
+        self.tracking.fetch_update(Ordering::AcqRel, Ordering::Acquire, next) == Ok(LOW)
     }
 
-    /// Whether the bucket gets low now.
+    /// Whether the bucket has run low since the last report.
     pub(super) fn is_short(&self) -> bool {
-        self.attention.load(Ordering::Acquire) == SHORT
+        self.tracking.load(Ordering::Acquire) == LOW
     }
 
-    /// Looks after the bucket no longer: its next request sends word again.
-    pub(super) fn leave_alone(&self) {
+    /// Marks the bucket as untracked, so that its next request notifies the share task again.
+    pub(super) fn untrack(&self) {
         self.asked.store(0, Ordering::Relaxed);
-        self.attention.store(ALONE, Ordering::Release);
+        self.tracking.store(UNTRACKED, Ordering::Release);
     }
 
-    /// How many requests came since the bucket was last left alone, granted or not, and the limit of the last one.
+    /// Returns the number of requests, granted or refused, since the bucket was last untracked, and the latest
+    /// request's limit.
     pub(super) fn asked(&self) -> (u64, u64) {
         (self.asked.load(Ordering::Relaxed), self.per_second.load(Ordering::Relaxed))
     }
 
-    /// Changes the share, and adds `gift_ns`. Answers what the bucket held and holds no longer. Both in nanoseconds of
-    /// the limit's time. One caller at a time.
+    /// Changes the share and adds `gift_ns` of tokens. Returns the tokens that the bucket gives up. Both amounts are in
+    /// nanoseconds of virtual time. Calls must not overlap.
     pub(super) fn set_share(&self, now_ns: u64, share: Share, gift_ns: u64) -> u64 {
         let old = self.slope.load_full();
         let limit_now_ns = old.at(now_ns);
         let per_second = self.per_second.load(Ordering::Relaxed);
-        // What had no place before must not come to light in a larger bucket.
+        // Discard the overflow first, so that a larger bucket does not turn it into tokens.
         let full_ns = limit_now_ns.saturating_sub(size_ns(old.share, per_second));
         let overflow_ns = full_ns.saturating_sub(self.spent_until_ns.fetch_max(full_ns, Ordering::AcqRel));
         if per_second == 0 {
@@ -275,8 +275,8 @@ impl Bucket {
         }
         self.slope.store(Arc::new(Slope { share, from_ns: now_ns, from_limit_ns: limit_now_ns }));
         self.spent_until_ns.fetch_sub(gift_ns.min(SECOND_NS), Ordering::AcqRel);
-        // A lowered share gives up the same part of the content, so that the node which is raised gets tokens at once. The last
-        // token stays.
+        // A lowered share gives up the same fraction of its tokens, so that the node whose share is raised gets tokens
+        // at once. The bucket keeps its last token.
         let last_ns = NonZeroU64::new(per_second).map_or(0, token_ns);
         let spare_ns = limit_now_ns.saturating_sub(self.spent_until_ns.load(Ordering::Acquire)).saturating_sub(last_ns);
         let given_up_ns = Share::ratio(old.share.minus(share).0.into(), old.share.0.into()).of(spare_ns);
@@ -286,7 +286,7 @@ impl Bucket {
         floor_ns.saturating_sub(before_ns)
     }
 
-    /// Whether no token is missing. Such a bucket can be forgotten, since a new one would be the same.
+    /// Whether the bucket is full. A full bucket can be dropped, since a new one would be identical.
     pub(super) fn is_full(&self, now_ns: u64) -> bool {
         let slope = self.slope.load();
         let size_ns = size_ns(slope.share, self.per_second.load(Ordering::Relaxed));
@@ -310,7 +310,7 @@ mod tests {
     }
 
     fn with_share(share: Share, is_full: bool) -> Bucket {
-        let source = Source { valid_until_ns: u64::MAX.into(), calls: None };
+        let source = Source { valid_until_ns: u64::MAX.into(), notifier: None };
         Bucket::new(ScopeId::ROOT, Arc::new(source), share, is_full)
     }
 
@@ -448,7 +448,7 @@ mod tests {
             prop_assert!(granted * 10 >= per_second * seconds * 9, "{granted} of {}", per_second * seconds);
         }
 
-        /// Who waits as long as the answer says gets a token.
+        /// A client that waits for `Retry-After` gets a token.
         #[test]
         fn retry_after_is_enough(per_second in 1_u64..2_000, taken in 0_u64..5_000, now_ns in 0..SECOND_NS, nodes in 1_usize..4) {
             let bucket = with_share(Share::even(nodes), true);

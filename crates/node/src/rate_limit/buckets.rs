@@ -16,7 +16,7 @@ use super::{
     bucket::{Bucket, Source},
 };
 
-/// The buckets of a node. A request keeps the one that it found; finding it takes a lock.
+/// The buckets of a node. Looking up a bucket takes a lock, so callers should keep the result.
 #[derive(Debug)]
 pub struct Buckets {
     source: Arc<Source>,
@@ -25,7 +25,7 @@ pub struct Buckets {
 
 #[derive(Debug)]
 struct ByScope {
-    /// What a scope begins with that was not seen before. Nobody takes from it.
+    /// The initial state for the bucket of a new scope. No request takes tokens from it.
     template: Bucket,
     buckets: HashMap<ScopeId, Arc<Bucket>>,
 }
@@ -33,17 +33,17 @@ struct ByScope {
 impl Buckets {
     /// The buckets of a node that has no peers: each scope has its whole limit.
     pub(crate) fn alone() -> Self {
-        let source = Arc::new(Source { valid_until_ns: AtomicU64::new(u64::MAX), calls: None });
+        let source = Arc::new(Source { valid_until_ns: AtomicU64::new(u64::MAX), notifier: None });
         Self::new(source, Share::WHOLE, true)
     }
 
-    /// The buckets of a node of a cluster, which have nothing yet. The receiver gets the scopes that are in use and not
-    /// followed, and those whose buckets get low.
+    /// The buckets of a node in a cluster, which start without a share. The receiver gets each scope whose bucket is
+    /// used while untracked, or runs low.
     pub(crate) fn shared() -> (Self, UnboundedReceiver<ScopeId>) {
-        // Not bounded by its type, but by its use: a bucket sends again only when it has been heard.
-        let (calls, called) = unbounded_channel();
-        let source = Arc::new(Source { valid_until_ns: AtomicU64::new(0), calls: Some(calls) });
-        (Self::new(source, Share::NONE, false), called)
+        // The channel is bounded in practice: a bucket notifies again only after the share task has handled it.
+        let (notifier, notifications) = unbounded_channel();
+        let source = Arc::new(Source { valid_until_ns: AtomicU64::new(0), notifier: Some(notifier) });
+        (Self::new(source, Share::NONE, false), notifications)
     }
 
     fn new(source: Arc<Source>, share: Share, is_full: bool) -> Self {
@@ -57,23 +57,22 @@ impl Buckets {
         buckets.entry(scope).or_insert_with(|| Arc::new(template.copy_for(scope))).clone()
     }
 
-    /// Whether the node has shares, at the moment `now_ns`.
+    /// Whether the node's shares are valid at `now_ns`.
     pub fn is_valid(&self, now_ns: u64) -> bool {
         now_ns < self.source.valid_until_ns.load(Ordering::Acquire)
     }
 
-    /// Forgets full buckets that nobody holds.
+    /// Drops the buckets that are full and not referenced elsewhere.
     pub fn sweep(&self, now_ns: u64) {
         self.by_scope().buckets.retain(|_, bucket| Arc::strong_count(bucket) > 1 || !bucket.is_full(now_ns));
     }
 
-    /// The shares are good until then.
+    /// Sets the time at which the node's shares expire.
     pub(super) fn extend(&self, valid_until_ns: u64) {
         self.source.valid_until_ns.store(valid_until_ns, Ordering::Release);
     }
 
-    /// Gives this share to every scope, also to those that will be seen later, but not to those that have a share of
-    /// their own (`has_own`).
+    /// Sets the share of all present and future scopes, except those for which `has_own` returns true.
     pub(super) fn set_default(&self, now_ns: u64, share: Share, has_own: impl Fn(&ScopeId) -> bool) {
         let ByScope { template, buckets } = &mut *self.by_scope();
         template.set_share(now_ns, share, 0);

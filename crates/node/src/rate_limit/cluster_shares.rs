@@ -1,8 +1,8 @@
-//! The leader's side: which node holds what of which limit, and what each shall have.
+//! The leader's side of rate limiting: the shares that each node holds, and the shares that it should get.
 //!
-//! For every node the leader keeps what the node reported to hold, and the most that it may be using. The latter
-//! includes what it was told since, and whatever a report has claimed without proof. A share is raised only into what
-//! the *most* of all nodes leaves free. `rate_limit.rs` has the argument.
+//! For every node the leader keeps the reported share (`held`) and an upper bound on the share in use (`most`). The
+//! bound also covers shares granted since the report, and shares in reports that did not acknowledge the latest reply.
+//! A share is raised only as far as the bounds of all other nodes allow. `rate_limit.rs` explains why this is safe.
 
 #[cfg(test)]
 mod model;
@@ -23,60 +23,60 @@ use super::{
 use crate::timing::{NODE_LEASE, NODE_LEASE_MARGIN};
 
 /// How long a scope without demand keeps the shares that it has.
-const FORGET: Duration = Duration::from_secs(60);
-/// Targets move by at least this part of the limit, 1/32, lest each request move them.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
+/// The smallest change of a target share: 1/32 of the limit. It keeps single requests from moving the shares.
 const STEP: Share = Share(Share::WHOLE.0 / 32);
 
-/// What the leader of one term knows of shares.
+/// The leader's record of all shares, for one term.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterShares {
     term: u64,
     began_at: Duration,
-    visits: u64,
+    report_count: u64,
     nodes: Nodes,
     records: HashMap<ScopeId, ScopeRecord>,
 }
 
-/// The nodes that may hold something.
+/// The nodes whose shares have not expired.
 type Nodes = BTreeMap<NodeId, NodeRecord>;
 
-/// A node.
+/// The leader's record of one node.
 #[derive(Debug, Default)]
 struct NodeRecord {
-    /// Its last report.
-    visit: u64,
-    /// The last answer that it was given; 0 is none.
+    /// The number of the node's latest report.
+    report_number: u64,
+    /// The number of the latest reply to the node, or 0 before the first.
     answer: u64,
-    /// Whether its last report proves what it holds.
-    is_proved: bool,
-    /// When it holds nothing any more, if it does not report again.
+    /// Whether the latest report acknowledged the latest reply. Only then is the report known to be current.
+    is_acknowledged: bool,
+    /// When the node's shares expire unless it reports again.
     ends_at: Duration,
-    /// The default: as it was reported, and the most that it may be.
+    /// The node's default share as reported, and the upper bound on it.
     held: Share,
     most: Share,
 }
 
-/// A scope that is divided by demand.
+/// The leader's record of a scope whose limit is divided by demand.
 #[derive(Debug)]
 struct ScopeRecord {
     parts: BTreeMap<NodeId, NodePart>,
-    /// What was handed in and not given out yet, in nanoseconds of the limit.
+    /// Tokens that nodes have returned and the leader has not passed on, in nanoseconds of virtual time.
     kept_ns: u64,
-    /// When there was demand last.
+    /// When the scope last had demand.
     wanted_at: Duration,
 }
 
-/// What a node has of a scope.
+/// One node's share of one scope's limit.
 #[derive(Debug)]
 struct NodePart {
-    /// As it was reported; the default when none.
+    /// The reported share, or `None` if the node uses its default.
     held: Option<Share>,
-    /// The most that its own share may be; none when it has none.
+    /// The upper bound on the node's scope-specific share, or `None` if it has no such share.
     own_most: Option<Share>,
-    /// Whether it may be using the default.
+    /// Whether the node may be using its default share for this scope.
     may_be_default: bool,
     demand: Share,
-    /// What it shall have; what it has, when none.
+    /// The share that the node should get, or `None` to leave it unchanged.
     target: Option<Share>,
 }
 
@@ -86,60 +86,61 @@ impl NodePart {
     }
 }
 
-/// What became of a report.
+/// The result of recording a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Heard {
-    /// The report's number, by which it is answered.
-    pub visit: u64,
-    /// Whether there may be news for the other nodes.
+pub(crate) struct Recorded {
+    /// The report's number, which its reply will carry.
+    pub(crate) report_number: u64,
+    /// Whether the report may have changed the shares of other nodes.
     pub(crate) is_news: bool,
 }
 
 impl ClusterShares {
-    /// Begins anew when `term` is another one.
+    /// Discards all records if `term` is not the recorded term.
     pub(crate) fn enter(&mut self, term: u64, now: Duration) {
         if term != self.term {
             *self = Self { term, began_at: now, ..Self::default() };
         }
     }
 
-    /// Takes a report down. The leader has confirmed its leadership since it was sent.
-    pub(crate) fn hear(&mut self, report: &ShareReport, now: Duration) -> Heard {
+    /// Records a report. The caller must have confirmed its leadership after receiving it.
+    pub(crate) fn record_report(&mut self, report: &ShareReport, now: Duration) -> Recorded {
         let mut is_news = self.expire(now);
-        self.visits += 1;
-        let visit = self.visits;
+        self.report_count += 1;
+        let report_number = self.report_count;
         let is_new = !self.nodes.contains_key(&report.node);
         let node_record = self.nodes.entry(report.node).or_default();
-        node_record.visit = visit;
+        node_record.report_number = report_number;
         node_record.ends_at = now + NODE_LEASE + NODE_LEASE_MARGIN;
-        node_record.is_proved =
+        node_record.is_acknowledged =
             node_record.answer != 0 && report.taken == Round { term: self.term, number: node_record.answer };
         is_news |= is_new || node_record.held != report.default;
         node_record.held = report.default;
-        node_record.most = if node_record.is_proved { report.default } else { node_record.most.max(report.default) };
-        is_news |= self.hear_scopes(report, now);
+        node_record.most =
+            if node_record.is_acknowledged { report.default } else { node_record.most.max(report.default) };
+        is_news |= self.record_scopes(report, now);
         if is_new {
             for record in self.records.values_mut() {
-                record.aim(&self.nodes, true);
+                record.retarget(&self.nodes, true);
             }
         }
-        Heard { visit, is_news }
+        Recorded { report_number, is_news }
     }
 
-    fn hear_scopes(&mut self, report: &ShareReport, now: Duration) -> bool {
+    fn record_scopes(&mut self, report: &ShareReport, now: Duration) -> bool {
         let mut is_news = false;
         let mut lines: HashMap<ScopeId, &ScopeReport> = report.scopes.iter().map(|line| (line.scope, line)).collect();
         let nodes = &self.nodes;
         self.records.retain(|scope, record| {
-            is_news |= record.hear(report.node, lines.remove(scope), nodes, now);
+            is_news |= record.record_report(report.node, lines.remove(scope), nodes, now);
             !record.is_over(nodes, now)
         });
         for (scope, line) in lines {
-            // Shares that another leader gave are taken over, however many there are: it gave no more than this one
-            // would.
+            // Always track shares that an earlier leader assigned, even beyond `SCOPES_MAX`. That leader was subject to
+            // the same bound.
             if line.share.is_some() || (line.is_short && self.records.len() < SCOPES_MAX) {
                 let mut record = ScopeRecord { parts: BTreeMap::new(), kept_ns: 0, wanted_at: now };
-                record.hear(report.node, Some(line), nodes, now);
+                record.record_report(report.node, Some(line), nodes, now);
                 self.records.insert(scope, record);
                 is_news = true;
             }
@@ -147,7 +148,7 @@ impl ClusterShares {
         is_news
     }
 
-    /// Nodes whose lease is over hold nothing. Answers whether there were any.
+    /// Forgets the nodes whose shares have expired. Returns whether there were any.
     fn expire(&mut self, now: Duration) -> bool {
         let before = self.nodes.len();
         self.nodes.retain(|_, node_record| now < node_record.ends_at);
@@ -155,54 +156,55 @@ impl ClusterShares {
         if is_news {
             for record in self.records.values_mut() {
                 record.parts.retain(|node, _| self.nodes.contains_key(node));
-                record.aim(&self.nodes, true);
+                record.retarget(&self.nodes, true);
             }
         }
         is_news
     }
 
-    /// Whether all shares are known that may be in use. A removed node may still hold some, but it serves nothing: when
-    /// it was removed, its node lease had ended.
+    /// Whether the leader knows all shares that may be in use. A removed node may still hold shares, but cannot use
+    /// them: its node lease expired before it was removed.
     fn is_ready(&self, members: &BTreeSet<NodeId>, now: Duration) -> bool {
         now >= self.began_at + NODE_LEASE + NODE_LEASE_MARGIN
             || members.iter().all(|member| self.nodes.contains_key(member))
     }
 
-    /// Whether the report is the node's last; another one would be answered instead.
-    pub(crate) fn is_last(&self, node: NodeId, visit: u64) -> bool {
-        self.nodes.get(&node).is_some_and(|node_record| node_record.visit == visit)
+    /// Whether this is the node's latest report. Only that one gets a reply with shares.
+    pub(crate) fn is_last(&self, node: NodeId, report_number: u64) -> bool {
+        self.nodes.get(&node).is_some_and(|node_record| node_record.report_number == report_number)
     }
 
-    /// Whether there is something to say to the node.
+    /// Whether the node needs a reply now: a share should change, or it has not acknowledged the latest reply.
     pub(crate) fn has_news(&self, node: NodeId, members: &BTreeSet<NodeId>, now: Duration) -> bool {
         let Some(node_record) = self.nodes.get(&node) else { return false };
         let is_ready = self.is_ready(members, now);
-        !node_record.is_proved
-            || self.default_wish(node, is_ready).is_some()
-            || self.records.values().any(|record| record.wish(node, &self.nodes, is_ready, now).is_some())
+        !node_record.is_acknowledged
+            || self.next_default(node, is_ready).is_some()
+            || self.records.values().any(|record| record.next_share(node, &self.nodes, is_ready, now).is_some())
     }
 
-    /// The answer to the node's last report. The leader has confirmed its leadership since that was sent.
+    /// Builds the reply to the node's latest report. The caller must have confirmed its leadership after receiving that
+    /// report.
     pub(crate) fn answer(&mut self, node: NodeId, members: &BTreeSet<NodeId>, now: Duration) -> Option<Shares> {
         self.expire(now);
         let is_ready = self.is_ready(members, now);
-        let wish = self.nodes.contains_key(&node).then(|| self.default_wish(node, is_ready)).flatten();
+        let next_share = self.nodes.contains_key(&node).then(|| self.next_default(node, is_ready)).flatten();
         let node_record = self.nodes.get_mut(&node)?;
-        node_record.answer = node_record.visit;
+        node_record.answer = node_record.report_number;
         let round = Round { term: self.term, number: node_record.answer };
-        let default = wish.unwrap_or(node_record.held);
+        let default = next_share.unwrap_or(node_record.held);
         node_record.most = node_record.most.max(default);
         let nodes = &self.nodes;
         let told = self.records.iter_mut().filter_map(|(scope, record)| {
-            let share = record.wish(node, nodes, is_ready, now)?;
+            let share = record.next_share(node, nodes, is_ready, now)?;
             let gift_ns = record.tell(node, share, nodes);
             Some(ScopeShare { scope: *scope, share, gift_ns })
         });
         Some(Shares { round, default, scopes: told.collect() })
     }
 
-    /// What the node's default shall be, when it is something else.
-    fn default_wish(&self, node: NodeId, is_ready: bool) -> Option<Share> {
+    /// The node's next default share, or `None` if it stays the same.
+    fn next_default(&self, node: NodeId, is_ready: bool) -> Option<Share> {
         let node_record = self.nodes.get(&node)?;
         let target = Share::even(self.nodes.len());
         if !is_ready || target == node_record.held {
@@ -213,26 +215,26 @@ impl ClusterShares {
         }
         let others: Share = self.nodes.iter().filter(|(other, _)| **other != node).map(|(_, other)| other.most).sum();
         let by_records = self.records.values().filter(|record| record.may_be_default(node));
-        let room = by_records.map(|record| record.room(node, &self.nodes)).min().unwrap_or(Share::WHOLE);
-        raised(node_record.held, target, room.min(Share::WHOLE.minus(others)))
+        let headroom = by_records.map(|record| record.headroom(node, &self.nodes)).min().unwrap_or(Share::WHOLE);
+        raised(node_record.held, target, headroom.min(Share::WHOLE.minus(others)))
     }
 }
 
-/// The share to raise to on the way to `target`. None when the step is not worth it yet.
-fn raised(held: Share, target: Share, room: Share) -> Option<Share> {
-    let share = target.min(room);
+/// The next share on the way up to `target`, within `headroom`. Returns `None` if the increase would be too small.
+fn raised(held: Share, target: Share, headroom: Share) -> Option<Share> {
+    let share = target.min(headroom);
     (share > held && (share == target || share.minus(held) >= STEP)).then_some(share)
 }
 
 impl ScopeRecord {
-    fn hear(&mut self, node: NodeId, line: Option<&ScopeReport>, nodes: &Nodes, now: Duration) -> bool {
+    fn record_report(&mut self, node: NodeId, line: Option<&ScopeReport>, nodes: &Nodes, now: Duration) -> bool {
         let part = self.parts.entry(node).or_insert_with(NodePart::at_default);
         let share = line.and_then(|line| line.share);
-        let is_proved = nodes.get(&node).is_some_and(|node_record| node_record.is_proved);
-        let mut is_news = part.held != share || !is_proved;
+        let is_acknowledged = nodes.get(&node).is_some_and(|node_record| node_record.is_acknowledged);
+        let mut is_news = part.held != share || !is_acknowledged;
         part.held = share;
-        part.own_most = if is_proved { share } else { part.own_most.max(share) };
-        part.may_be_default = share.is_none() || (part.may_be_default && !is_proved);
+        part.own_most = if is_acknowledged { share } else { part.own_most.max(share) };
+        part.may_be_default = share.is_none() || (part.may_be_default && !is_acknowledged);
         part.demand = line.map_or(Share::NONE, |line| line.demand);
         if let Some(line) = line {
             if line.is_short || line.demand > Share::NONE {
@@ -240,16 +242,16 @@ impl ScopeRecord {
             }
             self.kept_ns += u64::from(line.returned_ns);
             if line.is_short {
-                is_news |= self.aim(nodes, false);
+                is_news |= self.retarget(nodes, false);
             }
         }
-        self.keep_what_is_left(nodes);
+        self.cap_kept_tokens(nodes);
         is_news
     }
 
-    /// Divides the limit by demand, and answers whether that changes much. If it does not, the targets stay, unless
-    /// `is_forced`.
-    fn aim(&mut self, nodes: &Nodes, is_forced: bool) -> bool {
+    /// Recomputes the target shares from the demand, and returns whether it changed them. Unless `is_forced`, it keeps
+    /// the old targets if none would move by [`STEP`].
+    fn retarget(&mut self, nodes: &Nodes, is_forced: bool) -> bool {
         let demands: Vec<Share> =
             nodes.keys().map(|node| self.parts.get(node).map_or(Share::NONE, |part| part.demand)).collect();
         let targets = divide(&demands);
@@ -266,62 +268,63 @@ impl ScopeRecord {
         is_news
     }
 
-    /// Whether nobody asks any more: the default comes back.
-    fn goes_home(&self, now: Duration) -> bool {
-        now >= self.wanted_at + FORGET
+    /// Whether the scope has had no demand for so long that its shares return to the default.
+    fn is_idle(&self, now: Duration) -> bool {
+        now >= self.wanted_at + IDLE_TIME_MAX
     }
 
-    /// Whether every node is back at the default.
+    /// Whether the scope is idle and every node is back at its default share, so that the record can be dropped.
     fn is_over(&self, nodes: &Nodes, now: Duration) -> bool {
         let is_back = |part: &NodePart| part.held.is_none() && part.own_most.is_none() && part.may_be_default;
-        self.goes_home(now) && nodes.keys().all(|node| self.parts.get(node).is_none_or(is_back))
+        self.is_idle(now) && nodes.keys().all(|node| self.parts.get(node).is_none_or(is_back))
     }
 
     fn may_be_default(&self, node: NodeId) -> bool {
         self.parts.get(&node).is_none_or(|part| part.may_be_default)
     }
 
-    /// The most that a node may be using.
+    /// The upper bound on the share that a node is using.
     fn most(&self, node: NodeId, node_record: &NodeRecord) -> Share {
         let own = self.parts.get(&node).and_then(|part| part.own_most).unwrap_or(Share::NONE);
         if self.may_be_default(node) { own.max(node_record.most) } else { own }
     }
 
-    /// What the others leave for a node at most.
-    fn room(&self, node: NodeId, nodes: &Nodes) -> Share {
+    /// The largest share that the other nodes' upper bounds leave for this node.
+    fn headroom(&self, node: NodeId, nodes: &Nodes) -> Share {
         let others = nodes.iter().filter(|(other, _)| **other != node);
         sum_max(nodes.len()).minus(others.map(|(other, node_record)| self.most(*other, node_record)).sum())
     }
 
-    fn keep_what_is_left(&mut self, nodes: &Nodes) {
+    fn cap_kept_tokens(&mut self, nodes: &Nodes) {
         let used: Share = nodes.iter().map(|(node, node_record)| self.most(*node, node_record)).sum();
         self.kept_ns = self.kept_ns.min(sum_max(nodes.len()).minus(used).of(SECOND_NS));
     }
 
-    /// What the node's share shall be, when it is something else: one of its own, or none.
-    fn wish(&self, node: NodeId, nodes: &Nodes, is_ready: bool, now: Duration) -> Option<Option<Share>> {
+    /// The node's next share of this scope. Returns `None` for no change, and `Some(None)` for a return to the default.
+    fn next_share(&self, node: NodeId, nodes: &Nodes, is_ready: bool, now: Duration) -> Option<Option<Share>> {
         let node_record = nodes.get(&node)?;
         let own = self.parts.get(&node).and_then(|part| part.held);
-        if !is_ready || (self.goes_home(now) && own.is_none()) {
+        if !is_ready || (self.is_idle(now) && own.is_none()) {
             return None;
         }
         let held = own.unwrap_or(node_record.held);
-        let room = self.room(node, nodes);
-        let target = if self.goes_home(now) {
+        let headroom = self.headroom(node, nodes);
+        let target = if self.is_idle(now) {
             if own == Some(node_record.held) {
-                // It may rise to the default's most then.
-                return (node_record.most <= room).then_some(None);
+                // Back at the default, the share may be as large as the default's upper bound, so that must fit.
+                return (node_record.most <= headroom).then_some(None);
             }
             node_record.held
         } else {
             self.parts.get(&node).and_then(|part| part.target)?
         };
-        let share = if target < held { Some(target) } else { raised(held, target, room) };
-        // With a share of its own, however large, a node stands in no default's way.
+        let share = if target < held { Some(target) } else { raised(held, target, headroom) };
+        // Give the node a scope-specific share even if the value is unchanged. Otherwise this scope would limit how far
+        // the node's default can be raised.
         share.or_else(|| own.is_none().then_some(held)).map(Some)
     }
 
-    /// Notes what a node is told; answers what it is given with it.
+    /// Records the share that is sent to a node. Returns the tokens to send with it, in nanoseconds of virtual time.
     fn tell(&mut self, node: NodeId, share: Option<Share>, nodes: &Nodes) -> u32 {
         let part = self.parts.entry(node).or_insert_with(NodePart::at_default);
         let default = nodes.get(&node).map_or(Share::NONE, |node_record| node_record.held);
@@ -332,7 +335,7 @@ impl ScopeRecord {
         }
         let gift_ns = self.kept_ns.min(rise.of(SECOND_NS));
         self.kept_ns -= gift_ns;
-        self.keep_what_is_left(nodes);
+        self.cap_kept_tokens(nodes);
         u32::try_from(gift_ns).unwrap_or(u32::MAX)
     }
 }

@@ -1,25 +1,24 @@
-//! How many requests a scope was lately asked for.
+//! Measures a scope's recent request rate.
 
 use std::collections::VecDeque;
 
-/// How long a demand is remembered at least, in nanoseconds.
+/// The minimum length of the measuring window, in nanoseconds.
 const WINDOW_NS: u64 = 1_000_000_000;
-/// How far apart the marks are by which it is forgotten.
+/// The interval between two samples of the request counter.
 const STEP_NS: u64 = WINDOW_NS / 4;
 
-/// Counts requests over the last second, and a quarter of one more at most.
+/// Counts the requests in a sliding window of 1 to 1.25 seconds.
 ///
-/// This is a window and not a moving average. An average remembers a client that has left for longer than it may take
-/// to give its share to another, or forgets a client with one request a second between two of them.
+/// A moving average would not work. A slow average keeps a departed client's share for too long, and a fast one forgets
+/// a client that sends one request a second.
 #[derive(Debug, Default)]
 pub(super) struct Demand {
-    /// Times, with the number of requests that had been counted by then, oldest first. All but the first are within the
-    /// window.
+    /// Samples of (time, request count), oldest first. All but the first are within the window.
     marks: VecDeque<(u64, u64)>,
 }
 
 impl Demand {
-    /// The requests per window, when `count` were counted until now since all of this began.
+    /// Returns the requests per second, given the cumulative request `count` at `now_ns`.
     pub(super) fn observe(&mut self, now_ns: u64, count: u64) -> u64 {
         if self.marks.back().is_none_or(|(at_ns, _)| now_ns.saturating_sub(*at_ns) >= STEP_NS) {
             self.marks.push_back((now_ns, if self.marks.is_empty() { 0 } else { count }));

@@ -2,12 +2,12 @@
 
 use super::Share;
 
-/// What the nodes that ask for nothing may have on top of the limit, all together: 0.06.
+/// The total reserve of all nodes without demand: 0.06 of the limit, in addition to the limit.
 const RESERVES: Share = Share(Share::WHOLE.0 / 50 * 3);
-/// The most that one of them has: 0.03.
+/// The largest reserve of one node: 0.03 of the limit.
 const RESERVE_MAX: Share = Share(Share::WHOLE.0 / 100 * 3);
 
-/// What a node has that asks for nothing, one of `nodes`.
+/// The share of a node without demand, in a cluster of `nodes` nodes.
 pub(super) fn reserve(nodes: usize) -> Share {
     match u32::try_from(nodes.saturating_sub(1)).unwrap_or(u32::MAX) {
         0 => Share::NONE,
@@ -21,8 +21,8 @@ pub(super) fn sum_max(nodes: usize) -> Share {
     Share(Share::WHOLE.0 + reserve(nodes).0.saturating_mul(others))
 }
 
-/// Each node's share for these demands. A demand is a part of the limit, and all of it at most. The shares add up to
-/// [`sum_max`] at most.
+/// Computes each node's share from the demands. A demand is a fraction of the limit, at most 1. The shares add up to at
+/// most [`sum_max`].
 ///
 /// If the demands add up to the limit or more, it is divided max-min fairly: no node has more than it asks for, and no
 /// node that asks for more has less than another. If they add up to less, it is divided in proportion.
@@ -41,7 +41,7 @@ pub(super) fn divide(demands: &[Share]) -> Vec<Share> {
     demands.iter().map(|demand| part(demand).max(reserve)).collect()
 }
 
-/// What each node has that asks for more: all that the others leave, evenly.
+/// The max-min fair share: what is left after the smaller demands are met, split evenly among the other nodes.
 fn level(demands: &[Share]) -> Share {
     let mut sorted = demands.to_vec();
     sorted.sort_unstable();

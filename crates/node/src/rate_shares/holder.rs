@@ -1,4 +1,4 @@
-//! The task that reports this node's shares to the leader, and takes up the answers.
+//! The task that reports this node's rate limit shares to the leader and applies the replies.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,20 +12,20 @@ use tokio::{
 use crate::{
     cluster::{Cluster, Dispatch},
     rate_limit::NodeShares,
-    timing::{RENEWAL, RENEWAL_WAIT_MAX, SHARES_PAUSE, SHARES_PAUSE_PER_SCOPE},
+    timing::{RENEWAL_INTERVAL, RENEWAL_WAIT_MAX, SHARES_PAUSE, SHARES_PAUSE_PER_SCOPE},
 };
 
 /// The task that holds this node's shares.
 pub(crate) struct ShareHolder {
-    pub cluster: Arc<Cluster>,
-    pub dispatch: Arc<dyn Dispatch>,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) dispatch: Arc<dyn Dispatch>,
     pub(crate) shares: NodeShares,
-    /// Scopes whose buckets send word.
-    pub(crate) called: UnboundedReceiver<ScopeId>,
+    /// Receives the scopes whose buckets have come into use or are running low.
+    pub(crate) notifications: UnboundedReceiver<ScopeId>,
 }
 
 impl ShareHolder {
-    /// Exchanges for as long as the task lives.
+    /// Exchanges shares with the leader until the task is aborted.
     pub(crate) async fn run(mut self) {
         let mut had_shares = false;
         loop {
@@ -43,25 +43,25 @@ impl ShareHolder {
             let asked = cluster.ask_leader(&*dispatch, Ask::Shares(report), RENEWAL_WAIT_MAX);
             let told = match self.listen(asked, began).await {
                 Some(told) => told,
-                // A bucket gets low, and the leader must know at once. The answer to the earlier question is never
-                // taken.
+                // A bucket is running low, so report again at once. The reply to the earlier report is discarded.
                 None => continue,
             };
             if let Told::Shares(told) = told {
                 self.shares.take(told, reported_at, self.cluster.now());
                 self.rest(began + self.pause()).await;
             } else {
-                self.cluster.values.await_news(Instant::now() + RENEWAL).await;
+                self.cluster.values.await_news(Instant::now() + RENEWAL_INTERVAL).await;
             }
         }
     }
 
-    /// The least time between two reports, by their length.
+    /// The minimum time between two reports. It grows with the number of tracked scopes.
     fn pause(&self) -> Duration {
         SHARES_PAUSE + SHARES_PAUSE_PER_SCOPE * u32::try_from(self.shares.len()).unwrap_or(u32::MAX)
     }
 
-    /// Waits for the answer and listens to the buckets meanwhile. None when a bucket gets low first.
+    /// Waits for the leader's reply while handling notifications from the buckets. Returns `None` if a bucket runs low
+    /// before the reply arrives.
     async fn listen(&mut self, asked: impl Future<Output = Told>, began: Instant) -> Option<Told> {
         tokio::pin!(asked);
         let mut is_urgent = false;
@@ -69,18 +69,18 @@ impl ShareHolder {
             let may_ask_again = began + self.pause();
             tokio::select! {
                 told = &mut asked => return Some(told),
-                Some(scope) = self.called.recv() => is_urgent |= self.shares.follow(scope),
+                Some(scope) = self.notifications.recv() => is_urgent |= self.shares.track(scope),
                 () = sleep_until(may_ask_again), if is_urgent => return None,
             }
         }
     }
 
-    /// Listens to the buckets until then.
+    /// Handles notifications from the buckets until the given time.
     async fn rest(&mut self, until: Instant) {
         loop {
             tokio::select! {
                 () = sleep_until(until) => return,
-                Some(scope) = self.called.recv() => drop(self.shares.follow(scope)),
+                Some(scope) = self.notifications.recv() => drop(self.shares.track(scope)),
             }
         }
     }

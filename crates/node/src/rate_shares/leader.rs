@@ -1,4 +1,4 @@
-//! The leader's side: takes the nodes' reports, and answers each one when there is news for its node.
+//! The leader's side of the exchange. It records each node's report, and replies when that node's shares change.
 
 use std::{
     collections::BTreeSet,
@@ -15,7 +15,7 @@ use crate::{
     timing::{RENEWAL_WAIT_MAX, SHARES_HOLD},
 };
 
-/// The shares of all nodes, and who waits for news of them.
+/// The shares of all nodes, and a signal that wakes the replies that are being held back.
 #[derive(Debug, Default)]
 pub(crate) struct ShareAllocator {
     shares: Mutex<ClusterShares>,
@@ -27,8 +27,8 @@ impl ShareAllocator {
         self.shares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a report, and answers it when there is news for its node or a moment has passed. None when this node does
-    /// not lead.
+    /// Records a report, and replies when the node's shares change or [`SHARES_HOLD`] has elapsed. Returns `None` if
+    /// this node is not the leader.
     pub(crate) async fn answer(&self, leadership: &Leadership, report: ShareReport) -> Option<Told> {
         let (node, cluster) = (report.node, leadership.cluster());
         let (term, members) = confirm(leadership).await?;
@@ -38,7 +38,7 @@ impl ShareAllocator {
         let heard = {
             let mut shares = self.shares();
             shares.enter(term, cluster.now());
-            shares.hear(&report, cluster.now())
+            shares.record_report(&report, cluster.now())
         };
         if heard.is_news {
             self.news.notify_waiters();
@@ -57,7 +57,7 @@ impl ShareAllocator {
                 () = news => {}
             }
         }
-        // What is said now must not come from a leader that was followed by another meanwhile.
+        // Confirm again: a leader that was deposed during the wait must not hand out shares.
         let (still, members) = confirm(leadership).await?;
         if still != term {
             return None;
@@ -65,12 +65,12 @@ impl ShareAllocator {
         let now = cluster.now();
         let mut shares = self.shares();
         shares.enter(term, now);
-        let answer = if shares.is_last(node, heard.visit) { shares.answer(node, &members, now) } else { None };
+        let answer = if shares.is_last(node, heard.report_number) { shares.answer(node, &members, now) } else { None };
         Some(answer.map_or(Told::Unknown, Told::Shares))
     }
 }
 
-/// Confirms that this node leads, and has led since before this call. Answers its term and the group's nodes.
+/// Confirms that this node is the leader. Returns its term and the member nodes.
 async fn confirm(leadership: &Leadership) -> Option<(u64, BTreeSet<NodeId>)> {
     let confirmed = leadership.confirm(RENEWAL_WAIT_MAX).await?;
     Some((confirmed.term, leadership.cluster().member_nodes()))

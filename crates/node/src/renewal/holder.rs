@@ -1,5 +1,5 @@
-//! The task that renews this node's lease, and takes part in what travels with the renewals: state hashes, health,
-//! suspicions.
+//! The task that renews this node's lease. Each renewal also reports the node's state hashes, its disk status, and
+//! whether it suspects the cache group.
 
 use std::sync::Arc;
 
@@ -13,39 +13,39 @@ use crate::{
     cache_group::suspicion::SuspicionExchange,
     cluster::{Cluster, Dispatch},
     lease::held::HeldLease,
-    shutdown_reason::Ending,
-    timing::{RENEWAL, RENEWAL_WAIT_MAX},
+    shutdown_reason::ShutdownSender,
+    timing::{RENEWAL_INTERVAL, RENEWAL_WAIT_MAX},
 };
 
-/// What the task works with.
+/// The renewal task.
 pub(crate) struct Renewer {
-    pub cluster: Arc<Cluster>,
-    pub dispatch: Arc<dyn Dispatch>,
-    pub lease: Arc<HeldLease>,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) dispatch: Arc<dyn Dispatch>,
+    pub(crate) lease: Arc<HeldLease>,
     pub(crate) suspicion_exchange: Arc<SuspicionExchange>,
-    pub leader_url: Arc<ArcSwap<String>>,
-    pub ending: Ending,
+    pub(crate) leader_url: Arc<ArcSwap<String>>,
+    pub(crate) shutdown: ShutdownSender,
 }
 
 impl Renewer {
-    /// Renews for as long as the task lives.
+    /// Renews the lease until the task is aborted.
     pub(crate) async fn run(self) {
         loop {
             let began = Instant::now();
             let next = match self.renew().await {
-                Asked::Settled => began + RENEWAL,
-                Asked::Again => began,
+                NextRenewal::AfterInterval => began + RENEWAL_INTERVAL,
+                NextRenewal::OnChange => began,
             };
             if next > Instant::now() {
                 tokio::time::sleep_until(next).await;
             } else {
-                self.cluster.values.await_news(Instant::now() + RENEWAL).await;
+                self.cluster.values.await_news(Instant::now() + RENEWAL_INTERVAL).await;
             }
         }
     }
 
-    /// Asks once.
-    async fn renew(&self) -> Asked {
+    /// Sends one renewal and acts on the reply.
+    async fn renew(&self) -> NextRenewal {
         let asked_at = self.cluster.now();
         let cache = self.cluster.cache.load_full();
         let renewal = Renewal {
@@ -54,22 +54,22 @@ impl Renewer {
             cache: cache.and_then(|cache| Some((cache.generation, sample(&cache.group)?))),
             suspects: self.suspicion_exchange.suspects(),
             process: self.cluster.process,
-            // Not the sample's index: a new state is visible a moment before its control version is, which makes the
-            // node look up its callers again.
+            // Do not use the sample's index here. A new state becomes visible shortly before its control version, and
+            // only the control version makes the node reload its cached API keys.
             applied: self.cluster.values.status().applied_index,
             is_disk_full: self.cluster.values.is_disk_full(),
         };
         let told = self.cluster.ask_leader(&*self.dispatch, Ask::Renew(renewal), RENEWAL_WAIT_MAX).await;
         let Told::Renewed(renewed) = told else {
-            // The word to drop a generation is about those who suspect it now.
+            // An order to drop a generation rests on current suspicions, so it lapses with a failed renewal.
             self.suspicion_exchange.told_to_drop(None);
-            return Asked::Again;
+            return NextRenewal::OnChange;
         };
         let Renewed { granted, floor: _, leader_public_url, drop_generation, condemned, is_doubted } = renewed;
         if let Some(condemned) = condemned {
             self.lease.give_up();
-            self.ending.send_replace(Some(condemned.into()));
-            return Asked::Settled;
+            self.shutdown.send_replace(Some(condemned.into()));
+            return NextRenewal::AfterInterval;
         }
         if is_doubted {
             self.lease.suspend();
@@ -81,16 +81,16 @@ impl Renewer {
         if granted {
             self.lease.granted(asked_at);
         }
-        if granted || is_doubted { Asked::Settled } else { Asked::Again }
+        if granted || is_doubted { NextRenewal::AfterInterval } else { NextRenewal::OnChange }
     }
 }
 
-/// When to ask next.
-enum Asked {
-    /// When it is time to.
-    Settled,
-    /// As soon as something may be new.
-    Again,
+/// When to send the next renewal.
+enum NextRenewal {
+    /// After the regular interval.
+    AfterInterval,
+    /// As soon as the state of the `values` group changes.
+    OnChange,
 }
 
 fn sample<E: Engine>(group: &Group<E>) -> Option<Sample> {

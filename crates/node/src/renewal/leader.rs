@@ -42,8 +42,8 @@ impl Renewals {
         let cluster = self.leadership.cluster();
         let Some(confirmed) = self.leadership.confirm(RENEWAL_WAIT_MAX).await else { return cluster.not_leader() };
         let process = NodeProcess { node: renewal.node, id: renewal.process };
-        // A group judges only its own members. A copied directory may have founded a group under this node's name, and
-        // its only voter would be a majority.
+        // Compare hashes only for members. This node may run on a copied directory that founded a group of its own. As
+        // that group's only voter it would be a majority, and would condemn the nodes of the real cluster.
         let is_member = cluster.member_nodes().contains(&renewal.node);
         if is_member {
             self.divergence.compare(process, &renewal).await;
@@ -56,13 +56,14 @@ impl Renewals {
             if !leases.enter(confirmed.term, confirmed.applied, now) {
                 return cluster.not_leader();
             }
-            // Of a process before it that says nothing: what it found may be another directory.
+            // Count a log regression only if it was observed after this process appeared. An earlier process may have
+            // run on a different directory.
             if seen.is_some_and(|seen| gone_back_age.is_some_and(|age| age < seen.known_for)) {
                 leases.condemn(process, Condemned::LogWentBack);
             } else if seen.is_some_and(|seen| seen.runs_twice) {
                 leases.condemn(process, Condemned::RunsTwice);
             }
-            // Under the lock, so that who has left meanwhile is seen to have.
+            // Check again under the lock, to see a removal that has completed in the meantime.
             let is_member = cluster.member_nodes().contains(&renewal.node);
             let granted = leases.renew(process, renewal.applied, is_member, now);
             (granted, leases.condemned(process), leases.is_doubted(process))

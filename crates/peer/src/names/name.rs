@@ -1,22 +1,22 @@
-//! What is known of one name.
+//! The cache entry of one host name.
 
 use std::{io, net::SocketAddr, time::Duration};
 
 use tokio::time::Instant;
 
-/// A name.
+/// The addresses and the lookup state of one host name.
 #[derive(Debug, Default)]
 pub(super) struct Name {
-    /// What the last good lookup found; empty before there was one.
+    /// The addresses in use. Empty until a lookup has succeeded or the saved addresses were taken.
     addresses: Vec<SocketAddr>,
-    /// What an earlier process found.
+    /// The addresses that an earlier process saved.
     saved: Vec<SocketAddr>,
     is_looked_up: bool,
     last_lookup: Option<Ended>,
     asked_at: Option<Instant>,
 }
 
-/// The end of a lookup.
+/// The result of a finished lookup.
 #[derive(Debug)]
 struct Ended {
     at: Instant,
@@ -29,8 +29,8 @@ impl Name {
         Self { saved, ..Self::default() }
     }
 
-    /// Whether the name must be looked up now. Not while a lookup is under way, and not within `pause` after the last
-    /// one.
+    /// Records a use of the name, and returns whether the caller must start a lookup. Returns false while a lookup is
+    /// running, and for `pause` after one has finished.
     pub(super) fn begin_lookup(&mut self, pause: Duration) -> bool {
         let now = Instant::now();
         self.asked_at = Some(now);
@@ -40,7 +40,7 @@ impl Name {
         is_due
     }
 
-    /// When it was last asked for.
+    /// When the name was last used.
     pub(super) fn asked_at(&self) -> Option<Instant> {
         self.asked_at
     }
@@ -50,7 +50,7 @@ impl Name {
         &self.addresses
     }
 
-    /// The best that is known: the addresses in use, or what an earlier process found.
+    /// The addresses in use, or else those that an earlier process saved.
     pub(super) fn good_addresses(&self) -> &[SocketAddr] {
         if self.addresses.is_empty() { &self.saved } else { &self.addresses }
     }
@@ -64,7 +64,7 @@ impl Name {
         last.failure.clone().map(Err)
     }
 
-    /// Notes how a lookup has ended. Whether the name leads to other addresses than before.
+    /// Records the result of a lookup. Returns whether the addresses have changed.
     pub(super) fn end_lookup(&mut self, address: &str, found: io::Result<Vec<SocketAddr>>) -> bool {
         let has_failed_before = self.last_lookup.as_ref().is_some_and(|last| last.failure.is_some());
         let (found, failure) = match found {
@@ -87,7 +87,7 @@ impl Name {
         has_moved
     }
 
-    /// Takes what an earlier process found, while there is nothing better.
+    /// Uses the saved addresses if no lookup has succeeded yet.
     pub(super) fn fall_back(&mut self, address: &str) {
         if self.addresses.is_empty() && !self.saved.is_empty() {
             tracing::warn!(address, "a peer's name does not resolve: using the addresses it had before this start");

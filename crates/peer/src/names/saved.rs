@@ -1,8 +1,7 @@
 //! The last good addresses of the peers, in a file of the data directory. A node that restarts while no name resolves
 //! uses them.
 //!
-//! The file is a convenience, not data. If it is missing or damaged it is ignored. If it cannot be written, the next
-//! start knows less.
+//! The file is only a cache. A missing or damaged file is ignored, and so is a failure to write it.
 
 use std::{
     collections::BTreeMap,
@@ -16,14 +15,14 @@ use tokio::sync::Mutex;
 /// The file's name.
 const FILE: &str = "peer_addresses.json";
 
-/// Socket addresses by what they were found for, which is `host:port`.
+/// Socket addresses by `host:port`.
 pub(super) type Addresses = BTreeMap<String, Vec<SocketAddr>>;
 
-/// The file.
+/// The file of saved addresses.
 #[derive(Debug)]
 pub(super) struct Saved {
     data_dir: PathBuf,
-    /// Held while it is written.
+    /// Serializes writes of the file.
     writing: Mutex<()>,
 }
 
@@ -33,13 +32,14 @@ impl Saved {
         Self { data_dir: data_dir.to_owned(), writing: Mutex::default() }
     }
 
-    /// What an earlier process has left; nothing when it cannot be read.
+    /// Reads the saved addresses. Returns none if the file cannot be read.
     pub(super) fn load(&self) -> Addresses {
         let json = std::fs::read(self.data_dir.join(FILE)).unwrap_or_default();
         serde_json::from_slice(&json).unwrap_or_default()
     }
 
-    /// Writes what `now` answers when it is this write's turn.
+    /// Saves the addresses that `now` returns. It is called under the lock, so an older result never replaces a newer
+    /// one.
     pub(super) async fn save(&self, now: impl FnOnce() -> Addresses) {
         let _turn = self.writing.lock().await;
         let json = serde_json::to_vec_pretty(&now()).expect("names and addresses are plain data");

@@ -1,5 +1,5 @@
-//! What becomes of a cluster once nothing fails any more: every node that can reach a majority must come to serve, and
-//! to rest. Time passes here, in looks at a fixed distance, since suspicion depends on time.
+//! The liveness check: once faults stop, every node that can reach a majority must serve again, and the cluster must
+//! become stable. Time advances in fixed ticks here, since suspicion depends on time.
 
 use std::{
     collections::BTreeMap,
@@ -21,16 +21,17 @@ use crate::cache_group::{
     suspicion::{OwnSuspicion, SuspicionReports},
 };
 
-const LOOK: Duration = Duration::from_millis(250);
+const TICK: Duration = Duration::from_millis(250);
 const RESET_AFTER: Duration = Duration::from_secs(3);
 /// A minute.
-const LOOKS_MAX: u32 = 240;
-/// How long nothing must happen where somebody may go on suspecting: longer than it takes to act on that.
-const RESTING_LOOKS: u32 = 20;
-/// Steps of one process between two looks.
+const TICKS_MAX: u32 = 240;
+/// How long the cluster must be stable while a process still suspects the generation. It is longer than acting on a
+/// suspicion takes.
+const STABLE_TICKS: u32 = 20;
+/// The most steps of one process per tick.
 const STEPS_MAX: u32 = 8;
 
-/// What stays broken.
+/// A permanent fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Broken {
     /// A node that never comes back.
@@ -81,7 +82,7 @@ fn calmed(cluster: &Cluster, state: &State, broken: Broken) -> State {
     state.budget = Budget::default();
     state.served = 0;
     for change in std::mem::take(&mut state.late) {
-        // It may well be refused.
+        // The proposal may be refused.
         drop(state.commit(&change, cluster.without));
     }
     for at in 0..state.processes.len() {
@@ -99,7 +100,7 @@ fn calmed(cluster: &Cluster, state: &State, broken: Broken) -> State {
     state
 }
 
-/// One cluster's time in calm.
+/// A cluster that runs without new faults.
 struct Calm<'a> {
     cluster: &'a Cluster,
     state: State,
@@ -118,8 +119,8 @@ impl<'a> Calm<'a> {
 
     fn run(mut self) -> bool {
         let mut resting = 0;
-        for look in 0..LOOKS_MAX {
-            let now = LOOK * look;
+        for tick in 0..TICKS_MAX {
+            let now = TICK * tick;
             self.raft();
             let suspects = self.suspect(now);
             let word = self.suspicions.generation_to_drop(&self.state.registry, now);
@@ -127,12 +128,12 @@ impl<'a> Calm<'a> {
             for node in (0..self.state.processes.len()).map(node) {
                 has_acted |= self.act(node, word, suspects.contains(&node));
             }
-            self.state.look();
+            self.state.check_safety();
             if self.state.wrong.is_some() {
                 return false;
             }
             resting = if has_acted || !self.serves() { 0 } else { resting + 1 };
-            if resting > RESTING_LOOKS || (resting > 0 && suspects.is_empty()) {
+            if resting > STABLE_TICKS || (resting > 0 && suspects.is_empty()) {
                 return true;
             }
         }
@@ -161,7 +162,7 @@ impl<'a> Calm<'a> {
         self.leader().is_some_and(|leader| self.has_quorum(leader) && self.state.can_serve(leader))
     }
 
-    /// Raft does what it can: it elects where there is no leader with a quorum, and brings everyone up to date.
+    /// Runs Raft: elects a leader if none has a quorum, and replicates its log.
     fn raft(&mut self) {
         for at in 0..self.state.processes.len() {
             self.state.quiet_ends(node(at));
@@ -180,7 +181,7 @@ impl<'a> Calm<'a> {
                 self.state.member(*node).is_some_and(|member| member.generation == self.state.registry.generation)
             };
             let mut candidates: Vec<NodeId> = (0..self.state.processes.len()).map(node).filter(is_of_it).collect();
-            // Whoever hands over does so to another one.
+            // Prefer nodes in the node set, as a removed leader does when it transfers its leadership.
             candidates.sort_by_key(|node| !self.state.registry.nodes.contains_key(node));
             let mut elections = candidates
                 .into_iter()
@@ -191,16 +192,16 @@ impl<'a> Calm<'a> {
             }
         }
         let Some(leader) = self.leader().map(|leader| leader.id.node) else { return };
-        // Once for the entries, and once for what is committed by it.
+        // The first round replicates the entries, and the second the commit index.
         for at in (0..self.state.processes.len()).chain(0..self.state.processes.len()) {
             if self.broken.reaches(leader, node(at)) {
-                // Whoever is up to date has nothing to take.
+                // A member that is up to date needs no entries.
                 let _ = self.state.append(leader, node(at));
             }
         }
     }
 
-    /// Who suspects the running generation now.
+    /// The nodes that suspect the current generation.
     fn suspect(&mut self, now: Duration) -> Vec<NodeId> {
         let without = self.cluster.without;
         let mut suspecting = Vec::new();
@@ -218,7 +219,7 @@ impl<'a> Calm<'a> {
             let heard = self.heard.get(&node).filter(|(of, _)| *of == generation);
             let quorum_age = heard.map(|(_, at)| now.saturating_sub(*at));
             let own_suspicion = self.own_suspicions.entry(node).or_default();
-            let mut suspects = own_suspicion.look(generation, quorum_age, true, now, RESET_AFTER);
+            let mut suspects = own_suspicion.observe(generation, quorum_age, true, now, RESET_AFTER);
             let votes =
                 |member: &Member| member.config().is_some_and(|(_, config)| config.all_voters().contains(&member.id));
             if without == Some(Rule::LearnersSuspect) && !member.is_some_and(votes) {
@@ -244,7 +245,7 @@ impl<'a> Calm<'a> {
         })
     }
 
-    /// A process acts for as long as it has something to do; answers whether it had.
+    /// Runs a process until it has nothing to do. Returns whether it took any step.
     fn act(&mut self, node: NodeId, word: Option<u64>, suspects: bool) -> bool {
         let without = self.cluster.without;
         for steps in 0..STEPS_MAX {

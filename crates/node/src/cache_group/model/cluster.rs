@@ -16,11 +16,11 @@ use super::{
     rules::{Rule, apply, skip_join},
 };
 use crate::cache_group::{
-    decide::{Leads, Seen, Step, decide},
+    decide::{LeaderView, Observation, Step, decide},
     member::Start,
 };
 
-/// How much may still happen. What is bounded here is done by the world, and by Raft; what processes decide is not.
+/// The remaining budget of faults and Raft events. The steps that processes decide on are not limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Budget {
     pub(super) crashes: u8,
@@ -51,7 +51,7 @@ pub(super) struct Process {
     pub(super) member: Option<Member>,
 }
 
-/// What must never be.
+/// A safety violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Wrong {
     /// An operation called after a later generation has served is acknowledged by an older one.
@@ -62,12 +62,11 @@ pub(super) enum Wrong {
     OutLives,
     /// A generation is ended that has a living quorum.
     QuorumOutvoted,
-    /// The voters and the node set differ by more than one node: what makes a majority of one end every majority of the
-    /// other.
+    /// The voters and the node set differ by more than one node. Their majorities then need not overlap.
     Apart,
 }
 
-/// What is known to be committed of a generation.
+/// The entries that are known to be committed in a generation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Committed {
     pub(super) len: usize,
@@ -75,20 +74,20 @@ pub(super) struct Committed {
     pub(super) config: Config,
 }
 
-/// Everything.
+/// The whole state of the model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct State {
     pub(super) registry: Arc<RegistryState>,
     /// Unanswered proposals that may still be committed.
     pub(super) late: Vec<Registry>,
-    /// By node, from 1 on; none while there is none.
+    /// The process of each node, from node 1 on. `None` while the node is down.
     pub(super) processes: Vec<Option<Process>>,
     /// By generation.
     pub(super) committed: BTreeMap<u64, Committed>,
     /// The newest generation that has served, or could have.
     pub(super) served: u64,
     pub(super) wrong: Option<Wrong>,
-    /// What is not looked for, to see what comes of it.
+    /// A violation that the search ignores, to explore its consequences.
     pub(super) overlooked: Option<Wrong>,
     pub(super) budget: Budget,
 }
@@ -140,7 +139,7 @@ impl State {
     }
 
     /// What process `node` sees.
-    pub(super) fn seen(&self, node: NodeId, without: Option<Rule>) -> Option<Seen> {
+    pub(super) fn seen(&self, node: NodeId, without: Option<Rule>) -> Option<Observation> {
         let process = self.processes[at(node)].as_ref()?;
         let mut registry = RegistryState::clone(&process.view);
         if without == Some(Rule::JoinFirst) {
@@ -151,14 +150,14 @@ impl State {
             let is_settled = members.is_settled || without == Some(Rule::JointConsensus);
             Members { is_settled, ..members }
         };
-        let leads = process.member.as_ref().filter(|member| member.lead.is_some()).map(|member| Leads {
+        let leads = process.member.as_ref().filter(|member| member.lead.is_some()).map(|member| LeaderView {
             members: members(member),
             last_index: member.log.len() as u64,
             term: member.term,
             is_informed: process.informed == Some((member.generation, member.term))
                 || without == Some(Rule::LeaderInformed),
         });
-        Some(Seen {
+        Some(Observation {
             node,
             registry,
             incarnation: process.incarnation,
@@ -171,8 +170,8 @@ impl State {
         })
     }
 
-    /// Carries out what a process has decided; none when nothing comes of it. A proposal without an answer may be
-    /// committed later, or never.
+    /// Executes a process's step. Returns `None` if the step has no effect. An unanswered proposal may be committed
+    /// later, or never.
     pub(super) fn carry_out(
         &mut self,
         node: NodeId,
@@ -247,8 +246,8 @@ impl State {
         done
     }
 
-    /// Looks whether anything is as it must never be, and who serves.
-    pub(super) fn look(&mut self) {
+    /// Checks for safety violations, and records which generation serves.
+    pub(super) fn check_safety(&mut self) {
         let serving = self.members().filter(|member| self.can_serve(member)).map(|member| member.generation);
         let serving: Vec<u64> = serving.collect();
         self.served = serving.iter().copied().fold(self.served, u64::max);
@@ -272,7 +271,7 @@ impl State {
         }
         let (running, processes) = (self.registry.generation, &self.processes);
         let lives = |generation: &u64| {
-            // A node that lags may start a member of it still.
+            // A lagging node may still start a member of this generation.
             let is_of = |process: &Process| {
                 process.view.generation == *generation
                     || process.member.as_ref().is_some_and(|member| member.generation == *generation)

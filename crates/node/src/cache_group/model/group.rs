@@ -43,7 +43,7 @@ impl State {
         Some(())
     }
 
-    /// Commits on the leader what has its quorum, and notes what is acknowledged by it.
+    /// Commits the leader's entries that have a quorum, and records the writes that this acknowledges.
     pub(super) fn advance(&mut self, node: NodeId) {
         let Some(leader) = self.member_mut(node) else { return };
         let news = leader.advance();
@@ -51,7 +51,7 @@ impl State {
         let none = || Committed { len: 0, term: 0, config: Config::default() };
         let committed = self.committed.entry(generation).or_insert_with(none);
         let mut is_late = false;
-        // What an older leader has known before is no news.
+        // Skip the entries that an earlier leader has already committed.
         let known = committed.len;
         for (len, Entry { term, payload }) in news.into_iter().filter(|(len, _)| *len > known) {
             (committed.len, committed.term) = (len, term);
@@ -91,7 +91,7 @@ impl State {
                 continue;
             }
             if let Some(lead) = &mut member.lead {
-                // Its followers' promises have run out, or they would not vote.
+                // The old leader's lease has expired, or its followers would not vote.
                 lead.has_lease = false;
             }
             if granters.contains(&member.id.node) {
@@ -132,8 +132,8 @@ impl State {
         Some(())
     }
 
-    /// A member has been quiet for one lease and a margin. By then the lease of every leader of an older generation has
-    /// run out, but one that a quorum could renew.
+    /// Ends a member's initial wait of one lease and a margin. By then the lease of every older generation's leader has
+    /// expired, unless a quorum could renew it.
     pub(super) fn quiet_ends(&mut self, node: NodeId) {
         let Some(member) = self.member_mut(node) else { return };
         member.is_quiet = false;

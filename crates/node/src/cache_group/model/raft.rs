@@ -14,16 +14,16 @@ pub(super) type Voters = BTreeSet<MemberId>;
 /// A membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Config {
-    /// Who votes.
+    /// The voters.
     pub(super) voters: Voters,
-    /// In a transition: who will vote, and does already.
+    /// In a joint configuration: the new voters, which already vote.
     pub(super) next: Option<Voters>,
-    /// Who takes the log only.
+    /// The learners.
     pub(super) learners: Voters,
 }
 
 impl Config {
-    /// Whether those that hold are a majority of each set of voters.
+    /// Whether the members that satisfy the predicate are a majority of each set of voters.
     pub(super) fn is_quorum(&self, holds: impl Fn(&MemberId) -> bool) -> bool {
         let is_majority = |voters: &Voters| 2 * voters.iter().filter(|id| holds(id)).count() > voters.len();
         is_majority(&self.voters) && self.next.as_ref().is_none_or(is_majority)
@@ -40,9 +40,9 @@ impl Config {
 pub(super) enum Payload {
     /// A leader's first entry.
     Blank,
-    /// A write; called when a later generation had served already, or not.
+    /// A client's write.
     Write {
-        /// Whether one had.
+        /// Whether a later generation had already served when the write was invoked.
         is_late: bool,
     },
     /// A membership.
@@ -89,7 +89,7 @@ pub(super) struct Member {
     /// How many entries it knows to be committed.
     pub(super) commit: usize,
     pub(super) lead: Option<Lead>,
-    /// Whether it has to be quiet still when it leads (rule 4).
+    /// Whether the member must still wait before it serves as the leader (rule 4).
     pub(super) is_quiet: bool,
 }
 
@@ -103,7 +103,7 @@ impl Member {
         Self { generation, id, term: 0, commit: log.len(), log: Arc::new(log), lead: None, is_quiet }
     }
 
-    /// The newest membership in the log, committed or not, with its place.
+    /// The newest membership in the log, committed or not, with its position.
     pub(super) fn config(&self) -> Option<(usize, &Config)> {
         let mut entries = self.log.iter().enumerate().rev();
         entries.find_map(|(at, entry)| match &entry.payload {
@@ -117,7 +117,7 @@ impl Member {
         self.config().is_some_and(|(at, _)| at < self.commit)
     }
 
-    /// What elections compare.
+    /// The log position by which voters compare candidates.
     pub(super) fn last(&self) -> (u64, usize) {
         (self.log.last().map_or(0, |entry| entry.term), self.log.len())
     }
@@ -132,8 +132,8 @@ impl Member {
         self.commit > 0 && self.log[self.commit - 1].term == self.term
     }
 
-    /// As the leader: commits what a quorum has acknowledged, from its own term on. Answers what it learns to be committed
-    /// by that, each with the length of the log up to it.
+    /// As the leader: commits the entries that a quorum has acknowledged, once they include one of its own term.
+    /// Returns the newly committed entries, each with the length of the log up to it.
     pub(super) fn advance(&mut self) -> Vec<(usize, Entry)> {
         let (Some(lead), Some((_, config))) = (&self.lead, self.config()) else { return Vec::new() };
         let is_committed = |len: &usize| {
@@ -147,7 +147,7 @@ impl Member {
             .config()
             .is_some_and(|(at, config)| at < commit && config.next.is_none() && !config.voters.contains(&self.id));
         if is_out {
-            // Its last act was to commit that it votes no more.
+            // The leader steps down once its own removal is committed.
             self.lead = None;
         }
         news
@@ -176,8 +176,8 @@ impl Member {
     }
 }
 
-/// The membership that a change leads to, or none when it is refused. Without joint consensus it takes effect on the leader's
-/// word alone.
+/// The membership after a change, or `None` if the change is refused. Without joint consensus it takes effect as soon
+/// as the leader appends it.
 pub(super) fn change(member: &Member, change: &Change, has_joint: bool) -> Option<Config> {
     let (_, config) = member.config()?;
     if has_joint && !member.knows_config_committed() {
@@ -199,7 +199,7 @@ pub(super) fn change(member: &Member, change: &Change, has_joint: bool) -> Optio
             if config.next.as_ref() == Some(voters) || config.voters == *voters || !has_joint {
                 return Some(Config { voters: voters.clone(), next: None, learners });
             }
-            // From one transition to another through the newer of its two sets.
+            // A change during a joint configuration starts from the newer of its two voter sets.
             let old = config.next.as_ref().unwrap_or(&config.voters);
             Some(Config { voters: old.clone(), next: Some(voters.clone()), learners })
         }

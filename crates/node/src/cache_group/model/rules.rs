@@ -15,7 +15,7 @@ pub(super) enum Rule {
     RegisterEndsMember,
     /// 2: a process that starts anew takes a new incarnation.
     NewIdentity,
-    /// 3: a process joins before it becomes anything in the group.
+    /// 3: a process joins in the registry before it becomes a learner.
     JoinFirst,
     /// 3: voters change with the consent of the old ones and the new ones, one change after another: joint consensus.
     JointConsensus,
@@ -23,25 +23,25 @@ pub(super) enum Rule {
     MajorityOut,
     /// 4: a new leader waits until an older one's lease has ended.
     LeaseWait,
-    /// 4: one that may have lived beside the last generation may live beside this one.
+    /// 4: if an older member may have been alive at the previous reset, it may still be alive at this one.
     FormerRemembered,
     /// 5: a change of the node set waits until the one before is settled.
     OneAtATime,
     /// 5: a leader reads the registry before it touches the voters.
     LeaderInformed,
-    /// 5: what settles a change is confirmed by a quorum.
+    /// 5: a quorum confirms the report that settles a change.
     ReportConfirmed,
     /// 6: a process that is no voter yet suspects like any other.
     LearnersSuspect,
     /// 6: a leader counts only while it has a quorum.
     LeaderNeedsQuorum,
-    /// 6: nobody drops a generation on its own.
+    /// 6: no process drops a generation without the order of the `values` leader.
     DropTogether,
-    /// 6: those who suspect count as those who are out.
+    /// 6: nodes that suspect the generation count toward the majority, like nodes that are out.
     SuspicionCounts,
 }
 
-/// Applies a change to the registry as `state` does, but for a rule that is left out.
+/// Applies a registry change as `state` does, except for the rule that is left out.
 pub(super) fn apply(registry: &mut RegistryState, change: &Registry, without: Option<Rule>) -> Result<Done, Rejection> {
     let mut change = change.clone();
     match (&mut change, without) {
@@ -65,7 +65,7 @@ pub(super) fn apply(registry: &mut RegistryState, change: &Registry, without: Op
     registry.apply(&change)
 }
 
-/// The registry as a process acts upon it that skips the join.
+/// The registry as it appears to a process that skips the join.
 pub(super) fn skip_join(registry: &mut RegistryState) {
     if registry.is_lost() {
         return;

@@ -68,7 +68,7 @@ impl Cluster {
         for to in founders.iter().chain(&founders) {
             state.append(founders[0], *to);
         }
-        state.look();
+        state.check_safety();
         state
     }
 
@@ -190,8 +190,8 @@ fn rule_3_a_member_that_has_not_joined_is_out_and_votes() {
     finds(Cluster::new(3, 3, budget), Rule::JoinFirst, "who is out has no member");
 }
 
-/// What is left out is both halves: that the old voters agree as well, and that the change before is committed. The second
-/// half alone protects what is searched here, since the predecessor that a process takes the place of votes for nobody.
+/// This leaves out both parts of the rule: that the old voters agree too, and that the previous change is committed. In
+/// the searched clusters the second part alone is enough, because a replaced incarnation never votes again.
 #[test]
 fn rule_3_without_joint_consensus_a_swap_loses_what_was_acknowledged() {
     let budget = Budget { crashes: 1, elections: 1, ..NONE };

@@ -1,4 +1,4 @@
-//! The side that is asked: decides whether to accept a process that introduces itself.
+//! The receiving side of the handshake: decides whether to accept a process that introduces itself.
 
 use std::{
     collections::BTreeMap,
@@ -19,54 +19,55 @@ use crate::{
     cluster::{Cluster, is_of_earlier_release},
     data_dir::starts,
     lease::leadership::Leadership,
-    timing::{LOOK, RENEWAL_WAIT_MAX},
+    timing::{POLL_INTERVAL, RENEWAL_WAIT_MAX},
 };
 
-/// How long a node's former address must have been silent before the node counts as moved. A restart is shorter.
+/// How long a node's registered address must be silent before the node counts as moved. It is longer than a restart
+/// takes.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
-/// The same without a leader. The node may run well and be cut off from this one, with a majority on its side. Most
-/// such cuts are shorter.
+/// Replaces [`SILENCE_MIN`] while there is no leader. The original may be healthy on the majority side of a network
+/// partition, so the wait is longer than most partitions.
 const LEADERLESS_SILENCE_MIN: Duration = Duration::from_secs(15);
-/// How long to wait for the process at an address to say who it is.
-const LOOK_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The timeout for asking the process at an address for its identity or status.
+const PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// How often a log must be found to lack something.
-const LOG_LOOKS: u32 = 3;
+/// How many consecutive checks must find a log too short before its process is refused.
+const LOG_CHECKS: u32 = 3;
 
-/// Who answers where the membership has a node.
+/// Who answers at the registered address of the caller's node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Home {
-    /// The node is no member.
+enum Occupant {
+    /// The node has no registered address.
     None,
     /// The caller.
     Caller,
     /// Another process of the node.
     Another(String),
-    /// Nobody, or another node.
+    /// Nothing answers there, or a different node does.
     Silent(String),
 }
 
-/// What is known of a caller.
+/// The results of probing a caller.
 #[derive(Clone, Debug)]
 struct Findings {
-    home: Home,
-    /// The caller answers where it says that it is reached.
+    occupant: Occupant,
+    /// The caller answers at the address that it advertises.
     is_reached: bool,
-    /// Its former address has been silent for long enough.
+    /// The registered address has been silent long enough for the node to count as moved.
     has_moved: bool,
 }
 
 fn judge(findings: Findings) -> Verdict {
-    match findings.home {
-        Home::Another(address) => Verdict::Condemned(Condemned::Copied { address }),
-        Home::None | Home::Caller => Verdict::Accepted,
-        Home::Silent(_) if !findings.is_reached => {
+    match findings.occupant {
+        Occupant::Another(address) => Verdict::Condemned(Condemned::Copied { address }),
+        Occupant::None | Occupant::Caller => Verdict::Accepted,
+        Occupant::Silent(_) if !findings.is_reached => {
             Verdict::NotYet("it is not reached at the address that it names".to_owned())
         }
-        Home::Silent(former) if !findings.has_moved => {
+        Occupant::Silent(former) if !findings.has_moved => {
             Verdict::NotYet(format!("its address was {former}; it waits until nobody has answered there for a while"))
         }
-        Home::Silent(_) => Verdict::Accepted,
+        Occupant::Silent(_) => Verdict::Accepted,
     }
 }
 
@@ -112,10 +113,9 @@ impl Handshakes {
     /// Answers a process that introduces itself.
     pub(crate) async fn greet(&self, hello: Hello) -> Told {
         let (node, address) = (hello.node, hello.address.clone());
-        let verdict =
-            if node == self.cluster.node { self.judge_namesake(&hello) } else { self.judge_peer(hello).await };
+        let verdict = if node == self.cluster.node { self.judge_own_id(&hello) } else { self.judge_peer(hello).await };
         if verdict == Verdict::Accepted && node != self.cluster.node {
-            // It has to know this process too.
+            // Handshakes are mutual, so this process must introduce itself to the caller too.
             self.cluster.fence.hear_of(node, address);
         }
         let accepted = self.cluster.fence.all_accepted();
@@ -123,11 +123,11 @@ impl Handshakes {
         Told::Handshake(Greeting { node: self.cluster.node, verdict, addresses })
     }
 
-    /// A process of this very node: this one's own words by another way, or a copy.
-    fn judge_namesake(&self, hello: &Hello) -> Verdict {
+    /// Judges a caller with this node's own id. It is either this process, reached under another address, or a copy.
+    fn judge_own_id(&self, hello: &Hello) -> Verdict {
         if hello.process == self.cluster.process {
             Verdict::Accepted
-        } else if self.is_at_home() {
+        } else if self.is_at_registered_address() {
             Verdict::Condemned(Condemned::Copied { address: self.cluster.address.clone() })
         } else {
             Verdict::NotYet("another process of this node runs, and it is open which of the two is the copy".to_owned())
@@ -140,11 +140,12 @@ impl Handshakes {
             Some(known) if !hello.starts.include(known.start) => return Verdict::Condemned(Condemned::StayedBehind),
             _ => {}
         }
-        let (home, is_reached) = tokio::join!(self.look_at_home(&hello), self.is_at(&hello.address, &hello));
-        let is_silent = matches!(home, Home::Silent(_));
+        let (occupant, is_reached) =
+            tokio::join!(self.probe_registered_address(&hello), self.is_at(&hello.address, &hello));
+        let is_silent = matches!(occupant, Occupant::Silent(_));
         let silence = self.silence.observe(&hello, is_silent, self.cluster.now());
         let has_moved = is_silent && is_reached && self.silence_min(&hello).await.is_some_and(|least| silence >= least);
-        let verdict = judge(Findings { home, is_reached, has_moved });
+        let verdict = judge(Findings { occupant, is_reached, has_moved });
         if verdict != Verdict::Accepted {
             return verdict;
         }
@@ -154,64 +155,65 @@ impl Handshakes {
         }
     }
 
-    /// How long a node's former address must have been silent before this peer accepts the node elsewhere. None when
-    /// another peer decides that.
+    /// How long the registered address must be silent before this node accepts the caller at a new address. Returns
+    /// `None` if another node is the leader and decides that.
     async fn silence_min(&self, hello: &Hello) -> Option<Duration> {
         if self
             .cluster
-            .heard_leader()
+            .live_leader()
             .is_some_and(|leader| leader.node != self.cluster.node && leader.node != hello.node)
         {
             None
         } else if self.cluster.values.status().is_leader && self.leadership.confirm(RENEWAL_WAIT_MAX).await.is_some() {
             Some(SILENCE_MIN)
-        } else if self.is_at_home() {
+        } else if self.is_at_registered_address() {
             Some(LEADERLESS_SILENCE_MIN)
         } else {
             Some(Duration::ZERO)
         }
     }
 
-    /// The verdict on the node's log, when there is one. A leader knows what a member has acknowledged, and a log that
-    /// lacks it is an old copy or has lost something.
+    /// On the leader, checks that the caller's log has every entry that its node has acknowledged. A shorter log is an
+    /// old copy or has lost writes. Returns `None` if there is no objection.
     async fn judge_log(&self, hello: &Hello) -> Option<Verdict> {
         let members = self.cluster.values.members().members;
         let matched = members.iter().find(|member| member.id.node == hello.node)?.matched_index?;
         if !self.cluster.values.status().is_leader || hello.last_index >= matched {
             return None;
         }
-        // What the caller said may be old by now: its log must stay short.
-        for _ in 0..LOG_LOOKS {
-            sleep(LOOK).await;
-            match self.cluster.peers.ask(&hello.address, &Ask::Status, LOOK_WAIT_MAX).await {
+        // The index in the handshake may be stale, so ask the caller for its current one.
+        for _ in 0..LOG_CHECKS {
+            sleep(POLL_INTERVAL).await;
+            match self.cluster.peers.ask(&hello.address, &Ask::Status, PROBE_WAIT_MAX).await {
                 Ok(Told::Status(status)) if status.node == hello.node && status.values.last_index < matched => {}
                 Ok(Told::Status(status)) if status.node == hello.node => return None,
                 _ => return Some(Verdict::NotYet("it does not say how far its log goes".to_owned())),
             }
         }
-        // Another leader may have cut off what was never committed. Then no majority confirms this one any more.
+        // A newer leader may have truncated uncommitted entries, which is legitimate. This node then fails to confirm
+        // its leadership.
         Some(match self.leadership.confirm(RENEWAL_WAIT_MAX).await {
             Some(_) => Verdict::Condemned(Condemned::LogWentBack),
             None => Verdict::NotYet("its log lacks what it had acknowledged, and no majority answers".to_owned()),
         })
     }
 
-    async fn look_at_home(&self, hello: &Hello) -> Home {
+    async fn probe_registered_address(&self, hello: &Hello) -> Occupant {
         let members = self.cluster.values.members().members;
         let member = members.into_iter().find(|member| member.id.node == hello.node);
-        // A node that served alone had no address.
+        // A node that ran without peers has an empty address.
         let Some(address) = member.map(|member| member.peer.address).filter(|address| !address.is_empty()) else {
-            return Home::None;
+            return Occupant::None;
         };
         match self.who_is_at(&address).await {
             Some((node, process)) if node == hello.node => {
                 if process == Some(hello.process) {
-                    Home::Caller
+                    Occupant::Caller
                 } else {
-                    Home::Another(address)
+                    Occupant::Another(address)
                 }
             }
-            _ => Home::Silent(address),
+            _ => Occupant::Silent(address),
         }
     }
 
@@ -219,12 +221,12 @@ impl Handshakes {
         self.who_is_at(address).await == Some((hello.node, Some(hello.process)))
     }
 
-    /// The node at an address, and its process. Releases that do not know the question name no process.
+    /// The ids of the node and the process at an address. Releases without handshakes report no process id.
     async fn who_is_at(&self, address: &str) -> Option<(NodeId, Option<u64>)> {
-        match self.cluster.peers.ask(address, &Ask::Process, LOOK_WAIT_MAX).await {
+        match self.cluster.peers.ask(address, &Ask::Process, PROBE_WAIT_MAX).await {
             Ok(Told::Process { node, process }) => Some((node, Some(process))),
             Err(error) if is_of_earlier_release(&error) => {
-                match self.cluster.peers.ask(address, &Ask::Identify, LOOK_WAIT_MAX).await {
+                match self.cluster.peers.ask(address, &Ask::Identify, PROBE_WAIT_MAX).await {
                     Ok(Told::Identity(identity)) => Some((identity.node, None)),
                     _ => None,
                 }
@@ -233,8 +235,8 @@ impl Handshakes {
         }
     }
 
-    /// Whether this node is where the membership has it, or is no member yet.
-    fn is_at_home(&self) -> bool {
+    /// Whether this node runs at its registered address. Also true if it is not a member yet.
+    fn is_at_registered_address(&self) -> bool {
         let members = self.cluster.values.members().members;
         members
             .iter()
@@ -250,13 +252,13 @@ impl Handshakes {
         }
         let process = AcceptedProcess { id: hello.process, start: hello.starts.newest(), address: hello.address };
         let (fence, dir) = (fence.clone(), self.data_dir.clone());
-        // It is carried out to its end also when the caller has stopped waiting.
+        // This closure runs to completion even if the request is cancelled.
         let accept = move || {
             let _until_done = one_at_a_time;
             let mut accepted = fence.all_accepted();
             accepted.insert(hello.node, process.clone());
             if let Err(error) = starts::write_accepted(&dir, &accepted) {
-                // On a full disk the cluster goes on. If this node forgets the process, the other nodes still know it.
+                // A full disk must not stop the cluster. If this node forgets the process, the others still know it.
                 tracing::warn!(error = format!("{error:#}"), "the accepted process of a peer cannot be noted");
             }
             fence.accept(hello.node, process);
@@ -272,8 +274,8 @@ mod tests {
 
     use super::*;
 
-    fn judged(home: &Home, is_reached: bool, has_moved: bool) -> &'static str {
-        match judge(Findings { home: home.clone(), is_reached, has_moved }) {
+    fn judged(occupant: &Occupant, is_reached: bool, has_moved: bool) -> &'static str {
+        match judge(Findings { occupant: occupant.clone(), is_reached, has_moved }) {
             Verdict::Accepted => "accepted",
             Verdict::NotYet(_) => "not yet",
             Verdict::Condemned(_) => "condemned",
@@ -283,15 +285,15 @@ mod tests {
     #[test]
     fn an_original_is_told_from_its_copy() {
         let at = || "db1:8082".to_owned();
-        for (home, is_reached, has_moved, expected) in [
-            (Home::None, false, false, "accepted"),
-            (Home::Caller, true, false, "accepted"),
-            (Home::Another(at()), true, true, "condemned"),
-            (Home::Silent(at()), true, false, "not yet"),
-            (Home::Silent(at()), false, true, "not yet"),
-            (Home::Silent(at()), true, true, "accepted"),
+        for (occupant, is_reached, has_moved, expected) in [
+            (Occupant::None, false, false, "accepted"),
+            (Occupant::Caller, true, false, "accepted"),
+            (Occupant::Another(at()), true, true, "condemned"),
+            (Occupant::Silent(at()), true, false, "not yet"),
+            (Occupant::Silent(at()), false, true, "not yet"),
+            (Occupant::Silent(at()), true, true, "accepted"),
         ] {
-            assert_eq!(judged(&home, is_reached, has_moved), expected, "{home:?} {is_reached} {has_moved}");
+            assert_eq!(judged(&occupant, is_reached, has_moved), expected, "{occupant:?} {is_reached} {has_moved}");
         }
     }
 

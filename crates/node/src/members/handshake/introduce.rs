@@ -1,4 +1,4 @@
-//! The side that introduces itself: a task that runs for as long as the process.
+//! The sending side of the handshake: a task that introduces this process to its peers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,28 +16,28 @@ use tokio::time::{Instant, sleep};
 use crate::{
     cluster::{Cluster, is_of_earlier_release},
     lease::held::HeldLease,
-    shutdown_reason::Ending,
+    shutdown_reason::ShutdownSender,
     timing::{JOIN_PAUSE, STEP_WAIT_MAX},
 };
 
 /// Introduces this process to every member.
 pub(crate) struct Introducer {
-    pub cluster: Arc<Cluster>,
-    pub lease: Arc<HeldLease>,
-    /// The starts of this node's data directory.
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) lease: Arc<HeldLease>,
+    /// The start history of this node's data directory.
     pub(crate) starts: Starts,
     /// Peer addresses of the cluster, as configured.
-    pub join: Vec<String>,
-    pub ending: Ending,
+    pub(crate) join: Vec<String>,
+    pub(crate) shutdown: ShutdownSender,
 }
 
 impl Introducer {
-    /// Runs for as long as the task lives.
+    /// Sends handshakes wherever they are needed, until the task is aborted.
     pub(crate) async fn run(self) {
         let mut calls = FuturesUnordered::new();
         let mut called_at = BTreeMap::new();
         loop {
-            // An answer may be lost, so an address is called again while the last call there is still under way.
+            // A reply may be lost, so retry an address after a pause even if the previous call has not finished.
             called_at.retain(|_, at: &mut Instant| at.elapsed() < JOIN_PAUSE);
             for address in self.targets() {
                 if !called_at.contains_key(&address) {
@@ -53,20 +53,20 @@ impl Introducer {
         }
     }
 
-    /// Where somebody may be who has not accepted this process.
+    /// The addresses of peers that may not have accepted this process yet.
     fn targets(&self) -> BTreeSet<String> {
         let (cluster, fence) = (&self.cluster, &self.cluster.fence);
         let members = cluster.values.members().members;
         let own = members.iter().find(|member| member.id.node == cluster.node).map(|own| own.peer.address.clone());
         let others =
             members.iter().filter(|member| member.id.node != cluster.node && !fence.is_accepted_by(member.id.node));
-        // Where a peer said that it was, it may have left again.
+        // Try the registered address too, because the address that a peer announced may be out of date.
         let mut targets: BTreeSet<String> =
             others.flat_map(|member| [cluster.address_of(member), member.peer.address.clone()]).collect();
         targets.extend(fence.heard_of());
-        if !targets.is_empty() || cluster.heard_leader().is_none() || own.as_deref() != Some(cluster.address.as_str()) {
-            // The other nodes may have moved. And if this is a copy, its original is where the membership has this
-            // node.
+        if !targets.is_empty() || cluster.live_leader().is_none() || own.as_deref() != Some(cluster.address.as_str()) {
+            // Also try the configured addresses, in case the other nodes have moved. And try this node's registered
+            // address: if this process is a copy, its original runs there.
             targets.extend(self.join.iter().cloned().chain(own));
         }
         targets.remove(&cluster.address);
@@ -74,7 +74,7 @@ impl Introducer {
         targets
     }
 
-    /// Introduces this process to whoever is at the address.
+    /// Introduces this process to the node at `address`.
     async fn call(&self, address: String) {
         let hello = Hello {
             node: self.cluster.node,
@@ -87,8 +87,8 @@ impl Introducer {
         match self.cluster.peers.ask(&address, &Ask::Handshake(hello), STEP_WAIT_MAX).await {
             Ok(Told::Handshake(greeting)) => self.take(&address, greeting),
             Err(error) if is_of_earlier_release(&error) => {
-                // Such a peer accepts every process, as it always did. Only if this node's original runs there does it
-                // answer under this node's name.
+                // A release without handshakes accepts every process. But if it answers with this node's id, it is the
+                // original and this process is a copy.
                 if let Ok(Told::Identity(it)) = self.cluster.peers.ask(&address, &Ask::Identify, STEP_WAIT_MAX).await {
                     let verdict = if it.node == self.cluster.node {
                         Verdict::Condemned(Condemned::Copied { address: address.clone() })
@@ -110,7 +110,7 @@ impl Introducer {
             Verdict::NotYet(reason) => tracing::debug!(address, reason, "a peer does not accept this process yet"),
             Verdict::Condemned(why) if self.is_credible(node, address) => {
                 self.lease.give_up();
-                self.ending.send_replace(Some(why.into()));
+                self.shutdown.send_replace(Some(why.into()));
             }
             Verdict::Condemned(why) => {
                 tracing::warn!(%node, address, reason = %why, "a process that may be a copy refuses this one");
@@ -121,7 +121,8 @@ impl Introducer {
         }
     }
 
-    /// Whether the node is known to be at the address. If not, it may be a copy itself, which must not end an original.
+    /// Whether `node` is known to be at `address`. If not, it may itself be a copy, and a copy must not be able to shut
+    /// down an original.
     fn is_credible(&self, node: NodeId, address: &str) -> bool {
         let members = self.cluster.values.members().members;
         members.iter().any(|member| member.id.node == node && member.peer.address == address)

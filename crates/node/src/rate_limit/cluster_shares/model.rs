@@ -21,34 +21,34 @@ const MS_NS: u64 = 1_000_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Without {
     Nothing,
-    /// Every report proves what a node holds, whenever it was made.
+    /// The leader treats every report as current, even without an acknowledgement.
     Proof,
-    /// What is told to be lowered counts as lowered.
+    /// The leader counts a share as lowered as soon as it sends the reply.
     Confirmation,
     /// A new leader raises shares before it knows the old ones.
-    Patience,
-    /// A node takes answers to questions that it has given up.
+    NewLeaderWaits,
+    /// A node applies replies to reports that it has abandoned.
     OneQuestion,
-    /// A node that hears nothing goes on.
+    /// A node keeps using its shares after they have expired.
     Lease,
 }
 
 struct Process {
     buckets: Arc<Buckets>,
     bucket: Arc<Bucket>,
-    called: UnboundedReceiver<ScopeId>,
+    notifications: UnboundedReceiver<ScopeId>,
     shares_held: NodeShares,
-    /// The question that it waits for: its number, and when it was asked.
+    /// The node's open report: its number, and when it was sent.
     open: Option<(u64, u64)>,
     asks_at_ms: u64,
 }
 
 impl Process {
     fn new(node: usize, now_ms: u64) -> Self {
-        let (buckets, called) = Buckets::shared();
+        let (buckets, notifications) = Buckets::shared();
         let buckets = Arc::new(buckets);
         let shares_held = NodeShares::new(id(node), buckets.clone());
-        Self { bucket: buckets.bucket(SCOPE), buckets, called, shares_held, open: None, asks_at_ms: now_ms }
+        Self { bucket: buckets.bucket(SCOPE), buckets, notifications, shares_held, open: None, asks_at_ms: now_ms }
     }
 }
 
@@ -68,7 +68,7 @@ enum Message {
 struct Held {
     node: usize,
     question: u64,
-    visit: u64,
+    report_number: u64,
     until_ms: u64,
 }
 
@@ -84,10 +84,10 @@ struct World {
     cluster_shares: ClusterShares,
     held: Vec<Held>,
     questions: u64,
-    /// With when they arrive.
+    /// The messages in flight, with their arrival times.
     messages: Vec<(u64, Message)>,
     granted_ns: Vec<u64>,
-    /// Whether the nodes ever had more than there is.
+    /// Whether the nodes' shares ever exceeded the allowed total.
     is_overcommitted: bool,
 }
 
@@ -198,8 +198,8 @@ impl World {
         let now_ms = self.now_ms;
         let Some(process) = &mut self.nodes[node].process else { return };
         let mut is_urgent = false;
-        while let Ok(scope) = process.called.try_recv() {
-            is_urgent |= process.shares_held.follow(scope);
+        while let Ok(scope) = process.notifications.try_recv() {
+            is_urgent |= process.shares_held.track(scope);
         }
         let wait_max_ms = RENEWAL_WAIT_MAX.as_millis() as u64;
         let is_given_up = process.open.is_some_and(|(_, at_ms)| is_urgent || now_ms >= at_ms + wait_max_ms);
@@ -228,22 +228,22 @@ impl World {
         let due: Vec<(u64, Message)> = due;
         for (_, message) in due {
             match message {
-                Message::Report { term, question, report } if term == self.term => self.hear(question, report),
+                Message::Report { term, question, report } if term == self.term => self.record_report(question, report),
                 Message::Report { .. } => {} // its leader leads no more
                 Message::Answer { node, question, shares } => self.take(node, question, shares),
             }
         }
     }
 
-    fn hear(&mut self, question: u64, mut report: ShareReport) {
+    fn record_report(&mut self, question: u64, mut report: ShareReport) {
         let node = report.node;
         if self.without == Without::Proof {
             let number = self.cluster_shares.nodes.get(&node).map_or(0, |node_record| node_record.answer);
             report.taken = Round { term: self.term, number };
         }
-        let visit = self.cluster_shares.hear(&report, duration(self.now_ms)).visit;
+        let report_number = self.cluster_shares.record_report(&report, duration(self.now_ms)).report_number;
         let until_ms = self.now_ms + SHARES_HOLD.as_millis() as u64;
-        self.held.push(Held { node: node.0 as usize, question, visit, until_ms });
+        self.held.push(Held { node: node.0 as usize, question, report_number, until_ms });
     }
 
     fn take(&mut self, node: usize, question: u64, shares: Shares) {
@@ -264,12 +264,12 @@ impl World {
 
     fn lead(&mut self) {
         let nobody = BTreeSet::new();
-        let members = if self.without == Without::Patience { &nobody } else { &self.members };
+        let members = if self.without == Without::NewLeaderWaits { &nobody } else { &self.members };
         let now = duration(self.now_ms);
         let mut answers = Vec::new();
         self.held.retain(|held| {
             let node = id(held.node);
-            if !self.cluster_shares.is_last(node, held.visit) {
+            if !self.cluster_shares.is_last(node, held.report_number) {
                 return false;
             }
             if held.until_ms > self.now_ms && !self.cluster_shares.has_news(node, members, now) {
@@ -366,7 +366,7 @@ proptest! {
         prop_assert!(!world.is_broken());
     }
 
-    /// The same through several nodes, each with a part of the demand.
+    /// A client also gets its limit when its demand is spread over several nodes.
     #[test]
     fn several_nodes_serve_the_limit(
         seed: u64, limit in 10_u64..80, parts in prop::collection::vec(1_u64..100, 2..6), permille in 1_000_u64..4_000,
@@ -387,7 +387,9 @@ proptest! {
 
 #[test]
 fn each_rule_is_needed() {
-    for without in [Without::Proof, Without::Confirmation, Without::Patience, Without::OneQuestion, Without::Lease] {
+    for without in
+        [Without::Proof, Without::Confirmation, Without::NewLeaderWaits, Without::OneQuestion, Without::Lease]
+    {
         let breaks = |seed: &u64| world_with_faults(*seed * 7_919, 3, 40, without).is_broken();
         assert!((1..400).any(|seed| breaks(&seed)), "{without:?} does not break");
     }
@@ -432,7 +434,7 @@ fn the_default_comes_back_when_nobody_asks() {
     world.run_for(3_000);
     assert!(world.cluster_shares.records.contains_key(&SCOPE));
     world.demand(&[0.0, 0.0, 0.0]);
-    world.run_for(FORGET.as_millis() as u64 + 3_000);
+    world.run_for(IDLE_TIME_MAX.as_millis() as u64 + 3_000);
     assert!(world.cluster_shares.records.is_empty(), "{:?}", world.cluster_shares.records);
     assert!(world.nodes.iter().all(|node| node.process.as_ref().is_some_and(|it| it.shares_held.len() == 0)));
 }
@@ -456,7 +458,7 @@ fn a_node_that_joins_gets_its_part() {
     assert!(world.cluster_shares.nodes.values().all(|node_record| node_record.held == Share::even(3)));
 }
 
-/// What `rate_limit.rs` says of 10,000 scopes that all want more.
+/// Measures the cost that `rate_limit.rs` states for 10,000 scopes that all exceed their limits.
 #[test]
 fn ten_thousand_scopes_are_divided_by_demand() {
     const SCOPES: u64 = 10_000;
@@ -476,12 +478,12 @@ fn ten_thousand_scopes_are_divided_by_demand() {
             });
         }
         for (node, process) in processes.iter_mut().enumerate() {
-            while let Ok(scope) = process.called.try_recv() {
-                process.shares_held.follow(scope);
+            while let Ok(scope) = process.notifications.try_recv() {
+                process.shares_held.track(scope);
             }
             let report = process.shares_held.report(duration(ms));
             longest = longest.max(postcard::to_stdvec(&report).map_or(usize::MAX, |bytes| bytes.len()));
-            cluster_shares.hear(&report, duration(ms));
+            cluster_shares.record_report(&report, duration(ms));
             let answer = cluster_shares.answer(id(node), &members, duration(ms)).expect("it is a member");
             process.shares_held.take(answer, duration(ms), duration(ms));
         }
