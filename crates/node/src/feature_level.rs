@@ -1,10 +1,10 @@
-//! Raises the feature level once every member knows what came with it (`state/src/apply/level.rs`).
+//! Raises the cluster's feature level once every member supports it (`state/src/apply/level.rs`).
 //!
-//! During an upgrade, nodes of two releases run together. What the older one does not know is refused until then, with the
-//! name of the node that is in the way.
+//! During a rolling upgrade, nodes of two releases run together. Features that the older release lacks are refused
+//! until the level is raised, with an error that names the node to upgrade.
 //!
-//! Until then a node may also go back to the older release. So before the leader raises the level, every member *pins* it:
-//! it gives its data directory a format that the older release refuses.
+//! Until then a node can also be downgraded. So before the leader raises the level, every member *pins* it: the member
+//! marks its data directory with a format version that the older release refuses to open.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,110 +17,103 @@ use state::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{
-    members::handshake::is_of_earlier_release,
-    peer_service::PeerService,
-    timing::{LOOK, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
+use crate::{
+    cluster::{Cluster, is_of_earlier_release},
+    data_dir::format::Format,
+    timing::{POLL_INTERVAL, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
 };
 
-/// How often the members are asked while one of them does not know the level.
+/// The pause before another attempt, after a member did not support the level or could not pin it.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs until the level is raised.
-pub(crate) async fn raise(peer_service: Arc<PeerService>) {
-    while !peer_service.has_level(FEATURE_LEVEL) {
-        let is_leader = peer_service.values.status().is_leader;
-        let has_asked = is_leader && peer_service.raise_level().await.is_err();
-        sleep(if has_asked { PAUSE } else { LOOK }).await;
+/// Runs until the cluster has this release's feature level and this node has pinned it.
+pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
+    while current(&cluster) < FEATURE_LEVEL {
+        let is_leader = cluster.values.status().is_leader;
+        let is_blocked = is_leader && try_raise(&cluster, &format).await.is_err();
+        sleep(if is_blocked { PAUSE } else { POLL_INTERVAL }).await;
     }
-    // A node that joined later was not asked.
-    while peer_service.pin_level(FEATURE_LEVEL).is_err() {
+    // A node that joined after the level was raised has not been asked to pin it.
+    while pin(&format, FEATURE_LEVEL).is_err() {
         sleep(PAUSE).await;
     }
 }
 
-impl PeerService {
-    /// Whether the log may hold what came with the level.
-    pub fn has_level(&self, level: u32) -> bool {
-        self.level() >= level
-    }
+/// The cluster's feature level, as far as this node has applied the log.
+pub(crate) fn current(cluster: &Cluster) -> u32 {
+    cluster.values.local().applied().map_or(FEATURE_LEVEL_FIRST, |applied| applied.feature_level)
+}
 
-    /// The level that the log has reached.
-    pub fn level(&self) -> u32 {
-        self.values.local().applied().map_or(FEATURE_LEVEL_FIRST, |applied| applied.feature_level)
-    }
-
-    /// Raises the level as far as every member knows it.
-    ///
-    /// # Errors
-    /// Who does not know that of this release, in a sentence.
-    async fn raise_level(&self) -> Result<(), String> {
-        let Ok(applied) = self.values.local().applied() else { return Ok(()) };
-        let Some(membership) = applied.membership else { return Ok(()) };
-        let mut known_by_all = Ok(());
-        for level in (applied.feature_level + 1..=FEATURE_LEVEL).rev() {
-            match self.find_laggard(level).await {
-                Ok(()) => {
-                    self.pin_everywhere(level).await?;
-                    let raise = RaiseLevel { level, membership: membership.position };
-                    // Where it is refused, the members have changed: the next look asks them anew.
-                    let until = Instant::now() + STEP_WAIT_MAX;
-                    drop(self.values.submit_as(Command::RaiseLevel(raise), until, OnFollower::Refuse).await);
-                    break;
-                }
-                Err(laggard) => known_by_all = Err(laggard),
+/// Raises the feature level to the highest one that all members support.
+///
+/// # Errors
+/// A sentence that names a member which does not support this release's level or could not pin it.
+async fn try_raise(cluster: &Cluster, format: &Format) -> Result<(), String> {
+    let Ok(applied) = cluster.values.local().applied() else { return Ok(()) };
+    let Some(membership) = applied.membership else { return Ok(()) };
+    let mut known_by_all = Ok(());
+    for level in (applied.feature_level + 1..=FEATURE_LEVEL).rev() {
+        match find_laggard(cluster, level).await {
+            Ok(()) => {
+                pin_everywhere(cluster, format, level).await?;
+                let raise = RaiseLevel { level, membership: membership.position };
+                // The command is refused if the membership has changed since the check. The next attempt checks again.
+                let until = Instant::now() + STEP_WAIT_MAX;
+                drop(cluster.values.submit_as(Command::RaiseLevel(raise), until, OnFollower::Refuse).await);
+                break;
             }
-        }
-        known_by_all
-    }
-
-    /// Sees to it that no release without the level opens this node's data directory.
-    pub(super) fn pin_level(&self, level: u32) -> Result<(), String> {
-        if level > FEATURE_LEVEL {
-            return Err(format!("this program does not know feature level {level}"));
-        }
-        self.format.raise(level).map_err(|error| format!("{error:#}"))
-    }
-
-    async fn pin_everywhere(&self, level: u32) -> Result<(), String> {
-        // Releases with an earlier level pin it when they open the directory.
-        if level < FEATURE_LEVEL_ACCESS {
-            return Ok(());
-        }
-        for member in self.values.members().members.iter().filter(|member| member.id.node != self.node) {
-            let told = self.peers.ask(&self.address_of(member), &Ask::PinLevel(level), STEP_WAIT_MAX).await;
-            if !matches!(told, Ok(Told::Done)) {
-                return Err(format!("Node {} has not pinned the level: {told:?}", member.id.node));
-            }
-        }
-        self.pin_level(level)
-    }
-
-    /// Looks for a member that may not know the level.
-    ///
-    /// # Errors
-    /// The first one, in a sentence.
-    pub async fn find_laggard(&self, level: u32) -> Result<(), String> {
-        let members = self.values.members().members;
-        let others = members.iter().filter(|member| member.id.node != self.node);
-        join_all(others.map(|member| self.check_level(member, level))).await.into_iter().collect()
-    }
-
-    async fn check_level(&self, member: &Member, level: u32) -> Result<(), String> {
-        let (node, address) = (member.id.node, self.address_of(member));
-        match self.knows_level(&address, level).await {
-            Some(true) => Ok(()),
-            Some(false) => Err(format!("Node {node} at {address} runs an earlier release, which does not know this")),
-            None => Err(format!("Node {node} at {address} does not answer, and may run an earlier release")),
+            Err(laggard) => known_by_all = Err(laggard),
         }
     }
+    known_by_all
+}
 
-    /// Whether the node at the address knows the level; none when it does not say.
-    pub(super) async fn knows_level(&self, address: &str, level: u32) -> Option<bool> {
-        match self.peers.ask(address, &Ask::FeatureLevel, RENEWAL_WAIT_MAX).await {
-            Ok(Told::FeatureLevel(known)) => Some(known >= level),
-            Err(error) if is_of_earlier_release(&error) => Some(false),
-            Ok(_) | Err(_) => None,
+/// Marks this node's data directory so that releases without this feature level refuse to open it.
+pub(super) fn pin(format: &Format, level: u32) -> Result<(), String> {
+    if level > FEATURE_LEVEL {
+        return Err(format!("this program does not know feature level {level}"));
+    }
+    format.raise(level).map_err(|error| format!("{error:#}"))
+}
+
+async fn pin_everywhere(cluster: &Cluster, format: &Format, level: u32) -> Result<(), String> {
+    // The releases that introduced the earlier levels pin them when they open the directory.
+    if level < FEATURE_LEVEL_ACCESS {
+        return Ok(());
+    }
+    for member in cluster.values.members().members.iter().filter(|member| member.id.node != cluster.node) {
+        let told = cluster.peers.ask(&cluster.address_of(member), &Ask::PinLevel(level), STEP_WAIT_MAX).await;
+        if !matches!(told, Ok(Told::Done)) {
+            return Err(format!("Node {} has not pinned the level: {told:?}", member.id.node));
         }
+    }
+    pin(format, level)
+}
+
+/// Asks every other member whether it supports the feature level.
+///
+/// # Errors
+/// A sentence that names the first member that does not support the level or does not reply.
+pub(crate) async fn find_laggard(cluster: &Cluster, level: u32) -> Result<(), String> {
+    let members = cluster.values.members().members;
+    let others = members.iter().filter(|member| member.id.node != cluster.node);
+    join_all(others.map(|member| check_level(cluster, member, level))).await.into_iter().collect()
+}
+
+async fn check_level(cluster: &Cluster, member: &Member, level: u32) -> Result<(), String> {
+    let (node, address) = (member.id.node, cluster.address_of(member));
+    match knows_level(cluster, &address, level).await {
+        Some(true) => Ok(()),
+        Some(false) => Err(format!("Node {node} at {address} runs an earlier release, which does not know this")),
+        None => Err(format!("Node {node} at {address} does not answer, and may run an earlier release")),
+    }
+}
+
+/// Whether the node at `address` supports the feature level. Returns `None` if it does not reply.
+pub(super) async fn knows_level(cluster: &Cluster, address: &str, level: u32) -> Option<bool> {
+    match cluster.peers.ask(address, &Ask::FeatureLevel, RENEWAL_WAIT_MAX).await {
+        Ok(Told::FeatureLevel(known)) => Some(known >= level),
+        Err(error) if is_of_earlier_release(&error) => Some(false),
+        Ok(_) | Err(_) => None,
     }
 }

@@ -1,21 +1,42 @@
-//! What the leader learns of the nodes' health from their lease renewals, and what it does about it.
+//! Health checks that the leader runs on the data in lease renewals.
 //!
-//! 1. [`disk_full`]: a leader whose disk is full hands over to a voter that has room. [`disk_full_watch`] is its task.
-//! 2. [`duplicate_identity`]: two processes run under one identity. Both have to end.
-//! 3. [`divergence`]: two states differ at the same index. The one that a majority does not have must not be served.
+//! 1. [`disk_full`]: a leader with a full disk transfers its leadership to a voter with free space. [`disk_full_watch`]
+//!    is the task that does it.
+//! 2. [`duplicate_identity`]: two processes run with the same node id. Both must shut down.
+//! 3. [`divergence`]: two states differ at the same log index. The one that differs from the majority's must not be
+//!    served.
 
 pub(crate) mod disk_full;
 pub(crate) mod disk_full_watch;
 pub(crate) mod divergence;
 pub(crate) mod duplicate_identity;
 
-use self::{disk_full::DiskReports, duplicate_identity::NewestProcesses};
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
-/// What the nodes' lease renewals have told.
+use self::{
+    disk_full::DiskReports,
+    duplicate_identity::{NewestProcesses, ProcessSeen},
+};
+use crate::lease::NodeProcess;
+
+/// The health data that the leader has collected from lease renewals.
 #[derive(Debug, Default)]
 pub(crate) struct HealthReports {
-    /// Whose disk is full.
-    pub(crate) disks: DiskReports,
-    /// Which process of each node is the newest.
-    pub(crate) processes: NewestProcesses,
+    disks: Mutex<DiskReports>,
+    processes: Mutex<NewestProcesses>,
+}
+
+impl HealthReports {
+    /// Records one renewal, and returns what the leader knows about the process that sent it.
+    pub(crate) fn record(&self, process: NodeProcess, is_disk_full: bool, now: Duration) -> ProcessSeen {
+        self.disks().report(process.node, is_disk_full, now);
+        self.processes.lock().unwrap_or_else(PoisonError::into_inner).report(process, now)
+    }
+
+    pub(crate) fn disks(&self) -> MutexGuard<'_, DiskReports> {
+        self.disks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }

@@ -1,7 +1,7 @@
 //! Reads of keys that have a TTL, the stores' clocks, and waiting for a feature level.
 
 use futures_util::future::BoxFuture;
-use node::timing::LOOK;
+use node::timing::POLL_INTERVAL;
 use state::{
     bounds::EXPIRE_KEYS_MAX,
     command::{Command, Expire},
@@ -119,7 +119,7 @@ impl Service {
             if Instant::now() >= deadline {
                 return Err(Error::NoLeader);
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

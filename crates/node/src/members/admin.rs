@@ -1,80 +1,115 @@
-//! Changes of the cluster that an operator or a starting node asks for. The leader of the `values` group makes them.
+//! Executes the membership changes that an operator or a starting node requests from the leader of the `values` group.
 //!
-//! 1. [`PeerService::change`] passes a request on to its kind: `admission.rs`, `removal.rs` or `transfer.rs`.
-//! 2. The kind decides on the present members whether the change is made, is done already, or is refused with a reason.
-//! 3. [`PeerService::carry_out`] makes the change in a task of its own. It goes on when the asker goes away.
+//! 1. The request goes to `admission.rs`, `removal.rs` or `transfer.rs`.
+//! 2. That module decides, from the current membership, whether the change is needed, already done, or refused.
+//! 3. [`Admin::carry_out`] makes the change in a separate task, which continues if the client disconnects.
+
+use std::{collections::BTreeSet, sync::Arc};
 
 use consensus::{ChangeError, MemberChange, Members};
-use peer::message::{Change, Told};
-use tokio::time::{Instant, sleep};
+use peer::message::Told;
+use state::ids::NodeId;
+use tokio::{
+    sync::{Mutex, OwnedMutexGuard},
+    time::{Instant, sleep},
+};
 
+use super::change::change;
 use crate::{
-    peer_service::PeerService,
-    timing::{CONTACT_AGE_MAX, LOOK, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
+    cluster::Cluster,
+    health::HealthReports,
+    lease::leadership::Leadership,
+    timing::{CONTACT_AGE_MAX, POLL_INTERVAL, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
 };
 
 const UNHEARD: &str = "the leader does not hear from a majority of the voters; bring nodes back first";
 pub(crate) const UNDER_WAY: &str = "another change of the cluster's members is under way; try again when it is done";
 
-/// Why a change is not made.
+/// Why no membership change is proposed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Stop {
-    /// It is done already.
+pub(crate) enum NoChange {
+    /// The membership is already as requested.
     Done,
-    /// It must not be made, with the reason.
+    /// The change is not allowed, for this reason.
     Refused(String),
-    /// It is half done: it is decided when that has come to an end.
+    /// The same change is in progress. Decide again when it has finished.
     HalfDone,
 }
 
-impl PeerService {
-    pub(crate) async fn change(&self, change: Change) -> Told {
-        match change {
-            Change::Add { address } => self.add(&address).await,
-            Change::Remove { node } => self.remove(node).await,
-            Change::Transfer { node } => self.transfer(node).await,
-        }
+/// The state that admissions, removals and leadership transfers share.
+pub(crate) struct Admin {
+    leadership: Leadership,
+    health: Arc<HealthReports>,
+    /// Held during a removal. A removal waits for the node's lease to expire before its final decision, so two
+    /// concurrent removals would each be decided without regard to the other.
+    removal: Arc<Mutex<()>>,
+}
+
+impl Admin {
+    pub(crate) fn new(leadership: Leadership, health: Arc<HealthReports>) -> Self {
+        Self { leadership, health, removal: Arc::default() }
     }
 
-    /// Waits a moment until enough members have answered. A leader that has just begun has not heard from all of them
-    /// yet, and must not say that they do not answer.
+    pub(super) fn cluster(&self) -> &Cluster {
+        self.leadership.cluster()
+    }
+
+    /// Takes the removal lock. Returns `None` if another removal is in progress.
+    pub(super) fn begin_removal(&self) -> Option<OwnedMutexGuard<()>> {
+        self.removal.clone().try_lock_owned().ok()
+    }
+
+    /// Returns a function that lists the nodes whose disks are full at the time of each call.
+    pub(super) fn full_nodes(&self) -> impl Fn() -> BTreeSet<NodeId> + Send + Sync + 'static {
+        let (health, leadership) = (self.health.clone(), self.leadership.clone());
+        move || health.disks().full(leadership.cluster().now())
+    }
+
+    /// Waits briefly until enough members have replied to this leader. A new leader has not heard from all members yet,
+    /// and must not report them as unreachable for that reason.
     pub(crate) async fn await_answers(&self, are_enough: impl Fn(&Members) -> bool) {
+        let cluster = self.cluster();
         let until = Instant::now() + CONTACT_AGE_MAX;
-        while !are_enough(&self.values.members()) && self.values.status().is_leader && Instant::now() < until {
-            sleep(LOOK).await;
+        while !are_enough(&cluster.values.members()) && cluster.values.status().is_leader && Instant::now() < until {
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Makes one change of the members, in a task of its own: see `Leadership::change`.
+    /// Makes one membership change. It runs in a separate task because [`change`] must not be cancelled.
     pub(crate) async fn carry_out(
         &self,
-        decide: impl Fn(&Members) -> Result<MemberChange, Stop> + Send + Sync + 'static,
+        decide: impl Fn(&Members) -> Result<MemberChange, NoChange> + Send + Sync + 'static,
     ) -> Told {
+        let cluster = self.cluster();
         if self.leadership.confirm(RENEWAL_WAIT_MAX).await.is_none() {
-            return if self.values.status().is_leader { Told::Refused(UNHEARD.to_owned()) } else { self.leader() };
+            return if cluster.values.status().is_leader {
+                Told::Refused(UNHEARD.to_owned())
+            } else {
+                cluster.not_leader()
+            };
         }
-        let (leadership, values) = (self.leadership.clone(), self.values.clone());
+        let (leadership, values) = (self.leadership.clone(), cluster.values.clone());
         let changed = tokio::spawn(async move {
             let until = Instant::now() + STEP_WAIT_MAX;
             loop {
-                match leadership.change(&decide).await {
-                    // Somebody else was quicker: what is to be done is decided anew.
+                match change(&leadership, &decide).await {
+                    // Another change came first. Decide again on the new membership.
                     Ok(Err(ChangeError::Overtaken)) => {}
-                    // It may be the second half of this one, of which no refusal must be made.
-                    Ok(Err(ChangeError::UnderWay)) | Err(Stop::HalfDone)
+                    // The change in progress may be the second half of this one, so wait for it and do not refuse.
+                    Ok(Err(ChangeError::UnderWay)) | Err(NoChange::HalfDone)
                         if values.status().is_leader && Instant::now() < until =>
                     {
-                        sleep(LOOK).await;
+                        sleep(POLL_INTERVAL).await;
                     }
                     other => return other,
                 }
             }
         });
         match changed.await {
-            Ok(Ok(Ok(())) | Err(Stop::Done)) => Told::Done,
-            Ok(Ok(Err(ChangeError::NotLeader | ChangeError::Overtaken))) => self.leader(),
-            Ok(Err(Stop::Refused(reason))) => Told::Refused(reason),
-            Ok(Ok(Err(ChangeError::UnderWay | ChangeError::OutcomeUnknown)) | Err(Stop::HalfDone)) | Err(_) => {
+            Ok(Ok(Ok(())) | Err(NoChange::Done)) => Told::Done,
+            Ok(Ok(Err(ChangeError::NotLeader | ChangeError::Overtaken))) => cluster.not_leader(),
+            Ok(Err(NoChange::Refused(reason))) => Told::Refused(reason),
+            Ok(Ok(Err(ChangeError::UnderWay | ChangeError::OutcomeUnknown)) | Err(NoChange::HalfDone)) | Err(_) => {
                 Told::Unknown
             }
         }

@@ -8,6 +8,7 @@ mod bucket;
 mod compat;
 mod configuration;
 mod dev_cluster;
+mod imports;
 mod lifecycle;
 mod mock_bucket;
 mod recipes;

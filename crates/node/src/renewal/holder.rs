@@ -1,0 +1,99 @@
+//! The task that renews this node's lease. Each renewal also reports the node's state hashes, its disk status, and
+//! whether it suspects the cache group.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use consensus::Group;
+use peer::message::{Ask, Renewal, Renewed, Sample, Told};
+use storage::Engine;
+use tokio::time::Instant;
+
+use crate::{
+    cache_group::suspicion::SuspicionExchange,
+    cluster::{Cluster, Dispatch},
+    lease::held::HeldLease,
+    shutdown_reason::ShutdownSender,
+    timing::{RENEWAL_INTERVAL, RENEWAL_WAIT_MAX},
+};
+
+/// The renewal task.
+pub(crate) struct Renewer {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) dispatch: Arc<dyn Dispatch>,
+    pub(crate) lease: Arc<HeldLease>,
+    pub(crate) suspicion_exchange: Arc<SuspicionExchange>,
+    pub(crate) leader_url: Arc<ArcSwap<String>>,
+    pub(crate) shutdown: ShutdownSender,
+}
+
+impl Renewer {
+    /// Renews the lease until the task is aborted.
+    pub(crate) async fn run(self) {
+        loop {
+            let began = Instant::now();
+            let next = match self.renew().await {
+                NextRenewal::AfterInterval => began + RENEWAL_INTERVAL,
+                NextRenewal::OnChange => began,
+            };
+            if next > Instant::now() {
+                tokio::time::sleep_until(next).await;
+            } else {
+                self.cluster.values.await_news(Instant::now() + RENEWAL_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Sends one renewal and acts on the reply.
+    async fn renew(&self) -> NextRenewal {
+        let asked_at = self.cluster.now();
+        let cache = self.cluster.cache.load_full();
+        let renewal = Renewal {
+            node: self.cluster.values.member().node,
+            values: sample(&self.cluster.values),
+            cache: cache.and_then(|cache| Some((cache.generation, sample(&cache.group)?))),
+            suspects: self.suspicion_exchange.suspects(),
+            process: self.cluster.process,
+            // Do not use the sample's index here. A new state becomes visible shortly before its control version, and
+            // only the control version makes the node reload its cached API keys.
+            applied: self.cluster.values.status().applied_index,
+            is_disk_full: self.cluster.values.is_disk_full(),
+        };
+        let told = self.cluster.ask_leader(&*self.dispatch, Ask::Renew(renewal), RENEWAL_WAIT_MAX).await;
+        let Told::Renewed(renewed) = told else {
+            // An order to drop a generation rests on current suspicions, so it lapses with a failed renewal.
+            self.suspicion_exchange.told_to_drop(None);
+            return NextRenewal::OnChange;
+        };
+        let Renewed { granted, floor: _, leader_public_url, drop_generation, condemned, is_doubted } = renewed;
+        if let Some(condemned) = condemned {
+            self.lease.give_up();
+            self.shutdown.send_replace(Some(condemned.into()));
+            return NextRenewal::AfterInterval;
+        }
+        if is_doubted {
+            self.lease.suspend();
+        }
+        self.suspicion_exchange.told_to_drop(drop_generation);
+        if **self.leader_url.load() != leader_public_url {
+            self.leader_url.store(Arc::new(leader_public_url));
+        }
+        if granted {
+            self.lease.granted(asked_at);
+        }
+        if granted || is_doubted { NextRenewal::AfterInterval } else { NextRenewal::OnChange }
+    }
+}
+
+/// When to send the next renewal.
+enum NextRenewal {
+    /// After the regular interval.
+    AfterInterval,
+    /// As soon as the state of the `values` group changes.
+    OnChange,
+}
+
+fn sample<E: Engine>(group: &Group<E>) -> Option<Sample> {
+    let applied = group.local().applied().ok()?;
+    Some(Sample { index: applied.position?.index, hash: applied.state_hash })
+}
