@@ -26,6 +26,10 @@ pub const DISK_USAGE_LIMIT: &str = "x-disk-usage-limit";
 pub const CURRENT_MEMORY_USAGE: &str = "x-current-memory-usage";
 /// With "Memory usage limit exceeded": the quota in bytes.
 pub const MEMORY_USAGE_LIMIT: &str = "x-memory-usage-limit";
+/// With "Key is too large" and "Value is too large": the setting `max_value_size`, which is the most bytes of one key or
+/// value. The keys and values of a batch may add up to three times as much. A problem document has the same number in its
+/// field `max_value_size`.
+pub const MAX_VALUE_SIZE: &str = "x-insidb-max-value-size";
 /// With 429: requests per second.
 pub const RATE_LIMIT: &str = "x-ratelimit-limit";
 /// With 429: the burst.

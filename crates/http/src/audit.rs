@@ -25,7 +25,7 @@ pub const AUDIT: &str = "audit";
 /// What is known of a request so far. Nothing in it is secret.
 #[derive(Default)]
 pub(crate) struct Audit {
-    only_looks: bool,
+    is_read_only: bool,
     is_public: bool,
     from: Option<IpAddr>,
     who: Option<String>,
@@ -39,7 +39,7 @@ pub(crate) struct Audit {
 impl Audit {
     /// None on the routes that the audit log does not cover.
     pub(crate) fn begin(route: &Route, client: Client) -> Option<Box<Self>> {
-        let only_looks = match (route.permission, route.operation) {
+        let is_read_only = match (route.permission, route.operation) {
             (Permission::Observer, _) => true,
             (Permission::Admin | Permission::Root, _)
             | (_, Operation::AliasCreate | Operation::AliasGrant | Operation::AliasDelete) => false,
@@ -49,7 +49,7 @@ impl Audit {
             Client::At(address) => Some(address),
             Client::Unnamed => None,
         };
-        Some(Box::new(Self { only_looks, is_public: route.listener == Listener::Public, from, ..Self::default() }))
+        Some(Box::new(Self { is_read_only, is_public: route.listener == Listener::Public, from, ..Self::default() }))
     }
 
     pub(crate) fn note_caller(&mut self, known: &KnownCaller) {
@@ -103,9 +103,9 @@ impl Audit {
 
     /// Writes the event, once the request has its status.
     pub(crate) fn record(&self, route: &str, status: u16, caller: Option<ApiKeyId>, request_id: &str) {
-        let Self { only_looks, is_public, from, who, role, subject, change } = self;
+        let Self { is_read_only, is_public, from, who, role, subject, change } = self;
         // Strangers on the public listener must not fill a log that cannot be turned off.
-        if (*only_looks && !matches!(status, 401 | 403)) || (*is_public && who.is_none()) {
+        if (*is_read_only && !matches!(status, 401 | 403)) || (*is_public && who.is_none()) {
             return;
         }
         let (from, caller) = (from.map(tracing::field::display), caller.map(tracing::field::display));

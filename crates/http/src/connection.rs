@@ -27,6 +27,7 @@ use tokio::{io::AsyncWriteExt, sync::watch, time::timeout};
 
 use crate::{dispatch::Router, error::ConnectionRefusal};
 
+mod other_protocol;
 mod stream;
 mod unread;
 
@@ -82,7 +83,10 @@ impl Protocol for Router {
             return;
         }
         let closing = async {
-            if let Some(reason) = refusal {
+            // After a request, `head_start` may hold the rest of a refused body.
+            if let Some(reply) = activity.is_unused().then(|| other_protocol::reply(&head_start)).flatten() {
+                stream.write_all(reply).await?;
+            } else if let Some(reason) = refusal {
                 // Of a head that hyper has read to its end, only the start is left.
                 let head = if reason == ConnectionRefusal::NotHttp { &head_start[..] } else { &unread[..] };
                 unread::refuse(self, reason, head, &mut stream).await;

@@ -16,6 +16,7 @@ use crate::{
 /// The paths of one listener. The router finds a request's path, and [`layers::answer`] does the rest.
 pub struct Router {
     app: Arc<App>,
+    listener: Listener,
     paths: FxHashMap<String, Path>,
 }
 
@@ -26,7 +27,7 @@ impl Router {
         for route in routes().into_iter().filter(|route| route.listener == listener) {
             paths.entry(route.path.clone()).or_default().add(route);
         }
-        Self { app, paths }
+        Self { app, listener, paths }
     }
 
     /// Serves a request that has come from `peer`.
@@ -41,7 +42,7 @@ impl Router {
 
     async fn answer(&self, admission: Admission, request: Request<Body>) -> Response {
         // Boxed, so that a connection without a request is not as large as one that has one.
-        Box::pin(layers::answer(&self.app, self.path(&request), admission, request)).await
+        Box::pin(layers::answer(&self.app, self.listener, self.path(&request), admission, request)).await
     }
 
     /// Whether a monitor asks, whom a node answers however much it has in hand.

@@ -1,6 +1,7 @@
 //! Every answer that is not a success. This is the only place that maps errors to status, code, text and headers.
 
 mod describe;
+pub(crate) mod unknown_route;
 
 use std::borrow::Cow;
 
@@ -58,8 +59,8 @@ pub(crate) enum Error {
     Unauthorized(&'static str),
     /// A valid API key that may not do this; why.
     Forbidden(&'static str),
-    /// There is no such path on this listener.
-    RouteNotFound,
+    /// The listener has no such path. The message comes from [`unknown_route::explain`].
+    RouteNotFound(String),
     /// The path has other methods, as the `Allow` header lists them.
     MethodNotAllowed(String),
     /// No path has this method, which no HTTP standard knows.
@@ -133,12 +134,14 @@ impl Error {
         Self::OfWrite(at, Box::new(self))
     }
 
-    /// The answer to a request with these headers.
-    pub(crate) fn respond(&self, request: &HeaderMap) -> Response {
+    /// Builds the response to a request with these headers. `value_bytes_max` is the setting `max_value_size`.
+    pub(crate) fn respond(&self, request: &HeaderMap, value_bytes_max: usize) -> Response {
         let Described { code, text } = self.describe();
         let status = self.status(code);
+        let is_too_large = matches!(code, Reason::Code(Code::KeyTooLarge | Code::ValueTooLarge));
+        let max_value_size = is_too_large.then_some(value_bytes_max);
         let (content_type, body) = if wants_problem(request) {
-            ("application/problem+json", problem(code, status, &text))
+            ("application/problem+json", problem(code, status, &text, max_value_size))
         } else {
             ("text/plain; charset=utf-8", text.into_owned().into_bytes())
         };
@@ -147,6 +150,9 @@ impl Error {
         response.extensions_mut().insert(code);
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         self.add_headers(code, response.headers_mut());
+        if let Some(bytes) = max_value_size {
+            response.headers_mut().insert(HeaderName::from_static(header::MAX_VALUE_SIZE), bytes.into());
+        }
         response
     }
 
@@ -194,7 +200,7 @@ impl Error {
             | Self::AliasNotFound
             | Self::Unauthorized(_)
             | Self::Forbidden(_)
-            | Self::RouteNotFound
+            | Self::RouteNotFound(_)
             | Self::MethodUnknown
             | Self::BodyTimeout
             | Self::EncodedBody
@@ -232,8 +238,8 @@ fn add_quota(rejection: &Rejection, keyspace: Keyspace, headers: &mut HeaderMap)
     }
 }
 
-/// [`api::response::Problem`], with the codes of this release.
-fn problem(code: Reason, status: StatusCode, detail: &str) -> Vec<u8> {
+/// Encodes an [`api::response::Problem`], extended by the newer codes and by `max_value_size`.
+fn problem(code: Reason, status: StatusCode, detail: &str, max_value_size: Option<usize>) -> Vec<u8> {
     #[derive(Serialize)]
     struct Problem<'a> {
         r#type: &'a str,
@@ -241,9 +247,12 @@ fn problem(code: Reason, status: StatusCode, detail: &str) -> Vec<u8> {
         status: u16,
         detail: &'a str,
         code: &'a str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        max_value_size: Option<usize>,
     }
     let title = status.canonical_reason().unwrap_or_default();
-    let problem = Problem { r#type: "about:blank", title, status: status.as_u16(), detail, code: code.as_str() };
+    let problem =
+        Problem { r#type: "about:blank", title, status: status.as_u16(), detail, code: code.as_str(), max_value_size };
     serde_json::to_vec(&problem).expect("a struct of text and numbers always serializes")
 }
 
@@ -285,7 +294,7 @@ mod tests {
             refused(Rejection::NotAnInteger, Keyspace::Values),
             Error::Unauthorized("Give an API key"),
             Error::Forbidden("No"),
-            Error::RouteNotFound,
+            Error::RouteNotFound("There is no such route".to_owned()),
             Error::MethodNotAllowed("GET, HEAD".to_owned()),
             Error::MethodUnknown,
             Error::EncodedBody,
@@ -303,8 +312,8 @@ mod tests {
 400 malformed_body The body is not JSON
 400 invalid_parameter Parameter `key` is missing
 400 key_empty Key is empty
-400 key_too_large Key is too large
-400 value_too_large Value is too large
+400 key_too_large Key is too large x-insidb-max-value-size=100
+400 value_too_large Value is too large x-insidb-max-value-size=100
 400 disk_quota_exceeded Disk usage limit exceeded x-insidb-revision=7 x-current-disk-usage=9 x-disk-usage-limit=10
 400 memory_quota_exceeded Memory usage limit exceeded x-insidb-revision=7 x-current-memory-usage=9 x-memory-usage-limit=10
 400 not_an_integer The stored value is not an integer x-insidb-revision=7
@@ -316,14 +325,14 @@ mod tests {
 415 encoded_body Send the body without a Content-Encoding
 409 key_exists Key already exists x-insidb-revision=7
 429 rate_limited Rate limit exceeded retry-after=1 x-ratelimit-limit=25 x-ratelimit-burst=25
-307 leader_elsewhere Another node leads; nothing was done, send the write there
+307 leader_elsewhere Another node is the leader; nothing was done, send the write to the URL in Location
 503 no_leader No leader is known; nothing was done, try again shortly retry-after=1
 503 outcome_unknown The outcome is unknown: the write may or may not have been done; read before writing again
 500 internal Internal error: the node's log has the reason
 ";
         let mut table = String::new();
         for error in errors {
-            let response = error.respond(&HeaderMap::new());
+            let response = error.respond(&HeaderMap::new(), 100);
             let Described { code, text } = error.describe();
             assert_eq!(response.headers()[CONTENT_TYPE], "text/plain; charset=utf-8");
             table += &format!("{} {code} {text}", response.status().as_u16());

@@ -38,12 +38,12 @@ use state::api_keys::Role;
 use crate::{
     App, Call, KnownCall,
     audit::Audit,
-    error::{ConnectionRefusal, Error},
+    error::{ConnectionRefusal, Error, unknown_route},
     handlers::{monitoring, operate},
     layers::request_log::RequestEvent,
     path::Path,
     request::{authorization::presented, body::Payload, id::RequestId, parameters},
-    routes::{Permission, Route, standard_method},
+    routes::{Listener, Permission, Route, standard_method},
 };
 
 static REQUEST_ID: HeaderName = HeaderName::from_static(header::REQUEST_ID);
@@ -55,7 +55,13 @@ static IGNORED_FIELDS: HeaderName = HeaderName::from_static(header::IGNORED_FIEL
 pub(crate) type Admission = Result<IpAddr, ConnectionRefusal>;
 
 /// Answers one request.
-pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission, request: Request<Body>) -> Response {
+pub(crate) async fn answer(
+    app: &App,
+    listener: Listener,
+    path: Option<&Path>,
+    admission: Admission,
+    request: Request<Body>,
+) -> Response {
     let start = Instant::now();
     let (parts, body) = request.into_parts();
     let id = app.request_ids.of(&parts.headers);
@@ -64,10 +70,10 @@ pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission,
     let mut event = RequestEvent::begin(app, &id, path, &parts, start);
 
     let answered = match admission {
-        Ok(peer) => guard(walk(app, path, peer, &parts, &mut payload, &mut event)).await,
+        Ok(peer) => catch_panic(admit_and_operate(app, listener, path, peer, &parts, &mut payload, &mut event)).await,
         Err(refusal) => Err(Error::Connection(refusal)),
     };
-    let mut response = answered.unwrap_or_else(|error| refuse(&error, &parts));
+    let mut response = answered.unwrap_or_else(|error| refuse(app, &error, &parts));
     if !payload.settle().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -81,13 +87,16 @@ pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission,
 
 /// Turns a panic into an error. So a bug fails its own request, and not the connection's others or the node. This is no
 /// `async fn`, since that would hold `walk` twice: as its argument, and as what it waits for.
-fn guard(walk: impl Future<Output = Result<Response, Error>>) -> impl Future<Output = Result<Response, Error>> {
-    AssertUnwindSafe(walk).catch_unwind().map(|walked| walked.unwrap_or(Err(Error::Panicked)))
+fn catch_panic(
+    handling: impl Future<Output = Result<Response, Error>>,
+) -> impl Future<Output = Result<Response, Error>> {
+    AssertUnwindSafe(handling).catch_unwind().map(|handled| handled.unwrap_or(Err(Error::Panicked)))
 }
 
 /// Steps 1 to 5.
-async fn walk(
+async fn admit_and_operate(
     app: &App,
+    listener: Listener,
     path: Option<&Path>,
     peer: IpAddr,
     parts: &Parts,
@@ -95,17 +104,17 @@ async fn walk(
     event: &mut RequestEvent<'_>,
 ) -> Result<Response, Error> {
     // An overloaded node is alive, and its metrics are never wanted more.
-    let mut place = match path {
+    let mut slot = match path {
         Some(path) if path.is_probe() && !path.is_private() => {
-            let row = path.row(&parts.method).ok_or_else(|| no_row(Some(path), &parts.method))?;
+            let row = path.row(&parts.method).ok_or_else(|| no_row(listener, Some(path), parts))?;
             return Ok(Box::pin(monitoring::serve_publicly(app, row.operation)).await);
         }
         Some(path) if path.is_probe() => None,
         Some(path) if path.is_private() => Some(Reservation::new(&app.service.in_flight.operator_slots, None)),
         Some(_) | None => Some(Reservation::new(&app.service.in_flight.slots, None)),
     };
-    if let Some(place) = &mut place {
-        place.add(1)?;
+    if let Some(slot) = &mut slot {
+        slot.add(1)?;
     }
     let client = {
         let networks = app.service.addresses.networks();
@@ -116,7 +125,7 @@ async fn walk(
     };
     let class = path.map_or(Class::System, Path::class);
     app.service.addresses.take(client, class)?;
-    let row = path.and_then(|path| path.row(&parts.method)).ok_or_else(|| no_row(path, &parts.method))?;
+    let row = path.and_then(|path| path.row(&parts.method)).ok_or_else(|| no_row(listener, path, parts))?;
     if row.permission == Permission::Open {
         return Box::pin(monitoring::serve(app, row.operation)).await;
     }
@@ -129,8 +138,8 @@ async fn walk(
     };
     event.note_caller(&known);
     authorize(row.permission, known.kind)?;
-    if let (Some(place), Some(scope_in_flight)) = (&mut place, known.scope_in_flight()) {
-        place.charge_to(scope_in_flight.clone())?;
+    if let (Some(slot), Some(scope_in_flight)) = (&mut slot, known.scope_in_flight()) {
+        slot.charge_to(scope_in_flight.clone())?;
         payload.charge_to(scope_in_flight.clone())?;
     }
     if let Some(query) = parts.uri.query() {
@@ -157,11 +166,14 @@ fn operate_within_rate<'a>(
 }
 
 /// Why the table has nothing for a request.
-fn no_row(path: Option<&Path>, method: &Method) -> Error {
-    if standard_method(method).is_none() {
+fn no_row(listener: Listener, path: Option<&Path>, parts: &Parts) -> Error {
+    if standard_method(&parts.method).is_none() {
         return Error::MethodUnknown;
     }
-    path.map_or(Error::RouteNotFound, |path| Error::MethodNotAllowed(path.allow()))
+    match path {
+        Some(path) => Error::MethodNotAllowed(path.allow()),
+        None => Error::RouteNotFound(unknown_route::explain(listener, parts.uri.path())),
+    }
 }
 
 /// Whether a caller of this kind may use a row.
@@ -172,21 +184,25 @@ fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
         | (Permission::Tenant, Kind::Tenant)
         | (Permission::Observer, Kind::Operator(_))
         | (Permission::Admin, Kind::Operator(Role::Admin)) => Ok(()),
-        (Permission::Tenant, Kind::Operator(_)) => Err(Error::Forbidden("An operator's key has no data")),
-        (Permission::Admin, Kind::Operator(Role::Observer)) => Err(Error::Forbidden("An observer may only look")),
-        (Permission::Root, Kind::Operator(_)) => Err(Error::Forbidden("This route takes the root key alone")),
+        (Permission::Tenant, Kind::Operator(_)) => {
+            Err(Error::Forbidden("An operator's key cannot read or write data: use a tenant's API key"))
+        }
+        (Permission::Admin, Kind::Operator(Role::Observer)) => {
+            Err(Error::Forbidden("An observer's key is read-only: use an admin's key or the root key"))
+        }
+        (Permission::Root, Kind::Operator(_)) => Err(Error::Forbidden("This route requires the root key")),
         (Permission::Observer | Permission::Admin | Permission::Root, Kind::Tenant) => {
-            Err(Error::Unauthorized("This route takes the root key or an operator's"))
+            Err(Error::Unauthorized("This route requires the root key or an operator's key"))
         }
     }
 }
 
 /// The answer to an error. An error that only the node can explain is logged with its reason.
-fn refuse(error: &Error, parts: &Parts) -> Response {
+fn refuse(app: &App, error: &Error, parts: &Parts) -> Response {
     if let Error::Service(service::Error::Internal(reason)) = error {
         tracing::error!(reason, "request failed");
     }
-    let mut response = error.respond(&parts.headers);
+    let mut response = error.respond(&parts.headers, app.service.bounds.value_bytes_max);
     if let Error::Service(service::Error::Redirect(base)) = error {
         let rest = parts.uri.path_and_query().map_or("/", |rest| rest.as_str());
         // A leader whose URL no header can hold is told of without it.
@@ -224,26 +240,26 @@ mod tests {
 
     use super::*;
 
-    fn future_bytes<'a, F: Future>(_: fn(&'a App, Option<&'a Path>, Admission, Request<Body>) -> F) -> usize {
+    fn future_bytes<'a, F: Future>(_: fn(&'a App, Listener, Option<&'a Path>, Admission, Request<Body>) -> F) -> usize {
         size_of::<F>()
     }
 
     #[test]
-    fn what_a_request_carries_with_it_stays_small() {
+    fn the_future_of_a_request_stays_small() {
         let bytes = future_bytes(answer);
-        assert!(bytes <= 1_500, "{bytes}: what grew belongs into a box, see `operate`");
+        assert!(bytes <= 1_500, "{bytes}: box the part that has grown, see `operate`");
     }
 
     #[tokio::test]
     async fn a_panic_is_an_internal_error() {
-        let panicking = guard(async { panic!("the reason is for the log alone") }).await;
-        let answer = panicking.unwrap_err().respond(&HeaderMap::new());
+        let panicking = catch_panic(async { panic!("the reason is for the log alone") }).await;
+        let answer = panicking.unwrap_err().respond(&HeaderMap::new(), 1);
         assert_eq!(
             (answer.status().as_u16(), answer.extensions().get::<Reason>()),
             (500, Some(&Code::Internal.into()))
         );
-        let refused = guard(async { Err(Error::RouteNotFound) }).await;
-        assert!(matches!(refused, Err(Error::RouteNotFound)));
-        assert_eq!(guard(async { Ok(Response::default()) }).await.unwrap().status().as_u16(), 200);
+        let refused = catch_panic(async { Err(Error::Draining) }).await;
+        assert!(matches!(refused, Err(Error::Draining)));
+        assert_eq!(catch_panic(async { Ok(Response::default()) }).await.unwrap().status().as_u16(), 200);
     }
 }

@@ -17,13 +17,13 @@ const LONG_BYTES: usize = 128 * 1024;
 /// Where long texts are read and written.
 pub struct LongTexts {
     env: Arc<dyn Env>,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
 }
 
 impl LongTexts {
     /// At most `at_once` at a time, which is one at least.
     pub fn new(env: Arc<dyn Env>, at_once: usize) -> Self {
-        Self { env, places: Arc::new(Semaphore::new(at_once.max(1))) }
+        Self { env, slots: Arc::new(Semaphore::new(at_once.max(1))) }
     }
 
     /// Whether a text of this length is long.
@@ -38,9 +38,9 @@ impl LongTexts {
         if !Self::is_long(bytes) {
             return work();
         }
-        let place = self.places.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let slot = self.slots.clone().acquire_owned().await.expect("the semaphore is never closed");
         env::blocking(&*self.env, move || {
-            let _place = place;
+            let _slot = slot;
             work()
         })
         .await
@@ -107,7 +107,7 @@ mod tests {
         }
         first.abort();
         assert!(first.await.unwrap_err().is_cancelled());
-        assert_eq!(texts.places.available_permits(), 0, "its place is taken until it is done");
+        assert_eq!(texts.slots.available_permits(), 0, "the slot is held until the work is done");
         gate.wait();
         texts.work(LONG_BYTES, || ()).await;
     }

@@ -1,12 +1,14 @@
 //! A connection of a Redis client: reads commands, and sends replies.
 //!
-//! 1. The commands that have arrived are carried out one after the other, and their replies are gathered.
-//! 2. Replies are sent when there are no more commands, when they are many, or when the first has waited for a while. Until
-//!    the client has taken them, nothing more is read. So a pipeline may be of any length, and a slow client costs no more
-//!    than a buffer.
-//! 3. A connection may be idle for as long as it likes, once the client has authenticated. Then it holds no buffers.
-//! 4. At a shutdown a connection is served once more, since the client may be sending just then. After these replies, or
-//!    a moment of silence, it is closed.
+//! 1. The commands that have arrived are executed in order, and their replies are buffered.
+//! 2. Replies are sent when no more commands are waiting, when the buffer is full, or when the oldest reply has waited
+//!    too long. Nothing more is read until they are sent. So a pipeline may have any length, and a slow client costs
+//!    only one buffer.
+//! 3. An authenticated connection has no idle timeout. It releases its buffers while it is idle.
+//! 4. At a shutdown a connection is served once more, since the client may be sending a command. It is closed after
+//!    those replies, or after a short silence.
+
+mod other_protocol;
 
 use std::{io, panic::AssertUnwindSafe, time::Duration};
 
@@ -22,24 +24,24 @@ use tokio::{
 
 use super::{Redis, commands::Command, errors::Error, patience::PIPELINE_GAP, pipeline::Pipeline, session::Session};
 
-/// What is read at a time, at first and at most, in bytes.
+/// The initial and the maximum size of one read, in bytes.
 const READ_BYTES_MIN: usize = 1_024;
 const READ_BYTES_MAX: usize = 64 * 1024;
-/// Replies are sent when there are so many bytes of them.
+/// Replies are sent once the buffer holds this many bytes.
 const REPLIES_BYTES: usize = 64 * 1024;
-/// A connection that is silent for so long gives its buffers back.
+/// A connection releases its buffers after this long without input.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
-/// How often an idle connection is looked at: there is nothing to do.
-const IDLE_LOOK: Duration = Duration::from_secs(3_600);
-/// How long a large command waits before it asks again for room.
+/// The read timeout of an idle, authenticated connection. Nothing happens when it expires.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The pause between a large command's attempts to reserve memory.
 const PAUSE: Duration = Duration::from_millis(5);
-/// What a command takes beside its keys and values, in bytes.
+/// The bytes allowed for a command's name, options and framing, in addition to its keys and values.
 const SYNTAX_BYTES_MAX: usize = 64 * 1024;
-/// The most bytes and arguments of a delete or a script call. That is room for the keys of the largest reply to `KEYS`.
+/// The most bytes and arguments of a delete or a script call. They suffice for all keys of the largest reply to `KEYS`.
 const MANY_KEYS_BYTES_MAX: usize = 32 << 20;
 const ARGS_MAX: usize = 1 << 21;
 
-/// Serves a connection to its end.
+/// Serves a connection until it is closed.
 pub(super) async fn serve(redis: &Redis, stream: impl Stream, connection: Connection) {
     let Connection { peer, is_surplus, times, shutdown } = connection;
     let session = Session::new(redis.next_id(), peer);
@@ -74,23 +76,23 @@ pub(super) async fn serve(redis: &Redis, stream: impl Stream, connection: Connec
     let reason = ended.as_ref().err().map(tracing::field::display);
     tracing::info!(commands, errors, duration_ms, caller, reason, "redis connection ended");
     if ended.is_ok() {
-        // Whatever fails now, the connection is over.
+        // Errors while closing do not matter.
         drop(timeout(LINGER_TIME_MAX, close(client.stream)).await);
     }
 }
 
-/// A connection that is served.
+/// The state of one connection.
 struct Serving<'a, S> {
     redis: &'a Redis,
     stream: S,
     times: Times,
     shutdown: watch::Receiver<bool>,
     parser: Parser,
-    /// What has arrived and is not parsed.
+    /// Input that has not been parsed yet.
     input: Vec<u8>,
     /// How much to read next.
     read_bytes: usize,
-    /// What a large command takes of the node's room for them, and how many bytes that are.
+    /// A large command's reservation of `body_bytes_in_flight_max`, and its size in bytes.
     reserved: Option<(Reservation, usize)>,
     pipeline: Pipeline<'a>,
 }
@@ -103,11 +105,19 @@ impl<S: Stream> Serving<'_, S> {
             if !has_read_ahead && !self.receive().await? {
                 return Ok(());
             }
+            if self.pipeline.commands == 0 && other_protocol::is_tls(&self.input) {
+                // A TLS client cannot display the reply, but its library then reports that the port has no TLS.
+                const MISTAKE: &str = "the client began a TLS handshake, but this port has no TLS";
+                self.pipeline.refuse(&Error::invalid(MISTAKE.to_owned()));
+                self.send().await?;
+                return Err(io::Error::other(MISTAKE));
+            }
             self.pipeline.patience.received(silent_since.elapsed());
-            // In a box, so that an idle connection is small.
+            // Boxed, so that an idle connection does not hold the memory of this future.
             let answered = AssertUnwindSafe(Box::pin(self.answer())).catch_unwind().await;
             let missing_bytes = answered.unwrap_or_else(|_| {
-                // A bug. Replies that are there are sent, and the client learns of the command that has failed.
+                // A command has panicked. Send the earlier replies and an error for that command, and close the
+                // connection.
                 self.pipeline.refuse(&service::Error::OutcomeUnknown.into());
                 self.pipeline.is_over = true;
                 Ok(0)
@@ -117,14 +127,14 @@ impl<S: Stream> Serving<'_, S> {
             if self.pipeline.is_over || *self.shutdown.borrow() {
                 return Ok(());
             }
-            self.make_room(missing_bytes).await?;
+            self.reserve_input(missing_bytes).await?;
             if self.pipeline.is_over {
                 return Ok(());
             }
         }
     }
 
-    /// Finds out whether a failed pipeline goes on, and returns whether more of it was read.
+    /// Waits briefly for more commands of a failed pipeline, and returns whether any input arrived.
     ///
     /// This happens before the error is sent. Afterwards, the rest of the pipeline would look like the next command of a client
     /// that has read the error.
@@ -141,7 +151,7 @@ impl<S: Stream> Serving<'_, S> {
         Ok(count > 0)
     }
 
-    /// Carries out the commands that have arrived. Returns how many bytes the next one lacks at least.
+    /// Executes the commands that have arrived. Returns a lower bound on the bytes that the next command still lacks.
     async fn answer(&mut self) -> io::Result<usize> {
         let input = std::mem::take(&mut self.input);
         let mut received = &input[..];
@@ -152,7 +162,12 @@ impl<S: Stream> Serving<'_, S> {
             match self.parser.next(&mut received, &bounds) {
                 Ok(Next::Request(request)) => {
                     let args: Vec<&[u8]> = request.iter().collect();
-                    if received_bytes - received.len() <= command_bytes_max
+                    if !bounds.authenticated && other_protocol::is_http(&args) {
+                        self.pipeline.settle().await;
+                        self.pipeline.out.extend_from_slice(other_protocol::HTTP_RESPONSE);
+                        self.pipeline.errors += 1;
+                        self.pipeline.is_over = true;
+                    } else if received_bytes - received.len() <= command_bytes_max
                         || Command::find(&args).is_ok_and(Command::takes_many_keys)
                     {
                         self.pipeline.execute(&args).await;
@@ -200,10 +215,10 @@ impl<S: Stream> Serving<'_, S> {
         send(&mut self.stream, &mut self.pipeline, self.times.write_stall_max).await
     }
 
-    /// Reads what comes next. Returns false when the connection is over.
+    /// Reads more input. Returns false when the connection should be closed.
     async fn receive(&mut self) -> io::Result<bool> {
         self.input.reserve(self.read_bytes);
-        let room = self.input.capacity() - self.input.len();
+        let free_bytes = self.input.capacity() - self.input.len();
         let is_stopping = *self.shutdown.borrow();
         let mut wait_max = if is_stopping { FAREWELL_TIME_MAX } else { IDLE_AFTER };
         let mut silence = Duration::ZERO;
@@ -211,7 +226,7 @@ impl<S: Stream> Serving<'_, S> {
             let read = tokio::select! {
                 read = timeout(wait_max, self.stream.read_buf(&mut self.input)) => read,
                 () = told_to_stop(&mut self.shutdown), if !is_stopping => {
-                    // What the client is sending just now is still answered.
+                    // A command that is already on its way still gets its reply.
                     timeout(FAREWELL_TIME_MAX, self.stream.read_buf(&mut self.input)).await
                 }
             };
@@ -222,14 +237,14 @@ impl<S: Stream> Serving<'_, S> {
             if *self.shutdown.borrow() || !self.may_be_silent(silence) {
                 return Ok(false);
             }
-            wait_max = self.rest();
+            wait_max = self.release_buffers();
         };
         self.pipeline.session.meter.pending.input_bytes += count as u64;
-        self.read_bytes = if count == room { (4 * room).min(READ_BYTES_MAX) } else { self.read_bytes };
+        self.read_bytes = if count == free_bytes { (4 * free_bytes).min(READ_BYTES_MAX) } else { self.read_bytes };
         Ok(count > 0)
     }
 
-    /// Whether the client may say nothing for so long.
+    /// Whether `silence` is within the timeout that applies: for a partial command, or for an unauthenticated client.
     fn may_be_silent(&self, silence: Duration) -> bool {
         if !self.input.is_empty() {
             silence < self.times.head_max
@@ -238,23 +253,23 @@ impl<S: Stream> Serving<'_, S> {
         }
     }
 
-    /// Gives back what an idle connection does not need. Returns how long to wait before the next look.
-    fn rest(&mut self) -> Duration {
+    /// Frees the buffers of an idle connection. Returns the timeout for the next read.
+    fn release_buffers(&mut self) -> Duration {
         if self.input.is_empty() {
             self.input = Vec::with_capacity(READ_BYTES_MIN / 4);
             self.read_bytes = READ_BYTES_MIN;
             self.pipeline.out = Vec::new();
             self.parser.rest();
             if self.pipeline.session.caller.is_some() {
-                return IDLE_LOOK;
+                return IDLE_POLL_INTERVAL;
             }
         }
         self.times.idle_max.min(self.times.head_max)
     }
 
-    /// Makes room for the rest of a large command. All connections together have so much, and where there is none, the client
-    /// waits.
-    async fn make_room(&mut self, missing_bytes: usize) -> io::Result<()> {
+    /// Reserves memory for the rest of a large command, from a pool that all connections share. If the pool is
+    /// exhausted, it waits, and finally closes the connection with an error.
+    async fn reserve_input(&mut self, missing_bytes: usize) -> io::Result<()> {
         let bytes = self.input.len() + missing_bytes;
         if bytes <= READ_BYTES_MAX {
             self.reserved = None;
@@ -280,7 +295,7 @@ impl<S: Stream> Serving<'_, S> {
     }
 }
 
-/// Sends the replies. A client that takes nothing for too long is cut off.
+/// Sends the buffered replies. Fails if the client reads nothing for `stall_max`.
 async fn send(stream: &mut impl Stream, pipeline: &mut Pipeline<'_>, stall_max: Duration) -> io::Result<()> {
     let mut sent = 0;
     while sent < pipeline.out.len() {

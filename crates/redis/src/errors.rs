@@ -143,7 +143,7 @@ impl Error {
             Self::NoAuth => ("NOAUTH", "Authentication required.".into()),
             Self::WrongPass => ("WRONGPASS", "invalid username-password pair or user is disabled.".into()),
             Self::RateLimited => ("ERR", "rate limit exceeded".into()),
-            Self::Contended => ("ERR", "others change the same keys all the time; nothing was done, try again".into()),
+            Self::Contended => ("ERR", "other clients keep changing the same keys; nothing was done, try again".into()),
             Self::Skipped => {
                 (MASTERDOWN, "an earlier command of this pipeline failed; nothing was done, try again shortly".into())
             }
@@ -182,7 +182,8 @@ fn describe_service(error: &service::Error) -> (&'static str, Cow<'static, str>)
         service::Error::RateLimited(_) | service::Error::AddressRateLimited(_) => return Error::RateLimited.describe(),
         service::Error::Unauthorized | service::Error::ApiKeyGone => ("NOAUTH", "Authentication required."),
         service::Error::Overloaded | service::Error::Fenced => {
-            ("ERR", "the node has too much in hand; nothing was done, try again shortly")
+            // Released versions of `insic bench` recognize this error by its first seven words.
+            ("ERR", "the node has too much in hand (it is overloaded); nothing was done, try again shortly")
         }
         service::Error::UpgradeUnfinished(laggard) => {
             return ("ERR", format!("{laggard}; nothing was done, try again when every node runs this release").into());

@@ -50,6 +50,11 @@ impl Activity {
         is_serving(self.turn())
     }
 
+    /// Whether the connection has had no request yet.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.turn() == 0
+    }
+
     fn turn(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
@@ -133,8 +138,8 @@ impl<S> Watched<S> {
             self.head = Head::PartOfFirstLine(0);
             self.read_timer.disarm(); // from idleness to the head's own time
         }
-        let room = HEAD_START_BYTES_MAX - self.head_start.len();
-        self.head_start.extend_from_slice(&bytes[..bytes.len().min(room)]);
+        let free_bytes = HEAD_START_BYTES_MAX - self.head_start.len();
+        self.head_start.extend_from_slice(&bytes[..bytes.len().min(free_bytes)]);
         if let Head::PartOfFirstLine(before) = self.head {
             self.head = match bytes.iter().position(|byte| *byte == b'\n') {
                 Some(end) => Head::FirstLine(before + end),

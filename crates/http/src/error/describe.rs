@@ -21,14 +21,14 @@ impl Error {
             Self::AliasNotFound => Described::new(Code::ApiKeyNotFound, "Alias not found"),
             Self::Unauthorized(why) => Described::new(Code::Unauthorized, *why),
             Self::Forbidden(why) => Described::new(Code::Forbidden, *why),
-            Self::RouteNotFound => Described::new(Code::RouteNotFound, "There is no such route"),
+            Self::RouteNotFound(text) => Described::new(Code::RouteNotFound, text.clone()),
             Self::MethodNotAllowed(allowed) => {
                 Described::new(Code::MethodNotAllowed, format!("This route takes {allowed}"))
             }
             Self::MethodUnknown => Described::new(Code::MethodNotAllowed, "There is no such method in HTTP"),
             Self::BodyTimeout => Described::new(Code::BodyTimeout, "The body did not arrive in time"),
             Self::EncodedBody => Described::new(Code::EncodedBody, "Send the body without a Content-Encoding"),
-            Self::Draining => Described::new(Code::Overloaded, "The node is about to stop; use another"),
+            Self::Draining => Described::new(Code::Overloaded, "The node is about to stop; use another node"),
             Self::Panicked => internal(),
             Self::AnswerTooLarge => {
                 Described::new(Reason::AnswerTooLarge, "The values are over 16 MiB together: ask for fewer keys")
@@ -48,7 +48,7 @@ impl Error {
 
 fn describe_connection(refusal: ConnectionRefusal) -> Described {
     match refusal {
-        ConnectionRefusal::NotHttp => Described::new(Code::MalformedRequest, "This is no HTTP/1.1 request"),
+        ConnectionRefusal::NotHttp => Described::new(Code::MalformedRequest, "This is not a valid HTTP/1.1 request"),
         ConnectionRefusal::Host => Described::new(Code::MalformedRequest, "Send the Host header, and send it once"),
         ConnectionRefusal::UrlTooLong => Described::new(
             Code::UrlTooLong,
@@ -87,9 +87,10 @@ fn describe_service(error: &service::Error) -> Described {
         service::Error::ApiKeyGone => Described::new(Code::Unauthorized, "The API key has been deleted"),
         service::Error::NotAnInteger => Described::new(Code::NotAnInteger, "Field `value` must be an integer as text"),
         service::Error::ClusterChangeRefused(reason) => Described::new(Code::ClusterChangeRefused, reason.clone()),
-        service::Error::Redirect(_) => {
-            Described::new(Code::LeaderElsewhere, "Another node leads; nothing was done, send the write there")
-        }
+        service::Error::Redirect(_) => Described::new(
+            Code::LeaderElsewhere,
+            "Another node is the leader; nothing was done, send the write to the URL in Location",
+        ),
         service::Error::NoLeader => {
             Described::new(Code::NoLeader, "No leader is known; nothing was done, try again shortly")
         }

@@ -130,7 +130,7 @@ fn describe(member: &Member, lead: &Lead<'_>, generation: u64, says: Option<&Gro
 pub(crate) async fn add(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let request::ClusterAdd { address } = call.call.json().await?;
     if !is_address(&address) {
-        return Err(Error::invalid("Field `address` is no peer address: HOST:PORT, as the other nodes reach it"));
+        return Err(Error::invalid("Field `address` must be the node's peer address, as HOST:PORT"));
     }
     change(call, Change::Add { address }).await
 }
@@ -157,7 +157,8 @@ pub(crate) async fn transfer(mut call: KnownCall<'_>) -> Result<Response, Error>
 }
 
 fn parse(node: &str) -> Result<NodeId, Error> {
-    let id = u64::from_str_radix(node, 16).map_err(|_| Error::invalid("Field `node` is no node id: 16 hex digits"))?;
+    let id =
+        u64::from_str_radix(node, 16).map_err(|_| Error::invalid("Field `node` must be a node id of 16 hex digits"))?;
     Ok(NodeId(id))
 }
 

@@ -67,7 +67,7 @@ pub(super) fn parse(
             Ok(put(key, new, Condition::ValueIs(old), expiry(ttl_ms, keep_ttl)?))
         }
         Op::Delete => Ok(Write::Delete { key: call.key(key)?, condition: conditions.of(call)? }),
-        Op::Bump if keyspace == Keyspace::Cache => Err(Error::invalid("bump is for the Value Store alone")),
+        Op::Bump if keyspace == Keyspace::Cache => Err(Error::invalid("Only the Value Store has bump")),
         Op::Bump => {
             let value = required("value", fields.value)?;
             let key = call.key(key)?;

@@ -62,7 +62,7 @@ async fn respond_page(
     Ok(response)
 }
 
-fn parse_page(query: &Query<'_>, in_body: Iterate, form: IterateForm, is_root: bool) -> Result<Page, Error> {
+fn parse_page(query: &Query<'_>, in_body: Iterate, form: IterateForm, may_list_all: bool) -> Result<Page, Error> {
     let (offset, limit) = match form {
         IterateForm::Plain => (query.number("offset")?, query.number("limit")?),
         IterateForm::LegacyArray | IterateForm::LegacyData => {
@@ -75,12 +75,12 @@ fn parse_page(query: &Query<'_>, in_body: Iterate, form: IterateForm, is_root: b
     let limit = u32::try_from(limit).unwrap_or(u32::MAX);
     let after = agree("after", query.text("after")?.map(str::to_owned), in_body.after)?;
     let start = match after {
-        Some(_) if offset != 0 => return Err(Error::invalid("Parameter `after` goes with `offset` 0 alone")),
+        Some(_) if offset != 0 => return Err(Error::invalid("Give `after` or `offset`, not both")),
         Some(after) => PageStart::After(after.into_bytes()),
         None => PageStart::Offset(offset),
     };
     match form {
-        IterateForm::Plain if prefix.is_empty() && !is_root => {
+        IterateForm::Plain if prefix.is_empty() && !may_list_all => {
             Err(Error::invalid("Parameter `prefix` is missing or empty"))
         }
         IterateForm::Plain => Page::new(prefix, start, limit)
@@ -133,7 +133,7 @@ mod tests {
             ("prefix=a&limit=4294967297", Plain, false, limit()),
             ("prefix=a&limit=-1", Plain, false, Err("Parameter `limit` must be a whole number, 0 or more".to_owned())),
             ("prefix=a&offset=x", Plain, false, Err("Parameter `offset` must be a whole number, 0 or more".to_owned())),
-            ("prefix=a&after=b&offset=1", Plain, false, Err("Parameter `after` goes with `offset` 0 alone".to_owned())),
+            ("prefix=a&after=b&offset=1", Plain, false, Err("Give `after` or `offset`, not both".to_owned())),
             ("prefix=a&prefix=a", Plain, false, Err("Parameter `prefix` is given twice".to_owned())),
         ] {
             assert_eq!(page(query, form, is_root), wanted, "{query}");

@@ -187,7 +187,7 @@ impl Payload {
                 }
                 Ok(Some(Err(_))) => {
                     self.progress = Progress::Broken;
-                    return Err(Error::MalformedBody("The body is broken off or badly framed".into()));
+                    return Err(Error::MalformedBody("The body is incomplete, or its chunks are malformed".into()));
                 }
                 Ok(None) => self.progress = Progress::Ended,
                 // A frame that is no data is trailers: nothing to us.
@@ -207,9 +207,9 @@ impl Payload {
         if self.progress == Progress::Ended || self.body.is_end_stream() {
             return true;
         }
-        let awaits_leave = self.expects_continue && self.progress == Progress::Untouched;
+        let awaits_continue = self.expects_continue && self.progress == Progress::Untouched;
         let large = self.body.size_hint().lower() > DRAIN_BYTES_MAX;
-        if self.progress == Progress::Broken || awaits_leave || large {
+        if self.progress == Progress::Broken || awaits_continue || large {
             return false;
         }
         let deadline = Instant::now() + DRAIN_TIME_MAX;

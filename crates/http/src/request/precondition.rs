@@ -106,12 +106,12 @@ fn tags<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<Vec<Tag<
         while !rest.is_empty() {
             let is_weak = rest.starts_with("W/");
             let quoted = rest.strip_prefix("W/").unwrap_or(rest).strip_prefix('"').ok_or_else(malformed)?;
-            let (text, behind) = quoted.split_once('"').ok_or_else(malformed)?;
+            let (text, after) = quoted.split_once('"').ok_or_else(malformed)?;
             tags.push(Tag { text, is_weak });
-            let behind = behind.trim_start();
-            rest = match behind.strip_prefix(',') {
+            let after = after.trim_start();
+            rest = match after.strip_prefix(',') {
                 Some(next) => next.trim_start(),
-                None if behind.is_empty() => behind,
+                None if after.is_empty() => after,
                 None => return Err(malformed()),
             };
         }

@@ -108,7 +108,7 @@ fn decode(text: &str) -> Result<Cow<'_, str>, Error> {
             || matches!(bytes.get(at + 1..at + 3), Some([a, b]) if a.is_ascii_hexdigit() && b.is_ascii_hexdigit())
     });
     if !well_formed {
-        return Err(Error::invalid("The query has a percent sign that no two hex digits follow"));
+        return Err(Error::invalid("The query has an invalid escape: write a percent sign as %25"));
     }
     let spaced = text.replace('+', " ");
     match percent_decode_str(&spaced).decode_utf8() {
@@ -143,10 +143,10 @@ mod tests {
             ("key=%e2%82%ac", Ok(Some("€"))),
             ("key=a&key=a", invalid("Parameter `key` is given twice")),
             ("key=a&k%65y=b", invalid("Parameter `key` is given twice")),
-            ("key=%", invalid("The query has a percent sign that no two hex digits follow")),
-            ("key=%4", invalid("The query has a percent sign that no two hex digits follow")),
-            ("key=%zz", invalid("The query has a percent sign that no two hex digits follow")),
-            ("key=%+1", invalid("The query has a percent sign that no two hex digits follow")),
+            ("key=%", invalid("The query has an invalid escape: write a percent sign as %25")),
+            ("key=%4", invalid("The query has an invalid escape: write a percent sign as %25")),
+            ("key=%zz", invalid("The query has an invalid escape: write a percent sign as %25")),
+            ("key=%+1", invalid("The query has an invalid escape: write a percent sign as %25")),
             ("key=%ff", invalid("The query is not UTF-8")),
             ("key=%ed%a0%80", invalid("The query is not UTF-8")),
             ("other=%c3", invalid("The query is not UTF-8")),

@@ -163,8 +163,8 @@ fn write(
         json.len() < PIECE_BYTES || {
             match count(std::mem::take(&mut json)) {
                 Ok(piece) => block_on(env, sender.send(Ok(Piece::More(piece)))).is_ok(),
-                Err(no_room) => {
-                    refused = Some(Error::from(no_room));
+                Err(overloaded) => {
+                    refused = Some(Error::from(overloaded));
                     false
                 }
             }

@@ -130,7 +130,7 @@ GET /STORE?key=a&key=a
 GET /STORE?key=%ff
   400 The query is not UTF-8
 GET /STORE?key=%e
-  400 The query has a percent sign that no two hex digits follow
+  400 The query has an invalid escape: write a percent sign as %25
 POST /STORE
   400 The body is not JSON
 POST /STORE {"key":"a"
@@ -200,7 +200,7 @@ POST /vs {"key":"z","value":"-007"}
 POST /vs/bump {"key":"z","value":"9"}
   200 r7 {"data":"2"}
 POST /cache/bump {"key":"n","value":"1"}
-  404 There is no such route
+  404 There is no such route. Only the Value Store has bump: use POST /db/api/v1/vs/bump, or count with /cache/cas
 "#,
     );
 }

@@ -188,7 +188,7 @@ fn heads_that_are_no_requests_are_answered_in_words() {
         (format!("GET /{longer} HTTP/1.1\r\nHost: x\r\n\r\n"), 414, "The URL is over 65534 bytes"),
         (format!("GET / HTTP/1.1\r\nHost: x\r\nX: {longer}\r\n\r\n"), 431, "The headers are too large"),
         (format!("GET / HTTP/1.1\r\n{}\r\n", "X: y\r\n".repeat(200)), 431, "The headers are too large"),
-        ("nonsense\r\n\r\n".to_owned(), 400, "This is no HTTP/1.1 request"),
+        ("nonsense\r\n\r\n".to_owned(), 400, "This is not a valid HTTP/1.1 request"),
         ("GET / HTTP/1.1\r\nHost".to_owned(), 408, "The request did not arrive in time"),
     ] {
         let answer = raw(&server, bytes.as_bytes());

@@ -14,6 +14,7 @@ mod harness;
 mod keys;
 mod late_body;
 mod many;
+mod mistakes;
 mod operators;
 mod parameters;
 mod plain;
