@@ -36,7 +36,8 @@ pub async fn join(
         // A membership that is not committed may be lost again, and the node's new address with it.
         while !is_known() {
             let asked = ask_all(&peer_service, &peers, &own).await?;
-            if Instant::now() >= patience {
+            let is_alone = peers.is_empty() && values.members().members.len() <= 1;
+            if Instant::now() >= patience && !is_alone {
                 patience = Instant::now() + timing::PATIENCE;
                 tracing::info!(reason = asked.err(), "the node asks to be taken into the cluster");
             }

@@ -54,7 +54,8 @@ impl PeerService {
         match self.values.transfer(target, HAND_OVER_WAIT_MAX).await {
             Ok(()) => Told::Done,
             Err(error) => Told::Refused(format!(
-                "the Value Store's leadership was not taken over: {error}; node {} leads the Cache",
+                "the Value Store's leadership was not taken over: {}; node {} leads the Cache",
+                explain(&error, target.node),
                 target.node
             )),
         }
@@ -99,8 +100,16 @@ impl PeerService {
         };
         match cache.group.transfer(*target, HAND_OVER_WAIT_MAX).await {
             Ok(()) => Told::Done,
-            Err(error) => Told::Refused(error.to_string()),
+            Err(error) => Told::Refused(explain(&error, to)),
         }
+    }
+}
+
+/// Describes a failed transfer. `NoQuorum` here means that the wait for the new leader has timed out.
+fn explain(error: &consensus::Error, to: NodeId) -> String {
+    match error {
+        consensus::Error::NoQuorum => format!("node {to} was not elected in time, and may be down"),
+        error => error.to_string(),
     }
 }
 
@@ -134,6 +143,11 @@ mod tests {
         super::cases::{HEARD, OWN, SILENT, members},
         *,
     };
+
+    #[test]
+    fn a_transfer_that_times_out_names_its_target() {
+        assert!(explain(&consensus::Error::NoQuorum, NodeId(7)).starts_with("node 0000000000000007 was not elected"));
+    }
 
     #[test]
     fn leadership_goes_to_a_voter_that_is_heard() {
