@@ -98,7 +98,7 @@ fn identities(config: &Config) -> Result<[Option<Identity>; 3], ConfigError> {
 
 fn accepted(listener: &str, identity: &Identity) -> Result<(), ConfigError> {
     let Some(refusal) = &identity.refusal else { return Ok(()) };
-    Err(ConfigError { place: String::new(), message: format!("`{listener}_tls_certificate`: {refusal}") })
+    Err(ConfigError { origin: String::new(), message: format!("`{listener}_tls_certificate`: {refusal}") })
 }
 
 /// The name or IP address by which the other nodes call this one.

@@ -6,7 +6,7 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::config;
 
-/// InsiDB, a self-hosted multi-tenant key-value service: the server.
+/// The server of InsiDB, a self-hosted multi-tenant key-value service
 #[derive(Debug, Parser)]
 #[command(name = "insid", version, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -14,157 +14,161 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The subcommands. Doc comments on variants and fields are the text of `--help` and of `docs/insid.md`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run one node, or a cluster of them, with nothing to set up, for trying and for developing
-    Dev(Dev),
+    /// Run a node or a local cluster for development, without any setup
+    Dev(DevArgs),
     /// Run a node from a configuration file
-    Run(Run),
-    /// Write configuration files and an instance secret, ready to run
-    Init(Init),
-    /// Check a configuration file, and print the settings that it brings
-    CheckConfig(CheckConfig),
-    /// Make one node's data directory, or a copy of it, the first node of a new cluster: when the others are lost, or to run a
-    /// backup beside the original
-    Recover(Recover),
-    /// Make the first node of a new cluster from a backup
-    Restore(Restore),
-    /// Print the root key, which follows from the instance secret
-    RootKey(RootKey),
-    /// Ask the node on this machine whether it is ready, and exit with 0 or 1: for containers' health checks
-    Health(Health),
+    Run(RunArgs),
+    /// Create configuration files and an instance secret for a node or a cluster
+    Init(InitArgs),
+    /// Check a configuration file and the files that it names, and print the effective settings
+    CheckConfig(CheckConfigArgs),
+    /// Start a new cluster from one node's data directory, after the other nodes are lost or to clone a cluster
+    Recover(RecoverArgs),
+    /// Create the first node of a new cluster from a backup
+    Restore(RestoreArgs),
+    /// Print the root key, which is derived from the instance secret
+    RootKey(RootKeyArgs),
+    /// Check whether the local node is ready, and exit with 0 or 1: a health check for containers
+    Health(HealthArgs),
 }
 
-/// `insid dev`.
+/// The arguments of `insid dev`.
 #[derive(Debug, Args)]
-pub(crate) struct Dev {
-    /// Where the node keeps everything; with several, each in a directory of its own below it
+pub(crate) struct DevArgs {
+    /// The data directory. With several nodes, each has a subdirectory
     #[arg(long, value_name = "DIR", default_value = "insidb-data")]
     pub(crate) data_dir: PathBuf,
-    /// How many nodes: three to see failover, five and seven survive two and three failures
+    /// The number of nodes. Three survive one failure, five survive two, and seven survive three
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=NODES_MAX))]
     pub(crate) nodes: u16,
-    /// Where requests are taken; port 0 picks a free one. Further nodes take the ports behind [default: 127.0.0.1:8080]
+    /// The HTTP address for tenants. Port 0 picks a free port. Each further node adds 2 to the port [default: 127.0.0.1:8080]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) public: Option<SocketAddr>,
-    /// Where operators' requests are taken; port 0 picks a free one [default: 127.0.0.1:8081]
+    /// The HTTP address for operators and metrics. Ports are assigned as for --public [default: 127.0.0.1:8081]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) private: Option<SocketAddr>,
-    /// Where Redis clients are taken; port 0 picks a free one. Further nodes take the ports behind [default: 127.0.0.1:6380 if it
-    /// is free; with several nodes nowhere]
+    /// The address for Redis clients. Port 0 picks a free port. Each further node adds 1 to the port [default:
+    /// 127.0.0.1:6380 if it is free; none with several nodes]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) resp: Option<SocketAddr>,
-    /// What is logged: error, warn, info, debug, trace
+    /// The log level: error, warn, info, debug or trace
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
 }
 
-/// An address of a flag, as the settings take it.
+/// Parses an address flag by the same rules as an address setting.
 fn address(text: &str) -> Result<SocketAddr, String> {
     config::address(text).ok_or_else(|| format!("it must be {}", config::ADDRESS))
 }
 
-/// Most nodes of one cluster that the commands set up: more make writes slower and survive no failure that matters.
+/// The most nodes that `insid dev` and `insid init` set up. A cluster has at most seven voters.
 const NODES_MAX: i64 = 7;
 
-/// `insid run`. Its flags win over the environment, and that over the file.
+/// The arguments of `insid run`. Flags override the environment, which overrides the file.
 #[derive(Debug, Args)]
-pub(crate) struct Run {
+pub(crate) struct RunArgs {
     /// The configuration file (TOML)
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
-    /// Where the node keeps everything
+    /// The data directory. Overrides the setting data_dir
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<String>,
-    /// Where tenants' requests are taken
+    /// The HTTP address for tenants. Overrides the setting public_address
     #[arg(long, value_name = "ADDR")]
     pub(crate) public: Option<String>,
-    /// Where operators' requests are taken
+    /// The HTTP address for operators and metrics. Overrides the setting private_address
     #[arg(long, value_name = "ADDR")]
     pub(crate) private: Option<String>,
-    /// What is logged: error, warn, info, debug, trace
+    /// The log level: error, warn, info, debug or trace. Overrides the setting log_level
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
-    /// Stop, as at SIGTERM, when standard input ends: so that a node does not outlive the program that started it
+    /// Shut down as on SIGTERM when standard input is closed, so that the node does not outlive its parent process
     #[arg(long)]
     pub(crate) stop_with_stdin: bool,
 }
 
-/// `insid init`.
+/// The arguments of `insid init`.
 #[derive(Debug, Args)]
-pub(crate) struct Init {
-    /// The directory to make, with everything in it
+pub(crate) struct InitArgs {
+    /// The directory to create for the configuration, the instance secret and the data
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// Configure so many nodes on this machine, each in a directory of its own below DIR
+    /// Configure N nodes on this machine, each in a subdirectory of DIR. Ports are assigned as by `insid dev`
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=NODES_MAX), conflicts_with = "node")]
     pub(crate) nodes: Option<u16>,
-    /// Configure a node for the machine with this name or address; once for each node
+    /// Configure a node for the machine with this host name or IP address. Repeat the option for each node
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     pub(crate) node: Vec<String>,
-    /// Where tenants' requests will be taken, with --node on every machine [default: 127.0.0.1:8080; with --node 0.0.0.0:8080]
+    /// The HTTP address for tenants. With --node, every machine uses it [default: 127.0.0.1:8080; with --node, port 8080
+    /// at HOST's IP address, or at 0.0.0.0 if HOST is a name]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) public: Option<SocketAddr>,
-    /// Where operators' requests will be taken [default: 127.0.0.1:8081]
+    /// The HTTP address for operators and metrics [default: 127.0.0.1:8081]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) private: Option<SocketAddr>,
-    /// With --node: the port at which the nodes take one another
+    /// Accept Redis clients at this address, such as 127.0.0.1:6380. With --node, every machine uses it [default: no
+    /// Redis port]
+    #[arg(long, value_name = "ADDR", value_parser = address)]
+    pub(crate) resp: Option<SocketAddr>,
+    /// With --node: the port for connections between the nodes
     #[arg(long, value_name = "PORT", default_value_t = 8082, requires = "node", conflicts_with = "nodes")]
     pub(crate) peer_port: u16,
-    /// With several nodes: make an authority and a certificate for each, and have them speak mutual TLS
+    /// With several nodes: create a certificate authority and a certificate for each node, and use mutual TLS between them
     #[arg(long)]
     pub(crate) peer_tls: bool,
-    /// Make a self-signed certificate for these names and addresses, and serve HTTPS with it on both listeners
+    /// Create a self-signed certificate for these host names and IP addresses, and use TLS on the HTTP and Redis ports
     #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',')]
     pub(crate) certificate_for: Vec<String>,
 }
 
-/// `insid check-config`.
+/// The arguments of `insid check-config`.
 #[derive(Debug, Args)]
-pub(crate) struct CheckConfig {
+pub(crate) struct CheckConfigArgs {
     /// The configuration file (TOML)
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
 }
 
-/// `insid root-key`.
+/// The arguments of `insid root-key`.
 #[derive(Debug, Args)]
-pub(crate) struct RootKey {
-    /// The configuration file (TOML), which names the secret's file; the environment's secret wins over it
+pub(crate) struct RootKeyArgs {
+    /// The configuration file (TOML) that names the instance secret's file. INSIDB_INSTANCE_SECRET overrides that file
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
 }
 
-/// `insid health`.
+/// The arguments of `insid health`.
 #[derive(Debug, Args)]
-pub(crate) struct Health {
+pub(crate) struct HealthArgs {
     /// The node's configuration file (TOML)
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
-    /// Ask only whether its process answers
+    /// Check only that the process responds (/livez), not that it is ready (/readyz)
     #[arg(long)]
     pub(crate) live: bool,
 }
 
-/// `insid restore`.
+/// The arguments of `insid restore`.
 #[derive(Debug, Args)]
-pub(crate) struct Restore {
-    /// The backup, as `insic backup` has made it; `-` reads it from standard input
+pub(crate) struct RestoreArgs {
+    /// A scheduled backup or a file from `insic backup`. `-` reads standard input
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// The data directory to make: missing, empty, or from `insid init` and not yet started
+    /// The data directory to restore into. It must be missing, empty, or created by `insid init` and never started
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
 }
 
-/// `insid recover`.
+/// The arguments of `insid recover`.
 #[derive(Debug, Args)]
-pub(crate) struct Recover {
-    /// The data directory of a node that does not run
+pub(crate) struct RecoverArgs {
+    /// The data directory of a stopped node, or a copy of it
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// Go on without asking
+    /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
 }

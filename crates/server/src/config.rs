@@ -1,7 +1,7 @@
 //! Settings: flags win over the environment, the environment over the file, the file over the defaults.
 //!
 //! 1. [`Config::default`] holds every default. `config/insid.toml` shows them all, and a test holds it equal.
-//! 2. [`mod@file`] reads a TOML file, [`Config::lay_environment`] the `INSIDB_…` variables, [`Config::lay_flags`] the
+//! 2. [`mod@file`] reads a TOML file, [`Config::apply_environment`] the `INSIDB_…` variables, [`Config::apply_flags`] the
 //!    command line. Each setting has one name in all three.
 //! 3. [`mod@check`] checks ranges and what must fit together. Every error names the setting and the place where it was
 //!    set.
@@ -224,14 +224,14 @@ settings! {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConfigError {
     /// `insid.toml:3`, `INSIDB_DATA_DIR`, `--data-dir`; empty when it is the settings together.
-    pub(crate) place: String,
+    pub(crate) origin: String,
     /// What is wrong, in a line.
     pub(crate) message: String,
 }
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.place.is_empty() { f.write_str(&self.message) } else { write!(f, "{}: {}", self.place, self.message) }
+        if self.origin.is_empty() { f.write_str(&self.message) } else { write!(f, "{}: {}", self.origin, self.message) }
     }
 }
 
@@ -240,7 +240,7 @@ impl std::error::Error for ConfigError {}
 impl ConfigError {
     /// A fault of a file that a setting names.
     pub(crate) fn of_file(error: &anyhow::Error) -> Self {
-        Self { place: String::new(), message: format!("{error:#}") }
+        Self { origin: String::new(), message: format!("{error:#}") }
     }
 }
 
@@ -249,22 +249,24 @@ pub(crate) type Flags<'a> = [(&'a str, &'a str, Option<String>)];
 
 impl Config {
     /// Sets one setting by its name.
-    fn lay(&mut self, name: &str, raw: &Raw<'_>, place: impl FnOnce() -> String) -> Result<(), ConfigError> {
+    fn apply(&mut self, name: &str, raw: &Raw<'_>, origin: impl FnOnce() -> String) -> Result<(), ConfigError> {
         match self.set(name, raw) {
             Some(Ok(())) => Ok(()),
-            Some(Err(expected)) => Err(ConfigError { place: place(), message: format!("`{name}` must be {expected}") }),
-            None => Err(ConfigError { place: place(), message: unknown(name) }),
+            Some(Err(expected)) => {
+                Err(ConfigError { origin: origin(), message: format!("`{name}` must be {expected}") })
+            }
+            None => Err(ConfigError { origin: origin(), message: unknown(name) }),
         }
     }
 
     /// Lays environment variables over the settings. Variables of other names are other programs' matter, unless they
     /// are a slip of the pen away from a setting's.
-    pub(crate) fn lay_environment(&mut self, environment: &Environment) -> Result<(), ConfigError> {
+    pub(crate) fn apply_environment(&mut self, environment: &Environment) -> Result<(), ConfigError> {
         for (variable, name, value) in environment.settings() {
             let known = Self::NAMES.contains(&name.as_str());
-            let slipped = || Self::NAMES.iter().any(|known| strsim::osa_distance(known, &name) <= 2);
-            if known || slipped() {
-                self.lay(&name, &Raw::Text(value), || variable.to_owned())?;
+            let is_typo = || Self::NAMES.iter().any(|known| strsim::osa_distance(known, &name) <= 2);
+            if known || is_typo() {
+                self.apply(&name, &Raw::Text(value), || variable.to_owned())?;
             }
         }
         if let Some(directives) = environment.log_directives() {
@@ -274,10 +276,10 @@ impl Config {
     }
 
     /// Lays flags over the settings.
-    pub(crate) fn lay_flags(&mut self, flags: &Flags<'_>) -> Result<(), ConfigError> {
+    pub(crate) fn apply_flags(&mut self, flags: &Flags<'_>) -> Result<(), ConfigError> {
         for (flag, name, value) in flags {
             if let Some(value) = value {
-                self.lay(name, &Raw::Text(value), || (*flag).to_owned())?;
+                self.apply(name, &Raw::Text(value), || (*flag).to_owned())?;
             }
         }
         Ok(())
@@ -290,11 +292,11 @@ impl Config {
     pub(crate) fn check_all(&self, environment: &Environment, flags: &Flags<'_>) -> Result<(), ConfigError> {
         self.check().map_err(|(name, fault)| {
             let flag = flags.iter().find(|(_, setting, value)| *setting == name && value.is_some());
-            let place = match flag {
+            let origin = match flag {
                 Some((flag, ..)) => (*flag).to_owned(),
                 None => environment.variable_of(name).unwrap_or_default().to_owned(),
             };
-            ConfigError { place, message: format!("`{name}`: {fault}") }
+            ConfigError { origin, message: format!("`{name}`: {fault}") }
         })
     }
 }
@@ -332,8 +334,10 @@ mod tests {
         let mut config =
             file::parse("scans_max = 2\nlog_level = \"warn\"\nconnections_max = 3\n", "f", "".as_ref()).unwrap();
         let variables = [("INSIDB_SCANS_MAX", "4"), ("INSIDB_CONNECTIONS_MAX", "5"), ("PATH", "x")];
-        config.lay_environment(&environment(&variables)).unwrap();
-        config.lay_flags(&[("--scans", "scans_max", Some("6".to_owned())), ("--data-dir", "data_dir", None)]).unwrap();
+        config.apply_environment(&environment(&variables)).unwrap();
+        config
+            .apply_flags(&[("--scans", "scans_max", Some("6".to_owned())), ("--data-dir", "data_dir", None)])
+            .unwrap();
         assert_eq!((config.scans_max, config.connections_max, config.log_level.as_str()), (6, 5, "warn"));
         assert_eq!(config.data_dir, Config::default().data_dir);
     }
@@ -341,16 +345,16 @@ mod tests {
     #[test]
     fn a_variable_that_is_nearly_a_setting_is_an_error() {
         let mut config = Config::default();
-        let error = config.lay_environment(&environment(&[("INSIDB_SCAN_MAX", "4")])).unwrap_err();
+        let error = config.apply_environment(&environment(&[("INSIDB_SCAN_MAX", "4")])).unwrap_err();
         assert_eq!(error.to_string(), "INSIDB_SCAN_MAX: there is no setting `scan_max`; the nearest is `scans_max`");
-        config.lay_environment(&environment(&[("INSIDB_URL", "x"), ("INSIDB_INSTANCE_SECRET", "y")])).unwrap();
+        config.apply_environment(&environment(&[("INSIDB_URL", "x"), ("INSIDB_INSTANCE_SECRET", "y")])).unwrap();
     }
 
     #[test]
     fn lists_and_addresses_come_from_text_too() {
         let mut config = Config::default();
         let variables = [("INSIDB_PERMITTED_IPS", "10.0.0.0/8, ::1"), ("INSIDB_PUBLIC_ADDRESS", "[::]:1")];
-        config.lay_environment(&environment(&variables)).unwrap();
+        config.apply_environment(&environment(&variables)).unwrap();
         assert_eq!(config.permitted_ips, ["10.0.0.0/8".parse::<IpNet>().unwrap(), "::1/128".parse().unwrap()]);
         assert_eq!(config.public_address, "[::]:1".parse().unwrap());
     }

@@ -25,9 +25,9 @@ use crate::{
 };
 
 /// How often the certificates' files are read. Their times of change say too little where links are swapped.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After how many reads a refused certificate is tried again. One that was not valid yet may be valid by then.
-const RETRY_AFTER_LOOKS: u32 = 60;
+const RETRY_AFTER_POLLS: u32 = 60;
 
 /// Reads the settings as a start would.
 pub(crate) type Source = Box<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
@@ -132,19 +132,19 @@ impl Reloader {
         // `due_in` counts the reads until the next renewal.
         let (mut seen, mut due_in) = ([None, None, None], None::<u32>);
         loop {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             let reloader = self.clone();
-            let look = move || {
+            let poll = move || {
                 let config = reloader.in_force();
                 let found = certificates::contents(&config);
                 let due_in = match due_in {
                     _ if found != seen => Some(0),
-                    Some(0) => reloader.renew_certificates(&config).is_err().then_some(RETRY_AFTER_LOOKS),
-                    later => later.map(|looks| looks - 1),
+                    Some(0) => reloader.renew_certificates(&config).is_err().then_some(RETRY_AFTER_POLLS),
+                    later => later.map(|polls| polls - 1),
                 };
                 (due_in, found)
             };
-            (due_in, seen) = env::blocking(&*env, look).await;
+            (due_in, seen) = env::blocking(&*env, poll).await;
         }
     }
 

@@ -46,11 +46,11 @@ impl InstanceSecret {
     ///
     /// # Errors
     /// When nothing is left.
-    pub(crate) fn new(text: &str, place: &str) -> Result<Self, ConfigError> {
+    pub(crate) fn new(text: &str, origin: &str) -> Result<Self, ConfigError> {
         let unmarked = text.strip_prefix(BYTE_ORDER_MARK);
         let text = unmarked.unwrap_or(text).trim();
         if text.is_empty() {
-            return Err(ConfigError { place: place.to_owned(), message: "the instance secret is empty".to_owned() });
+            return Err(ConfigError { origin: origin.to_owned(), message: "the instance secret is empty".to_owned() });
         }
         Ok(Self { text: text.to_owned(), is_marked: unmarked.is_some(), previous: None })
     }
@@ -68,13 +68,13 @@ impl InstanceSecret {
     /// # Errors
     /// When the file cannot be read, or is empty.
     pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
-        let place = path.display().to_string();
+        let origin = path.display().to_string();
         let unreadable = |error: text::file::Error| ConfigError {
-            place: place.clone(),
+            origin: origin.clone(),
             message: format!("the instance secret {error}"),
         };
         let bytes = text::file::read_bytes(path).map_err(unreadable)?;
-        let secret = Self::new(&text::file::decode(&bytes).map_err(unreadable)?, &place)?;
+        let secret = Self::new(&text::file::decode(&bytes).map_err(unreadable)?, &origin)?;
         Ok(Self { is_marked: bytes.starts_with(BYTE_ORDER_MARK.encode_utf8(&mut [0; 3]).as_bytes()), ..secret })
     }
 

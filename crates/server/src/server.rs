@@ -19,7 +19,8 @@ pub(crate) mod signals;
 
 use std::{
     fs,
-    io::Write,
+    io::{self, Write},
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -45,7 +46,7 @@ use self::{
     first_start::create_joining_data_dir,
     notify::ServiceManager,
     options::{app, listen_options, node_options, processors, public_url},
-    periodic::keep_house,
+    periodic::run_periodic_tasks,
     signals::{Signals, end_of_stdin, hangups},
 };
 use crate::{
@@ -119,7 +120,16 @@ pub(crate) fn run(start: Start) -> anyhow::Result<()> {
 fn runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(threads).thread_name(name).enable_all();
-    builder.build().with_context(|| format!("cannot start the threads of {name}"))
+    // tokio panics when the operating system refuses a worker thread.
+    let built = catch_unwind(AssertUnwindSafe(|| builder.build()));
+    let built = built
+        .unwrap_or_else(|_| Err(io::Error::other("raise the limit on threads (`pids.max`, `ulimit -u`) or memory")));
+    built.with_context(|| format!("cannot start the threads of {name}"))
+}
+
+fn stopped_while_starting() -> anyhow::Result<()> {
+    tracing::info!("stopped before the start was complete");
+    Ok(())
 }
 
 /// What runs where.
@@ -153,7 +163,7 @@ async fn serve(
         manager.started("looking for its cluster");
         tokio::select! {
             made = create_joining_data_dir(&config, &token, certificates.peers.clone(), &*env) => made?,
-            () = signals.next() => return Ok(()),
+            () = signals.next() => return stopped_while_starting(),
         }
     }
     let public = bind("public_address", config.public_address)?;
@@ -197,7 +207,7 @@ async fn serve(
     let options = node_options(&config, env.clone(), &metrics, of_node, side, public_url(&config, addresses.public));
     let node = tokio::select! {
         node = Node::start(options) => node.map_err(attention)?,
-        () = signals.next() => return Ok(()),
+        () = signals.next() => return stopped_while_starting(),
     };
     let app = Arc::new(app(&config, &node, &secret, env.clone(), metrics, reloader));
 
@@ -230,7 +240,7 @@ async fn serve(
         stopping,
         Threads::new([operators.clone()]),
     ));
-    let housekeeping = tokio::spawn(keep_house(app.service.clone()));
+    let housekeeping = tokio::spawn(run_periodic_tasks(app.service.clone()));
     if let Some(schedule) = schedule {
         operators.spawn(schedule.run(app.backups.clone(), node.values().clone()));
     }

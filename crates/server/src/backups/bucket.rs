@@ -38,8 +38,8 @@ pub(super) struct Bucket {
 
 impl Bucket {
     pub(super) fn of(config: &Config) -> anyhow::Result<Self> {
-        let place = config.backup_bucket.trim_start_matches("s3://");
-        let (name, folder) = place.split_once('/').unwrap_or((place, ""));
+        let location = config.backup_bucket.trim_start_matches("s3://");
+        let (name, folder) = location.split_once('/').unwrap_or((location, ""));
         ensure!(
             is_name(name),
             "`backup_bucket` must read like \"s3://name/folder\"; a URL goes into `backup_endpoint`"

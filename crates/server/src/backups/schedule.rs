@@ -25,7 +25,7 @@ use super::{
 use crate::config::{Config, ConfigError};
 
 /// How often a node looks whether it has to make a backup.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The first and the longest pause after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(1_800);
@@ -54,15 +54,15 @@ impl Schedule {
     /// Runs for as long as the task lives.
     pub(crate) async fn run(self, backups: Arc<Backups>, values: Group<DiskEngine>) {
         // A backup that waits for its note, while the log takes none: during an upgrade, or on a full disk.
-        let mut unnoted = None;
+        let mut unrecorded = None;
         let mut retry = RETRY_MIN;
         loop {
-            sleep(LOOK).await;
-            note(&values, &mut unnoted).await;
-            if !values.status().is_leader || !self.periods.is_due(unnoted, backups.env.unix_ms()) {
+            sleep(POLL_INTERVAL).await;
+            record(&values, &mut unrecorded).await;
+            if !values.status().is_leader || !self.periods.is_due(unrecorded, backups.env.unix_ms()) {
                 continue;
             }
-            match self.make_if_due(&backups, &values, &mut unnoted).await {
+            match self.make_if_due(&backups, &values, &mut unrecorded).await {
                 Ok(()) => retry = RETRY_MIN,
                 Err(error) => {
                     backups.counted.observe_scheduled_failure(backups.env.unix_ms());
@@ -78,7 +78,7 @@ impl Schedule {
         &self,
         backups: &Arc<Backups>,
         values: &Group<DiskEngine>,
-        unnoted: &mut Option<LastBackup>,
+        unrecorded: &mut Option<LastBackup>,
     ) -> anyhow::Result<()> {
         if !self.periods.is_due(values.local().last_backup()?, backups.env.unix_ms()) {
             return Ok(());
@@ -95,8 +95,8 @@ impl Schedule {
         let pieces = backups.begin(turn, state, values.unix_offset_ms());
         let bytes = self.destination.store(&stem, &name, pieces, applied.totals).await?;
         tracing::info!(name, bytes, "a scheduled backup is stored");
-        *unnoted = Some(LastBackup { created_unix_ms, bytes, node: values.member().node });
-        note(values, unnoted).await;
+        *unrecorded = Some(LastBackup { created_unix_ms, bytes, node: values.member().node });
+        record(values, unrecorded).await;
         if let Err(error) = retention::prune(&self.destination, &stem, &name, self.keep).await {
             backups.counted.observe_retention_failure(backups.env.unix_ms());
             tracing::error!(reason = cause::describe(&error), "old backups cannot be deleted");
@@ -106,14 +106,15 @@ impl Schedule {
 }
 
 /// Puts the note of a backup into the log, if the log takes it now. The note of a newer backup stays.
-async fn note(values: &Group<DiskEngine>, unnoted: &mut Option<LastBackup>) {
-    let Some(own) = *unnoted else { return };
-    let (Ok(applied), Ok(noted)) = (values.local().applied(), values.local().last_backup()) else { return };
+async fn record(values: &Group<DiskEngine>, unrecorded: &mut Option<LastBackup>) {
+    let Some(own) = *unrecorded else { return };
+    let (Ok(applied), Ok(recorded)) = (values.local().applied(), values.local().last_backup()) else { return };
     // A leader's own backup is the newest, whatever a wrong clock has noted.
-    let is_outdated = !values.status().is_leader && noted.is_some_and(|it| it.created_unix_ms >= own.created_unix_ms);
+    let is_outdated =
+        !values.status().is_leader && recorded.is_some_and(|it| it.created_unix_ms >= own.created_unix_ms);
     let submit = || values.submit(Command::NoteBackup(own), Instant::now() + GROUP_WAIT_MAX);
     if is_outdated || (applied.feature_level >= FEATURE_LEVEL_ACCESS && submit().await.is_ok()) {
-        *unnoted = None;
+        *unrecorded = None;
     }
 }
 

@@ -42,12 +42,12 @@ pub(crate) fn one_after_another(
     env: &dyn Env,
 ) -> Result<Vec<NodeAddresses>, Failure> {
     let mut picked = Vec::new();
-    let mut place = |first: SocketAddr, step: u16| -> Result<SocketAddr, Failure> {
+    let mut assign = |first: SocketAddr, step: u16| -> Result<SocketAddr, Failure> {
         let port = match first.port() {
             0 => free_port(first, env, &mut picked)?,
-            port => port.checked_add(step).ok_or_else(|| {
-                Failure::Usage(format!("there are not enough ports behind {first} for {count} nodes"))
-            })?,
+            port => port
+                .checked_add(step)
+                .ok_or_else(|| Failure::Usage(format!("there are not enough ports after {first} for {count} nodes")))?,
         };
         Ok(SocketAddr::new(first.ip(), port))
     };
@@ -55,9 +55,9 @@ pub(crate) fn one_after_another(
     let last = public.port().max(private.port());
     let first_peer = SocketAddr::from((Ipv4Addr::LOCALHOST, if is_free_choice { 0 } else { last }));
     let nodes = (0..count).map(|n| -> Result<NodeAddresses, Failure> {
-        let (public, private) = (place(public, 2 * n)?, place(private, 2 * n)?);
-        let peer = place(first_peer, 2 * count - 1 + n)?;
-        Ok(NodeAddresses { public, private, peer, resp: resp.map(|resp| place(resp, n)).transpose()? })
+        let (public, private) = (assign(public, 2 * n)?, assign(private, 2 * n)?);
+        let peer = assign(first_peer, 2 * count - 1 + n)?;
+        Ok(NodeAddresses { public, private, peer, resp: resp.map(|resp| assign(resp, n)).transpose()? })
     });
     let nodes: Vec<NodeAddresses> = nodes.collect::<Result<_, Failure>>()?;
     let of_node = |node: &NodeAddresses| [Some(node.public), Some(node.private), Some(node.peer), node.resp];

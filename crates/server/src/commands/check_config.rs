@@ -7,16 +7,24 @@ use anyhow::Context;
 use crate::{
     backups::Schedule,
     certificates::Certificates,
-    cli::CheckConfig,
-    commands::{Failure, run::effective},
+    cli::CheckConfigArgs,
+    commands::{
+        Failure,
+        run::{effective, missing_secret},
+    },
     config::{Config, ConfigError, Environment},
     secret::{self, InstanceSecret},
 };
 
 /// Prints the settings in effect, the environment's included; a secret only as being there.
-pub(crate) fn check_config(arguments: &CheckConfig, environment: &Environment) -> Result<(), Failure> {
+pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environment) -> Result<(), Failure> {
     let config = effective(&arguments.file, environment, &[])?;
     check_files(&config, environment)?;
+    if config.instance_secret_file.is_none() && environment.get(secret::VARIABLE).is_none() {
+        // Only a warning: the service may get the variable from an environment that this shell lacks.
+        let missing = missing_secret(&arguments.file);
+        drop(writeln!(std::io::stderr(), "insid: warning: `insid run` will not start, because {missing}"));
+    }
     let mut shown = config.to_toml();
     if environment.get(secret::VARIABLE).is_some() {
         shown += &format!("\n# {} is set: ********\n", secret::VARIABLE);
@@ -34,7 +42,7 @@ fn check_files(config: &Config, environment: &Environment) -> Result<(), ConfigE
     Schedule::of(config)?;
     if config.data_dir.exists() && !config.data_dir.is_dir() {
         let message = format!("`data_dir`: {} is no directory", config.data_dir.display());
-        return Err(ConfigError { place: String::new(), message });
+        return Err(ConfigError { origin: String::new(), message });
     }
     Certificates::check(config)
 }

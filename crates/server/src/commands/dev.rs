@@ -11,12 +11,12 @@ use super::{
     Failure, dev_cluster,
     init::{PRIVATE, PUBLIC},
     prepare_data_dir,
-    shell::quoted,
+    shell::{insic_exports, quoted},
 };
 use crate::{
     backups::Schedule,
     certificates::Certificates,
-    cli::Dev,
+    cli::DevArgs,
     config::{Config, Environment},
     secret::{self, InstanceSecret},
     server::{self, Start, addresses::ListenAddresses, notify::ServiceManager},
@@ -26,11 +26,11 @@ use crate::{
 const RESP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6380);
 
 /// Runs until a signal ends it.
-pub(crate) fn dev(arguments: &Dev, environment: &Environment) -> Result<(), Failure> {
+pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), Failure> {
     let mut config = Config::default();
-    config.lay_environment(environment)?;
+    config.apply_environment(environment)?;
     let flags = [("--log-level", "log_level", arguments.log_level.clone())];
-    config.lay_flags(&flags)?;
+    config.apply_flags(&flags)?;
     config.data_dir.clone_from(&arguments.data_dir);
     config.public_address = arguments.public.unwrap_or(PUBLIC);
     config.private_address = arguments.private.unwrap_or(PRIVATE);
@@ -61,7 +61,8 @@ pub(crate) fn dev(arguments: &Dev, environment: &Environment) -> Result<(), Fail
     write_durably(dir, secret::ROOT_KEY_FILE, root_key.as_bytes())?;
     let key_path = dir.join(secret::ROOT_KEY_FILE);
     let key_path = std::path::absolute(&key_path).with_context(|| format!("cannot find {}", key_path.display()))?;
-    let announce = move |addresses: &ListenAddresses| announcement(addresses, &key_path.to_string_lossy());
+    let schemes = [&certificates.public, &certificates.private].map(|tls| if tls.is_some() { "https" } else { "http" });
+    let announce = move |addresses: &ListenAddresses| announcement(addresses, schemes, &key_path.to_string_lossy());
     server::run(Start {
         config,
         source: None,
@@ -76,11 +77,13 @@ pub(crate) fn dev(arguments: &Dev, environment: &Environment) -> Result<(), Fail
     Ok(())
 }
 
-/// What a newcomer needs, with two lines to paste.
-fn announcement(addresses: &ListenAddresses, key_path: &str) -> String {
+/// The banner: the addresses, and commands to paste. `schemes` are those of the public and the private listener.
+fn announcement(addresses: &ListenAddresses, schemes: [&str; 2], key_path: &str) -> String {
     let ListenAddresses { public, private, resp, .. } = addresses;
+    let (public, private) = (format!("{}://{public}", schemes[0]), format!("{}://{private}", schemes[1]));
+    let exports = insic_exports(&public, &private, key_path);
     let key = format!("\"Authorization: Bearer $(cat {})\"", quoted(key_path));
-    let url = format!("http://{public}{}{}", api::path::BASE, api::path::VS);
+    let url = format!("{public}{}{}", api::path::BASE, api::path::VS);
     let (redis, redis_cli) = match resp {
         Some(resp) => {
             let command = format!(
@@ -96,8 +99,8 @@ fn announcement(addresses: &ListenAddresses, key_path: &str) -> String {
     format!(
         "InsiDB is ready.
 
-  public listener   http://{public}
-  private listener  http://{private}
+  public listener   {public}
+  private listener  {private}
   Redis clients     {redis}
   root key          {key_path}
 
@@ -106,6 +109,12 @@ Try it:
   curl -H {key} -d '{{\"key\":\"greeting\",\"value\":\"hello\"}}' {url}
   curl -H {key} '{url}?key=greeting'
 {redis_cli}
+To use insic, paste this line into another terminal:
+
+  {exports}
+
+Then try `insic get greeting` and `insic --help`.
+
 "
     )
 }

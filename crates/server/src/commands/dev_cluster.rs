@@ -37,7 +37,7 @@ use super::{
     prepare_data_dir,
 };
 use crate::{
-    cli::Dev,
+    cli::DevArgs,
     config::Environment,
     secret::{self, InstanceSecret},
     server,
@@ -56,7 +56,7 @@ struct Plan {
 }
 
 /// Runs until a signal ends it.
-pub(crate) fn run(arguments: &Dev, environment: &Environment) -> Result<(), Failure> {
+pub(crate) fn run(arguments: &DevArgs, environment: &Environment) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     if DataDir::exists(&dir) {
         return Err(Failure::Usage(format!(
@@ -106,7 +106,7 @@ fn supervise(cluster: Cluster, environment: &Environment, log_level: Option<&str
 }
 
 /// The cluster's nodes: as the directory has them, or made now.
-fn plan(dir: &Path, arguments: &Dev) -> Result<Plan, Failure> {
+fn plan(dir: &Path, arguments: &DevArgs) -> Result<Plan, Failure> {
     let count = arguments.nodes;
     if let Some(plan) = read_plan(dir)? {
         check(&plan, dir, arguments)?;
@@ -152,7 +152,7 @@ fn read_plan(dir: &Path) -> anyhow::Result<Option<Plan>> {
 }
 
 /// The nodes and their ports are chosen once; asking for others is refused.
-fn check(plan: &Plan, dir: &Path, arguments: &Dev) -> Result<(), Failure> {
+fn check(plan: &Plan, dir: &Path, arguments: &DevArgs) -> Result<(), Failure> {
     let found = plan.nodes.len();
     if usize::from(arguments.nodes) != found {
         return Err(Failure::Usage(format!(
@@ -183,10 +183,10 @@ fn check(plan: &Plan, dir: &Path, arguments: &Dev) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
-    fn arguments(dir: &Path, nodes: u16, public: Option<&str>) -> Dev {
+    fn arguments(dir: &Path, nodes: u16, public: Option<&str>) -> DevArgs {
         let public = public.map(|address| address.parse().unwrap());
         let private = Some("127.0.0.1:0".parse().unwrap());
-        Dev { data_dir: dir.to_owned(), nodes, public, private, resp: None, log_level: None }
+        DevArgs { data_dir: dir.to_owned(), nodes, public, private, resp: None, log_level: None }
     }
 
     fn refusal<T: std::fmt::Debug>(result: Result<T, Failure>) -> String {

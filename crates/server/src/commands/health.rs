@@ -10,7 +10,7 @@ use host::tls;
 
 use super::{Failure, run::effective};
 use crate::{
-    cli::Health,
+    cli::HealthArgs,
     config::{Config, Environment},
     server::addresses::{ADDRESSES_FILE, ListenAddresses},
 };
@@ -18,7 +18,7 @@ use crate::{
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Succeeds if the node is ready, or alive.
-pub(crate) fn health(arguments: &Health, environment: &Environment) -> Result<(), Failure> {
+pub(crate) fn health(arguments: &HealthArgs, environment: &Environment) -> Result<(), Failure> {
     let config = effective(&arguments.config, environment, &[])?;
     let scheme = if config.public_tls_certificate.is_some() { "https" } else { "http" };
     let path = if arguments.live { api::path::LIVEZ } else { api::path::READYZ };

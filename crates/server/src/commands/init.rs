@@ -30,7 +30,7 @@ use super::{
     shell::quoted,
 };
 use crate::{
-    cli::Init,
+    cli::InitArgs,
     config::{Config, Environment},
     secret::{self, InstanceSecret},
     server,
@@ -48,7 +48,7 @@ pub(crate) const PUBLIC: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCAL
 pub(crate) const PRIVATE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8081);
 
 /// Makes the directory and everything in it; changes nothing when there is something of it already.
-pub(crate) fn init(arguments: &Init) -> Result<(), Failure> {
+pub(crate) fn init(arguments: &InitArgs) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     let members = members(arguments)?;
     let said = match members {
@@ -62,11 +62,12 @@ pub(crate) fn init(arguments: &Init) -> Result<(), Failure> {
     Ok(())
 }
 
-fn init_node(dir: &Path, arguments: &Init) -> Result<String, Failure> {
+fn init_node(dir: &Path, arguments: &InitArgs) -> Result<String, Failure> {
     let mut config = Config {
         data_dir: ".".into(),
         public_address: arguments.public.unwrap_or(PUBLIC),
         private_address: arguments.private.unwrap_or(PRIVATE),
+        resp_address: arguments.resp,
         instance_secret_file: Some(secret::SECRET_FILE.into()),
         ..Config::default()
     };
@@ -95,6 +96,7 @@ struct Member {
     host: Option<String>,
     public: SocketAddr,
     private: SocketAddr,
+    resp: Option<SocketAddr>,
     /// Where it listens for the others.
     peer: SocketAddr,
     /// What the others call that, as `host:port`.
@@ -102,14 +104,15 @@ struct Member {
 }
 
 /// The nodes that are asked for; none for a single one in `DIR` itself.
-fn members(arguments: &Init) -> Result<Option<Vec<Member>>, Failure> {
+fn members(arguments: &InitArgs) -> Result<Option<Vec<Member>>, Failure> {
     let local = |count| -> Result<Vec<Member>, Failure> {
         let (public, private) = (arguments.public.unwrap_or(PUBLIC), arguments.private.unwrap_or(PRIVATE));
-        let nodes = one_after_another(public, private, None, count, &System::new())?;
+        let nodes = one_after_another(public, private, arguments.resp, count, &System::new())?;
         let member = |node: super::addresses::NodeAddresses| Member {
             host: None,
             public: node.public,
             private: node.private,
+            resp: node.resp,
             peer: node.peer,
             advertised: node.peer.to_string(),
         };
@@ -127,7 +130,7 @@ fn is_name(host: &str) -> bool {
 }
 
 /// A node on each of these machines, at the same ports.
-fn remote(arguments: &Init, hosts: &[String]) -> Result<Vec<Member>, Failure> {
+fn remote(arguments: &InitArgs, hosts: &[String]) -> Result<Vec<Member>, Failure> {
     if hosts.len() > NODES_MAX || hosts.iter().collect::<BTreeSet<_>>().len() < hosts.len() {
         return Err(Failure::Usage(format!("--node names each machine once, {NODES_MAX} at most")));
     }
@@ -146,6 +149,7 @@ fn remote(arguments: &Init, hosts: &[String]) -> Result<Vec<Member>, Failure> {
             host: Some(host.clone()),
             public: arguments.public.unwrap_or(SocketAddr::new(listen, PUBLIC.port())),
             private: arguments.private.unwrap_or(PRIVATE),
+            resp: arguments.resp,
             peer: SocketAddr::new(listen, arguments.peer_port),
             advertised,
         })
@@ -153,7 +157,7 @@ fn remote(arguments: &Init, hosts: &[String]) -> Result<Vec<Member>, Failure> {
     hosts.iter().map(member).collect()
 }
 
-fn init_cluster(dir: &Path, arguments: &Init, members: &[Member]) -> Result<String, Failure> {
+fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<String, Failure> {
     let join: Vec<String> = members.iter().map(|member| member.advertised.clone()).collect();
     let first_data_dir = dir.join("node1").join(DATA_DIR);
     if DataDir::is_freshly_restored(dir) {
@@ -217,6 +221,7 @@ fn config(member: &Member, join: &[String], peer_tls: bool) -> Config {
         data_dir: DATA_DIR.into(),
         public_address: member.public,
         private_address: member.private,
+        resp_address: member.resp,
         public_url: scheme_and_host.map_or_else(String::new, |host| format!("http://{host}:{}", member.public.port())),
         peer_address: Some(member.peer),
         peer_advertise: if member.host.is_some() { member.advertised.clone() } else { String::new() },
@@ -282,8 +287,8 @@ fn instructions(dir: &Path, members: &[Member], nodes: &[(PathBuf, Config)], has
     said += if nodes.iter().any(|(_, config)| config.cluster_id.is_some()) {
         "\nnode1 holds the restored data, and the other nodes copy it from there. Move its directory, do not copy it.\n"
     } else {
-        "\nnode1 founds the cluster at its first start, once. Move its directory, do not copy it: a second copy is one\n\
-         permission too many.\n"
+        "\nnode1 founds the cluster at its first start, once. Move its directory, do not copy it: each copy would\n\
+         found a cluster.\n"
     };
     if has_authority {
         said +=

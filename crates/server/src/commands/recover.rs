@@ -14,7 +14,7 @@ use node::{
 };
 
 use crate::{
-    cli::Recover,
+    cli::RecoverArgs,
     commands::{Failure, for_owner, prepare_data_dir},
 };
 
@@ -22,7 +22,7 @@ use crate::{
 const AGREED: &str = "yes";
 
 /// Says what the directory holds and what may be missing, asks, and makes it the first node's of a new cluster.
-pub(crate) fn recover(arguments: &Recover) -> Result<(), Failure> {
+pub(crate) fn recover(arguments: &RecoverArgs) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     refuse_other_paths(&dir)?;
     let successor = for_owner(&dir, &[], || hand_over(&dir, arguments.yes))?;

@@ -13,13 +13,13 @@ use node::{
 };
 
 use crate::{
-    cli::Restore,
+    cli::RestoreArgs,
     commands::{Failure, for_owner, recover::instructions, shell::quoted, unusable},
     owner::Owner,
 };
 
 /// Makes the data directory, and says what to do with it.
-pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
+pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     let source: Box<dyn Read> = if arguments.file == Path::new("-") {
         Box::new(stdin().lock())

@@ -8,7 +8,7 @@ use node::data_dir::DataDir;
 use crate::{
     backups::Schedule,
     certificates::Certificates,
-    cli::Run,
+    cli::RunArgs,
     commands::{Failure, prepare_data_dir},
     config::{Config, ConfigError, Environment, Flags, file},
     secret::{self, InstanceSecret},
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Runs until a signal ends it.
-pub(crate) fn run(arguments: &Run, environment: &Environment) -> Result<(), Failure> {
+pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), Failure> {
     let flags = [
         ("--data-dir", "data_dir", arguments.data_dir.clone()),
         ("--public", "public_address", arguments.public.clone()),
@@ -90,8 +90,8 @@ fn refuse_other_cluster(config: &Config) -> Result<(), Failure> {
 /// The settings of a file with the environment and the flags over it.
 pub(crate) fn effective(path: &Path, environment: &Environment, flags: &Flags<'_>) -> Result<Config, ConfigError> {
     let mut config = file::read(path)?;
-    config.lay_environment(environment)?;
-    config.lay_flags(flags)?;
+    config.apply_environment(environment)?;
+    config.apply_flags(flags)?;
     config.check_all(environment, flags)?;
     Ok(config)
 }
@@ -105,10 +105,11 @@ pub(crate) fn instance_secret(
     match (InstanceSecret::of_environment(environment)?, &config.instance_secret_file) {
         (Some(secret), _) => Ok(secret),
         (None, Some(path)) => Ok(InstanceSecret::read(path)?),
-        (None, None) => Err(Failure::Usage(format!(
-            "there is no instance secret: set `instance_secret_file` in {}, or {}",
-            path.display(),
-            secret::VARIABLE
-        ))),
+        (None, None) => Err(Failure::Usage(missing_secret(path))),
     }
+}
+
+/// The message for a configuration file that names no instance secret.
+pub(super) fn missing_secret(path: &Path) -> String {
+    format!("there is no instance secret: set `instance_secret_file` in {}, or {}", path.display(), secret::VARIABLE)
 }

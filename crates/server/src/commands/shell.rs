@@ -1,9 +1,16 @@
 //! Command lines to paste into a shell.
 
-/// A path as one word of a shell's command line, inside `$(…)` too.
-pub(crate) fn quoted(path: &str) -> String {
-    let plain = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+@".contains(&byte));
-    if plain { path.to_owned() } else { format!("'{}'", path.replace('\'', r"'\''")) }
+/// Quotes a path or URL as one word of a POSIX shell, unless it needs no quotes.
+pub(crate) fn quoted(word: &str) -> String {
+    let plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+@:,".contains(&byte));
+    if plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+/// The line that points `insic` at a node or cluster. It reads the root key from its file, so that the key appears neither
+/// on the screen nor in the shell's history.
+pub(crate) fn insic_exports(public_urls: &str, private_urls: &str, key_path: &str) -> String {
+    let [public, private, key] = [public_urls, private_urls, key_path].map(quoted);
+    format!("export INSIDB_URL={public} INSIDB_ADMIN_URL={private} INSIDB_API_KEY=$(cat {key})")
 }
 
 #[cfg(test)]

@@ -104,7 +104,7 @@ impl Config {
         let has_bucket = !self.backup_bucket.is_empty();
         match (self.backup_every, self.backup_directory.is_some(), has_bucket) {
             (None, false, false) => Ok(()),
-            (None, ..) => fault("backup_every", "backups have a place but no schedule: set it, as in \"1d\""),
+            (None, ..) => fault("backup_every", "backups have a destination but no schedule: set it, as in \"1d\""),
             (Some(_), false, false) => fault("backup_every", "backups need `backup_directory` or `backup_bucket`"),
             (Some(_), true, true) => fault("backup_bucket", "set this or `backup_directory`, not both"),
             (Some(every), ..) if !(1..=365 * 86_400).contains(&every.as_secs()) => {
@@ -152,7 +152,10 @@ impl Config {
 
     fn check_peers(&self) -> Result<(), Fault> {
         if let Some(wrong) = self.join.iter().find(|peer| !is_peer(peer)) {
-            return Err(("join", format!("`{wrong}` is no peer address: write host:port, as in \"db1.example:8082\"")));
+            return Err((
+                "join",
+                format!("`{wrong}` is not a peer address: write host:port, as in \"db1.example:8082\""),
+            ));
         }
         if !self.founder.is_empty() && !self.join.contains(&self.founder) {
             return fault("founder", "it must be one of the addresses in `join`");

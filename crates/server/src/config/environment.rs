@@ -32,7 +32,7 @@ impl Environment {
             named.filter(|(name, _)| name.starts_with(ENVIRONMENT_PREFIX) || name == RUST_LOG || name == NOTIFY_SOCKET);
         let texts = own.map(|(name, value)| match value.into_string() {
             Ok(value) => Ok((name, value)),
-            Err(_) => Err(ConfigError { place: name, message: "its value is not UTF-8 text".to_owned() }),
+            Err(_) => Err(ConfigError { origin: name, message: "its value is not UTF-8 text".to_owned() }),
         });
         texts.collect::<Result<_, _>>().map(Self)
     }

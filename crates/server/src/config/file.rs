@@ -17,10 +17,10 @@ const BACKUP: &str = "backup";
 /// # Errors
 /// The first thing that is wrong, with its line.
 pub(crate) fn read(path: &Path) -> Result<Config, ConfigError> {
-    let place = path.display().to_string();
+    let origin = path.display().to_string();
     let text =
-        text::file::read(path).map_err(|error| ConfigError { place: place.clone(), message: error.to_string() })?;
-    parse(&text, &place, &directory(path))
+        text::file::read(path).map_err(|error| ConfigError { origin: origin.clone(), message: error.to_string() })?;
+    parse(&text, &origin, &directory(path))
 }
 
 /// The directory that a file lies in, from which its relative paths count.
@@ -33,13 +33,13 @@ pub(crate) fn directory(file: &Path) -> PathBuf {
 ///
 /// # Errors
 /// The first thing that is wrong, with its line.
-pub(crate) fn parse(text: &str, place: &str, directory: &Path) -> Result<Config, ConfigError> {
+pub(crate) fn parse(text: &str, origin: &str, directory: &Path) -> Result<Config, ConfigError> {
     let at = |span: Option<Range<usize>>| match span {
-        Some(span) => format!("{place}:{}", line(text, span.start)),
-        None => place.to_owned(),
+        Some(span) => format!("{origin}:{}", line(text, span.start)),
+        None => origin.to_owned(),
     };
     let table = DeTable::parse(text)
-        .map_err(|error| ConfigError { place: at(error.span()), message: error.message().to_owned() })?;
+        .map_err(|error| ConfigError { origin: at(error.span()), message: error.message().to_owned() })?;
     let mut config = Config::default();
     let backup = table.get_ref().get(BACKUP).and_then(|backup| backup.get_ref().as_table());
     let plain = table.get_ref().iter().filter(|(key, _)| backup.is_none() || key.get_ref() != BACKUP);
@@ -47,16 +47,16 @@ pub(crate) fn parse(text: &str, place: &str, directory: &Path) -> Result<Config,
     for (key, value) in backup.into_iter().flatten() {
         if Config::NAMES.contains(&key.get_ref().as_ref()) {
             let message = format!("`{key}` stands in the table [{BACKUP}]: move it above that line");
-            return Err(ConfigError { place: at(Some(key.span())), message });
+            return Err(ConfigError { origin: at(Some(key.span())), message });
         }
         settings.push((format!("{BACKUP}_{key}"), key.span(), value));
     }
     for (name, span, value) in &settings {
-        config.lay(name, &Raw::Toml(value.get_ref(), directory), || at(Some(span.clone())))?;
+        config.apply(name, &Raw::Toml(value.get_ref(), directory), || at(Some(span.clone())))?;
     }
     config.check().map_err(|(name, fault)| {
         let span = settings.iter().rfind(|(found, ..)| found == name).map(|(_, span, _)| span.clone());
-        ConfigError { place: at(span), message: format!("`{name}`: {fault}") }
+        ConfigError { origin: at(span), message: format!("`{name}`: {fault}") }
     })?;
     Ok(config)
 }
@@ -70,8 +70,8 @@ fn line(text: &str, position: usize) -> usize {
 mod tests {
     use super::*;
 
-    fn parse(text: &str, place: &str) -> Result<Config, ConfigError> {
-        super::parse(text, place, Path::new("/etc/insidb"))
+    fn parse(text: &str, origin: &str) -> Result<Config, ConfigError> {
+        super::parse(text, origin, Path::new("/etc/insidb"))
     }
 
     #[test]
@@ -114,8 +114,8 @@ mod tests {
             let found = parse(text, "f").map(drop).map_err(|error| error.to_string());
             assert_eq!(found, Err(expected.to_owned()), "{text}");
         }
-        assert!(parse("a = = 1", "f").is_err_and(|error| error.place == "f:1"));
-        assert!(parse("scans_max = 1\nscans_max = 2\n", "f").is_err_and(|error| error.place == "f:2"));
+        assert!(parse("a = = 1", "f").is_err_and(|error| error.origin == "f:1"));
+        assert!(parse("scans_max = 1\nscans_max = 2\n", "f").is_err_and(|error| error.origin == "f:2"));
     }
 
     #[test]

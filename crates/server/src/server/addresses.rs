@@ -49,7 +49,7 @@ pub(crate) fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpList
     listen().map_err(|error| match error.kind() {
         // The machine has no such address, or the port is not for this user.
         ErrorKind::AddrNotAvailable | ErrorKind::PermissionDenied => {
-            ConfigError { place: String::new(), message: format!("{}: {error}", what()) }.into()
+            ConfigError { origin: String::new(), message: format!("{}: {error}", what()) }.into()
         }
         _ => anyhow::Error::new(error).context(what()),
     })

@@ -172,7 +172,7 @@ fn a_cluster_to_try_survives_a_kill_a_lost_disk_and_a_restart() {
     let public = |number: usize| address(&nodes[number - 1], "public");
     let said = text(&dev.said);
     let list: Vec<String> = (1..=3).map(|number| format!("http://{}", public(number))).collect();
-    assert!(said.contains(&format!("export INSIDB_URL={}\n", list.join(","))), "{said}");
+    assert!(said.contains(&format!("export INSIDB_URL={} ", list.join(","))), "{said}");
     set_until_done(public(2), &key, "before", "1");
 
     // The leader is killed: the others go on, and the one who watches says so and how to start it again.

@@ -8,10 +8,12 @@ mod bucket;
 mod compat;
 mod configuration;
 mod dev_cluster;
+mod first_hour;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod lifecycle;
 mod mock_bucket;
+mod reference;
 mod reload;
 mod restore;
 mod schedule;

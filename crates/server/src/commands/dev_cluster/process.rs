@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use crate::config::{ENVIRONMENT_PREFIX, Environment};
 
 /// Settings that differ between the nodes, or that a development cluster has none of: not taken from the environment.
-const OWN: [&str; 17] = [
+const PER_NODE_SETTINGS: [&str; 17] = [
     "data_dir",
     "public_address",
     "private_address",
@@ -40,7 +40,7 @@ const OWN: [&str; 17] = [
 /// A running node, or one that has just ended.
 pub(super) struct Process {
     child: Child,
-    leash: Option<ChildStdin>,
+    stdin: Option<ChildStdin>,
     /// Is told when all of its log has been passed on.
     log_ended: oneshot::Receiver<()>,
 }
@@ -58,7 +58,7 @@ impl Process {
         let mut command = Command::new(program);
         command.args(["run", "--stop-with-stdin", "--config"]).arg(config);
         command.args(log_level.iter().flat_map(|level| ["--log-level", level]));
-        for setting in OWN {
+        for setting in PER_NODE_SETTINGS {
             command.env_remove(format!("{ENVIRONMENT_PREFIX}{}", setting.to_uppercase()));
         }
         let log_format = format!("{ENVIRONMENT_PREFIX}LOG_FORMAT");
@@ -68,17 +68,17 @@ impl Process {
         // Ctrl-C at a terminal is for this process alone, which stops the nodes in order.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.spawn().with_context(|| format!("cannot start the process of {name}"))?;
-        let (leash, log) = (child.stdin.take(), child.stderr.take());
+        let (stdin, log) = (child.stdin.take(), child.stderr.take());
         let (ended, log_ended) = oneshot::channel();
         let prefix = format!("{name} | ");
-        let pass_on = move || {
+        let forward = move || {
             if let Some(log) = log {
-                pass_on(log, &prefix);
+                forward(log, &prefix);
             }
             drop(ended);
         };
-        drop(env.spawn("insid-node-log", Box::new(pass_on)).context("cannot start a thread for a node's log")?);
-        Ok(Self { child, leash, log_ended })
+        drop(env.spawn("insid-node-log", Box::new(forward)).context("cannot start a thread for a node's log")?);
+        Ok(Self { child, stdin, log_ended })
     }
 
     pub(super) fn pid(&self) -> u32 {
@@ -92,7 +92,7 @@ impl Process {
 
     /// Asks for its end, in order.
     pub(super) fn ask_to_stop(&mut self) {
-        self.leash = None;
+        self.stdin = None;
     }
 
     /// Ends it at once.
@@ -103,7 +103,7 @@ impl Process {
     }
 
     /// Returns when all that the ended process has logged is passed on.
-    pub(super) async fn log_passed_on(self) {
+    pub(super) async fn await_log_end(self) {
         // The thread says nothing: it drops the sender.
         let _ = self.log_ended.await;
     }
@@ -116,7 +116,7 @@ pub(super) fn say(line: &str) {
 }
 
 /// Passes a log on, line by line.
-fn pass_on(log: impl Read, prefix: &str) {
+fn forward(log: impl Read, prefix: &str) {
     let mut log = BufReader::new(log);
     loop {
         let mut line = prefix.as_bytes().to_vec();

@@ -17,17 +17,17 @@ use super::{
     watch::all_vote,
 };
 use crate::{
-    commands::shell::quoted,
+    commands::shell::{insic_exports, quoted},
     config::Environment,
     secret,
     server::{addresses::ADDRESSES_FILE, signals::Signals},
 };
 
 /// How often the processes are looked at.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long after the signal to restart a process still counts as ended before it. It may have been killed just before,
 /// and its end may not be known yet.
-const AGAIN_TIME: Duration = Duration::from_secs(2);
+const RESTART_WINDOW: Duration = Duration::from_secs(2);
 /// How long a node may take to stop: longer than what is in flight may (`shutdown_timeout_ms`).
 const STOP_TIME_MAX: Duration = Duration::from_secs(20);
 /// How long a node of an earlier run, whose supervisor was killed, may take to stop by itself.
@@ -66,7 +66,7 @@ impl<'a> Supervisor<'a> {
     pub(super) async fn run(mut self) -> anyhow::Result<()> {
         let mut signals = Signals::new(None)?;
         let ended = tokio::select! {
-            failed = self.look_after() => failed,
+            failed = self.supervise() => failed,
             () = signals.next() => Ok(()),
         };
         let stopped = tokio::select! {
@@ -81,20 +81,20 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Starts the nodes and looks after them; returns only with what ends them all.
-    async fn look_after(&mut self) -> anyhow::Result<()> {
+    async fn supervise(&mut self) -> anyhow::Result<()> {
         // SIGUSR1, and not SIGHUP, which a closed terminal sends.
-        let mut again = signal(SignalKind::user_defined1()).context("cannot wait for signals")?;
+        let mut restart = signal(SignalKind::user_defined1()).context("cannot wait for signals")?;
         self.start_missing().await?;
-        let mut looks = interval(LOOK);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut again_until = Instant::now();
+        let mut polls = interval(POLL_INTERVAL);
+        polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut restart_until = Instant::now();
         loop {
             tokio::select! {
-                _ = again.recv() => again_until = Instant::now() + AGAIN_TIME,
-                _ = looks.tick() => {}
+                _ = restart.recv() => restart_until = Instant::now() + RESTART_WINDOW,
+                _ = polls.tick() => {}
             }
-            self.look().await?;
-            if Instant::now() < again_until {
+            self.poll().await?;
+            if Instant::now() < restart_until {
                 self.start_missing().await?;
             }
         }
@@ -123,14 +123,14 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Looks at every node once, and says what has changed.
-    async fn look(&mut self) -> anyhow::Result<()> {
+    async fn poll(&mut self) -> anyhow::Result<()> {
         for node in &mut self.nodes {
             let number = node.number;
             let Some(process) = &mut node.process else { continue };
             let pid = process.pid();
             if let Some(status) = process.ended() {
                 if let Some(process) = node.process.take() {
-                    let _ = timeout(LOG_TIME_MAX, process.log_passed_on()).await;
+                    let _ = timeout(LOG_TIME_MAX, process.await_log_end()).await;
                 }
                 if !self.is_announced {
                     bail!("node {number} has ended at its start ({status}); what it logged says why");
@@ -147,12 +147,12 @@ impl<'a> Supervisor<'a> {
             }
         }
         if !self.is_announced && self.nodes.iter().all(|node| node.serves) {
-            self.announce_when_whole().await;
+            self.announce_when_all_vote().await;
         }
         Ok(())
     }
 
-    async fn announce_when_whole(&mut self) {
+    async fn announce_when_all_vote(&mut self) {
         let Cluster { nodes, root_key, .. } = &self.cluster;
         if all_vote(nodes[0].private, root_key, nodes.len()).await {
             self.is_announced = true;
@@ -178,24 +178,22 @@ impl<'a> Supervisor<'a> {
         let urls = |of: fn(&super::NodeAddresses) -> std::net::SocketAddr| {
             nodes.iter().map(|node| format!("http://{}", of(node))).collect::<Vec<_>>().join(",")
         };
-        let (public, private) = (urls(|node| node.public), urls(|node| node.private));
+        let exports = insic_exports(&urls(|node| node.public), &urls(|node| node.private), &key_path.to_string_lossy());
         let path = format!("{}{}", api::path::BASE, api::path::VS);
         let (first, last) = (nodes[0].public, nodes[nodes.len() - 1].public);
         let own = std::process::id();
         said += &format!(
             "  root key  {shown}
 
-Try it. Any node takes any request, and the command line goes on when one is down:
+Try it. Any node serves any request, and insic switches to another node when one is down:
 
   curl -H \"Authorization: Bearer $(cat {key})\" -d '{{\"key\":\"greeting\",\"value\":\"hello\"}}' http://{first}{path}
   curl -H \"Authorization: Bearer $(cat {key})\" 'http://{last}{path}?key=greeting'
-  export INSIDB_API_KEY=$(cat {key})
-  export INSIDB_URL={public}
-  export INSIDB_ADMIN_URL={private}
+  {exports}
   insic get greeting
   insic cluster status
 
-Kill a node with `kill -9 PID`; start what has ended with `kill -USR1 {own}`; stop all with Ctrl-C.
+Kill a node with `kill -9 PID`; restart killed nodes with `kill -USR1 {own}`; stop all with Ctrl-C.
 
 "
         );
@@ -219,7 +217,7 @@ Kill a node with `kill -9 PID`; start what has ended with `kill -USR1 {own}`; st
             };
             faults.extend(fault);
             if let Some(process) = node.process.take() {
-                let _ = timeout(LOG_TIME_MAX, process.log_passed_on()).await;
+                let _ = timeout(LOG_TIME_MAX, process.await_log_end()).await;
             }
         }
         ensure!(faults.is_empty(), "{}", faults.join("; "));
@@ -240,7 +238,7 @@ async fn await_end(process: &mut Process, time_max: Duration) -> Option<ExitStat
             if let Some(status) = process.ended() {
                 return status;
             }
-            sleep(LOOK / 5).await;
+            sleep(POLL_INTERVAL / 5).await;
         }
     };
     timeout(time_max, ended).await.ok()
@@ -253,7 +251,7 @@ async fn await_unlocked(dir: &Path, number: usize) -> anyhow::Result<()> {
         match files::lock(dir) {
             Ok(_) => return Ok(()),
             Err(error) if Instant::now() >= deadline => return Err(error.context(format!("node {number}"))),
-            Err(_) => sleep(LOOK).await,
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
     }
 }
