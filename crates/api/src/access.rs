@@ -1,5 +1,5 @@
-//! Who may do what: rights, rotation and operators. A request with an unknown field is refused, because a misspelt
-//! restriction must not pass for none.
+//! The bodies for access control: rights, key rotation and operators. These requests refuse unknown fields, so that a
+//! misspelled restriction is not silently dropped.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::{
     request::{object, present},
 };
 
-/// How long a replaced secret stays valid unless the request says so, in milliseconds: an hour.
+/// The default grace period of a rotated secret, in milliseconds: one hour.
 pub const GRACE_MS_DEFAULT: u64 = 3_600_000;
 /// The longest grace period, in milliseconds: a year.
 pub const GRACE_MS_MAX: u64 = 365 * 86_400_000;
@@ -57,10 +57,10 @@ impl Rights {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Role {
-    /// Looks at the cluster, its API keys and their usage.
+    /// May view the cluster, its API keys and their usage.
     #[default]
     Observer,
-    /// Changes them too, and takes backups.
+    /// May also change the cluster and its API keys, and take backups.
     Admin,
 }
 
@@ -77,13 +77,13 @@ macro_rules! request {
 request! {
     /// Changes an API key's rights.
     SetRights {
-        /// The key's text.
+        /// The API key's secret.
         #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
         key: Option<String>,
         /// The key's public id, or its name.
         #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
         key_uuid: Option<String>,
-        /// Its new rights.
+        /// The API key's new rights.
         #[serde(deserialize_with = "object")]
         rights: Rights,
     }
@@ -91,16 +91,17 @@ request! {
 request! {
     /// Gives an API key a new secret.
     Rotate {
-        /// The key's text.
+        /// The API key's secret.
         #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
         key: Option<String>,
         /// The key's public id, or its name.
         #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
         key_uuid: Option<String>,
-        /// How long the present secret stays valid: 0 to [`GRACE_MS_MAX`]; [`GRACE_MS_DEFAULT`] when absent.
+        /// How long the current secret stays valid, in milliseconds: 0 to [`GRACE_MS_MAX`]. The default is
+        /// [`GRACE_MS_DEFAULT`].
         #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
         grace_ms: Option<u64>,
-        /// Whether all its aliases end at once.
+        /// Whether to delete all of the key's aliases at once.
         #[serde(default)]
         delete_aliases: bool,
     }
@@ -108,7 +109,7 @@ request! {
 request! {
     /// Changes when an API key expires.
     SetExpiry {
-        /// The key's text.
+        /// The API key's secret.
         #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
         key: Option<String>,
         /// The key's public id, or its name.
@@ -120,7 +121,7 @@ request! {
     }
 }
 request! {
-    /// Makes an operator's key.
+    /// Creates an operator's key.
     CreateOperator {
         /// A name that no other operator has.
         name: String,
@@ -134,7 +135,7 @@ request! {
 request! {
     /// Names an operator.
     WhichOperator {
-        /// The name.
+        /// The operator's name.
         name: String,
     }
 }
@@ -142,38 +143,38 @@ request! {
 answer! {
     /// A new alias.
     GrantedAlias {
-        /// Its text, answered this once.
+        /// The alias's secret. It is returned only once.
         alias: String,
-        /// Its public id.
+        /// The alias's public id.
         alias_uuid: String,
     }
 }
 answer! {
     /// The rights that an alias was given.
     AliasRights {
-        /// Its public id.
+        /// The alias's public id.
         alias_uuid: String,
-        /// What it may do, as far as its API key may.
+        /// The alias's rights. They apply only within the rights of its API key.
         rights: Rights,
     }
 }
 answer! {
-    /// What an API key and its aliases may do.
+    /// The rights of an API key and its aliases.
     KeyRights {
-        /// Its own rights.
+        /// The API key's own rights.
         rights: Rights,
-        /// Its aliases, oldest first.
+        /// The rights of its aliases, oldest first.
         aliases: Vec<AliasRights>,
     }
 }
 answer! {
     /// An API key with a new secret.
     Rotated {
-        /// The new secret, answered this once.
+        /// The new secret. It is returned only once.
         key: String,
-        /// The key's public id, which stays.
+        /// The API key's public id, which a rotation does not change.
         key_uuid: String,
-        /// When the former secret ends, as RFC 3339; `null` if it has ended.
+        /// When the previous secret expires, as RFC 3339. `null` if it is already invalid.
         former_expires_at: Option<String>,
         /// The public ids of the aliases that stay valid.
         aliases: Vec<String>,
@@ -184,7 +185,7 @@ answer! {
     Operator {
         /// The name that the audit log shows.
         name: String,
-        /// The public id that the log of requests shows.
+        /// The public id, which the request log shows as `caller`.
         key_uuid: String,
         /// What the operator may do.
         role: Role,
@@ -195,17 +196,17 @@ answer! {
 answer! {
     /// A new operator.
     CreatedOperator {
-        /// Who it is.
+        /// The operator's name, id, role and expiry.
         #[serde(flatten)]
         operator: Operator,
-        /// The key's text, answered this once.
+        /// The operator's secret. It is returned only once.
         key: String,
     }
 }
 answer! {
     /// All operators.
     Operators {
-        /// In the order of their names.
+        /// The operators, sorted by name.
         operators: Vec<Operator>,
     }
 }

@@ -1,5 +1,5 @@
-//! What an API key may do and is, with what came after the first release. [`crate::request`] and [`crate::response`] have the
-//! shorter bodies that it knew.
+//! The bodies for limits, API keys and ping, with the fields added after the first release. [`crate::request`] and
+//! [`crate::response`] keep the original bodies.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,19 +9,19 @@ use crate::{
     response,
 };
 
-/// What becomes of a write to the Cache that finds the API key's `bytes_in_memory` used up.
+/// The policy for a write to the Cache that would exceed the API key's `bytes_in_memory`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum CacheWhenFull {
-    /// It is refused.
+    /// Refuse the write.
     #[default]
     Refuse,
-    /// Other keys of the same API key are removed, those first that nobody has read for long.
+    /// Evict other keys of the same API key, starting with those that have not been read recently.
     Evict,
 }
 
-/// New limits; what is absent stays.
+/// New limits. An absent field leaves its limit unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LimitsPatch {
@@ -34,7 +34,7 @@ pub struct LimitsPatch {
     /// As in [`crate::request::LimitsPatch`].
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub rate_per_second_data_limit: Option<i64>,
-    /// What becomes of writes to the Cache when it is full.
+    /// Whether a write refuses or evicts when the Cache quota is used up.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub cache_when_full: Option<CacheWhenFull>,
 }
@@ -43,7 +43,7 @@ pub struct LimitsPatch {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SetLimits {
-    /// The key's text.
+    /// The API key's secret.
     #[serde(default, deserialize_with = "present", alias = "key", skip_serializing_if = "Option::is_none")]
     pub api_key: Option<String>,
     /// The key's public id.
@@ -61,7 +61,7 @@ pub struct MaxLimits {
     /// Quotas and rate.
     #[serde(flatten)]
     pub numbers: response::MaxLimits,
-    /// What becomes of writes to the Cache when it is full.
+    /// Whether a write refuses or evicts when the Cache quota is used up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache_when_full: Option<CacheWhenFull>,
 }
@@ -71,18 +71,18 @@ answer! {
     Limits {
         /// Bytes in use.
         usage: response::Usage,
-        /// What the key may use.
+        /// The API key's quotas and rate limit.
         max_limits: MaxLimits,
     }
 }
 answer! {
     /// One API key, as operators see it. The fields are those of [`response::Entity`].
     Entity {
-        /// Its name.
+        /// The API key's name.
         key_name: String,
-        /// Its public id.
+        /// The API key's public id.
         key_uuid: String,
-        /// Its data scope.
+        /// The id of the scope that holds its data.
         data_scope_uuid: String,
         /// The public ids of its aliases.
         aliases: Vec<String>,
@@ -95,30 +95,31 @@ answer! {
 answer! {
     /// One API key.
     OneEntity {
-        /// The key.
+        /// The API key.
         entity: Entity,
     }
 }
 answer! {
     /// A page of API keys.
     Entities {
-        /// The keys.
+        /// The API keys.
         entities: Vec<Entity>,
     }
 }
 answer! {
-    /// ping.
+    /// The response of `GET /ping`.
     Ping {
-        /// What the first release answered.
+        /// The fields of the first release.
         #[serde(flatten)]
         ping: response::Ping,
-        /// What the cluster can do: from 2 on all that `docs/api.md` says, with 1 what the first release could.
+        /// The cluster's feature level. At 1, only the API of the first release is available. From 2 on, expiry,
+        /// conditions, batches and idempotency keys are too.
         #[serde(default = "first_level")]
         feature_level: u32,
     }
 }
 
-/// The least feature level of a cluster that can do all that this release knows.
+/// The lowest feature level at which a cluster supports expiry, conditions, batches and idempotency keys.
 pub const FEATURES_LEVEL: u32 = 2;
 
 fn first_level() -> u32 {

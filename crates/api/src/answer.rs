@@ -1,4 +1,4 @@
-//! Answers that a later release may give more fields.
+//! A macro for response types that later releases may extend with more fields.
 
 macro_rules! answer {
     ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* }) => {
@@ -8,7 +8,7 @@ macro_rules! answer {
         pub struct $name { $($(#[$field_doc])* pub $field: $type,)* }
 
         impl $name {
-            /// An answer.
+            /// Builds the response from its fields.
             #[must_use]
             #[allow(clippy::too_many_arguments, reason = "they are the fields of the answer")]
             pub fn new($($field: $type),*) -> Self { Self { $($field),* } }

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $text:literal, $status:literal;)*) => {
-        /// Why a request was not served. The text of a code never changes its meaning.
+        /// Why a request was not served. The meaning of a code never changes.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
         pub enum Code { $($(#[$doc])* #[serde(rename = $text)] $name,)* }
 
         impl Code {
-            /// Every code there is.
+            /// All variants.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
 
             /// The code's text.
@@ -28,17 +28,17 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The body is no JSON, or not of the shape that the route takes.
+    /// The body is not JSON, or does not have the shape that the route requires.
     MalformedBody = "malformed_body", 400;
-    /// The bytes are no HTTP/1.1 request.
+    /// The bytes are not an HTTP/1.1 request.
     MalformedRequest = "malformed_request", 400;
-    /// A query parameter or field is missing, given twice, or not of its kind.
+    /// A query parameter or field is missing, given twice, or invalid.
     InvalidParameter = "invalid_parameter", 400;
     /// The key is empty.
     KeyEmpty = "key_empty", 400;
     /// The key is over `max_value_size`.
     KeyTooLarge = "key_too_large", 400;
-    /// The value, or the whole body, is over its bound.
+    /// The value is over `max_value_size`, or the whole body or batch is too large.
     ValueTooLarge = "value_too_large", 400;
     /// The write would bring the scope over `bytes_on_disk`.
     DiskQuotaExceeded = "disk_quota_exceeded", 400;
@@ -48,13 +48,13 @@ codes! {
     NotAnInteger = "not_an_integer", 400;
     /// bump: the sum is above the range of a 64-bit integer.
     SumOutOfRange = "sum_out_of_range", 400;
-    /// The entity key has as many aliases as it may have.
+    /// The API key already has the maximum number of aliases.
     TooManyAliases = "too_many_aliases", 400;
-    /// Only an entity key may do this; the caller is an alias, creating one.
+    /// An alias tried to create another alias.
     AliasCannotCreate = "alias_cannot_create", 400;
     /// The API key is missing, malformed, unknown, deleted or expired.
     Unauthorized = "unauthorized", 401;
-    /// A valid key that may not do this.
+    /// The API key is valid but lacks the permission.
     Forbidden = "forbidden", 403;
     /// The client's address is outside `permitted_ips`.
     AddressForbidden = "address_forbidden", 403;
@@ -78,9 +78,9 @@ codes! {
     UrlTooLong = "url_too_long", 414;
     /// The body has a `Content-Encoding`.
     EncodedBody = "encoded_body", 415;
-    /// The scope's rate limit.
+    /// The API key's rate limit is exceeded.
     RateLimited = "rate_limited", 429;
-    /// The client address's rate limit.
+    /// The rate limit of the client's address is exceeded.
     AddressRateLimited = "address_rate_limited", 429;
     /// The headers are too large.
     HeadersTooLarge = "headers_too_large", 431;
@@ -90,36 +90,37 @@ codes! {
     NoLeader = "no_leader", 503;
     /// The leader cannot reach a majority; nothing was done.
     NoQuorum = "no_quorum", 503;
-    /// The node has as much in hand as it may have; nothing was done.
+    /// The node is overloaded; nothing was done.
     Overloaded = "overloaded", 503;
-    /// The node's disk is full: it took no write, or lacks what a read needs and has no room for it. Nothing was done, and
-    /// another node may do it.
+    /// The node's disk is full, so it cannot accept a write or catch up for a read. Nothing was done, and another node
+    /// may be able to serve the request.
     DiskFull = "disk_full", 503;
     /// The node's cache memory is full; nothing was done.
     MemoryFull = "memory_full", 503;
-    /// A change of the cluster's members that cannot be made, with the reason; nothing was done.
+    /// A membership change was refused, and the message says why; nothing was done.
     ClusterChangeRefused = "cluster_change_refused", 409;
-    /// Another node leads and takes the write: its URL is in `Location`; nothing was done.
+    /// Another node is the leader, and `Location` has its URL; nothing was done.
     LeaderElsewhere = "leader_elsewhere", 307;
     /// The write may or may not have been done.
     OutcomeUnknown = "outcome_unknown", 503;
 }
 
-/// Why a request was not served: every code of this release. [`Code`] has those of the first, and keeps its shape.
+/// Why a request was not served, including the codes added after the first release. [`Code`] cannot gain variants
+/// without breaking exhaustive matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Reason {
-    /// One that the first release has too.
+    /// A code of the first release.
     Code(Code),
     /// The key was last written at another revision than `if_revision` says.
     RevisionDiffers,
-    /// What was asked for is over 16 MiB.
+    /// The requested values are over 16 MiB in total.
     AnswerTooLarge,
-    /// A node runs an earlier release, which does not know what the request asks for; nothing was done.
+    /// A node still runs an earlier release that lacks the requested feature; nothing was done.
     UpgradeUnfinished,
     /// `If-Match` or `If-None-Match` does not hold; nothing was done.
     PreconditionFailed,
-    /// The value is not text, and has no place in JSON as such.
+    /// The value is not UTF-8, so it cannot be returned as a JSON string.
     NotText,
     /// The `Idempotency-Key` belongs to another request; nothing was done.
     IdempotencyKeyReused,

@@ -1,18 +1,18 @@
 //! Names of the headers that InsiDB adds, in lower case as HTTP libraries hold them.
 
-/// The scope's counter of accepted writes (every write), or the revision at which the key was last written (get).
+/// On a write: the scope's counter of accepted writes. On a get: the revision at which the key was last written.
 pub const REVISION: &str = "x-insidb-revision";
 /// The cache's generation: a new one means that the cache was lost and starts empty.
 pub const CACHE_GENERATION: &str = "x-insidb-cache-generation";
-/// With a stale read: the age of the node's last word from the leader, in milliseconds.
+/// With a stale read: the time since the node last heard from the leader, in milliseconds.
 pub const STALENESS_MS: &str = "x-insidb-staleness-ms";
 /// get: how long the key has left, in milliseconds; absent when it never expires.
 pub const TTL_MS: &str = "x-insidb-ttl-ms";
 /// With a refused batch: which of its writes was refused, from 0.
 pub const FAILED_WRITE: &str = "x-insidb-failed-write";
-/// With a write that may be sent again: the client's name for the request, 1 to 64 printable characters.
+/// In a request: a client-chosen key of 1 to 64 printable characters, which makes the write safe to retry.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
-/// `true` where the answer is the one that the request got the first time.
+/// `true` if the request was a retry, and the response is that of its first attempt.
 pub const IDEMPOTENT_REPLAYED: &str = "idempotent-replayed";
 /// Names of the body's fields, URL parameters and conditional headers that the route has ignored.
 pub const IGNORED_FIELDS: &str = "x-insidb-ignored-fields";
@@ -32,5 +32,5 @@ pub const MEMORY_USAGE_LIMIT: &str = "x-memory-usage-limit";
 pub const MAX_VALUE_SIZE: &str = "x-insidb-max-value-size";
 /// With 429: requests per second.
 pub const RATE_LIMIT: &str = "x-ratelimit-limit";
-/// With 429: the burst.
+/// With 429: the most requests allowed in one burst.
 pub const RATE_BURST: &str = "x-ratelimit-burst";

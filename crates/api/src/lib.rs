@@ -1,5 +1,5 @@
-//! The wire contract: what goes over HTTP, as types. No logic, and nothing but serde below it, so that a client in
-//! another language can be written from this crate alone.
+//! The HTTP API as Rust types: paths, headers, bodies and error codes. The crate has no logic and depends only on
+//! serde, so it can serve as the specification for clients in other languages.
 
 pub mod access;
 pub mod account;

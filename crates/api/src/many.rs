@@ -4,26 +4,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::request::present;
 
-/// A key as it stands.
+/// A key with its value, revision and time to live.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Entry {
     /// The key.
     pub key: String,
-    /// Its value, where that is text.
+    /// The value, if it is UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// Its value in base64 (RFC 4648, section 4), where it is not.
+    /// The value in base64 (RFC 4648, section 4), if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_base64: Option<String>,
     /// The revision at which it was last written.
     pub revision: u64,
-    /// How long it has left, in milliseconds; absent when it never expires.
+    /// The remaining time to live, in milliseconds. Absent if the key never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
 }
 
-/// get of many keys: one entry a key, in order, all as of one moment.
+/// The response to a get of several keys: one entry for each requested key, in order, from one consistent snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Entries {
@@ -31,18 +31,18 @@ pub struct Entries {
     pub entries: Vec<Option<Entry>>,
 }
 
-/// A page of a prefix, with what the keys hold.
+/// One page of the entries whose keys have a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Page {
     /// The entries, in the byte order of their keys.
     pub entries: Vec<Entry>,
-    /// There is more behind this key: ask for what comes `after` it.
+    /// Present if more entries follow. Pass it as `after` to get the next page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
-/// iterate by body.
+/// The body of an iterate request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Iterate {
@@ -58,47 +58,47 @@ pub struct Iterate {
     /// As in [`crate::request::Iterate`].
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Whether to answer a [`Page`] of entries, not the keys alone.
+    /// Whether to return a [`Page`] of entries instead of only the keys.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub entries: Option<bool>,
 }
 
-/// A step of clear.
+/// The result of one step of a clear.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Cleared {
     /// How many keys it deleted.
     pub deleted: u64,
-    /// Whether there are no more.
+    /// Whether all matching keys have been deleted.
     pub done: bool,
-    /// Give this again with the next step.
+    /// Pass this value in the next step, so that keys written since the first step are kept.
     pub up_to_revision: u64,
 }
 
-/// A batch that was done.
+/// The response to a successful batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Written {
     /// The store's counter of accepted writes in the caller's scope.
     pub revision: u64,
-    /// One result a write, in order.
+    /// One result for each write, in order.
     pub results: Vec<WriteResult>,
 }
 
-/// What came of one write of a batch.
+/// The result of one write of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct WriteResult {
     /// bump: the new value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
-    /// The counter after this write; absent of a check.
+    /// The scope's revision after this write. Absent for a check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
 }
 
 impl Entry {
-    /// An entry without its value, which is text or base64.
+    /// Builds an entry without a value. The caller then sets `value` or `value_base64`.
     #[must_use]
     pub fn new(key: String, revision: u64, ttl_ms: Option<u64>) -> Self {
         Self { key, value: None, value_base64: None, revision, ttl_ms }
@@ -106,7 +106,7 @@ impl Entry {
 }
 
 impl Entries {
-    /// The answer with these.
+    /// Builds the response from its entries.
     #[must_use]
     pub fn new(entries: Vec<Option<Entry>>) -> Self {
         Self { entries }
@@ -114,7 +114,7 @@ impl Entries {
 }
 
 impl Page {
-    /// The answer with these.
+    /// Builds the response from its entries.
     #[must_use]
     pub fn new(entries: Vec<Entry>, next: Option<String>) -> Self {
         Self { entries, next }
@@ -122,7 +122,7 @@ impl Page {
 }
 
 impl Cleared {
-    /// The answer to a step.
+    /// Builds the result of one step.
     #[must_use]
     pub fn new(deleted: u64, done: bool, up_to_revision: u64) -> Self {
         Self { deleted, done, up_to_revision }
@@ -130,7 +130,7 @@ impl Cleared {
 }
 
 impl Written {
-    /// The answer with these results.
+    /// Builds the response from the results of the writes.
     #[must_use]
     pub fn new(revision: u64, results: Vec<WriteResult>) -> Self {
         Self { revision, results }
@@ -138,7 +138,7 @@ impl Written {
 }
 
 impl WriteResult {
-    /// What came of a write that was done.
+    /// Builds the result of a successful write.
     #[must_use]
     pub fn new(data: Option<String>, revision: Option<u64>) -> Self {
         Self { data, revision }

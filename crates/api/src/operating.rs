@@ -1,13 +1,13 @@
-//! What operators are told of reloads, backups and upgrades.
+//! The responses about reloads, backups and upgrades.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{answer::answer, response};
 
 answer! {
-    /// What a reload has done on one node.
+    /// The result of a reload on one node.
     Reloaded {
-        /// The node.
+        /// The node's id.
         node: String,
         /// The settings and certificates that have changed and are in force.
         applied: Vec<String>,
@@ -18,11 +18,11 @@ answer! {
 answer! {
     /// The cluster's newest scheduled backup.
     LastBackup {
-        /// The moment that it shows, as RFC 3339.
+        /// The time of the backup's snapshot, as RFC 3339.
         created: String,
-        /// How long ago that is, by the clock of the node that answers, in milliseconds.
+        /// The backup's age in milliseconds, by the clock of the responding node.
         age_ms: u64,
-        /// Its size.
+        /// The backup's size in bytes.
         bytes: u64,
         /// The node that made it.
         node: String,
@@ -31,10 +31,11 @@ answer! {
 answer! {
     /// The cluster as one node sees it.
     ClusterStatus {
-        /// Its nodes and leaders.
+        /// The cluster's nodes and leaders.
         #[serde(flatten)]
         cluster: response::Cluster,
-        /// The nodes that run an old program: another one is installed there, or another node runs a later release.
+        /// The nodes that need a restart or an upgrade: a different binary is installed on them, or another node runs a
+        /// later release.
         #[serde(default)]
         outdated_nodes: Vec<String>,
         /// The time between scheduled backups, in milliseconds; `null` if the node that answers has no schedule.

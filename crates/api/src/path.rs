@@ -1,44 +1,45 @@
-//! Route paths, below [`BASE`].
+//! The paths of the routes, relative to [`BASE`].
 
-/// What every path begins with.
+/// The prefix of every route.
 pub const BASE: &str = "/db/api/v1";
 
 /// The durable store: get, set, delete.
 pub const VS: &str = "/vs";
 /// The cache: get, set, delete.
 pub const CACHE: &str = "/cache";
-/// Behind a store: set if absent.
+/// After [`VS`] or [`CACHE`]: sets a key if it is absent.
 pub const SETNX: &str = "/setnx";
-/// Behind a store: compare and swap.
+/// After [`VS`] or [`CACHE`]: compare-and-swap.
 pub const CAS: &str = "/cas";
-/// Behind [`VS`] only: atomic addition.
+/// After [`VS`] only: adds to an integer atomically.
 pub const BUMP: &str = "/bump";
-/// Behind a store: another expiry for a key.
+/// After [`VS`] or [`CACHE`]: changes a key's expiry.
 pub const TOUCH: &str = "/touch";
-/// Behind a store: several writes, all or none.
+/// After [`VS`] or [`CACHE`]: applies several writes atomically.
 pub const BATCH: &str = "/batch";
-/// Behind a store: a value as it is, any bytes.
+/// After [`VS`] or [`CACHE`]: reads or writes a value as raw bytes.
 pub const RAW: &str = "/raw";
-/// Behind a store: deletes the keys of a prefix.
+/// After [`VS`] or [`CACHE`]: deletes the keys with a prefix.
 pub const CLEAR: &str = "/clear";
-/// Behind a store: keys by prefix.
+/// After [`VS`] or [`CACHE`]: lists the keys with a prefix.
 pub const ITERATE: &str = "/iterate";
-/// Keys of the Value Store; behind [`CACHE`], of the Cache. Without a prefix it lists all of the caller's.
+/// Lists the keys of the Value Store or, after [`CACHE`], of the Cache. Without a prefix it lists all of the caller's
+/// keys.
 pub const ITERATE_ALL: &str = "/iterate/prefix";
-/// Behind a store: get with the key in the body, for keys too long for a URL.
+/// After [`VS`] or [`CACHE`]: a get with the key in the body, for keys that are too long for a URL.
 pub const GET: &str = "/get";
 
 /// The caller's usage and limits.
 pub const LIMITS: &str = "/limits";
-/// Who am I, who are you.
+/// Returns the caller's name, the node's id and the leader's id.
 pub const PING: &str = "/ping";
 /// Makes an alias.
 pub const ALIAS_SET: &str = "/alias/set";
 /// Makes an alias with fewer rights.
 pub const ALIAS_GRANT: &str = "/alias/grant";
-/// What the caller and its aliases may do.
+/// Returns the rights of the caller and its aliases.
 pub const RIGHTS: &str = "/rights";
-/// Ends an alias.
+/// Deletes an alias.
 pub const ALIAS_DELETE: &str = "/alias/delete";
 /// The caller's aliases.
 pub const ALIAS_LIST: &str = "/alias/list";
@@ -53,42 +54,42 @@ pub const ADMIN_ROTATE: &str = "/admin/api/rotate";
 pub const ADMIN_EXPIRY: &str = "/admin/api/expiry";
 /// Changes a key's rights.
 pub const ADMIN_RIGHTS_SET: &str = "/admin/rights/set";
-/// What a key and its aliases may do.
+/// Returns the rights of an API key and its aliases.
 pub const ADMIN_RIGHTS_GET: &str = "/admin/rights/get";
 /// Changes a key's limits.
 pub const ADMIN_LIMITS_SET: &str = "/admin/limits/set";
 /// A key's usage and limits.
 pub const ADMIN_LIMITS_GET: &str = "/admin/limits/get";
-/// One key, whole.
+/// Returns one API key with its aliases, usage and limits.
 pub const ADMIN_ENTITY: &str = "/admin/insight/entity";
-/// All keys, by page.
+/// Lists all API keys, one page at a time.
 pub const ADMIN_ENTITIES: &str = "/admin/insight/entities";
-/// The key behind an alias.
+/// Returns the API key to which an alias belongs.
 pub const ADMIN_ENTITY_BY_ALIAS: &str = "/admin/insight/entity_by_alias";
 /// Operations per second.
 pub const ADMIN_OPS: &str = "/admin/metrics/ops";
-/// The whole Value Store as one stream.
+/// Streams a backup of the Value Store.
 pub const ADMIN_BACKUP: &str = "/admin/backup";
-/// Has the node read its settings and certificates again.
+/// Reloads the node's settings and certificates.
 pub const ADMIN_RELOAD: &str = "/admin/reload";
 
 /// Makes an operator's key.
 pub const OPERATORS_CREATE: &str = "/admin/operators/create";
-/// Ends an operator's key.
+/// Deletes an operator's key.
 pub const OPERATORS_DELETE: &str = "/admin/operators/delete";
 /// All operators.
 pub const OPERATORS_LIST: &str = "/admin/operators/list";
 
-/// Every node of the cluster, in both groups.
+/// Returns the status of every node in both Raft groups.
 pub const CLUSTER_STATUS: &str = "/admin/cluster/status";
-/// Takes a node into the cluster.
+/// Adds a node to the cluster.
 pub const CLUSTER_ADD: &str = "/admin/cluster/add";
-/// Removes a node from the cluster, for good.
+/// Removes a node from the cluster permanently.
 pub const CLUSTER_REMOVE: &str = "/admin/cluster/remove";
-/// Hands the leadership over.
+/// Transfers the leadership to another node.
 pub const CLUSTER_TRANSFER: &str = "/admin/cluster/transfer";
 
-/// Whether the process lives; needs no key.
+/// The liveness check. It needs no API key.
 pub const LIVEZ: &str = "/livez";
 /// Whether the node can serve a linearizable read; needs no key.
 pub const READYZ: &str = "/readyz";

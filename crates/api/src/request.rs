@@ -7,7 +7,7 @@ use serde::{
     de::{MapAccess, Visitor, value::MapAccessDeserializer},
 };
 
-/// A body, or a part of one, that must be a JSON object: serde by itself takes a struct's fields from an array too.
+/// Requires a JSON object. Without this wrapper, serde also accepts an array of a struct's fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Object<T>(pub T);
 
@@ -33,7 +33,7 @@ pub(crate) fn object<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserialize
     Object::deserialize(deserializer).map(|object| object.0)
 }
 
-/// For `deserialize_with`: an optional field that is there must hold a value: null is refused, where serde by itself takes it as absent.
+/// For `deserialize_with` on an optional field: refuses `null`, which serde would treat as an absent field.
 pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     T::deserialize(deserializer).map(Some)
 }
@@ -47,7 +47,7 @@ macro_rules! body {
 }
 
 body! {
-    /// set, setnx.
+    /// The body of set and setnx.
     Set {
         /// The key.
         key: String,
@@ -56,53 +56,53 @@ body! {
     }
 }
 body! {
-    /// cas.
+    /// The body of cas (compare-and-swap).
     CompareAndSwap {
         /// The key.
         key: String,
-        /// What it must hold.
+        /// The value that the key must currently have.
         old_value: String,
-        /// What it shall hold.
+        /// The value to store.
         new_value: String,
     }
 }
 body! {
-    /// delete, and get by body.
+    /// The body of delete, and of `POST /{store}/get`.
     KeyOnly {
         /// The key.
         key: String,
     }
 }
 body! {
-    /// bump.
+    /// The body of bump, which adds to an integer.
     Bump {
         /// The key.
         key: String,
-        /// What to add: an integer as text.
+        /// The amount to add, as a decimal integer in a string.
         value: String,
     }
 }
 body! {
-    /// Names an alias by its text or by its public id.
+    /// Identifies an alias.
     Alias {
-        /// The alias.
+        /// The alias's secret or its public id.
         alias: String,
     }
 }
 
-/// iterate by body.
+/// The body of an iterate request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Iterate {
-    /// What the keys begin with.
+    /// The prefix of the keys to list.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
     /// How many keys to skip.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
-    /// The most keys to answer: 1..=1000.
+    /// The most keys to return: 1 to 1,000.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
-    /// Start behind this key.
+    /// Start after this key.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
@@ -110,18 +110,18 @@ pub struct Iterate {
 /// Makes an API key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateKey {
-    /// Its name.
+    /// The API key's name.
     pub key_name: String,
     /// When it stops being valid, as RFC 3339.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<String>,
 }
 
-/// Names an API key by its text or by its public id: exactly one of the two. The names that routes use for the
-/// text differ and are all taken here.
+/// Identifies an API key by exactly one of its secret and its public id. Routes use different field names for the
+/// secret, and all are accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WhichKey {
-    /// The key's text.
+    /// The API key's secret.
     #[serde(
         default,
         deserialize_with = "present",
@@ -135,7 +135,8 @@ pub struct WhichKey {
     pub key_uuid: Option<String>,
 }
 
-/// New limits; what is absent stays. Signed, so that a negative number can be refused by name.
+/// New limits. An absent field leaves its limit unchanged. The fields are signed, so that the error for a negative
+/// number can name the field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitsPatch {
     /// Quota in the Value Store, in bytes.
@@ -152,7 +153,7 @@ pub struct LimitsPatch {
 /// Changes a key's limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetLimits {
-    /// The key's text.
+    /// The API key's secret.
     #[serde(default, deserialize_with = "present", alias = "key", skip_serializing_if = "Option::is_none")]
     pub api_key: Option<String>,
     /// The key's public id.
@@ -163,13 +164,13 @@ pub struct SetLimits {
     pub limits: LimitsPatch,
 }
 
-/// A page of all keys.
+/// Requests one page of the list of API keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entities {
-    /// How many to skip.
+    /// How many API keys to skip.
     #[serde(default)]
     pub offset: u64,
-    /// The most to answer: 1..=1000.
+    /// The most API keys to return: 1 to 1,000.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
 }
@@ -191,7 +192,7 @@ pub struct ClusterRemove {
 /// `POST /admin/cluster/transfer`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterTransfer {
-    /// The node that shall lead; without it, the voter that has come furthest.
+    /// The id of the new leader. The default is the voter with the most up-to-date log.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     pub node: Option<String>,
 }

@@ -13,14 +13,14 @@ macro_rules! body {
 }
 
 body! {
-    /// get: the value. bump: the new value.
+    /// The response of get and bump.
     Data {
-        /// The payload.
+        /// The stored value or, for bump, the new value.
         data: String,
     }
 }
 body! {
-    /// iterate on `GET /iterate/prefix`.
+    /// The response of `GET /iterate/prefix`.
     Keys {
         /// The keys, in byte order.
         data: Vec<String>,
@@ -29,9 +29,9 @@ body! {
 body! {
     /// Bytes in use.
     Usage {
-        /// In the Value Store.
+        /// The bytes of keys and values in the Value Store.
         bytes_on_disk: u64,
-        /// In the Cache.
+        /// The bytes of keys and values in the Cache.
         bytes_in_memory: u64,
     }
 }
@@ -55,14 +55,14 @@ body! {
     Limits {
         /// Bytes in use.
         usage: Usage,
-        /// What the key may use.
+        /// The API key's quotas and rate limit.
         max_limits: MaxLimits,
     }
 }
 body! {
-    /// ping.
+    /// The response of `GET /ping`.
     Ping {
-        /// `ok`.
+        /// Always `ok`.
         status: String,
         /// The caller's name.
         entity: String,
@@ -70,57 +70,57 @@ body! {
         node: String,
         /// The leader's id, empty when none is known.
         leader: String,
-        /// How long the node has been up, for people: `3h 12m 5s`.
+        /// The node's uptime in a readable form, such as `3h 12m 5s`.
         uptime: String,
     }
 }
 body! {
-    /// A new alias: shown once.
+    /// A new alias. Its secret is returned only once.
     Alias {
-        /// The alias's text.
+        /// The alias's secret.
         alias: String,
     }
 }
 body! {
     /// The caller's aliases.
     Aliases {
-        /// Their public ids.
+        /// The aliases' public ids.
         aliases: Vec<String>,
     }
 }
 body! {
-    /// An alias is gone.
+    /// Confirms the deletion of an alias, or a change of the cluster.
     Status {
-        /// `ok`.
+        /// Always `ok`.
         status: String,
     }
 }
 body! {
-    /// A new API key: its text is shown once.
+    /// A new API key. Its secret is returned only once.
     CreatedKey {
-        /// Its name.
+        /// The API key's name.
         key_name: String,
-        /// Its text.
+        /// The API key's secret.
         key: String,
-        /// Its public id.
+        /// The API key's public id.
         key_uuid: String,
     }
 }
 body! {
-    /// An API key is gone.
+    /// Confirms the deletion of an API key.
     Deleted {
-        /// `true`, as text.
+        /// Always the string `true`.
         success: String,
     }
 }
 body! {
     /// One API key, as operators see it.
     Entity {
-        /// Its name.
+        /// The API key's name.
         key_name: String,
-        /// Its public id.
+        /// The API key's public id.
         key_uuid: String,
-        /// Its data scope.
+        /// The id of the scope that holds its data.
         data_scope_uuid: String,
         /// The public ids of its aliases.
         aliases: Vec<String>,
@@ -133,14 +133,14 @@ body! {
 body! {
     /// One API key.
     OneEntity {
-        /// The key.
+        /// The API key.
         entity: Entity,
     }
 }
 body! {
     /// A page of API keys.
     Entities {
-        /// The keys.
+        /// The API keys.
         entities: Vec<Entity>,
     }
 }
@@ -148,34 +148,34 @@ body! {
 /// Operations per second, over the last seconds, by route class.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Ops {
-    /// On the Value Store.
+    /// Value Store operations per second.
     pub op_vs: f64,
-    /// On the Cache.
+    /// Cache operations per second.
     pub op_cache: f64,
-    /// On everything else.
+    /// Requests per second to all other routes.
     pub op_system: f64,
 }
 
 /// An error as RFC 9457 problem details.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// `about:blank`: the code says what kind it is.
+    /// Always `about:blank`. `code` identifies the kind of error.
     pub r#type: String,
-    /// The status's phrase.
+    /// The reason phrase of the HTTP status.
     pub title: String,
     /// The HTTP status.
     pub status: u16,
-    /// What happened and what to do, in a sentence.
+    /// The message: the cause of the error and, where possible, the next step.
     pub detail: String,
     /// The stable code.
     pub code: Code,
 }
 
-/// What a member does in its group.
+/// A member's role in its Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Takes the writes.
+    /// Accepts writes and replicates them.
     Leader,
     /// Votes, and follows the leader.
     Voter,
@@ -184,24 +184,24 @@ pub enum Role {
 }
 
 body! {
-    /// One member of one group.
+    /// The status of one member of a Raft group.
     ClusterMember {
-        /// What it does.
+        /// The member's role.
         role: Role,
-        /// Its process's incarnation; 0 in the `values` group.
+        /// In the cache group, a number that rises each time the node rejoins as a new member. 0 in the `values` group.
         incarnation: u64,
-        /// The generation, for the cache group; else 0.
+        /// The Cache's generation, which rises each time the Cache is lost. 0 in the `values` group.
         generation: u64,
-        /// Its term; absent when the node does not answer.
+        /// The member's Raft term. Absent if the node does not respond.
         term: Option<u64>,
         /// The last index of its log; absent when the node does not answer.
         last_index: Option<u64>,
         /// The last index that it has applied; absent when the node does not answer.
         applied_index: Option<u64>,
-        /// The hash of its state at that index, equal on all members that have applied as much; absent when the node does
-        /// not answer.
+        /// The hash of its state at `applied_index`. Members with the same applied index have the same hash. Absent if
+        /// the node does not respond.
         state_hash: Option<String>,
-        /// How many entries its log is behind the leader's; absent where the leader does not say.
+        /// How many entries its log is behind the leader's. Absent if the leader has not reported it.
         lag: Option<u64>,
         /// How long ago it last answered the leader, in milliseconds; absent for the leader itself.
         last_contact_ms: Option<u64>,
@@ -210,24 +210,24 @@ body! {
 body! {
     /// One node of the cluster.
     ClusterNode {
-        /// Its id.
+        /// The node's id.
         node: String,
-        /// Where its peers reach it.
+        /// The node's peer address.
         address: String,
-        /// Whether it answers.
+        /// Whether the node responded to the status request.
         reachable: bool,
-        /// Its program's version; absent when it does not answer.
+        /// The node's version of `insid`. Absent if the node does not respond.
         version: Option<String>,
-        /// Its member of the group of the Value Store.
+        /// The node's status in the Value Store's Raft group.
         values: ClusterMember,
-        /// Its member of the cache group, when it has one.
+        /// The node's status in the Cache's Raft group, if it is a member.
         cache: Option<ClusterMember>,
     }
 }
 body! {
     /// The cluster as one node sees it.
     Cluster {
-        /// The node that answers.
+        /// The id of the responding node.
         node: String,
         /// The leader of the Value Store's group, when one is known.
         leader: Option<String>,

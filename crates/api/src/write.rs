@@ -1,7 +1,7 @@
-//! The bodies of writes, with all that a write may say.
+//! The bodies of writes, with all their options.
 //!
-//! [`crate::request`] has the shorter ones that the first release knew. Servers take either. Here every field may be absent,
-//! and the server says which one it misses.
+//! [`crate::request`] keeps the smaller bodies of the first release, and servers accept both. Here every field is
+//! optional, so that the server can name a missing one in its error.
 
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -32,7 +32,7 @@ macro_rules! body {
 pub const TTL_MS_MAX: u64 = 315_360_000_000;
 
 body! {
-    /// set, setnx. The latter has a condition of its own, and takes no other.
+    /// The body of set and setnx. setnx refuses the `if_` fields, since it has its own condition.
     Set {
         /// The key.
         key: String,
@@ -42,43 +42,43 @@ body! {
         value_base64: String,
         /// How long the key lives, in milliseconds: 1 to [`TTL_MS_MAX`]. Without it the key never expires.
         ttl_ms: u64,
-        /// Whether the key keeps the expiry that it has.
+        /// Whether an existing key keeps its current expiry.
         keep_ttl: bool,
-        /// The revision at which the key must have been written last; 0: it must not exist.
+        /// Write only if the key was last written at this revision. 0 means that the key must not exist.
         if_revision: u64,
-        /// The value that the key must hold.
+        /// Write only if the key has this value.
         if_value: String,
-        /// The same in base64.
+        /// The previous field in base64, for a value that is not UTF-8.
         if_value_base64: String,
     }
 }
 body! {
-    /// cas. It has a condition of its own, and takes no other.
+    /// The body of cas (compare-and-swap). It refuses the `if_` fields, since it has its own condition.
     CompareAndSwap {
         /// The key.
         key: String,
-        /// What it must hold.
+        /// The value that the key must currently have.
         old_value: String,
-        /// The same in base64.
+        /// The previous field in base64, for a value that is not UTF-8.
         old_value_base64: String,
-        /// What it shall hold.
+        /// The value to store.
         new_value: String,
-        /// The same in base64.
+        /// The previous field in base64, for a value that is not UTF-8.
         new_value_base64: String,
         /// As in [`Set`].
         ttl_ms: u64,
         /// As in [`Set`].
         keep_ttl: bool,
-        /// Refused.
+        /// Not allowed with cas. The field exists so that the server refuses it instead of ignoring it.
         if_revision: u64,
-        /// Refused.
+        /// Not allowed with cas. The field exists so that the server refuses it instead of ignoring it.
         if_value: String,
-        /// Refused.
+        /// Not allowed with cas. The field exists so that the server refuses it instead of ignoring it.
         if_value_base64: String,
     }
 }
 body! {
-    /// delete.
+    /// The body of delete.
     Delete {
         /// The key.
         key: String,
@@ -91,13 +91,13 @@ body! {
     }
 }
 body! {
-    /// bump.
+    /// The body of bump, which adds to an integer.
     Bump {
         /// The key.
         key: String,
-        /// What to add: an integer as text.
+        /// The amount to add, as a decimal integer in a string.
         value: String,
-        /// How long the key lives when this bump makes it, in milliseconds. A key that exists keeps its expiry.
+        /// The time to live in milliseconds, if this bump creates the key. An existing key keeps its expiry.
         ttl_ms: u64,
         /// As in [`Set`].
         if_revision: u64,
@@ -108,7 +108,7 @@ body! {
     }
 }
 
-/// touch: gives a key another expiry, and leaves its value as it is.
+/// The body of touch, which changes a key's expiry and keeps its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -116,7 +116,7 @@ pub struct Touch {
     /// The key.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// How long the key lives from now on, in milliseconds. The inner `None`, as JSON `null`: for ever.
+    /// The new time to live, in milliseconds. `Some(None)`, which is JSON `null`, removes the expiry.
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<Option<u64>>,
     /// As in [`Set`].
@@ -136,7 +136,7 @@ impl From<Touch> for BatchWrite {
     }
 }
 
-/// What a write of a batch does.
+/// The operation of one write in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -148,11 +148,11 @@ pub enum Op {
     Delete,
     Bump,
     Touch,
-    /// Holds its condition, and changes nothing.
+    /// Only checks a condition, and changes nothing.
     Check,
 }
 
-/// One write of a [`Batch`]: what it does, and the fields of the single operation.
+/// One write of a [`Batch`]: an operation, with the same fields as its own route has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -186,25 +186,25 @@ pub struct BatchWrite {
     pub if_value_base64: Option<String>,
 }
 
-/// Writes to one store, of which either all are done or none.
+/// Writes to one store that are applied atomically: all or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Batch {
-    /// In the order in which they are done: 1 to [`KEYS_MAX`].
+    /// The writes, in the order in which they are applied: 1 to [`KEYS_MAX`].
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub writes: Option<Vec<BatchWrite>>,
 }
 
-/// clear: deletes the keys of a prefix, in bounded steps.
+/// The body of clear, which deletes the keys with a prefix in bounded steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Clear {
-    /// What the keys begin with. Not empty.
+    /// The prefix of the keys to delete. It must not be empty.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// Spares keys that were written after this revision. Without it, after now.
+    /// Keys written after this revision are kept. The default is the current revision.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub up_to_revision: Option<u64>,
 }
@@ -212,7 +212,7 @@ pub struct Clear {
 /// The most keys that one request reads or writes.
 pub const KEYS_MAX: usize = 1_000;
 
-/// A field that is there is `Some`, whether it holds null or a value.
+/// Distinguishes `null` from an absent field: `null` becomes `Some(None)`.
 fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<Option<T>>, D::Error> {
     Option::deserialize(deserializer).map(Some)
 }

@@ -13,7 +13,7 @@ use crate::{
 
 /// The state that all HTTP requests share.
 pub struct App {
-    /// Admission and the product's verbs.
+    /// Admission control and the operations on the stores.
     pub service: Arc<Service>,
     /// The bounds of a request's body.
     pub body_bounds: BodyBounds,

@@ -1,7 +1,7 @@
-//! The audit log: who has changed or taken what, when, and from where.
+//! The audit log: records who changed or exported what, when, and from which address.
 //!
-//! Its events stand in the node's log under a target of their own, which no log level turns off. They cover the operators'
-//! routes and changes of aliases. A request that only looks is left out unless it is refused for its key.
+//! Audit events go to the node's log under their own target, which no log level turns off. They cover the operators'
+//! routes and changes of aliases. A read-only request is recorded only if it is refused with 401 or 403.
 
 use std::net::IpAddr;
 
@@ -22,7 +22,7 @@ use super::{
 /// The target of the audit log's events, which no log level turns off.
 pub const AUDIT: &str = "audit";
 
-/// What is known of a request so far. Nothing in it is secret.
+/// The audit record of one request, filled in as the request proceeds. It holds no secrets.
 #[derive(Default)]
 pub(crate) struct Audit {
     is_read_only: bool,
@@ -32,12 +32,12 @@ pub(crate) struct Audit {
     role: Option<&'static str>,
     /// The API key, alias, operator or node that the request is about.
     subject: Option<String>,
-    /// What it is to become.
+    /// A description of the requested change.
     change: Option<String>,
 }
 
 impl Audit {
-    /// None on the routes that the audit log does not cover.
+    /// Starts a record. Returns `None` for a route that the audit log does not cover.
     pub(crate) fn begin(route: &Route, client: Client) -> Option<Box<Self>> {
         let is_read_only = match (route.permission, route.operation) {
             (Permission::Observer, _) => true,
@@ -57,7 +57,7 @@ impl Audit {
         self.role = Some(known.kind.name());
     }
 
-    /// Notes a change before it is made, while `state` still knows the key that it names.
+    /// Records a change before it is applied, while `state` can still resolve the affected API key to its id.
     pub(crate) fn note_admin(&mut self, admin: &Admin, state: &Reader<impl View>) {
         let id_of = |key: &KeyRef| match key {
             KeyRef::Id(id) => Some(id.to_string()),
@@ -72,7 +72,8 @@ impl Audit {
             Admin::CreateAlias { id, .. } | Admin::GrantAlias { id, .. } => (Some(id.to_string()), None),
             Admin::SetRights(key, _) => (id_of(key), None),
             Admin::RotateKey { key, hash, deletes_aliases, .. } => {
-                // A repeated request may name the key by a secret that its first try has ended.
+                // A retried rotation may identify the key by the old secret, which the first attempt has revoked. Fall
+                // back to the new one.
                 let id = id_of(key).or_else(|| id_of(&KeyRef::Hash(*hash)));
                 (id, Some(format!("delete_aliases: {deletes_aliases}")))
             }
@@ -104,7 +105,8 @@ impl Audit {
     /// Writes the event, once the request has its status.
     pub(crate) fn record(&self, route: &str, status: u16, caller: Option<ApiKeyId>, request_id: &str) {
         let Self { is_read_only, is_public, from, who, role, subject, change } = self;
-        // Strangers on the public listener must not fill a log that cannot be turned off.
+        // Skip unauthenticated requests on the public listener: anybody could otherwise fill a log that cannot be
+        // turned off.
         if (*is_read_only && !matches!(status, 401 | 403)) || (*is_public && who.is_none()) {
             return;
         }

@@ -1,14 +1,14 @@
-//! A connection that speaks HTTP.
+//! Serves one HTTP connection.
 //!
-//! 1. A connection past the bound is surplus: its first request is read and answered with 503, and it is closed.
-//! 2. hyper reads requests from a [`stream::Watched`], which enforces the time limits for heads, idleness and slow
-//!    readers.
-//! 3. hyper refuses some requests without a word: a head that is too large, that is no HTTP, or that arrives too
-//!    slowly. Those are answered like every other request, as far as their heads can be read.
-//! 4. The socket is closed gently: see [`listen::close`](close).
-//! 5. At a shutdown a client may be sending on a connection that it keeps open, and could not tell whether a request
-//!    that meets a close was done. So every such connection is served once more, and that answer says that it is the
-//!    last. Only a connection that stays silent for [`FAREWELL_TIME_MAX`] is closed without one.
+//! 1. A connection over `connections_max` is surplus. Its first request gets 503, and the connection is closed.
+//! 2. hyper reads requests from a [`stream::Watched`], which enforces the timeouts for headers, idle connections and
+//!    slow readers.
+//! 3. hyper rejects a request head that is too large, malformed or too slow without an explanation. [`unread`] sends a
+//!    normal error response instead, and [`other_protocol`] recognizes clients that do not speak HTTP/1.
+//! 4. The socket is drained before it is closed: see [`listen::close`](close).
+//! 5. At a shutdown, a client may be sending a request on a keep-alive connection. If the connection were simply
+//!    closed, it could not tell whether the request was executed. So each connection serves one more request, with
+//!    `Connection: close`, or is closed after [`FAREWELL_TIME_MAX`] of silence.
 
 use std::{convert::Infallible, net::IpAddr, pin, sync::Arc, time::Duration};
 
@@ -33,11 +33,11 @@ mod unread;
 
 use stream::{Activity, Ended, Watched};
 
-/// A request's head, in bytes: a URL of 65,534 and as much again for headers.
+/// The most bytes of a request's head: a URL of 65,534 bytes, and as much again for headers.
 const HEAD_BYTES_MAX: usize = 128 * 1024;
-/// What hyper may hold of a connection's input or output, in bytes.
+/// The most bytes that hyper buffers of a connection's input or output.
 const BUFFER_BYTES_MAX: usize = 256 * 1024;
-/// How long a connection past the bound may take for its request's head, or be silent.
+/// The header and idle timeouts of a surplus connection.
 const SURPLUS_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl Protocol for Router {
@@ -50,7 +50,7 @@ impl Protocol for Router {
         let answers = Answers { router: self, peer: peer.ip(), is_surplus, activity: activity.clone(), stopping };
         let service = service_fn(|request: Request<Incoming>| answers.answer(request));
         let mut builder = http1::Builder::new();
-        // A client may close its side once it has sent its request: it is answered all the same.
+        // A client that shuts down its sending side after the request still gets the response.
         let mut was_silent = false;
         builder
             .half_close(true)
@@ -78,7 +78,7 @@ impl Protocol for Router {
         let http1::Parts { io, read_buf: unread, .. } = connection.into_parts();
         let Ended { mut stream, refusal, head_start } = io.into_inner().end();
         if was_silent {
-            // No answer is on its way that a close could overtake.
+            // No response is in flight that a reset could discard, so there is no need to drain the socket.
             drop(timeout(LINGER_TIME_MAX, stream.shutdown()).await);
             return;
         }
@@ -87,18 +87,18 @@ impl Protocol for Router {
             if let Some(reply) = activity.is_unused().then(|| other_protocol::reply(&head_start)).flatten() {
                 stream.write_all(reply).await?;
             } else if let Some(reason) = refusal {
-                // Of a head that hyper has read to its end, only the start is left.
+                // hyper may have consumed a malformed head, so use the saved copy of its first bytes.
                 let head = if reason == ConnectionRefusal::NotHttp { &head_start[..] } else { &unread[..] };
                 unread::refuse(self, reason, head, &mut stream).await;
             }
             close(stream).await
         };
-        // Whatever fails now, the connection is over.
+        // Errors while closing do not matter.
         drop(timeout(LINGER_TIME_MAX, closing).await);
     }
 }
 
-/// A connection past the bound has little time.
+/// Shortens the timeouts of a surplus connection.
 fn surplus_times(times: Times) -> Times {
     let [head_max, idle_max] = [times.head_max, times.idle_max].map(|time| time.min(SURPLUS_TIME_MAX));
     Times { head_max, idle_max, ..times }
@@ -128,7 +128,7 @@ impl Answers<'_> {
         Ok(answer)
     }
 
-    /// Why the connection refuses a request, if it does.
+    /// The reason to refuse a request before routing it, if there is one.
     fn refusal(&self, request: &Request<Body>) -> Option<ConnectionRefusal> {
         let hosts = request.headers().get_all(HOST).iter().count();
         // RFC 9112 section 3.2; HTTP/1.0 knows no such header.

@@ -1,4 +1,4 @@
-//! Finds the rows of a request's path. No path has variable parts, so one look into a map is all the routing there is.
+//! Routes a request by its path. No path has variable parts, so routing is one hash lookup.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -13,7 +13,7 @@ use crate::{
     routes::{Listener, routes},
 };
 
-/// The paths of one listener. The router finds a request's path, and [`layers::answer`] does the rest.
+/// The routes of one listener. It looks up a request's path, and passes the request to `layers::answer`.
 pub struct Router {
     app: Arc<App>,
     listener: Listener,
@@ -21,7 +21,7 @@ pub struct Router {
 }
 
 impl Router {
-    /// The rows of `listener`.
+    /// Builds the router for `listener`.
     pub fn new(app: Arc<App>, listener: Listener) -> Self {
         let mut paths = FxHashMap::<String, Path>::default();
         for route in routes().into_iter().filter(|route| route.listener == listener) {
@@ -35,17 +35,17 @@ impl Router {
         self.answer(Ok(peer), request).await
     }
 
-    /// Answers a request that its connection refuses.
+    /// Builds the error response for a request that the connection has refused.
     pub(crate) async fn refuse(&self, reason: ConnectionRefusal, request: Request<Body>) -> Response {
         self.answer(Err(reason), request).await
     }
 
     async fn answer(&self, admission: Admission, request: Request<Body>) -> Response {
-        // Boxed, so that a connection without a request is not as large as one that has one.
+        // Boxed, so that an idle connection does not hold the memory of a request's future.
         Box::pin(layers::answer(&self.app, self.listener, self.path(&request), admission, request)).await
     }
 
-    /// Whether a monitor asks, whom a node answers however much it has in hand.
+    /// Whether the request is a health check or a metrics scrape. These are served even when the node is overloaded.
     pub(crate) fn is_probe<B>(&self, request: &Request<B>) -> bool {
         self.path(request).is_some_and(Path::is_probe)
     }

@@ -1,4 +1,4 @@
-//! Every answer that is not a success. This is the only place that maps errors to status, code, text and headers.
+//! Error responses. Only this module maps errors to a status, a code, a message and headers.
 
 mod describe;
 pub(crate) mod unknown_route;
@@ -23,10 +23,10 @@ use state::{Fault, ids::Keyspace, kv, outcome::Rejection};
 /// The value of `WWW-Authenticate`. RFC 6750, section 3, requires a parameter after the scheme.
 const CHALLENGE: &str = "Bearer realm=\"insidb\"";
 
-/// Why a connection refuses a request before anybody looks at what it asks for.
+/// Why a connection refuses a request before it is routed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionRefusal {
-    /// The bytes are no HTTP/1 request.
+    /// The bytes are not an HTTP/1 request.
     NotHttp,
     /// `Host` is missing, or given twice.
     Host,
@@ -36,7 +36,7 @@ pub(crate) enum ConnectionRefusal {
     HeadersTooLarge,
     /// The head did not arrive in time.
     HeadTooSlow,
-    /// The listener has as many connections as it may have, and this is one more.
+    /// The listener has reached `connections_max`.
     TooManyConnections,
 }
 
@@ -45,52 +45,52 @@ pub(crate) enum ConnectionRefusal {
 pub(crate) enum Error {
     /// The connection refuses the request.
     Connection(ConnectionRefusal),
-    /// The body is no JSON, or not of the shape that the route takes.
+    /// The body is not JSON, or does not have the shape that the route requires.
     MalformedBody(Cow<'static, str>),
-    /// A parameter or field is missing, given twice, or not of its kind.
+    /// A parameter or field is missing, given twice, or invalid.
     Invalid(Cow<'static, str>),
-    /// The key or the value is not within its bounds.
+    /// The key is empty, or the key or value is too large.
     Bound(kv::Invalid),
-    /// An alias asks for an alias.
+    /// An alias tries to create another alias.
     AliasCannotCreate,
     /// There is no such alias.
     AliasNotFound,
-    /// No valid API key; why, without a word of the key.
+    /// The request has no valid API key. The message never contains the key.
     Unauthorized(&'static str),
-    /// A valid API key that may not do this; why.
+    /// The API key is valid but lacks the permission. The message says which.
     Forbidden(&'static str),
     /// The listener has no such path. The message comes from [`unknown_route::explain`].
     RouteNotFound(String),
-    /// The path has other methods, as the `Allow` header lists them.
+    /// The path does not support the method. Holds the value of the `Allow` header.
     MethodNotAllowed(String),
-    /// No path has this method, which no HTTP standard knows.
+    /// The method is not defined by any HTTP standard.
     MethodUnknown,
     /// The body did not arrive in time.
     BodyTimeout,
     /// The body has a `Content-Encoding`.
     EncodedBody,
-    /// To a probe: the node is about to stop.
+    /// The readiness check fails because the node is shutting down.
     Draining,
     /// A handler panicked: a bug.
     Panicked,
-    /// What was asked for is too much for one answer.
+    /// The requested values exceed the size limit of one response.
     AnswerTooLarge,
     /// `If-Match` or `If-None-Match` does not hold.
     PreconditionFailed,
-    /// The value is not text, and the route answers text.
+    /// The value is not UTF-8, and the route can return only text.
     NotText,
-    /// A write of a batch, by its place from 0, and why it was refused.
+    /// One write of a batch was refused. Holds its index, from 0, and the reason.
     OfWrite(u32, Box<Self>),
-    /// The product's own answer.
+    /// An error from the service layer.
     Service(service::Error),
 }
 
-/// What a client is told.
+/// The code and message of an error response.
 #[derive(Debug)]
 pub(crate) struct Described {
-    /// The stable code, which brings the status.
+    /// The stable error code, which determines the HTTP status.
     pub(crate) code: Reason,
-    /// What happened, in a line.
+    /// A one-line message.
     pub text: Cow<'static, str>,
 }
 
@@ -119,7 +119,7 @@ impl From<kv::Invalid> for Error {
 }
 
 impl Error {
-    /// 400 for a parameter or a field; the text must not hold what the client sent.
+    /// A 400 for an invalid parameter or field. The message must not contain the client's input.
     pub(crate) fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
         Self::Invalid(text.into())
     }
@@ -129,7 +129,7 @@ impl Error {
         Self::invalid(format!("Field `{name}` is missing"))
     }
 
-    /// The same, of a write of a batch.
+    /// Attributes the error to the write with index `at` in a batch.
     pub(crate) fn of_write(self, at: u32) -> Self {
         Self::OfWrite(at, Box::new(self))
     }
@@ -156,8 +156,8 @@ impl Error {
         response
     }
 
-    /// The status belongs to the code, with one exception: a method that no route has. HTTP tells it from a method that
-    /// only this route lacks.
+    /// The code determines the status, with one exception: an unknown method gets 501, although it shares its code with
+    /// 405.
     fn status(&self, code: Reason) -> StatusCode {
         match self {
             Self::MethodUnknown => StatusCode::NOT_IMPLEMENTED,
@@ -214,9 +214,8 @@ impl Error {
     }
 }
 
-/// Whether the node could not serve the request now, and certainly did nothing of it. `Retry-After` tells HTTP
-/// libraries that, and many of them then repeat the request by themselves, writes included. So no answer that leaves
-/// doubt may have it.
+/// Whether the error is temporary and the request certainly had no effect. Only such responses get `Retry-After`,
+/// because many HTTP libraries retry automatically when they see it, even writes.
 fn proves_nothing_done(code: Reason) -> bool {
     match code {
         Reason::Code(code) => {

@@ -1,4 +1,4 @@
-//! What the routes do: a function for each operation.
+//! The handlers: one function for each operation.
 //!
 //! 1. [`operate`] calls the function of the route's operation.
 //! 2. The function parses what it needs of the [`request`](super::request).
@@ -26,10 +26,10 @@ use futures_util::future::BoxFuture;
 
 use crate::{KnownCall, error::Error, routes::Operation};
 
-/// Does what a route is for, for a caller who may use it.
+/// Calls the handler of an operation. The caller has already been authorized.
 ///
-/// A future is as large as the largest of those that it may wait for, and it is moved as a whole more than once. So
-/// every future that is larger than that of get is boxed.
+/// A future is as large as the largest future that it awaits, and it is copied several times. So every handler whose
+/// future is larger than that of get is boxed.
 pub(crate) async fn operate(operation: Operation, call: KnownCall<'_>) -> Result<Response, Error> {
     let boxed: BoxFuture<'_, Result<Response, Error>> = match operation {
         Operation::Get(keyspace) => return kv::get(call, keyspace).await,

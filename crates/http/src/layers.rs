@@ -1,15 +1,17 @@
-//! What every request passes, whatever it asks for:
+//! The steps that every request goes through.
 //!
-//! 1. It gets an id and a place among the requests in flight (503). Operators have places of their own, and monitors
-//!    need none.
-//! 2. Its client's address is checked: is it permitted (403), and within its rate (429)? The public probes answer everybody.
-//! 3. The routing table must have its path (404) and its method (405, or 501 for a method that HTTP does not have).
-//! 4. Its caller is checked: the API key (401, 403), what the caller's scope has in flight already (503), and its rate
-//!    limit (429). Up to here no byte of the body is read, and no store is asked.
-//! 5. The names of its URL's parameters are checked (400), and the handler runs. A panic in it becomes a 500.
+//! 1. The request gets an id, and a slot among the requests in flight (or 503). Operators have a separate pool of
+//!    slots. Health checks and metrics need none.
+//! 2. The client's address must be permitted (403) and within its rate limit (429). Health checks on the public
+//!    listener skip this step.
+//! 3. The routing table must have the path (404) and the method (405, or 501 for a method that HTTP does not define).
+//! 4. The API key must be valid and authorized (401, 403). Its tenant must be within its share of the slots (503) and
+//!    its rate limit (429). Up to here, the body is not read and no Raft group is contacted.
+//! 5. The names of the URL parameters are checked (400), and the handler runs. A panic in it becomes a 500.
 //! 6. The rest of the body is read, the common headers are added, and the request is logged and counted.
 //!
-//! A request that its connection refuses passes 1 and 6 alone, so that its answer keeps the same contract.
+//! A request that the connection has refused gets only its id and step 6, so its response has the usual headers and log
+//! event.
 
 mod request_log;
 
@@ -51,10 +53,10 @@ static CACHE_GENERATION: HeaderName = HeaderName::from_static(header::CACHE_GENE
 
 static IGNORED_FIELDS: HeaderName = HeaderName::from_static(header::IGNORED_FIELDS);
 
-/// The address that a request's connection comes from, or why the connection refuses the request.
+/// The peer address of a request's connection, or the reason why the connection refuses the request.
 pub(crate) type Admission = Result<IpAddr, ConnectionRefusal>;
 
-/// Answers one request.
+/// Handles one request, from admission to its log event.
 pub(crate) async fn answer(
     app: &App,
     listener: Listener,
@@ -85,15 +87,15 @@ pub(crate) async fn answer(
     response
 }
 
-/// Turns a panic into an error. So a bug fails its own request, and not the connection's others or the node. This is no
-/// `async fn`, since that would hold `walk` twice: as its argument, and as what it waits for.
+/// Turns a panic into an error, so that a bug fails only its own request. This is not an `async fn`, which would store
+/// `handling` twice: as an argument, and as the awaited future.
 fn catch_panic(
     handling: impl Future<Output = Result<Response, Error>>,
 ) -> impl Future<Output = Result<Response, Error>> {
     AssertUnwindSafe(handling).catch_unwind().map(|handled| handled.unwrap_or(Err(Error::Panicked)))
 }
 
-/// Steps 1 to 5.
+/// Runs steps 1 to 5 of the module's description.
 async fn admit_and_operate(
     app: &App,
     listener: Listener,
@@ -103,7 +105,7 @@ async fn admit_and_operate(
     payload: &mut Payload,
     event: &mut RequestEvent<'_>,
 ) -> Result<Response, Error> {
-    // An overloaded node is alive, and its metrics are never wanted more.
+    // Health checks and metrics take no slot, since they must work on an overloaded node.
     let mut slot = match path {
         Some(path) if path.is_probe() && !path.is_private() => {
             let row = path.row(&parts.method).ok_or_else(|| no_row(listener, Some(path), parts))?;
@@ -149,7 +151,7 @@ async fn admit_and_operate(
     operate_within_rate(row, KnownCall { call, known }).await
 }
 
-/// Takes a token of the rate limit and runs the operation. This is no `async fn`, since a second `await` would enlarge the
+/// Takes a rate limit token and runs the operation. This is not an `async fn`, since a second `await` would enlarge the
 /// future of every request.
 fn operate_within_rate<'a>(
     row: &Route,
@@ -165,7 +167,7 @@ fn operate_within_rate<'a>(
     }))
 }
 
-/// Why the table has nothing for a request.
+/// The error for a request that matches no route.
 fn no_row(listener: Listener, path: Option<&Path>, parts: &Parts) -> Error {
     if standard_method(&parts.method).is_none() {
         return Error::MethodUnknown;
@@ -176,7 +178,7 @@ fn no_row(listener: Listener, path: Option<&Path>, parts: &Parts) -> Error {
     }
 }
 
-/// Whether a caller of this kind may use a row.
+/// Checks that a caller of this kind has a route's permission.
 fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
     match (permission, kind) {
         (Permission::Open | Permission::AnyKey, _)
@@ -197,7 +199,7 @@ fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
     }
 }
 
-/// The answer to an error. An error that only the node can explain is logged with its reason.
+/// Builds the response for an error. The cause of an internal error goes only to the log.
 fn refuse(app: &App, error: &Error, parts: &Parts) -> Response {
     if let Error::Service(service::Error::Internal(reason)) = error {
         tracing::error!(reason, "request failed");
@@ -205,7 +207,7 @@ fn refuse(app: &App, error: &Error, parts: &Parts) -> Response {
     let mut response = error.respond(&parts.headers, app.service.bounds.value_bytes_max);
     if let Error::Service(service::Error::Redirect(base)) = error {
         let rest = parts.uri.path_and_query().map_or("/", |rest| rest.as_str());
-        // A leader whose URL no header can hold is told of without it.
+        // If the leader's URL is not a valid header value, the 307 has no `Location`.
         if let Ok(url) = HeaderValue::from_str(&format!("{}{rest}", base.trim_end_matches('/'))) {
             response.headers_mut().insert(LOCATION, url);
         }
@@ -213,8 +215,8 @@ fn refuse(app: &App, error: &Error, parts: &Parts) -> Response {
     response
 }
 
-/// Adds what every answer has. No cache on the way may keep an answer, since it belongs to one caller and one moment, unless it
-/// says that the cache must ask anew.
+/// Adds the common headers. Unless the handler has set `Cache-Control`, responses are `no-store`, since each is
+/// specific to one caller and one moment.
 fn finish(app: &App, class: Class, id: &RequestId, method: &Method, response: &mut Response) {
     response.headers_mut().insert(REQUEST_ID.clone(), id.header());
     response.headers_mut().entry(CACHE_CONTROL).or_insert(const { HeaderValue::from_static("no-store") });

@@ -1,27 +1,26 @@
-//! Reads and writes long texts on threads of their own.
+//! Parses and encodes large JSON on blocking threads.
 //!
-//! To read a body of 18 MiB, or to write a value of 6 MiB as JSON, takes a processor for tens of milliseconds. A
-//! connection stays with its thread, so all other connections of that thread would wait, whichever tenants they belong
-//! to. Such work is done on other threads, by few at a time, and the operating system runs the connections' threads in
-//! between.
+//! Parsing a body of 18 MiB, or encoding a value of 6 MiB, takes tens of milliseconds. Each connection is pinned to a
+//! thread, so that work would delay all other connections on the thread, including those of other tenants. It runs on
+//! blocking threads instead, with limited concurrency.
 
 use std::sync::Arc;
 
 use consensus::env::{self, Env};
 use tokio::sync::Semaphore;
 
-/// A text is long from this many bytes on. It is about 0.1 ms of work, ten times what it costs to do the work on
-/// another thread.
+/// The size from which a text is moved to another thread. It takes about 0.1 ms to process, ten times the cost of the
+/// handoff.
 const LONG_BYTES: usize = 128 * 1024;
 
-/// Where long texts are read and written.
+/// Runs work on long texts on blocking threads, a limited number at a time.
 pub struct LongTexts {
     env: Arc<dyn Env>,
     slots: Arc<Semaphore>,
 }
 
 impl LongTexts {
-    /// At most `at_once` at a time, which is one at least.
+    /// Allows `at_once` concurrent jobs, and at least one.
     pub fn new(env: Arc<dyn Env>, at_once: usize) -> Self {
         Self { env, slots: Arc::new(Semaphore::new(at_once.max(1))) }
     }
@@ -31,9 +30,8 @@ impl LongTexts {
         bytes >= LONG_BYTES
     }
 
-    /// Does `work` on a text of this length and answers what it returns. Short work is done here, long work on another
-    /// thread, in its turn. Once begun, the work is finished even if nobody waits for it any more, and keeps its place
-    /// until then.
+    /// Runs `work` for a text of `bytes` bytes. A short text is processed inline. A long one waits for a slot and runs
+    /// on a blocking thread. Once started, the work finishes and holds its slot even if the caller is cancelled.
     pub async fn work<T: Send + 'static>(&self, bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
         if !Self::is_long(bytes) {
             return work();
@@ -47,7 +45,7 @@ impl LongTexts {
     }
 }
 
-/// How many bytes a text has as JSON, with its quotes. So much has to be reserved before it is written.
+/// The length of `text` as a JSON string, including quotes. Callers reserve this much memory before they encode it.
 pub(crate) fn json_bytes(text: &str) -> usize {
     // RFC 8259, section 7, as `serde_json` writes it: escapes with a short form take two bytes, other controls six.
     let more = |byte: u8| match byte {

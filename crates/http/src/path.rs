@@ -1,4 +1,4 @@
-//! One path of the routing table, with its rows for all methods.
+//! One path of the routing table, with its routes for all methods.
 
 use axum::http::Method;
 use service::Class;
@@ -17,17 +17,17 @@ impl Path {
         self.rows.push(row);
     }
 
-    /// What the path counts as.
+    /// The class under which the path is rate-limited and counted.
     pub(crate) fn class(&self) -> Class {
         self.rows[0].class
     }
 
-    /// Whether it is one of the paths that monitors ask, without a key.
+    /// Whether the path is a health check or `/metrics`, which need no API key.
     pub(crate) fn is_probe(&self) -> bool {
         self.rows[0].permission == Permission::Open
     }
 
-    /// Whether it is for operators.
+    /// Whether the path belongs to the private listener.
     pub(crate) fn is_private(&self) -> bool {
         self.rows[0].listener == Listener::Private
     }

@@ -1,4 +1,4 @@
-//! What handlers read of a request: its URL's parameters, its conditions and its body. And what tells it from others.
+//! Parses the parts of a request: its id, API key, URL parameters, conditional headers and body.
 
 pub(crate) mod authorization;
 pub mod body;

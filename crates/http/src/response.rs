@@ -1,4 +1,4 @@
-//! What handlers answer with: a value, a page of keys or of entries, or a struct as JSON.
+//! Builds successful responses: a value, a page of keys or entries, or a struct as JSON.
 
 pub(crate) mod entries;
 pub(crate) mod json;

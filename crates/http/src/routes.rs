@@ -1,54 +1,55 @@
-//! The routing table: a row for each path and method. The paths of existing InsiDB clients are rows here, not code.
+//! The routing table, with a row for each path and method. The legacy paths of older InsiDB clients are ordinary rows.
 
 use api::path;
 use axum::http::Method;
 use service::Class;
 use state::ids::Keyspace;
 
-/// Which listener serves a row.
+/// The listener that serves a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listener {
     /// For tenants.
     Public,
-    /// For operators and the cluster itself.
+    /// For operators and monitoring.
     Private,
 }
 
-/// Who may use a row.
+/// The permission that a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Permission {
     /// Anybody, without a key.
     Open,
     /// Every valid key.
     AnyKey,
-    /// The keys that have data: those of tenants, and the root key.
+    /// API keys that own data: those of tenants, and the root key.
     Tenant,
-    /// Every operator, and the root key. Here and below, a tenant's key is answered like an unknown one.
+    /// Every operator, and the root key. For this and the following permissions, a tenant's key gets 401 like an
+    /// unknown key.
     Observer,
     /// Operators with the role of an admin, and the root key.
     Admin,
-    /// The root key alone.
+    /// Only the root key.
     Root,
 }
 
-/// What the keys of an iterate look like, and what it takes.
+/// The variants of iterate, which differ in their parameters and the shape of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IterateForm {
-    /// A bare array; a prefix is required of every key but the root key.
+    /// Returns a bare array. A prefix is required, except for the root key.
     Plain,
-    /// What existing clients of the cache expect: a bare array. No prefix means all keys, a trailing `*` is dropped,
-    /// and any limit is allowed.
+    /// The Cache's legacy route. Returns a bare array. The prefix is optional, a trailing `*` is dropped, and any limit
+    /// is allowed.
     LegacyArray,
-    /// As existing clients of the value store know it: the same inside `{"data":…}`.
+    /// The Value Store's legacy route. Like `LegacyArray`, but wraps the array in `{"data":…}`.
     LegacyData,
 }
 
-/// What a row does.
+/// The operation that a route performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "named as in the specification")]
 pub(crate) enum Operation {
     Get(Keyspace),
-    /// get with the key in the body too.
+    /// A get that also accepts its key in the body.
     GetByBody(Keyspace),
     Set(Keyspace),
     SetIfAbsent(Keyspace),
@@ -56,14 +57,14 @@ pub(crate) enum Operation {
     Delete(Keyspace),
     Touch(Keyspace),
     Batch(Keyspace),
-    /// The value as it is.
+    /// A get that returns the value's raw bytes.
     GetRaw(Keyspace),
     PutRaw(Keyspace),
     DeleteRaw(Keyspace),
     Clear(Keyspace),
     Bump,
     Iterate(Keyspace, IterateForm),
-    /// iterate with its parameters in the body too.
+    /// An iterate that also accepts its parameters in the body.
     IterateByBody(Keyspace, IterateForm),
     Limits,
     Ping,
@@ -98,8 +99,8 @@ pub(crate) enum Operation {
     Metrics,
 }
 
-/// The name of a method that an HTTP standard defines (RFC 9110, RFC 5789). Any other name is the client's own text, of
-/// any length.
+/// The name of a standard HTTP method (RFC 9110, RFC 5789). Returns `None` for any other, whose name is arbitrary
+/// client input and must not be logged.
 pub(crate) fn standard_method(method: &Method) -> Option<&'static str> {
     match *method {
         Method::GET => Some("GET"),
@@ -115,20 +116,20 @@ pub(crate) fn standard_method(method: &Method) -> Option<&'static str> {
     }
 }
 
-/// One row.
+/// One row of the routing table.
 #[derive(Debug)]
 pub(crate) struct Route {
     /// The path, as the log shows it.
     pub path: String,
     /// The method; GET rows serve HEAD too.
     pub(crate) method: Method,
-    /// Where it is served.
+    /// The listener that serves the route.
     pub listener: Listener,
-    /// What it counts as.
+    /// The class under which the route is rate-limited and counted.
     pub(crate) class: Class,
-    /// Who may use it.
+    /// The required permission.
     pub(crate) permission: Permission,
-    /// What it does.
+    /// The operation to perform.
     pub(crate) operation: Operation,
 }
 
@@ -138,19 +139,20 @@ impl Route {
         self.method == *method || (*method == Method::HEAD && self.has_head())
     }
 
-    /// Whether a node without a lease serves it. Operators need these most when the cluster does not serve.
+    /// Whether a node serves the route even without a lease. Operators need these routes most when the cluster is
+    /// unavailable.
     pub(crate) fn is_served_anytime(&self) -> bool {
         matches!(self.operation, Operation::ClusterStatus | Operation::Reload)
     }
 
-    /// HEAD is GET without the body. A GET that creates something has none, since the body alone shows what was created, and a
-    /// backup is made for its body.
+    /// Whether the route also serves HEAD. Creating an alias and taking a backup do not, since their result is only in
+    /// the body.
     pub(crate) fn has_head(&self) -> bool {
         self.method == Method::GET && !matches!(self.operation, Operation::AliasCreate | Operation::Backup)
     }
 }
 
-/// The whole table.
+/// Builds the routing table of both listeners.
 pub(crate) fn routes() -> Vec<Route> {
     let mut routes = [store(Keyspace::Values, path::VS), store(Keyspace::Cache, path::CACHE), system()].concat();
     routes.extend(existing_clients());
@@ -220,7 +222,7 @@ fn system() -> Vec<Row> {
     .to_vec()
 }
 
-/// `docs/api.md` section 8.
+/// The legacy paths that older InsiDB clients use.
 fn existing_clients() -> Vec<Row> {
     let (values, cache) = (Keyspace::Values, Keyspace::Cache);
     [
@@ -265,7 +267,7 @@ fn row(method: Method, base: &str, path: &str, operation: Operation) -> Route {
     Route { path: format!("{base}{path}"), method, listener, class, permission, operation }
 }
 
-/// Where an operation is served, what it counts as, and who may use it.
+/// The listener, class and permission of an operation.
 fn attributes(operation: Operation) -> (Listener, Class, Permission) {
     match operation {
         Operation::Get(keyspace)
@@ -309,7 +311,7 @@ fn attributes(operation: Operation) -> (Listener, Class, Permission) {
         | Operation::ClusterAdd
         | Operation::ClusterRemove
         | Operation::ClusterTransfer => (Listener::Private, Class::System, Permission::Admin),
-        // Otherwise an admin could outlive its expiry, or act under another name.
+        // Root only: otherwise an admin could create a new key to outlive its own expiry, or to act under another name.
         Operation::OperatorsCreate | Operation::OperatorsDelete => (Listener::Private, Class::System, Permission::Root),
         Operation::Live | Operation::Ready | Operation::Metrics => (Listener::Private, Class::System, Permission::Open),
     }

@@ -1,8 +1,8 @@
 //! Backups of the Value Store, while the node serves.
 //!
-//! 1. [`service::backups`] makes a backup of one view, within bounds of time and disk.
-//! 2. A client takes it over HTTP, or [`schedule`] does when one is due.
-//! 3. The schedule stores it at its [`destination`]: a [`directory`] or a [`bucket`].
+//! 1. [`service::backups`] streams a backup from one snapshot of the store, with limits on its time and disk use.
+//! 2. A client downloads that stream over HTTP, or the [`schedule`] requests it when a backup is due.
+//! 3. The schedule writes the backup to its [`destination`]: a [`directory`] or a [`bucket`].
 //! 4. [`retention`] then deletes old backups.
 
 mod bucket;

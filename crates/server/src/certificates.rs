@@ -1,4 +1,4 @@
-//! The certificates that the settings name. All are read and checked before any is used.
+//! Loads and reloads the node's TLS certificates. All are read and checked before any is used.
 //!
 //! A certificate that clients or peers would refuse fails `insid check-config`, and never replaces one that is in force. It
 //! does not prevent a start, because the node's other listeners still work. The log then has a warning.
@@ -14,17 +14,17 @@ use host::tls::{
     identity::{Files, Identity, Pems},
 };
 
-/// The listeners, as their settings begin.
+/// The prefixes of the TLS settings, one for each listener.
 const LISTENERS: [&str; 3] = ["public", "private", "peer"];
 
-/// The certificates of a node. Each is there where it is configured.
+/// The certificates of a node. A listener without TLS has `None`.
 #[derive(Clone, Default)]
 pub(crate) struct Certificates {
-    /// The public listener's.
+    /// The certificate of the public listener and the Redis listener.
     pub(crate) public: Option<Acceptor>,
-    /// The private listener's.
+    /// The certificate of the private listener.
     pub(crate) private: Option<Acceptor>,
-    /// Those among the nodes.
+    /// The certificates for mutual TLS between the nodes.
     pub(crate) peers: Option<PeerTls>,
 }
 
@@ -70,7 +70,7 @@ impl Certificates {
         self.acceptors().any(|(_, acceptor)| acceptor.is_some())
     }
 
-    /// When each listener's certificate ends, in seconds since the Unix epoch.
+    /// When each listener's certificate expires, in seconds since the Unix epoch.
     pub(crate) fn expiries(&self) -> impl Iterator<Item = (&'static str, i64)> {
         self.acceptors().filter_map(|(listener, acceptor)| Some((listener, acceptor?.identity().expires_unix_s?)))
     }
@@ -80,7 +80,7 @@ impl Certificates {
     }
 }
 
-/// What the files hold now, to notice a change.
+/// Reads the certificate files without parsing them, so that the caller can detect a change.
 pub(crate) fn contents(config: &Config) -> [Option<Pems>; 3] {
     files(config).map(|files| files?.read().ok())
 }
@@ -101,7 +101,7 @@ fn accepted(listener: &str, identity: &Identity) -> Result<(), ConfigError> {
     Err(ConfigError { origin: String::new(), message: format!("`{listener}_tls_certificate`: {refusal}") })
 }
 
-/// The name or IP address by which the other nodes call this one.
+/// The host name or IP address at which the other nodes connect to this one.
 fn peer_host(config: &Config) -> Option<String> {
     match config.peer_advertise.rsplit_once(':') {
         Some((host, _port)) => Some(host.trim_matches(['[', ']']).to_owned()),

@@ -32,7 +32,7 @@ pub(crate) use run::run;
 
 use crate::{config::ConfigError, owner::Owner, server::attention::NeedsAttention};
 
-/// Why a command ended without success: decides the exit code.
+/// The failure of a command. The variant determines the exit code.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// Bad usage or configuration: exit code 2.
@@ -53,10 +53,10 @@ impl From<anyhow::Error> for Failure {
     }
 }
 
-/// Makes a data directory where it is missing, and looks whether it can be used.
+/// Creates a data directory if it is missing, and checks that it can be locked.
 ///
 /// # Errors
-/// Also when another process uses it.
+/// When it cannot be created, or another process has locked it.
 fn prepare_data_dir(path: &Path) -> Result<(), Failure> {
     create_dir(path)?;
     files::lock(path).map(drop).map_err(unusable)
@@ -71,12 +71,12 @@ fn for_owner<T>(dir: &Path, other_files: &[&str], command: impl FnOnce() -> Resu
     done.and_then(|done| Ok(adopted.map(|()| done)?))
 }
 
-/// Makes a directory where it is missing.
+/// Creates a directory if it is missing.
 fn create_dir(path: &Path) -> Result<(), Failure> {
     create_private_dir(path).map_err(unusable)
 }
 
-/// A directory that nobody could use where it was asked for is a fault of who asked.
+/// Classifies a file error. A wrong path or missing permission is a usage error, with exit code 2.
 fn unusable(error: anyhow::Error) -> Failure {
     match error.downcast_ref().map(io::Error::kind) {
         Some(
@@ -100,7 +100,7 @@ impl Failure {
         }
     }
 
-    /// One plain line: what happened, and where.
+    /// The message for standard error, on one line.
     pub(crate) fn line(&self) -> String {
         let line = match self {
             Self::Usage(message) => message.clone(),

@@ -1,9 +1,9 @@
-//! Settings: flags win over the environment, the environment over the file, the file over the defaults.
+//! The node's settings. Flags override the environment, which overrides the file, which overrides the defaults.
 //!
-//! 1. [`Config::default`] holds every default. `config/insid.toml` shows them all, and a test holds it equal.
-//! 2. [`mod@file`] reads a TOML file, [`Config::apply_environment`] the `INSIDB_…` variables, [`Config::apply_flags`] the
-//!    command line. Each setting has one name in all three.
-//! 3. [`mod@check`] checks ranges and what must fit together. Every error names the setting and the place where it was
+//! 1. [`Config::default`] holds every default. `config/insid.toml` lists them all, and a test compares the two.
+//! 2. [`mod@file`] reads a TOML file, [`Config::apply_environment`] the `INSIDB_…` variables, and
+//!    [`Config::apply_flags`] the command line.
+//! 3. [`mod@check`] checks ranges and dependencies between settings. Every error names the setting and where it was
 //!    set.
 
 use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
@@ -37,7 +37,7 @@ macro_rules! settings {
             /// Every setting's name.
             pub(crate) const NAMES: &[&str] = &[$(stringify!($name),)*];
 
-            /// Sets one setting; none when there is no such setting.
+            /// Sets one setting. Returns `None` if the name is unknown.
             fn set(&mut self, name: &str, raw: &Raw<'_>) -> Option<Result<(), String>> {
                 match name {
                     $(stringify!($name) => Some(setting::parse(raw).map(|value| self.$name = value)),)*
@@ -45,12 +45,12 @@ macro_rules! settings {
                 }
             }
 
-            /// The names of the settings in which the two differ.
+            /// The names of the settings whose values differ in `other`.
             pub(crate) fn differences(&self, other: &Self) -> Vec<&'static str> {
                 [$((self.$name != other.$name).then_some(stringify!($name)),)*].into_iter().flatten().collect()
             }
 
-            /// The settings as a TOML file, each below its description.
+            /// Formats the settings as a TOML file, with each description as a comment.
             pub(crate) fn to_toml(&self) -> String {
                 let mut toml = String::new();
                 $(
@@ -65,13 +65,13 @@ macro_rules! settings {
 }
 
 settings! {
-    /// Where the node keeps everything. Locked against a second process.
+    /// The node's data directory. Only one process can use it at a time.
     data_dir: PathBuf = "insidb-data".into();
-    /// Where tenants' requests are taken. Port 0 picks a free one.
+    /// The HTTP address for tenants. Port 0 picks a free port.
     public_address: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8080));
-    /// Where operators' requests and monitors are taken.
+    /// The HTTP address for operators and metrics.
     private_address: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8081));
-    /// Where Redis clients are taken, with the public listener's certificate if there is one. Empty: nowhere.
+    /// The address for Redis clients. It uses TLS if public_tls_certificate is set. Empty: no Redis port.
     resp_address: Option<SocketAddr> = None;
     /// PEM files of the public listener's certificate chain and key. Both empty: plain HTTP.
     public_tls_certificate: Option<PathBuf> = None;
@@ -81,151 +81,157 @@ settings! {
     private_tls_certificate: Option<PathBuf> = None;
     /// See private_tls_certificate.
     private_tls_key: Option<PathBuf> = None;
-    /// File that holds the instance secret, from which the root key is derived. The environment variable
-    /// INSIDB_INSTANCE_SECRET wins over it.
+    /// The file with the instance secret, from which the root key is derived. The environment variable
+    /// INSIDB_INSTANCE_SECRET overrides it.
     instance_secret_file: Option<PathBuf> = None;
-    /// File that holds the former instance secret, while the nodes change to a new one. Its root key stays valid too.
+    /// The file with the previous instance secret, while you rotate the secret. Its root key stays valid too.
     instance_secret_previous_file: Option<PathBuf> = None;
 
-    /// Where the other nodes of the cluster are taken. Empty: a single node, which takes none.
+    /// The address on which this node listens for the other nodes. Empty: a single node.
     peer_address: Option<SocketAddr> = None;
-    /// What the other nodes call that address, as host:port. Empty: peer_address itself.
+    /// The host:port at which the other nodes connect to this one. Empty: the same as peer_address.
     peer_advertise: String = String::new();
-    /// Peer addresses of the cluster that this node belongs to or joins, as in ["node1:8082", "node2:8082"]. With an
-    /// empty list a node without a data directory founds a cluster of its own; otherwise it never does, unless `insid
-    /// init` gave its directory the permission to, once, or `founder` names it.
+    /// The peer addresses of this node's cluster, as in ["node1:8082", "node2:8082"]. If the list is empty, a node
+    /// without a data directory founds a new cluster. Otherwise it joins, unless `insid init` or `founder` has made it
+    /// the founder.
     join: Vec<String> = Vec::new();
-    /// For nodes that share one configuration: the address in `join` of the node that founds the cluster. It does so only
-    /// when all the others answer that they have no data directory either, so the setting may stay.
+    /// For nodes that share one configuration: the address in `join` of the node that founds the cluster. That node
+    /// founds it only if all others report that they have no data directory either, so the setting is safe to keep.
     founder: String = String::new();
-    /// Id of the cluster that this node joins, where `insid recover` made it: the command prints this line. Such a cluster
-    /// has a peers' token of its own. Empty: the cluster that answers at `join`.
+    /// The id of the cluster to join. Set it for a cluster made by `insid recover` or `insid restore`, which print this
+    /// line. Empty: whichever cluster responds at `join`.
     cluster_id: Option<Uuid> = None;
-    /// PEM files of this node's certificate and key among the nodes, and of the authority that signed all of theirs. All
-    /// empty: plain connections, for a network that is yours alone.
+    /// PEM files for mutual TLS between the nodes: this node's certificate, its key, and the authority that signed all
+    /// nodes' certificates. All empty: no encryption, which is safe only on a private network.
     peer_tls_certificate: Option<PathBuf> = None;
     /// See peer_tls_certificate.
     peer_tls_key: Option<PathBuf> = None;
     /// See peer_tls_certificate.
     peer_tls_ca: Option<PathBuf> = None;
-    /// What a node that does not lead does with a write: forward passes it on, redirect answers 307 with the leader's URL.
-    /// Many clients, curl and Python's requests among them, drop the API key when they follow that. The same on every node.
+    /// How a follower handles a write: "forward" passes it to the leader, and "redirect" responds 307 with the leader's
+    /// URL. Many clients, including curl and Python's requests, drop the API key on a redirect. Use the same value on
+    /// every node.
     on_follower_write: OnFollowerWrite = OnFollowerWrite::Forward;
-    /// Where clients reach this node, as in "https://db1.example:8080". What the others redirect to. Empty: made from
-    /// public_address.
+    /// The URL at which clients reach this node, as in "https://db1.example:8080". Followers redirect to it. Empty:
+    /// derived from public_address.
     public_url: String = String::new();
-    /// How long the cache may be without a leader that has a majority before it is given up and begins anew, empty.
+    /// How long the Cache may lack a leader with a majority before it is discarded and restarts empty.
     cache_reset_after_ms: u64 = 3_000;
 
-    /// Most bytes of a key, and of a value: up to 16777216. The same on every node.
+    /// The maximum size of a key, and of a value: up to 16777216. Use the same value on every node.
     max_value_size: Bytes<usize> = Bytes(bounds::VALUE_BYTES_MAX_DEFAULT);
-    /// Most bytes of keys and values in the Cache. At the bound, API keys that allow eviction lose keys.
-    /// If that cannot free enough, the Cache takes no new data (503 memory_full).
+    /// The maximum bytes of keys and values in the Cache. At the limit, keys are evicted from tenants that allow
+    /// eviction. If that frees too little, the Cache refuses new data (503 memory_full).
     cache_bytes_max: Bytes<u64> = Bytes(1 << 30);
-    /// Most bytes of the Value Store that are in memory and not yet in the store file. Past it writes slow down.
+    /// The maximum bytes of Value Store writes that wait in memory for a checkpoint. Above it, writes slow down.
     values_dirty_bytes_max: Bytes<u64> = Bytes(256 << 20);
-    /// Bytes of the store file that are cached in memory.
+    /// The size of the read cache for the Value Store's files.
     values_page_cache_bytes: Bytes<usize> = Bytes(256 << 20);
-    /// A checkpoint of the Value Store begins this long after the last one at the latest.
+    /// The maximum time between two checkpoints of the Value Store.
     checkpoint_interval_ms: u64 = 60_000;
-    /// A checkpoint begins when it has this many bytes to write. After a crash, about half as many more may have to be applied.
+    /// A checkpoint starts when this many bytes wait to be written. After a crash, a node may have to replay about 1.5
+    /// times as much from the log.
     checkpoint_bytes: Bytes<u64> = Bytes(48 << 20);
-    /// Least bytes of one segment of the log; more where what is written together needs it: 4.3 MiB, or
-    /// 12 times max_value_size. One more is always filled ahead.
+    /// The minimum size of a Raft log segment. It is raised to fit the largest batch of writes: 4.3 MiB, or 12 times
+    /// max_value_size. One more segment is always preallocated.
     log_segment_bytes: Bytes<u64> = Bytes(16 << 20);
-    /// Bytes of the log that are kept behind a checkpoint in a cluster: a node that was away while no more was written
-    /// catches up from them; past it, it takes a copy of the whole store.
+    /// How much of the Raft log a cluster keeps from before the last checkpoint. A node that has missed less than this
+    /// catches up from the log. Otherwise it receives a snapshot of the whole store.
     log_tail_bytes: Bytes<u64> = Bytes(consensus::log::disk::TAIL_BYTES_DEFAULT);
 
-    /// Most requests in flight, on each of the two listeners. Past it they are answered 503. No API key holds more of
-    /// them than it leaves free, nor of the two bounds on bytes below.
+    /// The maximum requests in flight, counted separately for tenants and operators. Further requests get 503. One API
+    /// key may hold no more of this limit, or of the next two, than it leaves free for others.
     requests_in_flight_max: usize = 4_096;
-    /// Most bytes of request bodies in flight. Past it they are answered 503.
+    /// The maximum bytes of request bodies in flight. Further requests get 503.
     body_bytes_in_flight_max: Bytes<usize> = Bytes(256 << 20);
-    /// Most bytes of answers that their clients have not taken yet. Past it what has a long answer is answered 503.
+    /// The maximum bytes of responses that clients have not read yet. Above it, requests with a large response get 503.
     answer_bytes_in_flight_max: Bytes<usize> = Bytes(256 << 20);
-    /// Most connections on each listener. Past it they are answered 503 and closed.
+    /// The maximum connections on each listener. Further connections get an error and are closed.
     connections_max: usize = 8_192;
-    /// Most pages of keys being read at a time. Others wait for their turn, for a second at most.
+    /// The maximum concurrent key scans. A further iterate request waits for up to a second.
     scans_max: usize = 64;
 
-    /// A backup must be taken within this time: see `insic backup`.
+    /// The time limit for one backup, whether scheduled or made by `insic backup`.
     backup_time_max_ms: u64 = 14_400_000;
-    /// Time between the backups that the cluster makes by itself, as in "6h" or "1d". Empty: it makes none. Give all nodes the
-    /// same. The settings that begin with backup_ may also stand without that word in a table [backup] at the file's end.
+    /// The interval of scheduled backups, as in "6h" or "1d". Empty: no scheduled backups. Use the same value on every
+    /// node. Settings that begin with backup_ may also go, without that prefix, into a table [backup] at the end of the
+    /// file.
     backup_every: Option<Duration> = None;
-    /// Time of day, in UTC, from which backup_every counts.
+    /// The time of day, in UTC, from which backup_every is counted.
     backup_at: TimeOfDay = TimeOfDay::default();
-    /// How many of these backups are kept. Older ones are deleted once a new one is whole.
+    /// The number of scheduled backups to keep. Older ones are deleted once a new one is complete.
     backup_keep: usize = 7;
-    /// Directory that they go to, on the node that leads. Set this or backup_bucket.
+    /// The directory for scheduled backups, on whichever node is the leader. Set this or backup_bucket.
     backup_directory: Option<PathBuf> = None;
-    /// S3-compatible bucket that they go to, as in "s3://name/folder".
+    /// The S3-compatible bucket for scheduled backups, as in "s3://name/folder".
     backup_bucket: String = String::new();
     /// URL of the bucket's service, as in "https://s3.example:9000". Empty: Amazon S3.
     backup_endpoint: String = String::new();
-    /// Where requests name the bucket: "path" (s3.example/name) or "virtual-host" (name.s3.example).
+    /// How requests address the bucket: "path" (s3.example/name) or "virtual-host" (name.s3.example).
     backup_addressing: BucketAddressing = BucketAddressing::Path;
     /// The bucket's region.
     backup_region: String = "us-east-1".to_owned();
     /// File that sets aws_access_key_id and aws_secret_access_key, as for the AWS tools. It is read for each backup.
     backup_credentials_file: Option<PathBuf> = None;
-    /// PEM file of the authorities that vouch for the bucket's service. Empty: the system's.
+    /// PEM file of the certificate authorities to trust for backup_endpoint. Empty: those of the system.
     backup_ca_file: Option<PathBuf> = None;
 
-    /// A request's head must arrive within this time from its first byte.
+    /// The request line and headers must arrive within this time from their first byte.
     header_timeout_ms: u64 = 10_000;
-    /// A connection without a request is closed after this time.
+    /// An idle connection is closed after this time, unless it is an authenticated Redis connection.
     idle_timeout_ms: u64 = 75_000;
     /// A request's body must not pause for longer than this.
     body_stall_timeout_ms: u64 = 10_000;
     /// A request's body must arrive within this time.
     body_timeout_ms: u64 = 60_000;
-    /// The store must have answered within this time, counted from the request's last byte.
+    /// The time limit for executing a request, counted from its last byte.
     request_timeout_ms: u64 = 10_000;
-    /// A client that takes nothing of its answer for this long is cut off.
+    /// A client that reads nothing of its response for this long is disconnected.
     write_timeout_ms: u64 = 30_000;
-    /// A TLS handshake must be done within this time.
+    /// The time limit for a TLS handshake.
     tls_handshake_timeout_ms: u64 = 10_000;
-    /// What is in flight at a shutdown has this long to finish.
+    /// At a shutdown, requests in flight have this long to finish.
     shutdown_timeout_ms: u64 = 10_000;
-    /// At a stop, /readyz fails for this long while the node still serves, so that load balancers turn to other nodes.
+    /// At a shutdown, /readyz fails for this long while the node still serves, so that load balancers switch to other
+    /// nodes.
     drain_ms: u64 = 0;
-    /// Exit code of the ends that no restart mends: removed, a copy, damaged, a failed sync or checkpoint.
+    /// The exit code for failures that a restart cannot fix: a removed node, a copied or damaged data directory, or a
+    /// failed sync or checkpoint.
     attention_exit_code: u32 = 1;
 
-    /// Data operations per second of a new API key. This and the two quotas below are those of the node that makes the
-    /// key: give all nodes the same. `insic limits set` changes them for one key.
+    /// The rate limit of a new API key, in data operations per second. The node that creates a key applies its own
+    /// new_key_ settings, so use the same values on every node. `insic limits set` changes the limits of one key.
     new_key_rate_per_second: u64 = defaults::RATE_PER_SECOND;
-    /// Most bytes of keys and values that a new API key may hold in the Value Store.
+    /// The Value Store quota of a new API key, in bytes of keys and values.
     new_key_bytes_on_disk: Bytes<u64> = Bytes(defaults::BYTES_ON_DISK);
-    /// Most bytes of keys and values that a new API key may hold in the Cache.
+    /// The Cache quota of a new API key, in bytes of keys and values.
     new_key_bytes_in_memory: Bytes<u64> = Bytes(defaults::BYTES_IN_MEMORY);
 
-    /// Requests per second and client address to the Value Store's data; 0 is no limit.
+    /// The rate limit for each client address, in Value Store requests per second. 0: no limit.
     address_rate_values: u32 = 0;
-    /// Requests per second and client address to the Cache's data; 0 is no limit.
+    /// The rate limit for each client address, in Cache requests per second. 0: no limit.
     address_rate_cache: u32 = 0;
-    /// Requests per second and client address to all other routes; 0 is no limit.
+    /// The rate limit for each client address, in requests per second to all other routes. 0: no limit.
     address_rate_system: u32 = 0;
-    /// Networks whose addresses may use this node, as in ["10.0.0.0/8", "127.0.0.1/32"]. Empty: all.
+    /// The networks from which clients may connect, as in ["10.0.0.0/8", "127.0.0.1/32"]. Empty: all.
     permitted_ips: Vec<IpNet> = Vec::new();
-    /// Networks of proxies whose X-Forwarded-For is believed.
+    /// The networks of proxies whose X-Forwarded-For header is trusted.
     trusted_proxies: Vec<IpNet> = Vec::new();
 
-    /// What is logged: error, warn, info, debug, trace or off, and levels for parts of the program, as in
-    /// "info,server::http=debug". The environment variable RUST_LOG wins over it.
+    /// The log level: error, warn, info, debug, trace or off. Modules can have their own, as in
+    /// "info,server::http=debug". The environment variable RUST_LOG overrides it.
     log_level: String = "info".to_owned();
-    /// How: text for people, json for machines, auto for text on a terminal and json elsewhere.
+    /// The log format: "text", "json", or "auto" for text on a terminal and JSON elsewhere.
     log_format: LogFormat = LogFormat::Auto;
 }
 
-/// What is wrong with a setting, and where it was set.
+/// An invalid setting, and where it was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConfigError {
-    /// `insid.toml:3`, `INSIDB_DATA_DIR`, `--data-dir`; empty when it is the settings together.
+    /// Where the setting was set: `insid.toml:3`, `INSIDB_DATA_DIR` or `--data-dir`. Empty if no single source is at
+    /// fault.
     pub(crate) origin: String,
-    /// What is wrong, in a line.
+    /// A one-line description of the error.
     pub(crate) message: String,
 }
 
@@ -238,13 +244,13 @@ impl fmt::Display for ConfigError {
 impl std::error::Error for ConfigError {}
 
 impl ConfigError {
-    /// A fault of a file that a setting names.
+    /// Wraps an error in a file that a setting names, such as a certificate.
     pub(crate) fn of_file(error: &anyhow::Error) -> Self {
         Self { origin: String::new(), message: format!("{error:#}") }
     }
 }
 
-/// Flags of the command line: each with the setting that it sets, and its value where it was given.
+/// Command-line flags, each as its name, the setting that it overrides, and its value if it was given.
 pub(crate) type Flags<'a> = [(&'a str, &'a str, Option<String>)];
 
 impl Config {
@@ -259,8 +265,8 @@ impl Config {
         }
     }
 
-    /// Lays environment variables over the settings. Variables of other names are other programs' matter, unless they
-    /// are a slip of the pen away from a setting's.
+    /// Overrides settings with `INSIDB_…` variables. An unknown variable is ignored, since it may be meant for `insic`,
+    /// unless it looks like a misspelled setting.
     pub(crate) fn apply_environment(&mut self, environment: &Environment) -> Result<(), ConfigError> {
         for (variable, name, value) in environment.settings() {
             let known = Self::NAMES.contains(&name.as_str());
@@ -275,7 +281,7 @@ impl Config {
         Ok(())
     }
 
-    /// Lays flags over the settings.
+    /// Overrides settings with command-line flags.
     pub(crate) fn apply_flags(&mut self, flags: &Flags<'_>) -> Result<(), ConfigError> {
         for (flag, name, value) in flags {
             if let Some(value) = value {
@@ -285,10 +291,11 @@ impl Config {
         Ok(())
     }
 
-    /// Looks at the whole, once everything is laid.
+    /// Checks the final settings, after all overrides.
     ///
     /// # Errors
-    /// The first thing that is wrong, with the variable or the flag that set it. What a file sets has been looked at with it.
+    /// The first invalid setting, with the variable or flag that set it. The file's own settings were checked when it
+    /// was read.
     pub(crate) fn check_all(&self, environment: &Environment, flags: &Flags<'_>) -> Result<(), ConfigError> {
         self.check().map_err(|(name, fault)| {
             let flag = flags.iter().find(|(_, setting, value)| *setting == name && value.is_some());

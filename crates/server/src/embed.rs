@@ -1,9 +1,8 @@
-//! A node inside another program, without sockets, signals and a log of its own: for the simulator, and for tests that
-//! send requests to the HTTP layers directly.
+//! A node embedded in another program, without sockets, signal handlers or logging. The simulator uses it.
 //!
-//! [`World`] stands in for the operating system: the disk, time, threads, randomness, and the network among the nodes.
-//! Requests and responses pass the same layers and handlers as in a real server. Left out are the listeners with their
-//! bounds and TLS, gRPC, and the sources of the configuration.
+//! [`World`] replaces the operating system: the disk, time, threads, randomness, and the network between nodes.
+//! Requests pass the same layers and handlers as in a real server. Listeners, TLS, gRPC and configuration sources are
+//! left out.
 
 use std::{net::IpAddr, net::Ipv4Addr, path::Path, sync::Arc};
 
@@ -30,28 +29,28 @@ use uuid::Uuid;
 
 use crate::{certificates::Certificates, config, reload::Reloader, secret::InstanceSecret, server};
 
-/// What surrounds a node.
+/// The replacements for the operating system that an embedded node runs on.
 pub struct World {
-    /// Where its log and its store lie.
+    /// The disk for the Raft log and the store.
     pub disk: Arc<dyn Disk>,
     /// Time, threads, randomness.
     pub env: Arc<dyn Env>,
-    /// The other nodes.
+    /// The transport to the other nodes.
     pub network: Box<dyn Network>,
-    /// What they call this one.
+    /// This node's peer address.
     pub address: String,
 }
 
-/// A running node. It runs on the runtime that it was started on, and ends with it at the latest.
+/// A running node. Its tasks run on the tokio runtime that started it, and end when that runtime does.
 pub struct Embedded {
     node: Node,
     public: Router,
     private: Router,
-    /// Tells the log what was read of the Cache.
+    /// The task that proposes the Cache's access counts, which eviction uses.
     _telling: Task,
 }
 
-/// A task that ends with its owner.
+/// A task that is aborted when this handle is dropped.
 struct Task(AbortHandle);
 
 impl Drop for Task {
@@ -60,29 +59,29 @@ impl Drop for Task {
     }
 }
 
-/// Where a node stands in one of its groups.
+/// A node's status in one Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupState {
-    /// Whether it leads, in this term.
+    /// Whether the node is the leader in `term`.
     pub is_leader: bool,
-    /// Its term.
+    /// The node's current term.
     pub term: u64,
     /// The cache's generation; 0 for the `values` group.
     pub generation: u64,
-    /// Up to where it has applied the log, and what the state hashes to there.
+    /// The last applied log index, and the hash of the state at that index.
     pub applied: Option<(u64, StateHash)>,
 }
 
-/// What a scope takes in one store.
+/// A tenant's usage of one store, as of a log position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Usage {
     /// The cache's generation; 0 for the Value Store.
     pub generation: u64,
     /// The term of the last entry that was applied.
     pub term: u64,
-    /// Its index.
+    /// The index of that entry.
     pub index: u64,
-    /// The bytes of its live keys and values.
+    /// The bytes of the tenant's live keys and values.
     pub bytes: u64,
 }
 
@@ -99,7 +98,7 @@ pub fn create_data_dir(path: &Path, cluster_id: Uuid, node: u64, founds: bool) -
     DataDir::create(path, cluster_id, NodeId(node), if founds { Role::Founder } else { Role::Joiner })
 }
 
-/// The root key that follows from an instance secret.
+/// Derives the root key from an instance secret.
 ///
 /// # Panics
 /// When the secret is empty.
@@ -112,7 +111,7 @@ impl Embedded {
     /// serves.
     ///
     /// # Errors
-    /// When the settings are wrong, or the node does not start on what its disk holds.
+    /// When the settings are invalid, or the node cannot start from the contents of its disk.
     pub async fn start(settings: &str, secret: &str, world: World) -> anyhow::Result<Self> {
         let World { disk, env, network, address } = world;
         let config = config::file::parse(settings, "the settings", Path::new("/"))?;
@@ -125,7 +124,7 @@ impl Embedded {
         let runtimes = Runtimes { values: here.clone(), cache: here.clone(), rest: here };
         let mut options = server::options::node_options(&config, env.clone(), &metrics, runtimes, side, public_url);
         options.disk = disk;
-        // As small as the settings say, so that even a short run, which writes little, has many segments.
+        // Use the configured segment size without the usual minimum, so that even a short simulation has many segments.
         options.log_segment_bytes = config.log_segment_bytes.0;
         let node = Node::start(options).await?;
         let reloader = Arc::new(Reloader::new(&config, None, Certificates::default(), None));
@@ -136,13 +135,13 @@ impl Embedded {
         Ok(Self { node, public, private, _telling: telling })
     }
 
-    /// Answers a request that came to the private listener, or to the public one.
+    /// Handles a request as the private or the public listener would.
     pub async fn request(&self, is_private: bool, request: Request<Body>) -> Response {
         let router = if is_private { &self.private } else { &self.public };
         router.serve(IpAddr::V4(Ipv4Addr::LOCALHOST), request).await
     }
 
-    /// Where the node stands in the `values` group, and in the cache group while it has a member there.
+    /// The node's status in the `values` group, and in the cache group if it is a member.
     pub fn group_states(&self) -> (GroupState, Option<GroupState>) {
         let status = self.node.peer_service().status();
         let node = status.node;
@@ -155,8 +154,8 @@ impl Embedded {
         (of(&status.values), status.cache.as_ref().map(of))
     }
 
-    /// What an API key's data take in the Value Store, and in the Cache if the node has a member there. None when the
-    /// node does not know the key, or cannot read its state.
+    /// An API key's usage of the Value Store, and of the Cache if the node is a member of its group. Returns `None` if
+    /// the node does not know the key or cannot read its state.
     pub fn usages(&self, key: &str) -> Option<(Usage, Option<Usage>)> {
         let values = self.node.values().local();
         let scope = values.caller(&callers::hash_api_key(key)).ok()??.entity.scope;
@@ -165,24 +164,24 @@ impl Embedded {
         Some((in_values, cache.and_then(|cache| usage(&cache.group.local(), scope, cache.generation))))
     }
 
-    /// What the node knows of the cache group, for people: the registry, and its own member's view of the members.
+    /// Describes the cache group's registry and membership as this node sees them, for debugging.
     pub fn describe_cache(&self) -> String {
         let registry = self.node.values().local().registry();
         let members = self.node.cache().load_full().map(|cache| cache.group.members());
         format!("{registry:?}\n{members:?}")
     }
 
-    /// What keeps the node from serving both stores, for people; none when it serves.
+    /// Explains why the node does not serve both stores yet. Returns `None` once it does.
     pub async fn missing(&self) -> Option<String> {
         self.node.missing().await.unwrap_or_else(|fault| Some(format!("{fault:#}")))
     }
 
-    /// Returns when the node must end by itself, with the reason.
+    /// Waits until the node must stop because of a fault or its removal, and returns the reason.
     pub async fn fault(&self) -> String {
         self.node.end().await.to_string()
     }
 
-    /// Stops the node in order: hands over what it leads, makes a last checkpoint, closes the log.
+    /// Shuts the node down cleanly: transfers its leaderships, writes a last checkpoint, and closes the log.
     ///
     /// # Errors
     /// When the disk fails.

@@ -5,7 +5,8 @@
 //!    when a signal arrives.
 //! 3. `backups` makes scheduled backups. `reload` applies changed settings and certificates. `telemetry` writes the log.
 
-// Whole nodes are tested from outside, in `tests`. Without them the unit tests are built much sooner.
+// Integration tests in `tests` cover whole nodes. Leaving `embed` and `program` out makes the unit tests build much
+// faster.
 #![cfg_attr(test, allow(dead_code, unused_imports, reason = "the unit tests do without the program and whole nodes"))]
 
 mod backups;

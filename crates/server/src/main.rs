@@ -1,4 +1,4 @@
-//! The program; everything is in the library, which the simulator uses too.
+//! The `insid` binary. All code is in the library, which the simulator also uses.
 
 use std::process::ExitCode;
 

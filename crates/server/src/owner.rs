@@ -22,7 +22,7 @@ pub(crate) struct Owner {
 }
 
 impl Owner {
-    /// None unless this process runs as root. `dir` is absolute.
+    /// Finds the owner of `dir`, an absolute path. Returns `None` unless this process runs as root.
     pub(crate) fn of(dir: &Path) -> Option<Self> {
         if !rustix::process::geteuid().is_root() {
             return None;
@@ -35,7 +35,8 @@ impl Owner {
         self.uid == ROOT
     }
 
-    /// Changes the owner of these entries of the directory, recursively, and of the directories that the command has created.
+    /// Gives the named entries of the directory to the owner, recursively, and also any directories that the command
+    /// has created.
     pub(crate) fn adopt(&self, names: &[&str]) -> anyhow::Result<()> {
         if self.is_root() || !self.dir.is_dir() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Does what the arguments of `insid` ask for.
+//! The entry point of `insid`: parses the arguments and runs the command.
 
 use std::{io::Write, process::ExitCode};
 
@@ -10,13 +10,13 @@ use crate::{
     config::Environment,
 };
 
-/// The program `insid`: does what its arguments ask for, and answers its exit code.
+/// Runs `insid` with the process's arguments, and returns its exit code.
 pub fn main() -> ExitCode {
-    // On bad usage clap says what is wrong and ends the process with code 2.
+    // On a usage error, clap prints a message and exits with code 2.
     match run(Cli::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            // Where standard error is gone, the exit code still tells.
+            // If standard error is closed, the exit code still reports the failure.
             drop(writeln!(std::io::stderr(), "insid: {}", failure.line()));
             ExitCode::from(failure.exit_code())
         }

@@ -1,8 +1,10 @@
-//! Puts new settings and certificates in force while the node serves.
+//! Reloads settings and certificates without a restart.
 //!
 //! 1. SIGHUP and `insic reload` read the settings again, and the files that they name. If anything is wrong, nothing changes.
-//! 2. Certificates, the log level and the networks take effect. Other changes are named as needing a restart.
-//! 3. Certificates are also renewed by themselves, once their files have changed and come to rest.
+//! 2. Certificates, the log level, `permitted_ips` and `trusted_proxies` take effect. Other changes are reported as
+//!    needing a restart.
+//! 3. Certificates are also reloaded automatically, once their files have changed and then stayed the same for one
+//!    poll.
 
 use std::{
     sync::{
@@ -24,24 +26,25 @@ use crate::{
     telemetry::{self, LogFilter},
 };
 
-/// How often the certificates' files are read. Their times of change say too little where links are swapped.
+/// How often the certificate files are read. Modification times are not enough, since Kubernetes replaces files by
+/// swapping symbolic links.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// After how many reads a refused certificate is tried again. One that was not valid yet may be valid by then.
+/// The number of polls before a refused certificate is tried again. One that was not valid yet may be valid by then.
 const RETRY_AFTER_POLLS: u32 = 60;
 
-/// Reads the settings as a start would.
+/// Reads the settings again from the file, the environment and the flags.
 pub(crate) type Source = Box<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
 
 /// Holds everything that a reload changes.
 pub(crate) struct Reloader {
-    /// None where the settings come from no file.
+    /// `None` if the node has no configuration file, as with `insid dev`.
     source: Option<Source>,
     in_force: Mutex<Config>,
     certificates: Certificates,
     networks: Arc<ArcSwap<Networks>>,
-    /// None where the log is another program's.
+    /// `None` in an embedded node, whose host program owns the log.
     log_filter: Option<LogFilter>,
-    /// What the files of the instance secrets held at the start.
+    /// The contents of the current and the previous instance secret's file at startup.
     secrets: [Option<Vec<u8>>; 2],
     has_failed: AtomicBool,
 }
@@ -82,10 +85,10 @@ impl Reloader {
         self.networks.clone()
     }
 
-    /// Reloads, and logs what came of it. Blocks while it reads files.
+    /// Reloads and logs the result. Blocks while it reads files.
     ///
     /// # Errors
-    /// What is wrong with the settings or their files.
+    /// When the settings or the files that they name are invalid.
     pub(crate) fn reload(&self) -> Result<Changes, ConfigError> {
         let changes = self.note(self.apply())?;
         tracing::info!(applied = changes.applied.join(", "), "reloaded");
@@ -117,7 +120,7 @@ impl Reloader {
         outcome.inspect_err(|reason| tracing::error!(%reason, "nothing was reloaded"))
     }
 
-    /// Reloads at each SIGHUP, for as long as the task lives.
+    /// Reloads at each SIGHUP, until the task is aborted.
     pub(crate) async fn follow_signal(self: Arc<Self>, mut hangup: Signal, env: Arc<dyn Env>) {
         while hangup.recv().await.is_some() {
             let reloader = self.clone();
@@ -125,11 +128,11 @@ impl Reloader {
         }
     }
 
-    /// Renews the certificates when their files change, for as long as the task lives. Certificate and key are replaced one
-    /// after the other, so it waits until two looks find the same. The first read counts as a change, so the log names a
-    /// certificate that was not valid at the start.
+    /// Reloads the certificates when their files change, until the task is aborted. A certificate and its key are not
+    /// replaced atomically, so it waits until two polls read the same contents. The first poll counts as a change, so
+    /// the log reports a certificate that was already invalid at startup.
     pub(crate) async fn follow_files(self: Arc<Self>, env: Arc<dyn Env>) {
-        // `due_in` counts the reads until the next renewal.
+        // `due_in` counts the polls until the next reload.
         let (mut seen, mut due_in) = ([None, None, None], None::<u32>);
         loop {
             sleep(POLL_INTERVAL).await;
@@ -160,7 +163,7 @@ impl Reloader {
     }
 }
 
-/// The settings in force, with those of `wanted` that need no restart.
+/// The current settings, with the reloadable ones taken from `wanted`.
 fn with_reloadable(in_force: &Config, wanted: &Config) -> Config {
     let mut next = Config {
         log_level: wanted.log_level.clone(),
@@ -191,7 +194,7 @@ fn networks(config: &Config) -> Networks {
 
 fn secrets(config: &Config) -> [Option<Vec<u8>>; 2] {
     [&config.instance_secret_file, &config.instance_secret_previous_file].map(|path| {
-        // A pipe could be read only once.
+        // Skip anything but a regular file, since a pipe can be read only once.
         std::fs::read(path.as_ref().filter(|path| path.is_file())?).ok()
     })
 }

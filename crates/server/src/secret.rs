@@ -1,4 +1,5 @@
-//! The instance secret, and what is derived from it: the root key, and the token that the nodes know one another by.
+//! The instance secret, and the two things derived from it: the root key, and the token with which nodes authenticate
+//! to each other.
 
 use std::path::Path;
 
@@ -18,20 +19,20 @@ use crate::config::{ConfigError, Environment};
 
 /// The variable that holds the instance secret.
 pub(crate) const VARIABLE: &str = "INSIDB_INSTANCE_SECRET";
-/// The file in the data directory in which a made secret lies.
+/// The file in the data directory that holds a generated secret.
 pub(crate) const SECRET_FILE: &str = "instance_secret";
-/// The file in the data directory in which `insid dev` leaves the root key.
+/// The file in the data directory to which `insid dev` writes the root key.
 pub(crate) const ROOT_KEY_FILE: &str = "root.key";
 
 const SECRET_RANDOM_BYTES: usize = 32;
 
-/// What the root key is derived from. Its `Debug` shows nothing.
+/// The instance secret. Its `Debug` output hides the text.
 pub(crate) struct InstanceSecret {
     text: String,
-    /// Whether it was saved as UTF-8 with a byte-order mark. Earlier versions took the mark for a part of the secret,
-    /// and what they derived from it stays valid.
+    /// Whether the file began with a UTF-8 byte-order mark. Earlier versions treated the mark as part of the secret, so
+    /// the key and token derived that way stay valid.
     is_marked: bool,
-    /// The secret that this one replaces, while the nodes change to it.
+    /// The previous secret, during a rotation.
     previous: Option<Box<Self>>,
 }
 
@@ -42,10 +43,10 @@ impl std::fmt::Debug for InstanceSecret {
 }
 
 impl InstanceSecret {
-    /// Takes the secret's text, without a byte-order mark and the blanks around it; `place` says where it comes from.
+    /// Strips a byte-order mark and surrounding whitespace from `text`. `origin` names the file or variable in errors.
     ///
     /// # Errors
-    /// When nothing is left.
+    /// When the secret is empty.
     pub(crate) fn new(text: &str, origin: &str) -> Result<Self, ConfigError> {
         let unmarked = text.strip_prefix(BYTE_ORDER_MARK);
         let text = unmarked.unwrap_or(text).trim();
@@ -55,7 +56,7 @@ impl InstanceSecret {
         Ok(Self { text: text.to_owned(), is_marked: unmarked.is_some(), previous: None })
     }
 
-    /// The secret that the environment gives; it wins over every file.
+    /// Reads the secret from the environment, which overrides any file.
     ///
     /// # Errors
     /// When it is empty.
@@ -78,7 +79,7 @@ impl InstanceSecret {
         Ok(Self { is_marked: bytes.starts_with(BYTE_ORDER_MARK.encode_utf8(&mut [0; 3]).as_bytes()), ..secret })
     }
 
-    /// Reads the secret from the directory, or makes one there at random.
+    /// Reads the secret from its file in `dir`, or generates and saves one.
     ///
     /// # Errors
     /// When the directory cannot be read or written.
@@ -92,7 +93,7 @@ impl InstanceSecret {
         Ok(secret)
     }
 
-    /// The same, with the secret in this file as the one that it replaces.
+    /// Adds the previous secret from the file at `path`, if there is one.
     ///
     /// # Errors
     /// As [`InstanceSecret::read`].
@@ -100,13 +101,13 @@ impl InstanceSecret {
         Ok(Self { previous: path.map(Self::read).transpose()?.map(Box::new), ..self })
     }
 
-    /// A secret at random.
+    /// Generates a random secret.
     pub(crate) fn make(env: &dyn Env) -> Self {
         let random: [u8; SECRET_RANDOM_BYTES] = random_bytes(env);
         Self { text: URL_SAFE_NO_PAD.encode(random), is_marked: false, previous: None }
     }
 
-    /// Writes the secret into its file in the directory, for this user alone.
+    /// Writes the secret to its file in `dir`, which only this user can read.
     ///
     /// # Errors
     /// When the directory cannot be written.
@@ -126,8 +127,9 @@ impl InstanceSecret {
         [self.root_key()].into_iter().chain(marked).chain(previous).collect()
     }
 
-    /// The token by which the cluster's nodes know one another. It is derived under another label than the root key, so
-    /// that neither reveals the other. Nodes accept each other however each of them has the secret saved.
+    /// The token with which the nodes authenticate to each other. It is derived with a different label than the root
+    /// key, so neither reveals the other. Nodes accept each other whether or not their secret's file has a byte-order
+    /// mark.
     ///
     /// A recovered cluster has the secret of the cluster that it was made from, which may still run. So its token is
     /// derived from its id too, and the nodes of the two clusters do not talk to each other.
@@ -148,7 +150,7 @@ impl InstanceSecret {
         if self.is_marked { marked.or(plain) } else { plain.or(marked) }
     }
 
-    /// The secret as earlier versions read it behind a byte-order mark.
+    /// The secret with a byte-order mark in front, as earlier versions read it.
     fn marked(&self) -> String {
         format!("{BYTE_ORDER_MARK}{}", self.text)
     }
@@ -188,7 +190,7 @@ mod tests {
     #[test]
     fn nodes_take_each_other_however_the_secret_is_saved() {
         let tokens = ["my-secret", "\u{feff}my-secret\r\n"].map(|text| secret(text).peer_token(None));
-        // What earlier versions send and take: the secret with the mark as a part of it.
+        // Earlier versions derive their token from the secret including the mark.
         let earlier = peer_token("\u{feff}my-secret");
         assert_eq!(tokens[1].as_bytes(), earlier.as_bytes());
         for to in &tokens {

@@ -1,12 +1,12 @@
-//! Runs a server until a signal ends it.
+//! Runs a server until a signal or a fault stops it.
 //!
-//! 1. Tenants' requests, operators' requests, each Raft group and the messages among nodes have runtimes of their own.
-//!    So neither Raft's tasks nor an operator's requests ever wait for those of tenants.
-//! 2. The listeners are bound before the node starts, so that a taken port is known at once. From then on requests are
-//!    answered, with 503 until the node serves. Then `addresses.json` is written, and the node is announced.
-//! 3. After a signal `/readyz` fails for `drain_ms`. Then nothing new is accepted, requests in flight are finished, and
-//!    the node stops with a last checkpoint. A second signal ends the process at once. A fault of the node ends it with
-//!    an error that says what and where.
+//! 1. Tenants' requests, operators' requests, each Raft group and peer messages have separate runtimes. So neither Raft
+//!    nor an operator ever waits for tenants.
+//! 2. The listeners are bound before the node starts, so that a port in use is reported at once. Requests get 503 until
+//!    the node can serve them. Then `addresses.json` is written, and the banner is printed.
+//! 3. After a signal, `/readyz` fails for `drain_ms`. Then the listeners close, requests in flight finish, and the node
+//!    writes a last checkpoint. A second signal exits at once. A fault in the node ends the process with an error that
+//!    names the cause.
 
 pub(crate) mod addresses;
 pub(crate) mod attention;
@@ -58,40 +58,39 @@ use crate::{
     telemetry::{self, LogFilter},
 };
 
-/// Threads of each group's own runtime. With one thread, a task that is woken up runs on the thread that woke it. Among
-/// several threads each such step may wake up another thread, which costs a busy node a fifth of its writes
-/// (docs/performance.md).
+/// The threads of each Raft group's runtime. With one thread, a woken task runs on the thread that woke it. With
+/// several, each step may wake another thread, which costs a busy node about a fifth of its write throughput.
 const GROUP_THREADS: usize = 1;
-/// Threads for what the nodes have to do with each other besides.
+/// The threads for all other work between nodes, such as leases and membership.
 const PEER_THREADS: usize = 2;
-/// Threads of the private listener's own runtime.
+/// The threads of the private listener's runtime.
 const OPERATOR_THREADS: usize = 1;
-/// What a server is started with.
+/// The inputs of [`run`].
 pub(crate) struct Start {
-    /// Its settings, checked.
+    /// The checked settings.
     pub(crate) config: Config,
-    /// Where a reload reads them again.
+    /// Reads the settings again for a reload.
     pub(crate) source: Option<reload::Source>,
-    /// Its scheduled backups.
+    /// The backup schedule, if any.
     pub(crate) schedule: Option<Schedule>,
-    /// Who is told of its start and its stop.
+    /// The service manager to notify of the start and the shutdown.
     pub(crate) manager: ServiceManager,
-    /// What the root key and the nodes' token follow from.
+    /// The secret from which the root key and the peer token are derived.
     pub(crate) secret: InstanceSecret,
     /// The certificates that the settings name.
     pub(crate) certificates: Certificates,
-    /// What to print on standard output when the node is ready.
+    /// Builds the banner that is printed when the node is ready.
     pub(crate) announce: Option<Announce>,
-    /// Whether the end of standard input asks for an end, as a signal does.
+    /// Whether closing standard input stops the node, as SIGTERM does.
     pub(crate) stops_with_stdin: bool,
-    /// Whether it is a failure that another program has the Redis listener's port.
+    /// Whether the start fails if the Redis port cannot be bound. Otherwise the node runs without it.
     pub(crate) needs_resp: bool,
 }
 
-/// Writes what is printed when the node is ready.
+/// Builds the banner from the addresses in use.
 pub(crate) type Announce = Box<dyn FnOnce(&ListenAddresses) -> String>;
 
-/// Runs a server until a signal ends it.
+/// Runs a server until a signal or a fault stops it.
 pub(crate) fn run(start: Start) -> anyhow::Result<()> {
     let filter = telemetry::parse_filter(&start.config.log_level).map_err(anyhow::Error::msg)?;
     let env: Arc<dyn Env> = Arc::new(System::new());
@@ -108,7 +107,7 @@ pub(crate) fn run(start: Start) -> anyhow::Result<()> {
     let runtimes = Runtimes { node: of_node, requests: requests_on, operators: handle(&operators) };
     let [first, ..] = &*requests else { unreachable!("there is one thread at least") };
     let ended = first.block_on(serve(start, runtimes, env, metrics, log_filter));
-    // What still blocks a thread, a read of a slow disk say, must not hold up the end.
+    // Do not wait for blocked threads: a read from a slow disk must not delay the exit.
     for runtime in requests.into_iter().chain([operators, values, cache, peers]) {
         runtime.shutdown_background();
     }
@@ -132,10 +131,10 @@ fn stopped_while_starting() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What runs where.
+/// The runtimes for each kind of work.
 struct Runtimes {
     node: node::runtimes::Runtimes,
-    /// Tenants' requests.
+    /// The runtimes that serve tenants' connections.
     requests: Threads,
     operators: Handle,
 }
@@ -168,7 +167,7 @@ async fn serve(
     }
     let public = bind("public_address", config.public_address)?;
     let private = {
-        // A listener wakes up where it was made.
+        // A tokio listener is polled by the runtime in which it was created.
         let _entered = operators.enter();
         bind("private_address", config.private_address)?
     };
@@ -251,7 +250,7 @@ async fn serve(
         tracing::info!(public = %addresses.public, private = %addresses.private, version = env!("CARGO_PKG_VERSION"), "listening");
         manager.started("serving");
         if let Some(announce) = announce {
-            // Where nobody reads standard output, the node serves all the same.
+            // The node keeps serving if standard output is closed.
             drop(std::io::stdout().write_all(announce(&addresses).as_bytes()));
         }
         std::future::pending::<anyhow::Result<()>>().await
@@ -262,7 +261,7 @@ async fn serve(
         failed = ready => Some(End::Fault(failed.err().map_or_else(String::new, |error| format!("{error:#}")))),
     };
     tokio::spawn(async move {
-        // Whoever sent a signal may let go of standard input too: that is no second one.
+        // A parent process may send a signal and also close standard input. That must not count as a second signal.
         signals.forget_stdin();
         signals.next().await;
         std::process::exit(1);
@@ -291,7 +290,7 @@ async fn serve(
     stop.send_replace(true);
     drop(tokio::join!(public, private, resp));
     housekeeping.abort();
-    // Whoever looks for a node there finds none.
+    // Remove the file, so that tools do not find the addresses of a stopped node.
     drop(fs::remove_file(config.data_dir.join(ADDRESSES_FILE)));
     node.shutdown().await.map_err(attention)?;
     tracing::info!("stopped");

@@ -21,10 +21,10 @@ pub(crate) use log_filter::parse as parse_filter;
 /// Changes which events are logged.
 pub(crate) type LogFilter = reload::Handle<EnvFilter, Registry>;
 
-/// Begins to log to standard error, until the buffer is ended.
+/// Starts logging to standard error. Call [`LogBuffer::end`] to flush the log before the process exits.
 ///
 /// # Errors
-/// When there is no thread for it.
+/// When the writer thread cannot be started.
 pub(crate) fn start_logging(
     filter: EnvFilter,
     format: LogFormat,
@@ -47,12 +47,12 @@ pub(crate) fn start_logging(
     Ok((buffer, handle))
 }
 
-/// A panic is an event of the log like any other: a bare line on standard error is lost where a machine reads the log.
+/// Logs panics as ordinary events. Log collectors that expect JSON would drop the default panic message.
 fn report_panics() {
     panic::set_hook(Box::new(|info| {
         let place = info.location().map(tracing::field::display);
         let said = info.payload_as_str().unwrap_or("no text");
-        // Taken only where RUST_BACKTRACE asks for it.
+        // The backtrace is captured only if RUST_BACKTRACE is set.
         let backtrace = Backtrace::capture();
         let backtrace = (backtrace.status() == BacktraceStatus::Captured).then(|| tracing::field::display(backtrace));
         tracing::error!(place, said, thread = thread::current().name(), backtrace, "a fault in the code");

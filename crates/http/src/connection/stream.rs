@@ -1,8 +1,8 @@
 //! A connection's stream, which enforces the time limits that hyper does not.
 //!
-//! hyper has one timer for heads, and it runs through idleness too. When it ends, or when a head is too large, the
-//! client gets an empty answer or none. So this stream keeps the times itself. It sees the empty answer that hyper
-//! writes on its own, holds it back, and remembers the reason for the answer that is sent instead.
+//! hyper has a single timer for request heads, which also runs while a connection is idle. When it fires, or when a
+//! head is too large, the client gets an empty response or none. So this stream enforces the timeouts itself. It also
+//! intercepts hyper's empty error responses and records the reason, so that a proper error can be sent instead.
 
 use std::{
     io::{self, IoSlice},
@@ -23,29 +23,30 @@ use tokio::{
 
 use crate::error::ConnectionRefusal;
 
-/// The first line of a request with the longest URL, of 65,534 bytes; a method and a version are shorter than what is left.
+/// The most bytes of a request line: the longest URL, of 65,534 bytes, plus a method and a version.
 const FIRST_LINE_BYTES_MAX: usize = 65_534 + 64;
 
-/// The most bytes kept of the start of a head. hyper drops a head once it has read it to its end, before it finds a field
-/// with a wrong value.
+/// How many bytes of a request head are saved for the error response. hyper discards a complete head before it detects
+/// an invalid header value.
 const HEAD_START_BYTES_MAX: usize = 2 * 1024;
 
-/// Whether a request is being served. Counts up at each begin and end: odd while one is.
+/// Tracks whether a request is being served. The counter rises when a request begins and when it ends, so it is odd
+/// during a request.
 #[derive(Debug, Default)]
 pub(crate) struct Activity(AtomicU64);
 
 impl Activity {
-    /// A request's head is complete.
+    /// Records that a request's head has been parsed.
     pub(crate) fn request_began(&self) {
         self.0.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Its answer is there.
+    /// Records that the response is ready.
     pub(crate) fn request_ended(&self) {
         self.0.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Whether one is being served now.
+    /// Whether a request is being served now.
     pub(crate) fn is_serving(&self) -> bool {
         is_serving(self.turn())
     }
@@ -64,22 +65,22 @@ fn is_serving(turn: u64) -> bool {
     turn % 2 == 1
 }
 
-/// A stream that hyper is done with.
+/// The stream and its state after hyper has finished with it.
 pub(crate) struct Ended<S> {
     /// The stream.
     pub stream: S,
-    /// Why the last request was refused; its client has not been told.
+    /// Why the last request was refused, if the client has not been told yet.
     pub refusal: Option<ConnectionRefusal>,
-    /// How its head begins.
+    /// The first bytes of that request's head.
     pub(crate) head_start: Vec<u8>,
 }
 
-/// The stream as hyper sees it.
+/// Wraps a connection's stream for hyper, and enforces the timeouts.
 pub(crate) struct Watched<S> {
     stream: S,
     times: Times,
     activity: Arc<Activity>,
-    /// The turn of `activity` that the next three are about.
+    /// The value of the `activity` counter to which `head`, `head_start` and `read_timer` belong.
     turn: u64,
     head: Head,
     head_start: Vec<u8>,
@@ -88,13 +89,13 @@ pub(crate) struct Watched<S> {
     refusal: Option<ConnectionRefusal>,
 }
 
-/// How much of the next request's head has come.
+/// How much of the next request's head has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Head {
     Nothing,
-    /// So many bytes of its first line, which has not come to its end.
+    /// This many bytes of the request line, which is still incomplete.
     PartOfFirstLine(usize),
-    /// Its first line, of so many bytes.
+    /// The complete request line, with its length.
     FirstLine(usize),
 }
 
@@ -114,12 +115,12 @@ impl<S> Watched<S> {
         }
     }
 
-    /// Takes the stream back.
+    /// Returns the inner stream, with any pending refusal.
     pub(crate) fn end(self) -> Ended<S> {
         Ended { stream: self.stream, refusal: self.refusal, head_start: self.head_start }
     }
 
-    /// Forgets what was of an earlier request.
+    /// Resets the state of the head and the read timer if a request has begun or ended since the last call.
     fn catch_up(&mut self) {
         let turn = self.activity.turn();
         if turn != self.turn {
@@ -148,7 +149,7 @@ impl<S> Watched<S> {
         }
     }
 
-    /// What to do when nothing arrives: wait, or end the connection.
+    /// Called when no input is ready. Ends the connection if the idle or header timeout has expired.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if is_serving(self.turn) {
             return Poll::Pending;
@@ -166,13 +167,15 @@ impl<S> Watched<S> {
         }
     }
 
-    /// Whether hyper is writing an answer of its own. Ours are never empty when they are errors.
+    /// Detects an error response that hyper has generated itself, and records its reason. Such a response has an empty
+    /// body, which InsiDB's errors never have.
     fn take_automatic_answer(&mut self, bytes: &[u8]) -> bool {
         let refusal = match bytes.get(..13) {
             Some(b"HTTP/1.1 400 ") => ConnectionRefusal::NotHttp,
             Some(b"HTTP/1.1 414 ") => ConnectionRefusal::UrlTooLong,
             Some(b"HTTP/1.1 431 ") => match self.head {
-                // The end of a first line that is too long may have come with what was too much.
+                // hyper reports 431 for any head that is too large. If the request line is the cause, report the URL
+                // instead.
                 Head::PartOfFirstLine(_) => ConnectionRefusal::UrlTooLong,
                 Head::FirstLine(bytes) if bytes > FIRST_LINE_BYTES_MAX => ConnectionRefusal::UrlTooLong,
                 Head::Nothing | Head::FirstLine(_) => ConnectionRefusal::HeadersTooLarge,
@@ -205,7 +208,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Watched<S> {
-    /// Runs one of the stream's write operations within the time for slow readers.
+    /// Polls a write operation, and fails it if the client has read nothing for `write_stall_max`.
     fn poll_timed<T>(
         &mut self,
         cx: &mut Context<'_>,
@@ -223,20 +226,21 @@ impl<S: AsyncWrite + Unpin> Watched<S> {
         }
     }
 
-    /// Starts the time limit for idleness after an answer. hyper found the input empty while the request was served,
-    /// and does not read again before something wakes it up.
+    /// Starts the idle timer after a response. hyper polled the input while the request was being served, and does not
+    /// poll it again until the task is woken.
     fn await_idleness(&mut self, cx: &mut Context<'_>) {
         self.catch_up();
         let is_idle = !is_serving(self.turn) && self.head == Head::Nothing;
         if is_idle && self.read_timer.poll(cx, self.times.idle_max).is_ready() {
-            // The time was up since the read just before this flush, and nothing would wake the connection: once more.
+            // The timer expired between the last read and this flush, so nothing would wake the task. Restart the
+            // timer.
             self.read_timer.disarm();
             let _ = self.read_timer.poll(cx, self.times.idle_max);
         }
     }
 
-    /// A client that takes a long answer is not idle. A flush says nothing of the kind: hyper flushes whenever it
-    /// wakes, also when there is nothing to send.
+    /// Polls a write, and resets the idle timer on progress: a client that is reading a long response is not idle.
+    /// Flushes do not reset it, since hyper flushes at every wake-up, even with nothing to send.
     fn poll_taken(
         &mut self,
         cx: &mut Context<'_>,
@@ -279,13 +283,13 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
         flushed
     }
 
-    /// Leaves the closing to whoever takes the stream back, who may have something to say.
+    /// Only flushes. The caller of [`Watched::end`] closes the stream, since it may still have to send an error.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.poll_timed(cx, |stream, cx| stream.poll_flush(cx))
     }
 }
 
-/// A timer that is set anew again and again.
+/// A reusable timer that allocates only once.
 #[derive(Default)]
 struct Timer {
     sleep: Option<Pin<Box<Sleep>>>,
@@ -313,7 +317,7 @@ impl Timer {
 mod tests {
     use super::*;
 
-    /// What a client is told when hyper has had enough of its head, of which these pieces have come.
+    /// The refusal that results when these pieces of a head have arrived and hyper responds 431.
     fn refusal_of(pieces: &[&str]) -> ConnectionRefusal {
         let time = Duration::from_secs(1);
         let times = Times { head_max: time, idle_max: time, write_stall_max: time };

@@ -12,7 +12,8 @@ use tokio::io::AsyncWrite;
 
 use crate::{dispatch::Router, error::ConnectionRefusal};
 
-/// Answers what has come of `head` on `stream`, as hyper writes every other answer.
+/// Sends the error for an unparsable `head` on `stream`. It runs hyper on a substitute request, so the response has the
+/// usual form.
 pub(crate) async fn refuse<S: AsyncWrite + Unpin>(
     router: &Router,
     reason: ConnectionRefusal,
@@ -30,11 +31,11 @@ pub(crate) async fn refuse<S: AsyncWrite + Unpin>(
     }
 }
 
-/// What decides about the form of the answer, as a request of its own: the method and the first `Accept`.
+/// Builds a valid request from the parts of `head` that affect the response: the method and the first `Accept` header.
 fn readable(head: &[u8]) -> Vec<u8> {
     let mut lines = head.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let method = lines.next().and_then(|line| line.split(|byte| *byte == b' ').next()).unwrap_or_default();
-    // A method that nobody knows stands for none.
+    // Replace an invalid method with a placeholder.
     let method = if Method::from_bytes(method).is_ok() { method } else { b"-" };
     let is_accept = |line: &&[u8]| {
         line.split_at_checked(ACCEPT.len())

@@ -1,4 +1,4 @@
-//! What clients are told of each error: a stable code, and what happened in a line.
+//! The stable code and the one-line message of each error.
 
 use api::code::{Code, Reason};
 use state::{ids::Keyspace, kv, outcome::Rejection};
@@ -153,7 +153,8 @@ fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
             Code::InvalidParameter,
             format!("There are {} operators already: delete one", state::bounds::OPERATORS_MAX),
         ),
-        // The node drew an id that is in use, or sent a command to the wrong group. A client can do nothing about it.
+        // Internal conditions, such as a collision of random ids or a command in the wrong Raft group. A client cannot
+        // fix them.
         Rejection::IdInUse
         | Rejection::NotReady
         | Rejection::RegistryConflict

@@ -1,4 +1,4 @@
-//! What a caller can see and change of its own API key: usage, limits and aliases.
+//! The routes for a caller's own API key: usage, limits and aliases.
 
 use api::{
     access::GrantedAlias,
@@ -39,7 +39,7 @@ pub(crate) fn ping(call: &KnownCall<'_>) -> Result<Response, Error> {
         leader: status.leader.map(|leader| leader.node.to_string()).unwrap_or_default(),
         uptime: uptime(call.call.app.service.env.monotonic().as_secs()),
     };
-    // Clients rely on all that the page on the API says, or on none of it.
+    // Clients treat any level above 1 as support for the whole API, so report 1 until the cluster has idempotency keys.
     let level = call.call.app.service.peer_service().level();
     Ok(json(&Ping::new(ping, if level >= FEATURE_LEVEL_ONCE { level } else { FEATURE_LEVEL_FIRST })))
 }
@@ -50,7 +50,8 @@ pub(crate) async fn alias_create(mut call: KnownCall<'_>) -> Result<Response, Er
     Ok(issued.respond(&response::Alias { alias: issued.secret.clone() }))
 }
 
-/// `POST /alias/grant`. It has a route of its own, because an earlier release would ignore rights in the body of the other.
+/// `POST /alias/grant`. This is separate from `/alias/set`, because an earlier release would ignore rights in that
+/// route's body and create an unrestricted alias.
 pub(crate) async fn alias_grant(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let rights = rights::parse(call.call.json().await?)?;
     let issued = make_alias(&mut call, rights).await?;
@@ -77,7 +78,8 @@ async fn make_alias(call: &mut KnownCall<'_>, rights: Rights) -> Result<Issued, 
     issue(call, &rights, change).await
 }
 
-/// Only the present secret of a key with all rights makes and deletes aliases.
+/// Checks that the caller may create and delete aliases. That requires unrestricted rights and the key's current
+/// secret.
 fn permit_aliases(call: &mut KnownCall<'_>) -> Result<(), Error> {
     call.renew_caller()?;
     if call.known.caller.grace_until_unix_ms.is_some() {
@@ -118,7 +120,7 @@ pub(crate) async fn alias_list(call: KnownCall<'_>) -> Result<Response, Error> {
     Ok(json(&response::Aliases { aliases }))
 }
 
-/// For people: `3h 12m 5s`, without the leading units that are 0.
+/// Formats a duration as `3h 12m 5s`, without leading units that are 0.
 fn uptime(seconds: u64) -> String {
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
     let units = [(days, "d"), (hours, "h"), (minutes, "m"), (seconds % 60, "s")];

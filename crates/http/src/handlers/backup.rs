@@ -1,4 +1,5 @@
-//! `GET /admin/backup`: the whole Value Store as of one moment. A backup that ends early cuts the connection.
+//! `GET /admin/backup`: streams a consistent snapshot of the Value Store. If the backup fails, the connection is
+//! aborted.
 
 use axum::{
     body::Body,

@@ -1,7 +1,7 @@
 //! The cluster's status and changes of its members, for operators.
 //!
-//! The status combines what this node knows of the members with what each of them says of itself within a second.
-//! Changes go to the leader, wherever it is.
+//! The status combines this node's view of the membership with what each member reports within a second. Membership
+//! changes are forwarded to the leader.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,9 +19,9 @@ use tokio::time::Instant;
 use super::timestamp;
 use crate::{KnownCall, error::Error, response::json::json};
 
-/// How long a node may take to say how it is.
+/// How long to wait for each node's status.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long a change may take: longer than a lease, which a removal waits out.
+/// The timeout of a membership change. It exceeds a node lease, since a removal waits for the lease to expire.
 const CHANGE_WAIT_MAX: Duration = Duration::from_secs(12);
 
 /// `GET /admin/cluster/status`.
@@ -37,7 +37,7 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
         }
         let told = peer_service.peers().ask(&peer_service.address_of(member), &Ask::Status, STATUS_WAIT_MAX).await;
         match told {
-            // Another one at the address has taken the place of a node that lost its disk.
+            // Check the id: a node that lost its disk may have been replaced by a new node at the same address.
             Ok(Told::Status(status)) if status.node == node => (node, Some(*status)),
             Ok(_) | Err(_) => (node, None),
         }
@@ -81,9 +81,9 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
     Ok(json(&ClusterStatus::new(cluster, outdated, call.call.app.backup_every_ms, last_backup)))
 }
 
-/// The node's member of the cache group. The node's process says which member it is, and the group may not have that
-/// one yet. A former member may still have a vote, but it is nobody's. If the node does not answer, it is the member
-/// that votes.
+/// Finds a node's member in the cache group. Each restart makes a new member, so the group may list several for one
+/// node, or not yet the current one. `says` is the member that the node reports. If the node does not respond, its
+/// newest voting member is used.
 fn cache_member(members: &Option<Members>, node: NodeId, says: Option<MemberId>) -> Option<&Member> {
     let mut of_node = members.as_ref()?.members.iter().filter(|member| member.id.node == node);
     match says {
@@ -92,14 +92,14 @@ fn cache_member(members: &Option<Members>, node: NodeId, says: Option<MemberId>)
     }
 }
 
-/// A group's leader, and what it says: only it knows how far the others have come.
+/// A group's leader and its reported status. Only the leader knows the followers' replication progress.
 struct Lead<'a> {
     leader: Option<MemberId>,
     says: Option<&'a GroupStatus>,
 }
 
 fn describe(member: &Member, lead: &Lead<'_>, generation: u64, says: Option<&GroupStatus>) -> response::ClusterMember {
-    // One that says nothing leads nobody any more, whatever is remembered of it.
+    // An unreachable node is not shown as the leader, even if it is the last known one.
     let role = match (lead.leader == Some(member.id) && says.is_some(), member.is_voter) {
         (true, _) => response::Role::Leader,
         (false, true) => response::Role::Voter,
@@ -135,7 +135,7 @@ pub(crate) async fn add(mut call: KnownCall<'_>) -> Result<Response, Error> {
     change(call, Change::Add { address }).await
 }
 
-/// Whether it is a host and a port, as far as can be said without looking the name up.
+/// Whether `address` has the form `host:port`. The name is not resolved.
 fn is_address(address: &str) -> bool {
     let Some((host, port)) = address.rsplit_once(':') else { return false };
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
@@ -162,7 +162,7 @@ fn parse(node: &str) -> Result<NodeId, Error> {
     Ok(NodeId(id))
 }
 
-/// Has the leader make the change. If the leader hands over because of the change, the next leader is asked.
+/// Asks the leader to make the change. If the change moves the leadership, asks the new leader.
 async fn change(mut call: KnownCall<'_>, change: Change) -> Result<Response, Error> {
     if let Some(audit) = &mut call.call.audit {
         audit.note_cluster(&change);

@@ -1,4 +1,4 @@
-//! From the fields of a body to a write: the same rules for a single write and for one of a batch.
+//! Builds a write from the fields of a request. Single writes and batches share these rules.
 
 use std::str::FromStr;
 
@@ -19,16 +19,16 @@ use crate::{
     request::query::{Query, agree},
 };
 
-/// Takes base64 with its padding or without.
+/// Accepts base64 with or without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// The write that the fields say. `precondition` is what the request's headers ask of the key.
+/// Builds a write from its fields. `precondition` comes from `If-Match` or `If-None-Match`.
 ///
 /// # Errors
-/// 400 with the name of the field that is missing, wrong, or one too many.
+/// 400, naming the field that is missing, invalid or not allowed.
 pub(super) fn parse(
     call: &Call<'_>,
     keyspace: Keyspace,
@@ -106,15 +106,15 @@ pub(super) fn add_parameters(query: &Query<'_>, fields: &mut BatchWrite) -> Resu
     Ok(())
 }
 
-/// A field that must be there.
+/// Unwraps a required field.
 ///
 /// # Errors
-/// 400 with its name.
+/// 400 if the field is missing.
 pub(super) fn required<T>(name: &str, field: Option<T>) -> Result<T, Error> {
     field.ok_or_else(|| Error::missing_field(name))
 }
 
-/// A value that is given as text or in base64.
+/// Decodes a value that is given either as text or in base64.
 fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, Error> {
     match (text, base64) {
         (None, None) => Ok(None),
@@ -127,7 +127,7 @@ fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Opt
     }
 }
 
-/// What a request asks of the key, of which one may be there.
+/// The conditions of a write. At most one may be set.
 struct Conditions {
     if_revision: Option<u64>,
     if_value: Option<Vec<u8>>,
@@ -146,7 +146,7 @@ impl Conditions {
         }
     }
 
-    /// For a write that has a condition of its own.
+    /// Refuses all conditions, for setnx and cas, which have their own.
     fn refuse(&self, write: &str) -> Result<(), Error> {
         let given = [
             (self.if_revision.is_some(), "`if_revision`"),
@@ -174,7 +174,7 @@ fn add(key: Key, delta: i64, condition: Condition, ttl_ms: Option<u64>) -> Write
     }
 }
 
-/// When a written key expires; none when never.
+/// The expiry of a written key. `None` means that it never expires.
 ///
 /// # Errors
 /// 400 when both are given, or the time is out of its range.

@@ -1,4 +1,4 @@
-//! iterate: the keys of a prefix, a page at a time.
+//! The iterate routes, which list the keys with a prefix, one page at a time.
 
 use api::many::Iterate;
 use axum::response::Response;
@@ -17,13 +17,13 @@ use crate::{
     routes::IterateForm,
 };
 
-/// iterate with its parameters in the URL.
+/// Handles iterate with its parameters in the URL.
 pub(crate) async fn iterate(call: KnownCall<'_>, keyspace: Keyspace, form: IterateForm) -> Result<Response, Error> {
     let query = call.call.query()?;
     respond_page(call, keyspace, form, &query, Iterate::default()).await
 }
 
-/// iterate with its parameters in the body, for prefixes that no URL can hold.
+/// Handles iterate with its parameters in the body, for prefixes that are too long for a URL.
 pub(crate) async fn iterate_by_body(
     mut call: KnownCall<'_>,
     keyspace: Keyspace,
@@ -43,7 +43,7 @@ async fn respond_page(
 ) -> Result<Response, Error> {
     let consistency = consistency(query)?;
     let with_entries = agree("entries", query.truth("entries")?, in_body.entries)?.unwrap_or(false);
-    // The rule about prefixes is older than entries, which whoever moves data asks for without one.
+    // A tenant must give a prefix to list keys. With `entries=true` it need not, since an export reads everything.
     let page = parse_page(query, in_body, form, call.known.is_root() || with_entries)?;
     let staleness = staleness(&call, keyspace, consistency)?;
     let reader = call.call.app.service.reader(keyspace, consistency, call.call.deadline()).await?;

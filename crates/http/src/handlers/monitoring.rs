@@ -1,4 +1,4 @@
-//! What monitors ask. Health and metrics need no API key, operations per second need an operator's.
+//! Health checks and metrics, which need no API key, and `/admin/metrics/ops`, which needs an operator's key.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -15,7 +15,7 @@ use crate::{App, KnownCall, error::Error, response::json::json, routes::Operatio
 /// How long a readiness probe waits for a linearizable read.
 const READY_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Serves a probe; any other operation has no business here.
+/// Serves `/livez`, `/readyz` or `/metrics`. Any other operation is an internal error.
 pub(crate) async fn serve(app: &App, operation: Operation) -> Result<Response, Error> {
     match operation {
         Operation::Live => Ok(text("ok".to_owned(), "text/plain; charset=utf-8")),
@@ -40,7 +40,7 @@ pub(crate) async fn serve(app: &App, operation: Operation) -> Result<Response, E
     }
 }
 
-/// Serves a probe to anybody, and so without a reason when it fails.
+/// Serves a health check on the public listener. A failure has no body, since the client is not authenticated.
 pub(crate) async fn serve_publicly(app: &App, operation: Operation) -> Response {
     serve(app, operation).await.unwrap_or_else(|_| {
         let mut response = Response::default();
@@ -49,14 +49,14 @@ pub(crate) async fn serve_publicly(app: &App, operation: Operation) -> Response 
     })
 }
 
-/// The part of readiness that asks no other node.
+/// The readiness checks that need no request to another node.
 fn check_locally(app: &App) -> Result<(), Error> {
     if app.is_draining.load(Ordering::Relaxed) {
         return Err(Error::Draining);
     }
     app.service.check_cache_vote()?;
     app.service.callers.check_shares()?;
-    // Last, so that it is of now: without it the node refuses what it could read.
+    // Check the lease last, so that the result is fresh. Without a lease the node refuses data requests.
     Ok(app.service.callers.check_lease()?)
 }
 

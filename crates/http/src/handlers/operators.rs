@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{KnownCall, error::Error, response::json::json};
 
-/// Less than the root key has.
+/// The most bytes of an operator's name.
 const NAME_BYTES_MAX: usize = 64;
 
 /// `POST /admin/operators/create`.
@@ -45,7 +45,8 @@ pub(crate) async fn list(call: KnownCall<'_>) -> Result<Response, Error> {
     Ok(json(&Operators::new(state.operators()?.into_iter().map(describe).collect())))
 }
 
-/// Names go into the audit log. So none is a key that was given by mistake, or passes for the root key.
+/// Checks an operator's name. Names appear in the audit log, so a name must not be `root`, or a secret that was pasted
+/// by mistake.
 fn check_name(name: &str) -> Result<(), Error> {
     if name == "root" || name.starts_with(API_KEY_PREFIX) {
         return Err(Error::invalid("Field `name` must be an operator's name, not `root` or a key"));

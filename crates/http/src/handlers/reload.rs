@@ -1,4 +1,4 @@
-//! `POST /admin/reload`: what SIGHUP does, with an answer.
+//! `POST /admin/reload`: reloads the settings as SIGHUP does, and returns what changed.
 
 use api::operating::Reloaded;
 use axum::response::Response;

@@ -15,7 +15,7 @@ use state::{
 use super::api_keys::{KEY_NAMES, Subject, subject};
 use crate::{App, KnownCall, error::Error, response::json::json};
 
-/// `GET /rights`. An alias learns nothing of the others.
+/// `GET /rights`. An alias sees only its own rights, not those of other aliases.
 pub(crate) fn own(call: &KnownCall<'_>) -> Result<Response, Error> {
     let caller = &call.known.caller;
     respond(call.call.app, caller.rights.clone(), if caller.is_alias { &[] } else { &caller.entity.aliases })

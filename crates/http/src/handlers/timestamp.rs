@@ -1,7 +1,7 @@
-//! When an API key expires: RFC 3339 in requests and answers, milliseconds since the Unix epoch inside.
+//! Converts timestamps between RFC 3339, which the API uses, and milliseconds since the Unix epoch.
 //!
-//! [`jiff::Timestamp`] ends a day before the year 9999 does, so that every offset from UTC fits. "Never" is often
-//! written as the last second of that year. So a time is read as date and time of day here, which reach up to there.
+//! Clients often write "never" as the last second of the year 9999. [`jiff::Timestamp`] ends about a day earlier, so
+//! this module uses civil date-times, which cover the whole year.
 
 use jiff::{SignedDuration, civil::DateTime, fmt::temporal::Pieces};
 
@@ -12,7 +12,7 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// Reads an RFC 3339 time. A time before the epoch counts as the epoch.
 ///
 /// # Errors
-/// 400 when it is none.
+/// 400 if the text is not an RFC 3339 time.
 pub(super) fn parse(text: &str) -> Result<u64, Error> {
     // jiff also takes a space for the `T`, and annotations in brackets. The grammar of RFC 3339 has neither.
     let looks_right = text.is_ascii() && matches!(text.as_bytes().get(10), Some(b'T' | b't')) && !text.ends_with(']');

@@ -1,4 +1,4 @@
-//! Logs and counts each request once, whatever became of it.
+//! Logs and counts each request exactly once, whatever its outcome.
 
 use std::time::{Duration, Instant};
 
@@ -16,31 +16,31 @@ use crate::{
     routes::standard_method,
 };
 
-/// The part of the program that the events name, by which operators filter them.
+/// The log target of request events. Operators filter by it in `log_level`.
 const TARGET: &str = "server::http::layers";
 
-/// The status in log and metrics of a request whose client left before the answer. What it asked for may have been
-/// done.
+/// The status that is logged and counted when a client disconnects before the response. The request may still have
+/// taken effect.
 const ABANDONED_STATUS: u16 = 499;
 
-/// The one log event of a request. It holds no query, no body, and no header but its ids. If it is dropped before it is recorded,
-/// the client has left, and it logs that: no request goes without a trace.
+/// The log event of one request. It holds no query, body or headers, except the request and trace ids. If it is dropped
+/// before it is recorded, it logs that the client has disconnected.
 pub(crate) struct RequestEvent<'a> {
     app: &'a App,
     id: &'a RequestId,
     class: Class,
     path: Option<&'a Path>,
     parts: &'a Parts,
-    /// Whose key the request has, once that is known.
+    /// The id of the request's API key, once it is authenticated.
     caller: Option<ApiKeyId>,
-    /// Its event in the audit log, if it has one.
+    /// The request's audit record, if its route is audited.
     pub(crate) audit: Option<Box<Audit>>,
     start: Instant,
     answered: bool,
 }
 
 impl<'a> RequestEvent<'a> {
-    /// The event of a request that has come at `start`.
+    /// Starts the event of a request that arrived at `start`.
     pub(crate) fn begin(
         app: &'a App,
         id: &'a RequestId,

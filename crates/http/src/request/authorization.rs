@@ -8,16 +8,16 @@ use crate::error::Error;
 const MISSING: &str = "Give an API key: Authorization: Bearer <key>";
 const MALFORMED: &str = "The Authorization header is malformed: send it once, as Bearer <key> or <key>";
 
-/// The key's text in `Authorization: Bearer <key>` or `Authorization: <key>`.
+/// Extracts the API key from `Authorization: Bearer <key>` or `Authorization: <key>`.
 pub(crate) fn presented(headers: &HeaderMap) -> Result<&str, Error> {
     const BEARER: &str = "Bearer ";
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let value = values.next().ok_or(Error::Unauthorized(MISSING))?;
-    // Whether all of it is visible is looked at below.
+    // The check for visible ASCII follows below.
     let text = std::str::from_utf8(value.as_bytes()).map_err(|_| Error::Unauthorized(MALFORMED))?.trim_ascii();
     let key = match text.split_at_checked(BEARER.len()) {
         Some((scheme, key)) if scheme == BEARER || scheme.eq_ignore_ascii_case(BEARER) => key.trim_start(),
-        // After another scheme comes a space, which no key has.
+        // Any other scheme is followed by a space, so the check below refuses it.
         _ => text,
     };
     let well_formed = (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());

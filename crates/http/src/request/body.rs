@@ -1,10 +1,11 @@
 //! Request bodies. Their size and time are bounded, and only handlers read them.
 //!
 //! 1. A [`Payload`] wraps the unread body. A request that is refused before its handler runs never has it read.
-//! 2. [`Payload::read`] takes the frames as they arrive. Each counts against the body's bound and against the bytes
-//!    that all bodies may have together, so a large announced length costs nothing.
+//! 2. [`Payload::read`] collects the frames as they arrive. Each counts against the body's size limit and against
+//!    `body_bytes_in_flight_max`, so a large `Content-Length` alone reserves no memory.
 //! 3. [`parse`](super::json::parse) reads the text as JSON, and names the field that is wrong.
-//! 4. [`Payload::settle`] runs once the answer is known. It reads a small rest, or says that the connection must end.
+//! 4. [`Payload::settle`] runs once the response is known. It drains a small remainder, or reports that the connection
+//!    must be closed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,10 +29,10 @@ use crate::error::Error;
 
 /// An unread body up to this size is read to its end, so that the connection can be kept.
 const DRAIN_BYTES_MAX: u64 = 64 * 1024;
-/// How long the rest of a small unread body is waited for.
+/// How long to wait for the remainder of a small unread body.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// What a body may cost.
+/// The size limit and timeouts of a request body.
 #[derive(Clone, Copy, Debug)]
 pub struct BodyBounds {
     /// The most bytes of one body.
@@ -43,19 +44,19 @@ pub struct BodyBounds {
 }
 
 impl BodyBounds {
-    /// The most bytes of a body. Every legal request fits, however its JSON is escaped: cas holds three strings, and
-    /// one byte takes six at worst (`docs/api.md` section 1).
+    /// The most bytes of a body. Every valid request fits, however its JSON is escaped: cas has three strings, and an
+    /// escaped byte takes up to six.
     pub fn bytes_max(value_bytes_max: usize) -> usize {
         18 * value_bytes_max + 4 * 1024
     }
 
-    /// The most bytes of an answer that is written as a whole: a value, of which one byte takes six at worst.
+    /// The most bytes of a buffered response: one value, in which an escaped byte takes up to six.
     pub fn answer_bytes_max(value_bytes_max: usize) -> usize {
         6 * value_bytes_max + 4 * 1024
     }
 }
 
-/// A request's body. What it takes of the bytes for all bodies is given back when it is dropped.
+/// A request's body. Its reservation of `body_bytes_in_flight_max` is released when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Payload {
     body: Body,
@@ -73,20 +74,20 @@ enum Progress {
     Untouched,
     Begun,
     Ended,
-    /// Broken off, or too slow: nothing more is to be had of it.
+    /// Reading has failed or timed out, and cannot continue.
     Broken,
 }
 
-/// Whether the body has a transfer coding other than chunks, which do not encode the content.
+/// Whether the body has a transfer coding other than `chunked`, such as gzip.
 fn has_transfer_coding(headers: &HeaderMap) -> bool {
     let codings = headers.get_all(TRANSFER_ENCODING).iter();
     codings.filter_map(|value| value.to_str().ok()).any(|value| !value.trim().eq_ignore_ascii_case("chunked"))
 }
 
 impl Payload {
-    /// Wraps the body of a request with these headers, whose bytes come out of `pool`.
+    /// Wraps the body of a request with these headers. Its bytes are reserved from `pool` as they are read.
     pub(crate) fn new(headers: &HeaderMap, body: Body, pool: &Arc<Pool>) -> Self {
-        // Most reads have no body, and their headers need not be looked through.
+        // Most reads have no body, so skip the header lookups for them.
         let has_body = !body.is_end_stream();
         Self {
             body,
@@ -99,7 +100,7 @@ impl Payload {
         }
     }
 
-    /// Puts the body on a scope's account, before anything of it is read.
+    /// Counts the body against a tenant's share of the pool. Call this before reading.
     pub(crate) fn charge_to(&mut self, scope_in_flight: Arc<ScopeInFlight>) -> Result<(), Error> {
         Ok(self.reservation.charge_to(scope_in_flight)?)
     }
@@ -129,15 +130,14 @@ impl Payload {
     /// Reads the whole body as text.
     ///
     /// # Errors
-    /// 415 for an encoded body. 400 for one that is over the bound, not UTF-8, or broken off; when its length shows
-    /// that it is over the bound, it is not read. 408 for one that stalls. 503 when all bodies, or those of the scope,
-    /// have as many bytes as they may.
+    /// 415 for an encoded body. 400 for one that is too large, incomplete or not UTF-8. If `Content-Length` is too
+    /// large, nothing is read. 408 if the body stalls. 503 if the pool, or the tenant's share of it, is exhausted.
     pub(crate) async fn read(&mut self, bounds: BodyBounds) -> Result<String, Error> {
         let bytes = self.read_bytes(bounds).await?;
         String::from_utf8(bytes).map_err(|_| Error::MalformedBody("The body is not UTF-8".into()))
     }
 
-    /// Reads the whole body as it is.
+    /// Reads the whole body as bytes.
     ///
     /// # Errors
     /// As [`Payload::read`].
@@ -171,11 +171,11 @@ impl Payload {
         Ok(self.reservation.add(bytes)?)
     }
 
-    /// The next piece of data; none at the end.
+    /// Returns the next data frame, or `None` at the end of the body.
     async fn frame(&mut self, stall_max: Duration, deadline: Instant) -> Result<Option<Bytes>, Error> {
         while self.progress != Progress::Ended && !self.body.is_end_stream() {
             self.progress = Progress::Begun;
-            // A short body has arrived with its head, and needs no timer.
+            // A short body usually arrives with the headers, so try without a timer first.
             let frame = match self.body.frame().now_or_never() {
                 Some(frame) => Ok(frame),
                 None => timeout_at(deadline.min(Instant::now() + stall_max), self.body.frame()).await,
@@ -190,7 +190,7 @@ impl Payload {
                     return Err(Error::MalformedBody("The body is incomplete, or its chunks are malformed".into()));
                 }
                 Ok(None) => self.progress = Progress::Ended,
-                // A frame that is no data is trailers: nothing to us.
+                // Any other frame holds trailers, which are ignored.
                 Ok(Some(Ok(frame))) => {
                     if let Ok(data) = frame.into_data() {
                         return Ok(Some(data));
@@ -201,8 +201,8 @@ impl Payload {
         Ok(None)
     }
 
-    /// Leaves the body in a state in which the connection can go on. Answers false when it cannot. A client that waits
-    /// for `100 Continue` is not asked to send what nobody will read.
+    /// Drains the unread remainder of the body, so that the connection can be reused. Returns false if it cannot be. A
+    /// client that waits for `100 Continue` is not asked for a body that nobody would read.
     pub(crate) async fn settle(&mut self) -> bool {
         if self.progress == Progress::Ended || self.body.is_end_stream() {
             return true;

@@ -1,4 +1,4 @@
-//! Request ids: each answer has one, and the request's event in the log has the same.
+//! Request ids. Every response has one, and the request's log event has the same.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,21 +6,21 @@ use api::header;
 use axum::http::{HeaderMap, HeaderValue};
 use consensus::env::Env;
 
-/// The longest id that a client may bring, in bytes.
+/// The most bytes of an id that a client supplies.
 const GIVEN_BYTES_MAX: usize = 128;
 
-/// Gives out ids. They count up from a random number, so that the ids of two nodes, or of two runs of one node, do not
+/// Generates ids. They count up from a random number, so the ids of different nodes or processes are unlikely to
 /// collide.
 #[derive(Debug)]
 pub struct RequestIds(AtomicU64);
 
 impl RequestIds {
-    /// The ids of one process.
+    /// Starts at a random id.
     pub fn new(env: &dyn Env) -> Self {
         Self(AtomicU64::new(env.random_u64()))
     }
 
-    /// The ids that a request brings, and the next one if it brings none.
+    /// Takes the request id and trace context from the headers. Generates an id if the client has sent none.
     pub(crate) fn of(&self, headers: &HeaderMap) -> RequestId {
         let mut id = RequestId { own: hex(self.0.fetch_add(1, Ordering::Relaxed)), given: None };
         // Requests have few headers: going through them costs less than hashing two names.
@@ -35,7 +35,7 @@ impl RequestIds {
     }
 }
 
-/// What finds one request in the logs.
+/// The identifiers of one request in the log.
 #[derive(Debug)]
 pub(crate) struct RequestId {
     own: [u8; 16],
@@ -68,7 +68,7 @@ impl RequestId {
     }
 }
 
-/// A client's text, if it is short and made of visible ASCII.
+/// Returns a header's value if it is short and consists of visible ASCII.
 fn plain(value: &HeaderValue) -> Option<String> {
     let is_plain = (1..=GIVEN_BYTES_MAX).contains(&value.len()) && value.as_bytes().iter().all(u8::is_ascii_graphic);
     value.to_str().ok().filter(|_| is_plain).map(str::to_owned)

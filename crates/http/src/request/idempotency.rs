@@ -1,4 +1,4 @@
-//! `Idempotency-Key`: the client's name for a request that it may send again.
+//! The `Idempotency-Key` header, with which a client can retry a write without applying it twice.
 
 use api::header;
 use axum::http::{HeaderMap, HeaderName};
@@ -8,13 +8,13 @@ use crate::error::Error;
 
 static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static(header::IDEMPOTENCY_KEY);
 
-/// The most characters of a name.
+/// The most characters of an idempotency key.
 const LENGTH_MAX: usize = 64;
 
-/// What makes these writes one request however often they are sent, if the client wants that.
+/// The identity under which the state machine deduplicates these writes, if the request has an idempotency key.
 ///
 /// # Errors
-/// 400 when the header is there twice, or holds no name.
+/// 400 if the header is given twice, or its value is invalid.
 pub(crate) fn once(headers: &HeaderMap, writes: &[Write]) -> Result<Option<Once>, Error> {
     Ok(key(headers)?.map(|key| Once::new(key, writes)))
 }

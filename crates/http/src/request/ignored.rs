@@ -1,4 +1,4 @@
-//! Fields and parameters that a route does not know. They are ignored, and the answer names them: a client that sends `ttl`
+//! Unknown fields and parameters. They are ignored, but a response header lists them, since a client that sends `ttl`
 //! or `expires_in` expects an effect.
 
 use std::{cell::Cell, fmt, marker::PhantomData};
@@ -10,11 +10,11 @@ use serde::{
     de::{DeserializeOwned, DeserializeSeed, MapAccess, Visitor, value::MapAccessDeserializer},
 };
 
-/// How many names are told.
+/// The most names that are reported.
 const NAMES_MAX: usize = 8;
-/// Characters of a name that are told.
+/// The most characters reported of each name.
 const NAME_LENGTH_MAX: usize = 64;
-/// A name is the client's text. In a header only these characters stand for themselves.
+/// Names come from the client, so all characters but letters, digits, `_`, `-` and `.` are percent-encoded.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
 
 /// The names that a request's answer reports as ignored.
@@ -39,7 +39,7 @@ impl Ignored {
         self.parameters = self.names.len();
     }
 
-    /// All names, for the answer.
+    /// The value of the header `X-InsiDB-Ignored-Fields`.
     pub(crate) fn header(&self) -> HeaderValue {
         HeaderValue::from_str(&self.names.join(", ")).expect("the names are percent-encoded")
     }
@@ -50,7 +50,8 @@ impl Ignored {
     }
 }
 
-/// An object, and whether it had fields that were ignored. That costs nothing where there are none.
+/// A parsed object, and whether it had unknown fields. Their names are collected in a second pass, only when there are
+/// any.
 pub(super) struct Noted<T> {
     pub(super) body: T,
     pub(super) has_ignored: bool,
@@ -89,7 +90,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Fields<'_, A> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
-        // serde takes an unknown field as `IgnoredAny`, the only type without a size that is asked for here.
+        // serde deserializes an unknown field as `IgnoredAny`, the only zero-sized type that occurs here.
         if size_of::<V::Value>() == 0 {
             self.has_ignored.set(true);
         }
@@ -101,8 +102,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Fields<'_, A> {
     }
 }
 
-/// The names of the fields that are ignored where `text` is taken as a `T`. Those inside of other fields are
-/// found too.
+/// The names of the fields, including nested ones, that are ignored when `text` is parsed as a `T`.
 pub(super) fn names<T: DeserializeOwned>(text: &str) -> Vec<String> {
     let mut names = Vec::new();
     let mut note = |path: serde_ignored::Path<'_>| {

@@ -6,7 +6,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use super::ignored::{self, Noted};
 use crate::error::Error;
 
-/// Takes a body as JSON. Answers also which of its fields are ignored, for a header.
+/// Parses a body as JSON. Also returns the names of its unknown fields.
 ///
 /// # Errors
 /// 400, which names the field, and never repeats what the client sent.
@@ -17,7 +17,7 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>),
     }
 }
 
-/// As [`parse`], and looks for ignored fields inside of the others too.
+/// Like [`parse`], but also reports unknown fields inside nested objects.
 ///
 /// # Errors
 /// As [`parse`].
@@ -25,9 +25,9 @@ pub(crate) fn parse_nested<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<St
     parse::<T>(text).map(|(body, _)| (body, ignored::names::<T>(text)))
 }
 
-/// Reads the text once more, slowly, to learn which field is wrong.
+/// Parses the text again with path tracking, which is slower, to find the invalid field.
 fn explain<T: DeserializeOwned>(text: &str, error: &serde_json::Error) -> Error {
-    // Where an enum's name belongs, serde_json takes any other type for an error of syntax.
+    // serde_json reports a syntax error, not a data error, when an enum's value is not a string.
     let lacks_name = error.is_syntax()
         && error.to_string().starts_with("expected value")
         && serde_json::from_str::<IgnoredAny>(text).is_ok();
@@ -47,8 +47,8 @@ fn explain<T: DeserializeOwned>(text: &str, error: &serde_json::Error) -> Error 
         let nearest = nearest(unknown.trim_end_matches('`'), &known);
         return Error::invalid(format!("A field is not known here: did you mean `{nearest}`?"));
     }
-    // For missing and doubled fields serde quotes names of our own structs. Everything else in its message may be the
-    // client's text.
+    // For a missing or duplicate field, serde quotes a field name of the server's own struct, which is safe to repeat.
+    // The rest of its message may contain the client's input.
     for (start, fault) in [("missing field `", "is missing"), ("duplicate field `", "is given twice")] {
         if let Some(field) = message.strip_prefix(start).and_then(|rest| rest.split('`').next()) {
             return Error::invalid(format!("Field `{field}` {fault}"));
@@ -61,14 +61,14 @@ fn explain<T: DeserializeOwned>(text: &str, error: &serde_json::Error) -> Error 
     }
 }
 
-/// The known name that is most like the client's.
+/// The known name that is most similar to `unknown`.
 pub(super) fn nearest<'a>(unknown: &str, known: &[&'a str]) -> &'a str {
     let unknown: String = unknown.chars().take(64).collect();
     let likeness = |name: &&str| strsim::jaro_winkler(name, &unknown);
     known.iter().copied().max_by(|one, other| likeness(one).total_cmp(&likeness(other))).unwrap_or_default()
 }
 
-/// What serde expected, in words for people.
+/// Translates the type that serde expected into words for an error message.
 fn expected<'a>(field: &str, message: &'a str) -> &'a str {
     let expected = message.rsplit_once(", expected ").map_or("", |(_, expected)| expected);
     match expected.split(" at line ").next().unwrap_or_default() {
@@ -78,14 +78,14 @@ fn expected<'a>(field: &str, message: &'a str) -> &'a str {
         "an object" => "an object",
         "a boolean" => "true or false",
         "a sequence" => "a list",
-        // The client's text comes before the last "expected". These names are ours.
+        // The client's input comes before the last "expected". The names after it are the enum's own.
         names if message.starts_with("unknown variant `") => names,
         other if other.starts_with("struct ") => "an object",
         _ => "of another type",
     }
 }
 
-/// What an unsigned field or parameter takes. A time to live cannot be 0.
+/// Describes the valid values of an unsigned field or parameter. A time to live cannot be 0.
 pub(super) fn expected_number(name: &str) -> &'static str {
     if name.rsplit('.').next() == Some("ttl_ms") { "a whole number, 1 or more" } else { "a whole number, 0 or more" }
 }

@@ -1,7 +1,7 @@
-//! The URL parameters that each route reads, and the treatment of all others.
+//! The URL parameters of each route, and the handling of unknown ones.
 //!
-//! An unknown parameter is ignored and named in the answer, like an unknown field. A condition or a lifetime is never
-//! ignored: a route that does not read it refuses the request.
+//! An unknown parameter is ignored and reported in a response header, like an unknown field. A condition or an expiry
+//! is never ignored: a route that does not support it refuses the request.
 
 use percent_encoding::percent_decode_str;
 
@@ -11,7 +11,8 @@ use crate::{
     routes::{IterateForm, Operation},
 };
 
-/// The conditions and lifetimes of all routes. Ignoring one would do something that the client has ruled out.
+/// The parameters that express a condition or an expiry. Ignoring one would make a write that the client did not
+/// intend.
 const NEVER_IGNORED: [&str; 15] = [
     "if_revision",
     "if_value",
@@ -36,7 +37,7 @@ const NEVER_IGNORED: [&str; 15] = [
 /// 400 for a condition or a lifetime that the operation does not read, and for any unknown parameter of `raw`.
 pub(crate) fn check(query: &str, operation: Operation, payload: &mut Payload) -> Result<(), Error> {
     let known = known(operation);
-    // Almost every query is one key.
+    // Fast path: almost every query consists of `key` alone.
     if query.starts_with("key=") && matches!(known, ["key", ..]) && !query.as_bytes().contains(&b'&') {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! `If-Match` and `If-None-Match` (RFC 9110, section 13): conditions on the revision of the key that the URL names.
 //!
-//! A key's entity tag is its revision in quotes. Tags that are no revision come from elsewhere, and no key has them.
+//! A key's entity tag is its revision in quotes. A tag that is not a revision matches no key.
 
 use axum::http::{
     HeaderMap, HeaderName, HeaderValue,
@@ -13,27 +13,27 @@ use crate::error::Error;
 /// The most tags that one request names.
 const TAGS_MAX: usize = 100;
 
-/// What a request asks of the key's revision.
+/// A request's condition on the key's revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Precondition {
-    /// `If-Match`: go on only with one of these.
+    /// `If-Match`: proceed only if the key has one of these revisions.
     Match(Condition),
-    /// `If-None-Match`: go on only with none of these.
+    /// `If-None-Match`: proceed only if the key has none of these revisions.
     NoneMatch(Condition),
 }
 
 impl Precondition {
-    /// What the headers ask, if anything.
+    /// Parses the conditional headers, if there are any.
     ///
     /// # Errors
-    /// 400 when both are there, or one is not readable.
+    /// 400 if both headers are present, or one is malformed.
     pub(crate) fn parse(headers: &HeaderMap) -> Result<Option<Self>, Error> {
         match (headers.contains_key(IF_MATCH), headers.contains_key(IF_NONE_MATCH)) {
             (false, false) => Ok(None),
             (true, true) => Err(Error::invalid("Send If-Match or If-None-Match, not both")),
             (true, false) => Ok(Some(Self::Match(match tags(headers, &IF_MATCH)? {
                 None => Condition::RevisionNotAmong(vec![0]),
-                // Only a strong tag says that all bytes are the same.
+                // `If-Match` requires strong comparison, so weak tags never match.
                 Some(tags) => Condition::RevisionAmong(revisions(tags.into_iter().filter(|tag| !tag.is_weak))),
             }))),
             (false, true) => Ok(Some(Self::NoneMatch(match tags(headers, &IF_NONE_MATCH)? {
@@ -50,10 +50,10 @@ impl Precondition {
         }
     }
 
-    /// Whether a read of a key with this revision goes on. `Ok(false)`: the client has it already.
+    /// Evaluates the condition for a read of a key at `revision`. `Ok(false)` means 304 Not Modified.
     ///
     /// # Errors
-    /// 412 when the client wants another one.
+    /// 412 if `If-Match` names other revisions.
     pub(crate) fn allows(&self, revision: u64) -> Result<bool, Error> {
         match self {
             Self::Match(condition) if !holds(condition, revision) => Err(Error::PreconditionFailed),
@@ -87,11 +87,11 @@ struct Tag<'a> {
 }
 
 fn revisions<'a>(tags: impl Iterator<Item = Tag<'a>>) -> Vec<u64> {
-    // A key that does not exist has no tag, also not "0".
+    // Revision 0 stands for an absent key, which has no entity tag. So the tag "0" must match nothing.
     tags.filter_map(|tag| tag.text.parse().ok()).filter(|revision| *revision > 0).collect()
 }
 
-/// The tags that a header lists; none for `*`, which stands for any.
+/// Parses the entity tags of a header. Returns `None` for `*`, which matches any tag.
 fn tags<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<Vec<Tag<'a>>>, Error> {
     let malformed = || {
         let name = if *name == IF_MATCH { "If-Match" } else { "If-None-Match" };

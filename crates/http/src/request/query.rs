@@ -1,4 +1,4 @@
-//! The query string. What cannot be read exactly is refused, never repaired.
+//! Parses the query string. Malformed input is refused, never repaired.
 
 use std::{borrow::Cow, str::FromStr};
 
@@ -76,10 +76,10 @@ impl<'a> Query<'a> {
     }
 }
 
-/// One of two places, or both when they agree.
+/// Merges a value that may be given in the query, in the body, or in both.
 ///
 /// # Errors
-/// 400 when they do not.
+/// 400 if the two values differ.
 pub(crate) fn agree<T: PartialEq>(name: &str, in_query: Option<T>, in_body: Option<T>) -> Result<Option<T>, Error> {
     match (in_query, in_body) {
         (Some(in_query), Some(in_body)) if in_query != in_body => {
@@ -90,7 +90,7 @@ pub(crate) fn agree<T: PartialEq>(name: &str, in_query: Option<T>, in_body: Opti
 }
 
 fn whole_number(text: &str) -> Option<u64> {
-    // `u64::from_str` accepts a leading plus. In a query that can only be an encoded one, and no number here has it.
+    // `u64::from_str` accepts a leading plus sign, which the API does not allow.
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| u64::from_str(text).ok()).flatten()
 }
 

@@ -1,4 +1,4 @@
-//! Keys with what they hold, as JSON.
+//! Encodes entries as JSON: keys with their values, revisions and times to live.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::{App, error::Error};
 /// The most bytes of keys and values that one answer has.
 pub(crate) const ANSWER_BYTES_MAX: usize = 16 << 20;
 
-/// A key with what it holds. Bytes that are no text are written in base64.
+/// Builds the entry of a key. A value that is not UTF-8 is encoded in base64.
 pub(crate) fn entry(key: &[u8], stored: &Stored, now_ms: u64) -> Result<Entry, Error> {
     let mut entry = Entry::new(key_text(key)?, stored.revision(), stored.ttl_ms(now_ms));
     match std::str::from_utf8(stored.value()) {
@@ -28,7 +28,7 @@ pub(crate) fn entry(key: &[u8], stored: &Stored, now_ms: u64) -> Result<Entry, E
     Ok(entry)
 }
 
-/// A page of entries. It ends early when it has as many bytes as an answer may have, but holds one entry at least.
+/// Responds with a page of entries. The page ends early at [`ANSWER_BYTES_MAX`], but holds at least one entry.
 pub(crate) async fn respond(
     app: &App,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
@@ -37,7 +37,7 @@ pub(crate) async fn respond(
 ) -> Result<Response, Error> {
     let permit = app.service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
     let read = move || {
-        // Who asks for the entries after one that expires meanwhile still finds those after it.
+        // The cursor is a key, not an offset, so keys that expire between two pages do not shift the next page.
         let now_ms = reader.time_ms()?;
         let (mut entries, mut bytes, mut has_more) = (Vec::<Entry>::new(), 0, false);
         let all = kv::Page::unbounded(page.prefix(), page.start().clone(), u32::MAX);

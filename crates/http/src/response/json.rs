@@ -8,12 +8,12 @@ use axum::{
 use bytes::Bytes;
 use serde::Serialize;
 
-/// The answer with this body.
+/// Builds a 200 response with `body` as JSON.
 pub(crate) fn json(body: &impl Serialize) -> Response {
     written(serde_json::to_vec(body).expect("a struct of text and numbers always serializes").into())
 }
 
-/// The answer with this body, which is JSON already.
+/// Builds a 200 response from encoded JSON.
 pub(crate) fn written(body: Bytes) -> Response {
     let mut response = Response::new(Body::from(body));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));

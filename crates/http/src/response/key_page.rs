@@ -1,12 +1,12 @@
-//! A page of keys, written out while it is read: a legal page can hold 1 GiB.
+//! Streams a page of keys while it is read, since a valid page can hold 1 GiB.
 //!
 //! 1. A blocking thread reads the keys of one view and writes them as JSON, in pieces.
-//! 2. The pieces go through a short channel, so a slow client delays the thread and fills no memory. The number of such
-//!    threads is bounded, and so are the bytes of all answers that clients have not taken yet.
-//! 3. Existing clients may ask for more keys than a usual page has. Such a page holds no more bytes of keys than the
-//!    largest usual one.
-//! 4. A page that fits the first piece is answered whole, with its length. A longer one is streamed. When reading fails
-//!    half way, the connection is cut, so that nobody takes the half for the whole.
+//! 2. The pieces go through a short channel, so a slow client blocks the thread instead of filling memory. `scans_max`
+//!    limits the threads, and `answer_bytes_in_flight_max` the bytes that clients have not read yet.
+//! 3. The legacy routes allow more than 1,000 keys in a page. Such a page is limited to the bytes of the largest normal
+//!    page.
+//! 4. A page that fits into one piece is sent with `Content-Length`. A longer one is streamed. If reading fails midway,
+//!    the connection is aborted, so the client cannot mistake the page for complete.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -32,26 +32,26 @@ use crate::{App, error::Error, routes::IterateForm};
 
 /// A piece is sent once it holds this many bytes.
 const PIECE_BYTES: usize = 64 * 1024;
-/// How long a request waits for a thread. If none is free for so long, the node has too many such requests already.
+/// How long a request waits for a free scan thread before it gets 503.
 const THREAD_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Pieces that wait for the client.
+/// The capacity of the channel between the scan thread and the connection.
 const PIECES_WAITING_MAX: usize = 2;
 
-/// What to read, from where, in which form.
+/// The parameters of one scan.
 pub(crate) struct Request {
     /// One view of the store.
     pub(crate) reader: AnyReader,
-    /// Whose keys.
+    /// The tenant's scope.
     pub scope: ScopeId,
-    /// On whose account the answer is.
+    /// The tenant's share of the response memory. The root key has none.
     pub(crate) scope_in_flight: Option<Arc<ScopeInFlight>>,
-    /// Which of them.
+    /// The prefix, start and limit.
     pub(crate) page: Page,
-    /// How to write them.
+    /// The JSON shape of the response.
     pub(crate) form: IterateForm,
 }
 
-/// Counts the keys of a page, and ends one that is too long.
+/// Enforces the size limit of a page.
 struct Length {
     keys: usize,
     key_bytes: usize,
@@ -59,12 +59,12 @@ struct Length {
 }
 
 impl Length {
-    /// For keys that have `value_bytes_max` bytes at most.
+    /// Derives the limit from the maximum size of a key.
     fn new(value_bytes_max: usize) -> Self {
         Self { keys: 0, key_bytes: 0, key_bytes_max: bounds::PAGE_KEYS_MAX as usize * value_bytes_max }
     }
 
-    /// Whether the page may hold this key too.
+    /// Counts a key, and returns whether it still fits into the page.
     fn takes(&mut self, key: &[u8]) -> bool {
         self.keys += 1;
         self.key_bytes += key.len();
@@ -79,10 +79,10 @@ enum Piece {
 
 type Pieces = mpsc::Receiver<Result<Piece, Error>>;
 
-/// The page as an answer.
+/// Starts the scan, and responds once the first piece is ready.
 ///
 /// # Errors
-/// 503 when no thread is free in time, or all answers hold as much as they may; 500 when the first piece cannot be read.
+/// 503 if no thread is free in time, or the response memory is exhausted. 500 if the first piece cannot be read.
 pub(crate) async fn respond(app: &App, request: Request, deadline: Instant) -> Result<Response, Error> {
     let thread_until = deadline.min(Instant::now() + THREAD_WAIT_MAX);
     let permit = timeout_at(thread_until, app.service.in_flight.scans.clone().acquire_owned())
@@ -109,7 +109,7 @@ pub(crate) async fn respond(app: &App, request: Request, deadline: Instant) -> R
     Ok(response)
 }
 
-/// The pieces from `first` on, up to the last.
+/// Streams `first` and all following pieces.
 fn remaining(first: Bytes, pieces: Pieces) -> impl stream::Stream<Item = io::Result<Bytes>> {
     stream::unfold((Some(first), Some(pieces)), |(first, pieces)| async {
         if let Some(first) = first {
@@ -131,7 +131,7 @@ fn broken_off() -> Error {
     service::Error::Internal("the thread that read a page of keys is gone".to_owned()).into()
 }
 
-/// Reads the page and sends its pieces. Stops when nobody takes them any more, or there is no room for one.
+/// Reads the page and sends its pieces. Stops when the client has disconnected, or the response memory is exhausted.
 fn write(
     env: &dyn Env,
     pool: &Arc<Pool>,
@@ -178,6 +178,6 @@ fn write(
         (Ok(()), Some(error)) => Err(error),
         (Err(error), _) => Err(error.into()),
     };
-    // An error means that the client is gone, and with it everybody who wanted the page.
+    // Sending fails only if the client has disconnected.
     drop(block_on(env, sender.send(last)));
 }

@@ -21,10 +21,10 @@ fn text(stored: &[u8]) -> Result<&str, Error> {
     std::str::from_utf8(stored).map_err(|_| Error::NotText)
 }
 
-/// What `data` stands in.
+/// The JSON before and after the value.
 const DATA: (&[u8], &[u8]) = (b"{\"data\":", b"}");
 
-/// `{"data":…}` of what was found.
+/// Responds with a stored value as `{"data":…}`.
 pub(crate) async fn found(
     app: &App,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
@@ -34,13 +34,13 @@ pub(crate) async fn found(
     if !LongTexts::is_long(value_bytes) {
         return data(app, scope_in_flight, text(stored.value())?);
     }
-    // In a box, so that short ones do not carry it with them.
+    // Boxed, so that this rare path does not enlarge the future of every get.
     Box::pin(found_long(app, scope_in_flight, stored)).await
 }
 
 async fn found_long(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, stored: Stored) -> Result<Response, Error> {
     let value_bytes = stored.value().len();
-    // Where there is no room for it, it is not looked at, and not written, first.
+    // Reserve memory first, so that an overloaded node does not spend time encoding the value.
     let mut reservation = in_flight::reserve_answer(&app.service.in_flight.answer_bytes, scope_in_flight, value_bytes)?;
     let write = move || {
         let text = text(stored.value())?;
@@ -51,7 +51,7 @@ async fn found_long(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, stor
     app.long_texts.work(value_bytes, write).await.map(as_json)
 }
 
-/// `{"data":…}`, written straight from the stored text.
+/// Responds with `text` as `{"data":…}`, encoded on the current thread.
 pub(crate) fn data(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, text: &str) -> Result<Response, Error> {
     let json = written(text, text.len() + 16);
     Ok(as_json(in_flight::count_answer(&app.service.in_flight.answer_bytes, scope_in_flight, json)?))

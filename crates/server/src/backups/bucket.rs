@@ -19,17 +19,17 @@ use state::applied::Totals;
 use super::{credentials, retry::Retrier, upload::Upload};
 use crate::config::{BucketAddressing, Config};
 
-/// The least size of a part. S3 asks for 5 MiB.
+/// The minimum size of an upload part. S3 requires at least 5 MiB.
 const PART_BYTES_MIN: u64 = 8 << 20;
-/// Half of the parts that S3 takes: the size of a backup is only guessed.
+/// The number of parts to aim for. S3 allows twice as many, which leaves a margin for the estimated size of the backup.
 const PARTS: u64 = 5_000;
-/// What a key takes in a backup beside its bytes, at most.
+/// An upper bound on the bytes that a backup stores for each key, in addition to the key and its value.
 const KEY_OVERHEAD_BYTES: u64 = 80;
 /// How long a request that lists or deletes backups is retried.
 const RETENTION_BUDGET: Duration = Duration::from_secs(10);
 
 pub(super) struct Bucket {
-    /// Everything but the credentials.
+    /// The client's configuration, without the credentials.
     builder: AmazonS3Builder,
     credentials_file: PathBuf,
     folder: Path,
@@ -50,9 +50,9 @@ impl Bucket {
             .with_region(&config.backup_region)
             .with_client_options(client_options(config).context("`backup_ca_file`")?)
             .with_virtual_hosted_style_request(config.backup_addressing == BucketAddressing::VirtualHost)
-            // `Retrier` does this.
+            // `Retrier` handles retries.
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-            // Not every service has it.
+            // Not every S3-compatible service supports bulk deletes.
             .with_disable_bulk_delete(true);
         if !config.backup_endpoint.is_empty() {
             builder = builder.with_endpoint(endpoint(config, name)?.trim_end_matches('/'));
@@ -67,7 +67,7 @@ impl Bucket {
         Ok(bucket)
     }
 
-    /// A client with the credentials that the file holds now.
+    /// Builds a client with the current contents of the credentials file.
     fn client(&self) -> anyhow::Result<AmazonS3> {
         tls::install_provider();
         let credentials = credentials::read(&self.credentials_file).context("`backup_credentials_file`")?;

@@ -3,7 +3,7 @@
 //! Each error of the S3 client repeats the text of its source, and a service may answer with a whole page. Cutting the line as
 //! a whole would lose its end, which is the cause. So each error of the chain is printed once, and shortened separately.
 
-/// Characters that are logged of each error in the chain.
+/// The most characters logged for each error in the chain.
 const ERROR_CHARS_MAX: usize = 400;
 /// Ends the useful part of an S3 error document. The rest may quote the request, including a session token.
 const MESSAGE_END: &str = "</Message>";

@@ -1,11 +1,11 @@
-//! A bucket's credentials, from a file as the AWS tools or a shell would read it.
+//! Reads a bucket's credentials from an AWS credentials file, or from a file of shell variables.
 
 use std::path::Path;
 
 use anyhow::{Context, anyhow, ensure};
 use object_store::aws::AwsCredential;
 
-/// Errors never quote the file.
+/// Reads the file. Errors never quote it, since it holds secrets.
 pub(super) fn read(path: &Path) -> anyhow::Result<AwsCredential> {
     let text = text::file::read(path).map_err(|error| anyhow!("{} {error}", path.display()))?;
     parse(&text).with_context(|| path.display().to_string())

@@ -1,4 +1,4 @@
-//! Where scheduled backups go.
+//! The destination of scheduled backups: a directory or a bucket.
 
 use service::backups::Pieces;
 use state::applied::Totals;
@@ -20,8 +20,8 @@ impl Destination {
         }
     }
 
-    /// Stores a backup, which has its name only once it is whole and durable. Returns its size. The names of all of this
-    /// cluster's backups begin with `stem`.
+    /// Stores a backup and returns its size. The backup appears under `name` only once it is complete and durable.
+    /// `stem` is the common prefix of this cluster's backup names.
     pub(super) async fn store(&self, stem: &str, name: &str, pieces: Pieces, totals: Totals) -> anyhow::Result<u64> {
         match self {
             Self::Directory(directory) => block_in_place(|| directory.store(stem, name, pieces)),

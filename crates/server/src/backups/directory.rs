@@ -16,9 +16,9 @@ use tokio::runtime::Handle;
 
 use super::cause;
 
-/// What the name of an unfinished backup ends with.
+/// The file name suffix of an unfinished backup.
 const PARTIAL: &str = ".part";
-/// What backups leave free on a disk that they share with the store.
+/// The disk space that backups leave free when they share a disk with the store.
 const KEPT_FREE_BYTES: u64 = 512 << 20;
 
 pub(super) struct Directory {
@@ -61,7 +61,7 @@ impl Directory {
             file.write_all(&piece)?;
             if shares_disk {
                 ensure!(OsDisk.free_bytes(&self.path)? >= KEPT_FREE_BYTES, "the store needs the room on this disk");
-                // In small steps, because the log's next sync waits for whatever the disk was given.
+                // Sync each piece. A large amount of dirty data would delay the Raft log's next sync.
                 file.sync_data()?;
             }
         }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::destination::Destination;
 
-/// What follows the cluster's id in a backup's name. Names sort by time.
+/// The format of a backup's name after the cluster id. Names sort by time.
 pub(super) const NAME_END: &str = "%Y%m%dT%H%M%SZ.zst";
 /// How long one pass may delay the next backup. The next pass deletes the rest.
 const TIME_MAX: Duration = Duration::from_secs(600);
@@ -17,7 +17,7 @@ const TIME_MAX: Duration = Duration::from_secs(600);
 /// set back.
 ///
 /// # Errors
-/// When the backups cannot be listed, or some cannot be deleted. All others are deleted then.
+/// When the backups cannot be listed, or some cannot be deleted. One failed delete does not stop the others.
 pub(super) async fn prune(destination: &Destination, stem: &str, newest: &str, keep: usize) -> anyhow::Result<()> {
     let is_backup = |name: &str| name.strip_prefix(stem).is_some_and(|end| DateTime::strptime(NAME_END, end).is_ok());
     let pruning = async {

@@ -22,7 +22,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 
-/// Sends requests one after another, and repeats those that fail for a reason that may pass.
+/// Sends requests one at a time, and retries those that fail with a transient error.
 #[derive(Clone, Copy)]
 pub(super) struct Retrier {
     /// Doubles whenever it expires, and keeps that value for later requests: the link may be slow rather than stalled.

@@ -1,10 +1,11 @@
-//! The backups that a cluster makes by itself.
+//! Scheduled backups.
 //!
-//! 1. Time is cut into periods. A backup is due when the present period has none, so one that was missed is made up for.
-//! 2. The leader of the `values` group makes it, and notes it in the log. The next leader goes by that note.
-//! 3. Old backups are deleted only after a new one is whole, and only those of this cluster. If that fails, the new backup
-//!    still counts, and the failure is reported separately.
-//! 4. A failure is logged and counted, and tried again after growing pauses. No write ever waits for a backup.
+//! 1. Time is divided into periods. A backup is due when the current period has none, so a missed backup is made late.
+//! 2. The leader of the `values` group makes the backup and records it in the Raft log, so that the next leader does
+//!    not repeat it.
+//! 3. This cluster's old backups are deleted only after a new one is complete. If deleting fails, the new backup still
+//!    counts, and the failure is reported separately.
+//! 4. A failed backup is logged, counted and retried with backoff. Writes never wait for a backup.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,15 +25,15 @@ use super::{
 };
 use crate::config::{Config, ConfigError};
 
-/// How often a node looks whether it has to make a backup.
+/// How often a node checks whether a backup is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The first and the longest pause after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(1_800);
-/// How long a read of the state, or the note in the log, may take.
+/// The timeout for reading the state, and for recording a backup in the Raft log.
 const GROUP_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// When backups are made, and where they go.
+/// The interval, retention and destination of scheduled backups.
 pub(crate) struct Schedule {
     periods: Periods,
     keep: usize,
@@ -40,10 +41,10 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// None without a schedule.
+    /// Builds the schedule. Returns `None` if `backup_every` is not set.
     ///
     /// # Errors
-    /// When the destination, or a file that it needs, cannot be used. No bucket is asked.
+    /// When the destination, or a file that it needs, cannot be used. No request is sent to the bucket.
     pub(crate) fn of(config: &Config) -> Result<Option<Self>, ConfigError> {
         let Some(every) = config.backup_every else { return Ok(None) };
         let periods = Periods { every_ms: every.as_millis() as u64, from_ms: config.backup_at.0 * 60_000 };
@@ -51,9 +52,9 @@ impl Schedule {
         Ok(Some(Self { periods, keep: config.backup_keep, destination }))
     }
 
-    /// Runs for as long as the task lives.
+    /// Makes each backup when it is due, until the task is aborted.
     pub(crate) async fn run(self, backups: Arc<Backups>, values: Group<DiskEngine>) {
-        // A backup that waits for its note, while the log takes none: during an upgrade, or on a full disk.
+        // A finished backup that the Raft log could not record yet, because of an unfinished upgrade or a full disk.
         let mut unrecorded = None;
         let mut retry = RETRY_MIN;
         loop {
@@ -84,7 +85,7 @@ impl Schedule {
             return Ok(());
         }
         let turn = backups.turn.clone().acquire_owned().await?;
-        // Without a majority there is nothing new to save.
+        // Without a quorum no writes are committed, so a backup would hold nothing new.
         let Ok(state) = values.read(Instant::now() + GROUP_WAIT_MAX).await else { return Ok(()) };
         let (applied, created_unix_ms) = (state.applied()?, backups.env.unix_ms());
         if !values.status().is_leader || !self.periods.is_due(state.last_backup()?, created_unix_ms) {
@@ -105,11 +106,11 @@ impl Schedule {
     }
 }
 
-/// Puts the note of a backup into the log, if the log takes it now. The note of a newer backup stays.
+/// Tries to record a finished backup in the Raft log. A follower does not overwrite the record of a newer backup.
 async fn record(values: &Group<DiskEngine>, unrecorded: &mut Option<LastBackup>) {
     let Some(own) = *unrecorded else { return };
     let (Ok(applied), Ok(recorded)) = (values.local().applied(), values.local().last_backup()) else { return };
-    // A leader's own backup is the newest, whatever a wrong clock has noted.
+    // A leader's own backup is always the newest, even if a node with a wrong clock has recorded a later time.
     let is_outdated =
         !values.status().is_leader && recorded.is_some_and(|it| it.created_unix_ms >= own.created_unix_ms);
     let submit = || values.submit(Command::NoteBackup(own), Instant::now() + GROUP_WAIT_MAX);
@@ -125,8 +126,8 @@ struct Periods {
 }
 
 impl Periods {
-    /// A backup from the next period counts, since another node's clock may be a little ahead. One from a later period
-    /// was made by a wrong clock, and must not stop all backups until then.
+    /// Whether the current period still needs a backup. A backup dated in the next period counts, since another node's
+    /// clock may be slightly ahead. A later date comes from a wrong clock, and must not suspend all backups until then.
     fn is_due(&self, last: Option<LastBackup>, now_unix_ms: u64) -> bool {
         let period = |unix_ms: u64| unix_ms.saturating_sub(self.from_ms) / self.every_ms;
         let now = period(now_unix_ms);

@@ -2,8 +2,8 @@
 //!
 //! 1. Parts are sent one at a time. A part that fails or stalls is sent again, so an outage does not restart the upload.
 //! 2. The upload is completed, and the object's size is compared with what was sent.
-//! 3. The result says whether the object exists. The schedule answers a failure with a new backup under a new name, so a
-//!    failure that left an object would fill the bucket.
+//! 3. The upload fails only if the object does not exist. After a failure the schedule makes a new backup under a new
+//!    name, so failures that left objects would fill the bucket.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ impl Upload {
         };
         let stored = timeout(time_max, storing).await.unwrap_or_else(|_| Err(anyhow!(TOO_LONG)));
         if let (Err(_), Some(id)) = (&stored, &begun) {
-            // The first failure is the one to report.
+            // Ignore a failure of the cleanup, and report the original error.
             drop(timeout(CLEANUP_TIME_MAX, self.client.abort_multipart(&self.path, id)).await);
         }
         stored

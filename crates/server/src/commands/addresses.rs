@@ -1,4 +1,4 @@
-//! Where several nodes on one machine listen.
+//! Assigns ports to several nodes on one machine.
 
 use std::{
     collections::BTreeSet,
@@ -11,29 +11,29 @@ use serde::{Deserialize, Serialize};
 
 use super::Failure;
 
-/// Free ports are picked from this range. It lies below the ports that the system gives to outgoing connections, so
-/// that a restarted node finds its ports free.
+/// Free ports are picked from this range. It is below the ephemeral ports of outgoing connections, so a restarted node
+/// finds its ports still free.
 const FREE_PORTS: std::ops::Range<u16> = 10_000..32_000;
 
 /// One node's addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeAddresses {
-    /// Where tenants' requests are taken.
+    /// The HTTP address for tenants.
     pub(crate) public: SocketAddr,
-    /// Where operators' requests are taken.
+    /// The HTTP address for operators.
     pub(crate) private: SocketAddr,
-    /// Where the other nodes are taken, always on loopback.
+    /// The address for the other nodes, always on loopback.
     pub(crate) peer: SocketAddr,
-    /// Where Redis clients are taken, if they are.
+    /// The address for Redis clients, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) resp: Option<SocketAddr>,
 }
 
-/// Addresses for `count` nodes: pairs one after another from the first one's (`8080/8081`, `8082/8083`, …), and behind the
-/// last pair the peers' ports. Those for Redis clients follow each other. A port of 0 stands for free ones.
+/// Assigns addresses to `count` nodes. Public and private ports come in consecutive pairs (`8080/8081`, `8082/8083`,
+/// …), and the peer ports follow the last pair. Redis ports are consecutive. Port 0 picks free ports.
 ///
 /// # Errors
-/// When the ports go past 65535 or meet, or no port is free.
+/// When a port would exceed 65535, two ports collide, or no port is free.
 pub(crate) fn one_after_another(
     public: SocketAddr,
     private: SocketAddr,
@@ -71,11 +71,11 @@ pub(crate) fn one_after_another(
     Ok(nodes)
 }
 
-/// A free port of the address. It stays taken while `picked` lives, so that it is not picked twice.
+/// Finds a free port on the address's IP. Its listener is kept in `picked`, so that the port is not picked twice.
 fn free_port(address: SocketAddr, env: &dyn Env, picked: &mut Vec<TcpListener>) -> anyhow::Result<u16> {
     let count = FREE_PORTS.len();
     let begin = usize::try_from(env.random_u64() % count as u64).unwrap_or_default();
-    // From a random place once around.
+    // Try each port once, starting at a random one.
     let mut ports = FREE_PORTS.cycle().skip(begin).take(count);
     let found = ports.find_map(|port| TcpListener::bind((address.ip(), port)).ok());
     let listener = found.with_context(|| format!("there is no free port on {}", address.ip()))?;

@@ -1,4 +1,4 @@
-//! Certificates that `insid init` makes.
+//! The certificates that `insid init` generates.
 
 use std::path::Path;
 
@@ -9,17 +9,17 @@ use rcgen::{
     KeyUsagePurpose,
 };
 
-/// A listener's certificate.
+/// The certificate of the listeners for clients.
 pub(crate) const CERTIFICATE_FILE: &str = "tls.crt";
-/// Its key.
+/// The private key of that certificate.
 pub(crate) const KEY_FILE: &str = "tls.key";
-/// A node's certificate among the nodes.
+/// A node's certificate for mutual TLS with its peers.
 pub(crate) const PEER_CERTIFICATE_FILE: &str = "peer.crt";
-/// Its key.
+/// The private key of that certificate.
 pub(crate) const PEER_KEY_FILE: &str = "peer.key";
-/// The authority that signs those of all nodes.
+/// The certificate authority (CA) that signs all peer certificates.
 pub(crate) const PEER_CA_FILE: &str = "peer-ca.crt";
-/// Its key, which no node needs.
+/// The CA's private key. No node needs it.
 pub(crate) const PEER_CA_KEY_FILE: &str = "peer-ca.key";
 
 /// A certificate and its key, in PEM.
@@ -29,27 +29,27 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// A certificate for these names and addresses that signs itself.
+    /// Generates a self-signed certificate for these host names and IP addresses.
     pub(crate) fn self_signed(names: &[String]) -> anyhow::Result<Self> {
         let made = rcgen::generate_simple_self_signed(names).context("cannot make the certificate")?;
         Ok(Self { certificate: made.cert.pem(), key: made.signing_key.serialize_pem() })
     }
 
-    /// Writes both, the key for this user alone.
+    /// Writes the certificate and the key to files that only this user can read.
     pub(crate) fn write(&self, dir: &Path, certificate: &str, key: &str) -> anyhow::Result<()> {
         write_durably(dir, certificate, self.certificate.as_bytes())?;
         write_durably(dir, key, self.key.as_bytes())
     }
 }
 
-/// A cluster's own authority. With one of its certificates and the cluster's token, a process may be a node.
+/// A cluster's own certificate authority. To join, a process needs a certificate from it and the cluster's peer token.
 pub(crate) struct Authority {
     pair: Pair,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    /// Makes one, with a key of its own.
+    /// Generates a certificate authority with a new key.
     pub(crate) fn make() -> anyhow::Result<Self> {
         let key = KeyPair::generate().context("cannot make the key of the nodes' authority")?;
         let mut ca = CertificateParams::default();
@@ -61,7 +61,8 @@ impl Authority {
         Ok(Self { pair, issuer: Issuer::new(ca, key) })
     }
 
-    /// A node's certificate for the names and addresses that the others call it by: each node calls and is called.
+    /// Issues a node's certificate for these host names and IP addresses. It is valid for both TLS roles, since every
+    /// node is client and server.
     pub(crate) fn sign(&self, names: &[String]) -> anyhow::Result<Pair> {
         let made = || {
             let key = KeyPair::generate()?;
@@ -80,7 +81,7 @@ impl Authority {
         write_durably(dir, PEER_CA_FILE, self.pair.certificate.as_bytes())
     }
 
-    /// Writes certificate and key, to sign for further nodes.
+    /// Writes the CA's certificate and key, which are needed to issue certificates for further nodes.
     pub(crate) fn write(&self, dir: &Path) -> anyhow::Result<()> {
         self.pair.write(dir, PEER_CA_FILE, PEER_CA_KEY_FILE)
     }

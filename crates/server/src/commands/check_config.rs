@@ -16,7 +16,7 @@ use crate::{
     secret::{self, InstanceSecret},
 };
 
-/// Prints the settings in effect, the environment's included; a secret only as being there.
+/// Prints the effective settings, including those from the environment. The instance secret is masked.
 pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environment) -> Result<(), Failure> {
     let config = effective(&arguments.file, environment, &[])?;
     check_files(&config, environment)?;
@@ -33,7 +33,7 @@ pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environmen
     Ok(())
 }
 
-/// Reads what the settings name, as a start would.
+/// Reads the files that the settings name, as `insid run` would.
 fn check_files(config: &Config, environment: &Environment) -> Result<(), ConfigError> {
     if let (None, Some(path)) = (InstanceSecret::of_environment(environment)?, &config.instance_secret_file) {
         InstanceSecret::read(path)?;

@@ -1,4 +1,4 @@
-//! `insid dev`: one node, nothing to set up; with `--nodes`, several of them (`dev_cluster`).
+//! `insid dev`: runs one node without any setup. With `--nodes`, `dev_cluster` runs several.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -22,10 +22,10 @@ use crate::{
     server::{self, Start, addresses::ListenAddresses, notify::ServiceManager},
 };
 
-/// Where Redis clients are taken when nobody says where.
+/// The default address for Redis clients.
 const RESP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6380);
 
-/// Runs until a signal ends it.
+/// Runs the node or cluster until a signal stops it.
 pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), Failure> {
     let mut config = Config::default();
     config.apply_environment(environment)?;

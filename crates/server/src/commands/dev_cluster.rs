@@ -7,11 +7,12 @@
 //! DIR/node1/           a node's configuration and its data, and so on
 //! ```
 //!
-//! 1. The first start makes node 1's data directory with the permission to found the cluster. Then it writes
-//!    `cluster.json`, which says for good that this was done. A node whose directory is missing later is a new member
-//!    and joins, node 1 like any other.
-//! 2. [`Supervisor`] starts a process for each node, passes on what they log, and reports when one ends.
-//! 3. SIGTERM and SIGINT stop the nodes in order, a second one kills them. SIGUSR1 restarts the nodes that have ended.
+//! 1. The first start creates node 1's data directory as the cluster's founder, and then writes `cluster.json`. Once
+//!    that file exists, no directory is created as a founder again. A node whose directory is missing later joins as a
+//!    new member, even node 1.
+//! 2. [`Supervisor`] starts a process for each node, forwards their logs, and reports when one exits.
+//! 3. SIGTERM or SIGINT shuts the nodes down cleanly, and a second signal kills them. SIGUSR1 restarts nodes that have
+//!    exited.
 
 mod directory;
 mod process;
@@ -43,19 +44,19 @@ use crate::{
     server,
 };
 
-/// The file that makes a directory a cluster's.
+/// The file that marks a directory as a development cluster.
 const CLUSTER_FILE: &str = "cluster.json";
-/// The format of that file.
+/// The format version of [`CLUSTER_FILE`].
 const FORMAT: u32 = 1;
 
-/// What `cluster.json` holds.
+/// The contents of `cluster.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Plan {
     format: u32,
     nodes: Vec<NodeAddresses>,
 }
 
-/// Runs until a signal ends it.
+/// Runs the cluster until a signal stops it.
 pub(crate) fn run(arguments: &DevArgs, environment: &Environment) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     if DataDir::exists(&dir) {
@@ -79,7 +80,7 @@ pub(crate) fn run(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     Ok(())
 }
 
-/// Refuses a directory of several nodes to a start of one.
+/// Refuses to start a single node in the directory of a development cluster.
 pub(crate) fn refuse_cluster(dir: &Path) -> Result<(), Failure> {
     if !dir.join(CLUSTER_FILE).exists() {
         return Ok(());
@@ -105,7 +106,8 @@ fn supervise(cluster: Cluster, environment: &Environment, log_level: Option<&str
     runtime.block_on(Supervisor::new(cluster, environment, log_level).run())
 }
 
-/// The cluster's nodes: as the directory has them, or made now.
+/// Reads the nodes' addresses from `cluster.json`. On the first start, assigns them and creates the founder's
+/// directory.
 fn plan(dir: &Path, arguments: &DevArgs) -> Result<Plan, Failure> {
     let count = arguments.nodes;
     if let Some(plan) = read_plan(dir)? {
@@ -114,7 +116,7 @@ fn plan(dir: &Path, arguments: &DevArgs) -> Result<Plan, Failure> {
     }
     let first = node_dir(dir, 1);
     let used = (1..=usize::from(count)).map(|number| node_dir(dir, number)).find(|node| {
-        // A first start that was cut off has left node 1 as it was made.
+        // An interrupted first start leaves node 1's directory unused, and it can be reused.
         DataDir::exists(node) && !(*node == first && DataDir::is_unfounded(node))
     });
     if let Some(used) = used {
@@ -151,7 +153,7 @@ fn read_plan(dir: &Path) -> anyhow::Result<Option<Plan>> {
     Ok(Some(plan))
 }
 
-/// The nodes and their ports are chosen once; asking for others is refused.
+/// Refuses flags that contradict `cluster.json`: the number of nodes and their ports are fixed at the first start.
 fn check(plan: &Plan, dir: &Path, arguments: &DevArgs) -> Result<(), Failure> {
     let found = plan.nodes.len();
     if usize::from(arguments.nodes) != found {
@@ -199,7 +201,7 @@ mod tests {
         let made = plan(dir.path(), &arguments(dir.path(), 3, Some("127.0.0.1:0"))).unwrap();
         assert!(DataDir::is_unfounded(&node_dir(dir.path(), 1)));
         assert!(!DataDir::exists(&node_dir(dir.path(), 2)));
-        // Node 1's directory is lost: nothing gives another one the permission to found.
+        // When node 1's directory is lost, it is not recreated as a founder.
         std::fs::remove_dir_all(node_dir(dir.path(), 1)).unwrap();
         for public in [None, Some("127.0.0.1:0"), Some(made.nodes[0].public.to_string().as_str())] {
             assert_eq!(plan(dir.path(), &arguments(dir.path(), 3, public)).unwrap(), made);
@@ -212,7 +214,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         server::create_data_dir(&node_dir(dir.path(), 1), &System::new()).unwrap();
         plan(dir.path(), &arguments(dir.path(), 3, Some("127.0.0.1:0"))).unwrap();
-        // But not one that has founded, and whose plan is gone.
+        // A directory that has founded a cluster is not reused when `cluster.json` is missing.
         DataDir::open(&node_dir(dir.path(), 1)).unwrap().consume_marker().unwrap();
         std::fs::remove_file(dir.path().join(CLUSTER_FILE)).unwrap();
         let said = refusal(plan(dir.path(), &arguments(dir.path(), 3, Some("127.0.0.1:0"))));

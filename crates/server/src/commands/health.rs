@@ -1,4 +1,4 @@
-//! `insid health`: asks the local node's public probe, for images that have no other client.
+//! `insid health`: requests the local node's health check, for container images that have no HTTP client.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -17,7 +17,7 @@ use crate::{
 
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Succeeds if the node is ready, or alive.
+/// Succeeds if the node is ready or, with `--live`, if it responds at all.
 pub(crate) fn health(arguments: &HealthArgs, environment: &Environment) -> Result<(), Failure> {
     let config = effective(&arguments.config, environment, &[])?;
     let scheme = if config.public_tls_certificate.is_some() { "https" } else { "http" };
@@ -30,7 +30,8 @@ pub(crate) fn health(arguments: &HealthArgs, environment: &Environment) -> Resul
 
 async fn ask(url: &str) -> anyhow::Result<()> {
     tls::install_provider();
-    // The certificate names the node as others know it, and the probe sends nothing secret.
+    // The certificate is for the node's public name, not for loopback. Skipping verification is safe, since the request
+    // holds no secret.
     let client =
         reqwest::Client::builder().no_proxy().tls_danger_accept_invalid_certs(true).timeout(WAIT_MAX).build()?;
     let status = client.get(url).send().await.context("the node does not answer")?.status();

@@ -1,9 +1,8 @@
 //! `insid init`: writes configuration files, a secret and, if asked, certificates, ready to run.
 //!
-//! A single node's files lie in `DIR` itself. Those of several nodes lie in `DIR/node1`, `DIR/node2` and so on. Each
-//! directory holds all that its node needs and names its files relative to itself, so it can be moved to the node's
-//! machine. The first one's data directory carries the permission to found the cluster, once. All configurations name
-//! all peers in `join`.
+//! A single node's files go into `DIR` itself, and those of several nodes into `DIR/node1`, `DIR/node2` and so on. Each
+//! directory is self-contained and uses relative paths, so it can be moved to the node's machine. The first node's data
+//! directory is marked as the cluster's founder. Every configuration lists all peers in `join`.
 //!
 //! If `insid restore` has already made the first node's data directory, that directory is kept.
 
@@ -36,18 +35,18 @@ use crate::{
     server,
 };
 
-/// Where a node of several keeps its data, beside its configuration.
+/// The data directory of a cluster's node, relative to its configuration file.
 const DATA_DIR: &str = "data";
-/// The files that a single node gets beside its data.
+/// The files that `insid init` writes into a single node's data directory.
 const NODE_FILES: [&str; 4] = [CONFIG_FILE, secret::SECRET_FILE, CERTIFICATE_FILE, KEY_FILE];
-/// Most nodes that are set up.
+/// The most hosts that `--node` accepts.
 const NODES_MAX: usize = 7;
-/// Where tenants' requests are taken when nothing else is asked for.
+/// The default HTTP address for tenants.
 pub(crate) const PUBLIC: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
-/// Where operators' requests are taken when nothing else is asked for.
+/// The default HTTP address for operators.
 pub(crate) const PRIVATE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8081);
 
-/// Makes the directory and everything in it; changes nothing when there is something of it already.
+/// Creates the directory and its files. Fails without changes if it already holds a configuration.
 pub(crate) fn init(arguments: &InitArgs) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     let members = members(arguments)?;
@@ -90,20 +89,20 @@ fn init_node(dir: &Path, arguments: &InitArgs) -> Result<String, Failure> {
     Ok(format!("Wrote {shown}. Start the node with:\n\n  insid run --config {}\n", quoted(&path.to_string_lossy())))
 }
 
-/// A node of the cluster that is set up.
+/// The addresses of one node of the new cluster.
 struct Member {
-    /// The machine that it is for; none for the machine at hand.
+    /// The node's host, or `None` for this machine.
     host: Option<String>,
     public: SocketAddr,
     private: SocketAddr,
     resp: Option<SocketAddr>,
-    /// Where it listens for the others.
+    /// The address on which it listens for the other nodes.
     peer: SocketAddr,
-    /// What the others call that, as `host:port`.
+    /// The address at which the other nodes connect to it, as `host:port`.
     advertised: String,
 }
 
-/// The nodes that are asked for; none for a single one in `DIR` itself.
+/// The nodes that `--nodes` or `--node` describes. `None` means a single node in `DIR` itself.
 fn members(arguments: &InitArgs) -> Result<Option<Vec<Member>>, Failure> {
     let local = |count| -> Result<Vec<Member>, Failure> {
         let (public, private) = (arguments.public.unwrap_or(PUBLIC), arguments.private.unwrap_or(PRIVATE));
@@ -129,7 +128,7 @@ fn is_name(host: &str) -> bool {
     !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_'))
 }
 
-/// A node on each of these machines, at the same ports.
+/// One node for each host, all with the same ports.
 fn remote(arguments: &InitArgs, hosts: &[String]) -> Result<Vec<Member>, Failure> {
     if hosts.len() > NODES_MAX || hosts.iter().collect::<BTreeSet<_>>().len() < hosts.len() {
         return Err(Failure::Usage(format!("--node names each machine once, {NODES_MAX} at most")));
@@ -139,7 +138,7 @@ fn remote(arguments: &InitArgs, hosts: &[String]) -> Result<Vec<Member>, Failure
         if address.is_none() && !is_name(host) {
             return Err(Failure::Usage(format!("--node takes a host's name or address without a port, not `{host}`")));
         }
-        // A name may be any of the machine's addresses.
+        // A host name may resolve to any interface, so the node listens on all of them.
         let listen = address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let advertised = match address {
             Some(address) => SocketAddr::new(address, arguments.peer_port).to_string(),
@@ -180,7 +179,7 @@ fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<
             refuse_existing(&path)?;
         }
         let mut config = Config { cluster_id: restored_cluster, ..config(member, &join, arguments.peer_tls) };
-        // One certificate for all of them, since it bears the names of all.
+        // All nodes share the first certificate, since it lists all names.
         let made = listener_certificate(&mut config, &arguments.certificate_for)?;
         listeners = listeners.or(made);
         config.check_all(&Environment::default(), &[])?;
@@ -234,7 +233,7 @@ fn config(member: &Member, join: &[String], peer_tls: bool) -> Config {
     }
 }
 
-/// What the others call the node, without the port.
+/// The host names and IP addresses for a node's peer certificate.
 fn names(member: &Member) -> Vec<String> {
     match &member.host {
         Some(host) => vec![host.clone()],
@@ -242,7 +241,7 @@ fn names(member: &Member) -> Vec<String> {
     }
 }
 
-/// Has the configuration serve HTTPS with a certificate for these names, which is made; none without names.
+/// Generates a certificate for these names, and enables TLS in `config`. Does nothing if `names` is empty.
 fn listener_certificate(config: &mut Config, names: &[String]) -> Result<Option<Pair>, Failure> {
     if names.is_empty() {
         return Ok(None);

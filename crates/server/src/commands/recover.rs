@@ -1,4 +1,4 @@
-//! `insid recover`: makes the one data directory that is left the first node of a new cluster.
+//! `insid recover`: turns a surviving data directory into the first node of a new cluster.
 
 use std::{
     io::{BufRead, IsTerminal, Write, stderr, stdin, stdout},
@@ -18,10 +18,10 @@ use crate::{
     commands::{Failure, for_owner, prepare_data_dir},
 };
 
-/// What has to be typed.
+/// The word that confirms the recovery.
 const AGREED: &str = "yes";
 
-/// Says what the directory holds and what may be missing, asks, and makes it the first node's of a new cluster.
+/// Describes the directory and the writes that it may lack, asks for confirmation, and recovers it.
 pub(crate) fn recover(arguments: &RecoverArgs) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     refuse_other_paths(&dir)?;
@@ -30,7 +30,7 @@ pub(crate) fn recover(arguments: &RecoverArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the directory's new identity.
+/// Performs the recovery, and returns the directory's new identity.
 fn hand_over(dir: &Path, is_agreed: bool) -> Result<Identity, Failure> {
     prepare_data_dir(dir)?;
     let runtime = tokio::runtime::Builder::new_current_thread().build().context("cannot start a runtime")?;
@@ -47,7 +47,7 @@ fn hand_over(dir: &Path, is_agreed: bool) -> Result<Identity, Failure> {
     Ok(runtime.block_on(recovery.finish())?)
 }
 
-/// Takes a data directory alone, and names the one that was probably meant.
+/// Refuses a path that is not a data directory, and suggests the path that was probably meant.
 fn refuse_other_paths(dir: &Path) -> Result<(), Failure> {
     if DataDir::exists(dir) {
         return Ok(());
@@ -80,9 +80,9 @@ fn ask() -> Result<(), Failure> {
     Err(Failure::Other(anyhow::anyhow!("nothing was changed")))
 }
 
-/// Speaks to who sits there: standard output has the result alone.
+/// Prints a message for the operator on standard error. Standard output carries only the result.
 fn say(text: &str) {
-    // Where nobody reads it, nobody asked for it.
+    // A closed standard error does not stop the recovery.
     drop(stderr().write_all(text.as_bytes()));
 }
 
@@ -114,14 +114,14 @@ fn description(dir: &Path, former: Identity, findings: &Findings, unix_offset_ms
     said + "\n"
 }
 
-/// A moment as people read it; the log has none before the first write.
+/// Formats the time of the last write. It is 0 if nothing was ever written.
 fn time(time_ms: u64, unix_offset_ms: i64) -> String {
     let unix_ms = (time_ms > 0).then(|| unix_offset_ms.saturating_add_unsigned(time_ms));
     let time = unix_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok());
     time.map_or_else(|| "never".to_owned(), |time| time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string())
 }
 
-/// What may be missing, and what will be different.
+/// The warnings to show: which writes may be missing, and what changes with the recovery.
 fn remarks(findings: &Findings, own: MemberId, has_others: bool) -> Vec<String> {
     let mut remarks = Vec::new();
     if has_others {

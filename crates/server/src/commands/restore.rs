@@ -18,7 +18,7 @@ use crate::{
     owner::Owner,
 };
 
-/// Makes the data directory, and says what to do with it.
+/// Restores the backup into the data directory, and prints how to start the node.
 pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     let source: Box<dyn Read> = if arguments.file == Path::new("-") {

@@ -1,4 +1,4 @@
-//! `insid root-key`: prints the API key of operators.
+//! `insid root-key`: prints the root key, which is derived from the instance secret.
 
 use std::io::Write;
 

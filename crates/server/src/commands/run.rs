@@ -15,7 +15,7 @@ use crate::{
     server::{self, Start, attention::needs_attention, notify::ServiceManager},
 };
 
-/// Runs until a signal ends it.
+/// Runs the node until a signal stops it.
 pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), Failure> {
     let flags = [
         ("--data-dir", "data_dir", arguments.data_dir.clone()),
@@ -30,11 +30,11 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
     let certificates = Certificates::read(&config)?;
     refuse_left_behind(&config.data_dir, &arguments.config)?;
     refuse_other_cluster(&config)?;
-    // A node that never finds its cluster leaves nothing behind.
+    // A joining node creates its directory only after it has found its cluster.
     if config.data_dir.exists() || config.join.is_empty() {
         prepare_data_dir(&config.data_dir)?;
     }
-    // A node that has others to join founds nothing: it asks them which cluster theirs is.
+    // A node with a `join` list does not found a cluster here. It later asks those peers for their cluster's id.
     if !DataDir::exists(&config.data_dir) && config.join.is_empty() {
         server::create_data_dir(&config.data_dir, &System::new()).map_err(|reason| needs_attention(&config, reason))?;
     }
@@ -54,8 +54,8 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
     Ok(())
 }
 
-/// Refuses to begin anew, with no data, while the node's data lies elsewhere. Relative paths in a configuration file
-/// once counted from the working directory.
+/// Refuses to start with an empty data directory while the node's data is in the working directory. Earlier versions
+/// resolved a relative `data_dir` from there, not from the configuration file's directory.
 fn refuse_left_behind(data_dir: &Path, config: &Path) -> Result<(), Failure> {
     let Ok(relative) = data_dir.strip_prefix(file::directory(config)) else { return Ok(()) };
     if DataDir::exists(data_dir) || !DataDir::exists(relative) {
@@ -70,8 +70,8 @@ fn refuse_left_behind(data_dir: &Path, config: &Path) -> Result<(), Failure> {
     )))
 }
 
-/// Refuses another cluster's id. A node belongs to the cluster that its data directory names, and a cluster that has an
-/// id is not founded anew.
+/// Checks the setting `cluster_id`. It must match an existing data directory. A node without one needs `join`, since it
+/// cannot found a cluster that already has an id.
 fn refuse_other_cluster(config: &Config) -> Result<(), Failure> {
     let Some(named) = config.cluster_id else { return Ok(()) };
     match DataDir::cluster_id(&config.data_dir).map_err(|reason| needs_attention(config, reason))? {
@@ -87,7 +87,7 @@ fn refuse_other_cluster(config: &Config) -> Result<(), Failure> {
     }
 }
 
-/// The settings of a file with the environment and the flags over it.
+/// Reads the configuration file, and overrides it with the environment and the flags.
 pub(crate) fn effective(path: &Path, environment: &Environment, flags: &Flags<'_>) -> Result<Config, ConfigError> {
     let mut config = file::read(path)?;
     config.apply_environment(environment)?;

@@ -1,4 +1,4 @@
-//! Checks the settings: each one's range, and whether they fit together. Every fault names one setting.
+//! Checks the range of each setting, and the dependencies between settings. Every error names one setting.
 
 use std::net::SocketAddr;
 
@@ -15,10 +15,10 @@ pub(crate) type Fault = (&'static str, String);
 const MIB: u64 = 1 << 20;
 
 impl Config {
-    /// Looks at the ranges and at what must fit together.
+    /// Checks all ranges and dependencies.
     ///
     /// # Errors
-    /// The first fault.
+    /// The first invalid setting.
     pub(crate) fn check(&self) -> Result<(), Fault> {
         self.check_sizes()?;
         self.check_times()?;
@@ -39,7 +39,7 @@ impl Config {
         let value_bytes_max = self.max_value_size.0;
         let body_bytes_max = BodyBounds::bytes_max(value_bytes_max) as u64;
         let answer_bytes_max = BodyBounds::answer_bytes_max(value_bytes_max) as u64;
-        // What limits take over HTTP.
+        // The HTTP API represents limits as signed 64-bit integers.
         let limit_max = i64::MAX.unsigned_abs();
         for (name, value, min, max) in [
             ("max_value_size", value_bytes_max as u64, 1, bounds::VALUE_BYTES_MAX_LIMIT as u64),
@@ -200,14 +200,14 @@ fn check_range(name: &'static str, value: u64, min: u64, max: u64) -> Result<(),
     Err((name, format!("it must be {range}, and is {value}")))
 }
 
-/// Whether a path can be put behind this for a client to follow.
+/// Whether `text` is an HTTP or HTTPS URL to which a path can be appended.
 fn is_base_url(text: &str) -> bool {
     let Ok(uri) = text.parse::<Uri>() else { return false };
     let is_http = uri.scheme() == Some(&Scheme::HTTP) || uri.scheme() == Some(&Scheme::HTTPS);
     is_http && uri.host().is_some_and(|host| !host.is_empty()) && uri.query().is_none()
 }
 
-/// Whether this is `host:port`, as the nodes call one another.
+/// Whether `text` is a valid peer address: `host:port`, with a port other than 0.
 fn is_peer(text: &str) -> bool {
     if let Ok(address) = text.parse::<SocketAddr>() {
         return address.port() != 0;

@@ -4,24 +4,24 @@ use std::ffi::OsString;
 
 use super::ConfigError;
 
-/// What every setting's environment variable begins with.
+/// The prefix of every setting's environment variable.
 pub(crate) const ENVIRONMENT_PREFIX: &str = "INSIDB_";
 
-/// The variable that wins over `log_level`.
+/// The variable that overrides `log_level`.
 const RUST_LOG: &str = "RUST_LOG";
 
-/// The variable by which a service manager asks to be told of the start.
+/// The variable in which systemd names its socket for readiness notifications.
 const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
 
-/// The environment, read once.
+/// The relevant environment variables, captured at startup.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Environment(Vec<(String, String)>);
 
 impl Environment {
-    /// The process's own variables that are meant for this program.
+    /// Captures the process's `INSIDB_…` variables, `RUST_LOG` and `NOTIFY_SOCKET`.
     ///
     /// # Errors
-    /// When the value of one is no text.
+    /// When a value is not UTF-8.
     pub(crate) fn of_process() -> Result<Self, ConfigError> {
         Self::new(std::env::vars_os())
     }
@@ -47,7 +47,7 @@ impl Environment {
         self.get(NOTIFY_SOCKET).filter(|socket| !socket.is_empty()).map(str::to_owned)
     }
 
-    /// The variables that may be meant for a setting: each with the setting's name, and its value.
+    /// All `INSIDB_…` variables, each as its name, the setting that it would set, and its value.
     pub(super) fn settings(&self) -> impl Iterator<Item = (&str, String, &str)> {
         self.0.iter().filter_map(|(variable, value)| {
             let name = variable.strip_prefix(ENVIRONMENT_PREFIX)?.to_lowercase();
@@ -55,7 +55,7 @@ impl Environment {
         })
     }
 
-    /// What `RUST_LOG` says. A variable that is set to nothing counts as unset.
+    /// The value of `RUST_LOG`. An empty value counts as unset.
     pub(super) fn log_directives(&self) -> Option<&str> {
         self.get(RUST_LOG).filter(|directives| !directives.trim().is_empty())
     }

@@ -9,13 +9,13 @@ use toml::de::DeTable;
 
 use super::{Config, ConfigError, Raw};
 
-/// The only table. `keep` in it is the setting `backup_keep`, and wins over that.
+/// The only table in the file. Its key `keep` sets `backup_keep`, and overrides a top-level `backup_keep`.
 const BACKUP: &str = "backup";
 
 /// Reads and checks a file.
 ///
 /// # Errors
-/// The first thing that is wrong, with its line.
+/// The first error, with its line number.
 pub(crate) fn read(path: &Path) -> Result<Config, ConfigError> {
     let origin = path.display().to_string();
     let text =
@@ -23,16 +23,16 @@ pub(crate) fn read(path: &Path) -> Result<Config, ConfigError> {
     parse(&text, &origin, &directory(path))
 }
 
-/// The directory that a file lies in, from which its relative paths count.
+/// The directory of a configuration file. Relative paths in the file are resolved from it.
 pub(crate) fn directory(file: &Path) -> PathBuf {
     let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned())
 }
 
-/// Takes a file's text; `place` is its name in errors, and relative paths count from `directory`.
+/// Parses and checks a file's text. `origin` names the file in errors. Relative paths are resolved from `directory`.
 ///
 /// # Errors
-/// The first thing that is wrong, with its line.
+/// The first error, with its line number.
 pub(crate) fn parse(text: &str, origin: &str, directory: &Path) -> Result<Config, ConfigError> {
     let at = |span: Option<Range<usize>>| match span {
         Some(span) => format!("{origin}:{}", line(text, span.start)),
@@ -61,7 +61,7 @@ pub(crate) fn parse(text: &str, origin: &str, directory: &Path) -> Result<Config
     Ok(config)
 }
 
-/// The line of a position, from 1.
+/// The line number of a byte offset, counted from 1.
 fn line(text: &str, position: usize) -> usize {
     text.as_bytes()[..position.min(text.len())].iter().filter(|byte| **byte == b'\n').count() + 1
 }
@@ -81,7 +81,7 @@ mod tests {
         let paths = config.map(|config| (config.data_dir, config.public_tls_key, config.public_tls_certificate));
         let expected = ("/etc/insidb".into(), Some("/etc/insidb/tls/k.pem".into()), Some("/c.pem".into()));
         assert_eq!(paths, Ok(expected));
-        // What the file does not set counts from the working directory, as everywhere else.
+        // A default path is not relative to the file. It is resolved from the working directory.
         assert_eq!(parse("", "f").map(|config| config.data_dir), Ok("insidb-data".into()));
     }
 

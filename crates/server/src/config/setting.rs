@@ -1,4 +1,4 @@
-//! The types that settings have, and how each reads and writes itself.
+//! The types of settings, and how each is parsed and formatted.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -10,33 +10,33 @@ use ipnet::IpNet;
 use toml::de::DeValue;
 use uuid::Uuid;
 
-/// A setting's value as it was given.
+/// A setting's value before it is parsed.
 pub(crate) enum Raw<'a> {
-    /// In the environment or on the command line.
+    /// Text from an environment variable or a flag.
     Text(&'a str),
-    /// In a file, which lies in this directory.
+    /// A TOML value, and the directory of its file.
     Toml(&'a DeValue<'a>, &'a Path),
 }
 
 /// A type that a setting can have.
 pub(crate) trait Setting: Sized {
-    /// What it takes, for people: reads behind "must be".
+    /// Describes the valid values in an error message, after the words "must be".
     const EXPECTED: &'static str;
 
-    /// From text.
+    /// Parses the text of an environment variable or a flag.
     fn from_text(text: &str) -> Option<Self>;
 
-    /// From a file: from a TOML string, where a type does not say otherwise.
+    /// Parses a TOML value. By default it must be a string.
     fn from_toml(value: &DeValue<'_>) -> Option<Self> {
         value.as_str().and_then(Self::from_text)
     }
 
-    /// The same as a file in `directory` means it: a relative path counts from there.
+    /// Resolves a relative path from `directory`. Other types return themselves.
     fn within(self, _directory: &Path) -> Self {
         self
     }
 
-    /// As a TOML value.
+    /// Formats the setting as a TOML value.
     fn to_toml(&self) -> String;
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn parse<T: Setting>(raw: &Raw<'_>) -> Result<T, String> {
     value.ok_or_else(|| T::EXPECTED.to_owned())
 }
 
-/// A TOML string. Debug's escapes of a Rust string are TOML's for what paths and levels are made of.
+/// Formats text as a quoted TOML string.
 fn quoted(text: &str) -> String {
     toml::Value::String(text.to_owned()).to_string()
 }
@@ -124,7 +124,7 @@ impl Setting for PathBuf {
             return self;
         }
         let path = directory.join(self);
-        // Takes a `.` out. It fails where there is no working directory, which an absolute path does not need.
+        // Removes `.` components. This fails only for a relative path without a working directory.
         std::path::absolute(&path).unwrap_or(path)
     }
 
@@ -149,11 +149,11 @@ impl Setting for Option<PathBuf> {
     }
 }
 
-/// What [`address`] takes.
+/// Describes the input of [`address`] in error messages.
 pub(crate) const ADDRESS: &str = "an address with a port, as in \"127.0.0.1:8080\"";
 
-/// An address to listen on. `localhost` is 127.0.0.1, and no name server is asked: no other name says on which of a
-/// machine's addresses to listen.
+/// Parses an address to listen on. `localhost` means 127.0.0.1. Other host names are refused, since a name does not
+/// identify one of the machine's interfaces.
 pub(crate) fn address(text: &str) -> Option<SocketAddr> {
     match text.rsplit_once(':') {
         Some((host, port)) if host.eq_ignore_ascii_case("localhost") => {
@@ -248,7 +248,7 @@ impl Setting for Vec<String> {
     }
 }
 
-/// The items of a list that is given as text, with commas; as the file has it is taken too.
+/// Splits a comma-separated list. TOML's brackets and quotes are accepted too.
 fn items(text: &str) -> impl Iterator<Item = &str> {
     let inner = text.trim().strip_prefix('[').and_then(|text| text.strip_suffix(']'));
     let items = inner.unwrap_or(text).split(',').map(|item| item.trim().trim_matches('"'));
@@ -272,17 +272,17 @@ impl Setting for Vec<IpNet> {
     }
 }
 
-/// A network, or a single address.
+/// Parses a network in CIDR notation, or a single IP address.
 fn network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
-/// What a node that does not lead does with a write.
+/// How a follower handles a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnFollowerWrite {
-    /// It passes it on to the leader.
+    /// Forwards the write to the leader.
     Forward,
-    /// It answers 307 with the leader's URL.
+    /// Responds 307 with the leader's URL.
     Redirect,
 }
 
@@ -336,11 +336,11 @@ impl Setting for BucketAddressing {
 /// How log events are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogFormat {
-    /// For people on a terminal, for machines elsewhere.
+    /// Text on a terminal, and JSON elsewhere.
     Auto,
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For machines: one JSON object a line.
+    /// One JSON object on each line.
     Json,
 }
 

@@ -1,4 +1,4 @@
-//! Where the server listens: it opens the sockets, and writes down the addresses in use.
+//! Binds the server's sockets, and records their addresses in the data directory.
 
 use std::{fs, io::ErrorKind, net::SocketAddr, path::Path};
 
@@ -9,9 +9,8 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use crate::config::ConfigError;
 
-/// New connections that the system keeps until the node accepts them. After a fault all clients connect at once, and
-/// one that finds no place tries again only after a second. The system has a bound of its own above this one,
-/// `net.core.somaxconn`.
+/// The listen backlog. After a failure all clients reconnect at once, and a client whose SYN is dropped retries only
+/// after a second. The kernel caps the value at `net.core.somaxconn`.
 const BACKLOG: u32 = 4_096;
 /// The file in the data directory that names the addresses in use.
 pub(crate) const ADDRESSES_FILE: &str = "addresses.json";
@@ -19,19 +18,19 @@ pub(crate) const ADDRESSES_FILE: &str = "addresses.json";
 /// The addresses in use.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ListenAddresses {
-    /// The public listener's.
+    /// The HTTP address for tenants.
     pub(crate) public: SocketAddr,
-    /// The private listener's.
+    /// The HTTP address for operators.
     pub(crate) private: SocketAddr,
-    /// The Redis listener's.
+    /// The address for Redis clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) resp: Option<SocketAddr>,
-    /// The peers' listener's, as the other nodes call it.
+    /// The address at which the other nodes connect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer: Option<String>,
 }
 
-/// Listens at the address that the setting names.
+/// Binds a listener to `address`. Errors name `setting`.
 pub(crate) fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
     let listen = || {
         let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
@@ -47,7 +46,7 @@ pub(crate) fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpList
     };
     let what = || format!("cannot listen on {address} ({set_by})");
     listen().map_err(|error| match error.kind() {
-        // The machine has no such address, or the port is not for this user.
+        // A configuration error: the machine has no such address, or the port needs privileges.
         ErrorKind::AddrNotAvailable | ErrorKind::PermissionDenied => {
             ConfigError { origin: String::new(), message: format!("{}: {error}", what()) }.into()
         }
@@ -55,8 +54,8 @@ pub(crate) fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpList
     })
 }
 
-/// Writes down where the node listens. A full disk does not keep a node from serving. Then only the log has the
-/// addresses, and the file of an earlier run is removed.
+/// Writes the addresses to [`ADDRESSES_FILE`]. On a full disk it removes the stale file and logs a warning instead, so
+/// that the node still serves.
 pub(crate) fn note_addresses(data_dir: &Path, addresses: &ListenAddresses) -> anyhow::Result<()> {
     let json = serde_json::to_vec(addresses).context("encoding the addresses")?;
     let written = files::write_durably(data_dir, ADDRESSES_FILE, &json);

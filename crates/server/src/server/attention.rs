@@ -1,4 +1,5 @@
-//! The ends that want a person. A restart would find the same data directory, and end the same way or hide a failing disk.
+//! Failures that need an operator. A restart would find the same data directory, and either fail again or hide a
+//! failing disk.
 
 use std::{
     fmt,
@@ -7,14 +8,15 @@ use std::{
 
 use crate::config::Config;
 
-/// Such an end, with the exit code that tells it apart.
+/// A failure that needs an operator, with the configured `attention_exit_code`.
 #[derive(Debug)]
 pub(crate) struct NeedsAttention {
     pub(crate) exit_code: u8,
     reason: anyhow::Error,
 }
 
-/// Marks a failure of the node or its data directory, unless the system only lacks room, memory or threads at the moment.
+/// Marks a failure of the node or its data directory as needing an operator. A shortage of disk space, memory or
+/// threads is not marked, since it may pass.
 pub(crate) fn needs_attention(config: &Config, reason: anyhow::Error) -> anyhow::Error {
     let may_pass = reason.chain().any(|cause| {
         let kind = cause.downcast_ref().map(io::Error::kind);

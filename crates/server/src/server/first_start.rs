@@ -1,5 +1,5 @@
-//! Makes the data directory of a server that has none: it founds a cluster, or asks the other nodes which cluster
-//! theirs is.
+//! Creates the data directory at a node's first start. The node either founds a cluster or asks its peers for their
+//! cluster's id.
 
 use std::{
     future::ready,
@@ -35,8 +35,8 @@ pub(crate) fn create_data_dir(path: &Path, env: &dyn Env) -> anyhow::Result<()> 
     DataDir::create(path, cluster_id, NodeId(env.random_u64()), Role::Founder)
 }
 
-/// Makes the data directory of a node that joins a cluster. It asks the others which cluster that is, for as long as it
-/// takes. The `founder` founds one if none of them has any.
+/// Creates the data directory of a node that joins a cluster. It asks the peers for the cluster's id until one
+/// responds. The node named in `founder` founds a new cluster if no peer belongs to one.
 pub(crate) async fn create_joining_data_dir(
     config: &Config,
     token: &Token,
@@ -44,7 +44,7 @@ pub(crate) async fn create_joining_data_dir(
     env: &dyn Env,
 ) -> anyhow::Result<()> {
     let node = NodeId(env.random_u64());
-    // The nodes of another cluster than the one that is named refuse to say theirs.
+    // If `cluster_id` is set, requests carry it, and nodes of any other cluster refuse them.
     let cluster_id = Arc::new(config.cluster_id.map_or_else(OnceLock::new, OnceLock::from));
     let serve = ServeOptions { token: token.clone(), cluster_id: cluster_id.clone(), tls: tls.clone() };
     let peers = Grpc::new(None).way(PeerOptions { node, process: None, cluster_id, token: token.clone(), tls });
@@ -66,8 +66,8 @@ pub(crate) async fn create_joining_data_dir(
     made.map_err(|reason| needs_attention(config, reason))
 }
 
-/// A node without a data directory, as its peers see it. It says that it has no cluster, so that the founder can tell a new
-/// cluster from one whose nodes are down.
+/// Responds to peers while the node has no data directory. It reports that it has no cluster, so that the founder can
+/// tell a new cluster from one whose nodes are down.
 struct Unjoined(Identity);
 
 impl Unjoined {

@@ -1,4 +1,4 @@
-//! Tells a service manager how far the server is, as sd_notify(3) describes it.
+//! Reports the server's state to a service manager such as systemd, as sd_notify(3) specifies.
 
 use std::{
     io,
@@ -9,7 +9,8 @@ use std::{
 pub(crate) struct ServiceManager(pub(crate) Option<String>);
 
 impl ServiceManager {
-    /// The start is over. A node that waits for its cluster has started too: the others may be started only after it.
+    /// Reports that the service has started. This includes a node that still waits for its cluster, since the other
+    /// nodes may be started only after it.
     pub(super) fn started(&self, status: &str) {
         self.tell(&format!("READY=1\nSTATUS={status}"));
     }

@@ -1,19 +1,18 @@
-//! How many files and connections the process may have open.
+//! Divides the process's file descriptors between connections and the node's own files.
 //!
-//! A connection takes a file descriptor, as each file of the log and the store does. A node that has none left cannot
-//! make its log's next segment, and a node that cannot write its log ends. So the limit is raised as far as the system
-//! allows, and the listeners leave what the node itself needs. Clients can use up their own connections, never the
-//! node's files.
+//! Each connection needs a file descriptor, and so does each file of the log and the store. A node that cannot open its
+//! next log segment must stop. So the limit is raised as far as the system allows, and the listeners get only what the
+//! node does not need for its files.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// What a node needs beside its connections, and those that it is turning away.
+/// The descriptors reserved for the node's own files, and for excess connections while they are being refused.
 const OWN_FILES: u64 = 256;
 
-/// What the store and the log need on top of that when they are large. Compaction keeps the store below 3,500 files.
+/// The additional descriptors that a large store and log need. Compaction keeps the store below 3,500 files.
 const LARGE_STORE_FILES: u64 = 4_096;
 
-/// Raises the process's limit as far as the system allows. Answers how many files may be open then.
+/// Raises the soft limit on open files to the hard limit, and returns the limit in force.
 pub(crate) fn raise_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     let raised = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
@@ -21,11 +20,10 @@ pub(crate) fn raise_limit() -> u64 {
     in_force.unwrap_or(u64::MAX)
 }
 
-/// How many connections each of the two listeners may have when the process may open `files` files: as many as
-/// `wanted`, if possible.
+/// The most connections for each listener, up to `wanted`, when the process may open `files` files.
 pub(crate) fn connections_max(files: u64, has_peers: bool, listeners: u64, wanted: usize) -> usize {
     let peers = if has_peers { peer::CONNECTIONS_MAX as u64 } else { 0 };
-    // A small limit is for a small store: most of it stays with the connections.
+    // With a low limit, assume a small store, and leave most descriptors to connections.
     let with_large_store = (OWN_FILES + peers + LARGE_STORE_FILES).min(files / 4);
     let own = (OWN_FILES + peers).min(files / 4 * 3).max(with_large_store);
     let each = usize::try_from((files - own) / listeners).unwrap_or(usize::MAX).max(1);

@@ -37,7 +37,7 @@ pub(crate) fn processors() -> usize {
     std::thread::available_parallelism().map_or(1, NonZero::get)
 }
 
-/// How a listener treats its connections.
+/// Builds the connection limit, timeouts and TLS of a listener.
 pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Option<Acceptor>) -> listen::Options {
     listen::Options {
         connections_max,
@@ -52,7 +52,7 @@ pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Optio
     }
 }
 
-/// What all requests share.
+/// Builds the state that all requests share.
 pub(crate) fn app(
     config: &Config,
     node: &Node,
@@ -123,7 +123,7 @@ pub(crate) fn app(
     }
 }
 
-/// What the node is started with.
+/// Builds the options of the node.
 pub(crate) fn node_options(
     config: &Config,
     env: Arc<dyn Env>,
@@ -158,8 +158,8 @@ fn log_segment_bytes(config: &Config) -> u64 {
     consensus::log::disk::segment_bytes(config.log_segment_bytes.0, 3 * config.max_value_size.0 as u64 + 64 * 1024)
 }
 
-/// The base of the URLs at which clients reach the node. Empty when the node listens on all of its addresses and is not
-/// told what clients call it.
+/// The base URL at which clients reach the node. Empty if the node listens on all interfaces and `public_url` is not
+/// set.
 pub(crate) fn public_url(config: &Config, public: SocketAddr) -> String {
     if !config.public_url.is_empty() {
         return config.public_url.trim_end_matches('/').to_owned();

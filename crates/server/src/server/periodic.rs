@@ -1,15 +1,15 @@
-//! The server's periodic work beside the requests.
+//! The server's periodic background tasks.
 
 use std::{sync::Arc, time::Duration};
 
 use service::Service;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// How often callers that are not there any more are forgotten, in ticks of a second.
+/// How often idle callers are dropped from memory, in seconds.
 const SWEEP_TICKS: u64 = 60;
 
-/// Tells the log what was read of the Cache, samples the metrics, and forgets callers and addresses that have not come for a while. Runs for as long as the task
-/// lives.
+/// Proposes the Cache's access counts, samples the metrics, and drops the state of idle callers and client addresses.
+/// Runs until the task is aborted.
 pub(crate) async fn run_periodic_tasks(service: Arc<Service>) {
     tokio::join!(service.tell_sightings(), sample_and_sweep(&service));
 }

@@ -1,4 +1,4 @@
-//! What asks a server to stop: signals, and the end of standard input where it is watched.
+//! Shutdown requests: signals and, with `--stop-with-stdin`, the end of standard input.
 
 use anyhow::Context;
 use consensus::env::Env;
@@ -7,8 +7,8 @@ use tokio::{
     sync::oneshot,
 };
 
-/// Waits for a request to stop: SIGTERM, SIGINT, or the end of standard input where it is watched. SIGHUP is none: a
-/// closing terminal sends it, and so does everybody who wants a service to reload its configuration.
+/// Receives SIGTERM, SIGINT, and optionally the end of standard input. SIGHUP does not stop the server: a closing
+/// terminal sends it, and it also requests a reload.
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -16,26 +16,26 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Takes the signals from now on; `stdin` is told of the end of standard input.
+    /// Installs the signal handlers. `stdin` completes when standard input is closed.
     pub(crate) fn new(stdin: Option<oneshot::Receiver<()>>) -> anyhow::Result<Self> {
         let listen = |kind| signal(kind).context("cannot wait for signals");
-        // Its handler stays, so that it no longer ends the process.
+        // tokio never removes a handler, so from now on SIGHUP does not terminate the process.
         drop(hangups()?);
         Ok(Self { terminate: listen(SignalKind::terminate())?, interrupt: listen(SignalKind::interrupt())?, stdin })
     }
 
-    /// From now on the end of standard input asks for nothing.
+    /// Stops treating the end of standard input as a shutdown request.
     pub(crate) fn forget_stdin(&mut self) {
         self.stdin = None;
     }
 
-    /// Returns when an end is asked for, once for each time.
+    /// Waits for the next shutdown request.
     pub(crate) async fn next(&mut self) {
         let Self { terminate, interrupt, stdin } = self;
         let ended = async {
             match stdin.as_mut() {
                 Some(ended) => {
-                    // Its thread says nothing: it drops the sender.
+                    // The thread signals by dropping the sender, so the result is always an error.
                     let _ = ended.await;
                 }
                 None => std::future::pending().await,
@@ -49,12 +49,12 @@ impl Signals {
     }
 }
 
-/// The SIGHUPs from now on.
+/// Subscribes to SIGHUP.
 pub(crate) fn hangups() -> anyhow::Result<Signal> {
     signal(SignalKind::hangup()).context("cannot wait for signals")
 }
 
-/// Answers a receiver that is told when standard input ends. The thread that waits for it ends with the process.
+/// Returns a receiver that completes when standard input is closed. A detached thread reads the input.
 pub(crate) fn end_of_stdin(env: &dyn Env) -> anyhow::Result<oneshot::Receiver<()>> {
     let (ended, told) = oneshot::channel();
     let wait = move || {

@@ -1,12 +1,12 @@
-//! Carries log lines to standard error, so that no request ever waits for it.
+//! Buffers log lines for standard error, so that no request ever waits for a write.
 //!
-//! 1. The thread that has an event formats it and appends it to one bounded buffer. That takes a short lock and a copy,
-//!    where a write of its own would be a system call for every request.
-//! 2. A thread takes all that has gathered in a few milliseconds, and writes it at once.
-//! 3. When nobody reads standard error, the buffer fills up and further events are dropped. When it is gone, all are.
-//!    Dropped events are counted, and reported once it can be written again: a node that serves without its log is
-//!    better than one that waits for it.
-//! 4. At the end of the process the rest is written, but not waited for for long.
+//! 1. The logging thread formats an event and appends it to one bounded buffer. That costs a short lock and a copy,
+//!    instead of a system call for every request.
+//! 2. A writer thread writes the buffer every few milliseconds.
+//! 3. If standard error blocks, the buffer fills up and further events are dropped. If it is closed, all events are
+//!    dropped. They are counted, and reported once writing works again. Losing log events is better than stalling
+//!    requests.
+//! 4. At exit the remaining events are flushed, with a timeout.
 
 use std::{
     io::{self, Write},
@@ -19,14 +19,14 @@ use consensus::env::{Env, Signal};
 use prometheus_client::metrics::counter::Counter;
 use tracing_subscriber::fmt::MakeWriter;
 
-/// What may wait to be written, in bytes: half a second of a node's log at 60,000 requests a second.
+/// The size of the buffer, in bytes: half a second of a node's log at 60,000 requests a second.
 const BYTES_MAX: usize = 8 << 20;
-/// How long events gather before they are written together.
+/// How long the writer collects events before it writes them together.
 const GATHER_TIME: Duration = Duration::from_millis(5);
-/// How long the end of the process waits for standard error.
+/// How long the final flush may take.
 const END_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Where log events are written. Clones share it.
+/// The buffer for log events. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct LogBuffer(Arc<Shared>);
 
@@ -42,18 +42,18 @@ struct Shared {
     waiting: Mutex<Waiting>,
     /// Raised when there is something to write.
     filled: Arc<dyn Signal>,
-    /// Raised when there will be nothing more.
+    /// Raised when the process is about to exit.
     ending: Arc<dyn Signal>,
-    /// Raised when all is written.
+    /// Raised when the writer has finished.
     ended: Arc<dyn Signal>,
     dropped_events: Counter,
 }
 
 impl LogBuffer {
-    /// Begins to write to `sink` on a thread of its own.
+    /// Starts the thread that writes to `sink`.
     ///
     /// # Errors
-    /// When there is no thread.
+    /// When the thread cannot be started.
     pub(crate) fn start(env: &dyn Env, sink: impl Write + Send + 'static) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             waiting: Mutex::default(),
@@ -63,7 +63,7 @@ impl LogBuffer {
             dropped_events: Counter::default(),
         });
         let writer = shared.clone();
-        // Nobody joins it: what a stuck standard error holds up must not hold up the end of the process.
+        // The thread is detached, so a blocked standard error cannot delay the exit.
         drop(env.spawn("insid-log", Box::new(move || writer.write_out(sink)))?);
         Ok(Self(shared))
     }
@@ -73,7 +73,7 @@ impl LogBuffer {
         self.0.dropped_events.clone()
     }
 
-    /// Writes what has gathered, and ends. False when that took too long.
+    /// Flushes the buffer and stops the writer. Returns false on a timeout.
     pub(crate) fn end(&self) -> bool {
         self.0.ending.raise();
         self.0.filled.raise();
@@ -111,13 +111,13 @@ impl Shared {
             mem::swap(&mut taken, &mut *self.waiting());
             let written = sink.write_all(&taken.lines).and_then(|()| sink.flush());
             if written.is_err() {
-                // A part of them may have been written: which, nobody can tell.
+                // Some of these events may have been written. Count all as lost, since the error does not say which.
                 self.dropped_events.inc_by(taken.events);
             }
             taken.lines.clear();
             taken.events = 0;
             let dropped = self.dropped_events.get();
-            // Told where it can be read: while nothing is written, the report would be one more lost event.
+            // Report the loss only after a successful write. Otherwise the report would be lost too.
             if written.is_ok() && dropped > reported {
                 tracing::warn!(events = dropped - reported, "log events were lost: standard error was not read");
                 reported = dropped;
@@ -135,7 +135,7 @@ impl<'a> MakeWriter<'a> for LogBuffer {
     }
 }
 
-/// One event's way into the buffer: `tracing` writes each in one piece, so that none is torn.
+/// Appends one event to the buffer. `tracing` writes each event in one call, so lines never interleave.
 pub(crate) struct Event<'a>(&'a Shared);
 
 impl Write for Event<'_> {
@@ -193,7 +193,7 @@ mod tests {
             drop(System::new().spawn("test", Box::new(write)).unwrap());
             ended
         };
-        // The writer ends with the end, and its sink with it.
+        // `end` stops the writer, which drops the sink and so ends the loop below.
         let mut all = String::new();
         drop(buffer);
         while let Ok(piece) = written.recv() {
@@ -218,7 +218,7 @@ mod tests {
     fn where_nobody_reads_nobody_waits() {
         let (buffer, written) = start();
         let event = [b'x'; 1 << 20];
-        // One part of them is in the writer's hands, another in the buffer.
+        // The writer holds one full buffer, and a second one is waiting. The rest is dropped.
         for _ in 0..100 {
             buffer.make_writer().write_all(&event).unwrap();
         }

@@ -1,18 +1,18 @@
-//! Which events are logged.
+//! Parses the setting `log_level` into a filter.
 //!
-//! The directives are those of `tracing_subscriber`. Its own parser takes every word that is no level for the name of a
-//! part of the program, so a misspelt level would silence all other parts, errors included. Here it is refused.
+//! The syntax is that of `tracing_subscriber`. Its parser treats any word that is not a level as a module name, so a
+//! misspelled level would silence the whole log, including errors. This parser refuses such a word.
 
 use http::AUDIT;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
-/// openraft logs its reasoning, and calls things errors that are none for an operator, such as a change of members that
-/// comes while another is under way. What ends a group is reported as the node's fault. The rest is for those who ask
-/// for it.
+/// openraft's log is off unless a directive names it. It reports harmless events as errors, such as a membership change
+/// that overlaps another. Failures that stop a Raft group are reported by the node itself.
 const OPENRAFT: &str = "openraft";
 const OPENRAFT_LEVEL: &str = "openraft=off";
 
-/// Settings name the parts of the program by their path in `server`. Events have the path in their own crate as target.
+/// Maps the module names that `log_level` accepts, all under `server::`, to the targets of the crates that hold the
+/// code.
 const TARGETS: [(&str, &str); 13] = [
     ("server::backups::stream", "service::backups"),
     ("server::files", "host::files"),
@@ -29,10 +29,10 @@ const TARGETS: [(&str, &str); 13] = [
     ("server::tls::certificates", "server::certificates"),
 ];
 
-/// Reads levels and directives with commas between them: `warn`, or `info,server::http=debug`.
+/// Parses comma-separated levels and directives, such as `warn` or `info,server::http=debug`.
 ///
 /// # Errors
-/// The first directive that is wrong, and what is taken.
+/// A message with the first invalid directive and the valid forms.
 pub(crate) fn parse(directives: &str) -> Result<EnvFilter, String> {
     let given = directives.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let mut given = given.map(directive).collect::<Result<Vec<_>, _>>()?;
@@ -50,10 +50,10 @@ pub(crate) fn parse(directives: &str) -> Result<EnvFilter, String> {
     EnvFilter::builder().parse(given.join(",")).map_err(|_| refusal(directives))
 }
 
-/// A directive as `tracing_subscriber` has it: a level for everything, or for a part: `server::http=debug`,
-/// `[request]=debug`. A path or a span without a level stands for all of its events.
+/// Checks and normalizes one directive: a global level, or a level for a module or span, as in `server::http=debug` or
+/// `[request]=debug`. A module or span without a level enables all its events.
 fn directive(text: &str) -> Result<String, String> {
-    // A span's fields have signs of equality of their own.
+    // A span's fields contain `=` too, so look for the level only after the last `]`.
     let part_end = text.rfind(']').map_or(0, |bracket| bracket + 1);
     let directive = match text[part_end..].split_once('=') {
         Some((rest, name)) => level(name).map(|level| format!("{}{rest}={level}", &text[..part_end])),

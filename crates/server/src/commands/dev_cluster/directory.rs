@@ -10,7 +10,7 @@ use node::data_dir::restore_target::CONFIG_FILE;
 
 use crate::{commands::addresses::NodeAddresses, config::Config, secret};
 
-/// The cluster that lies in a directory.
+/// A development cluster and its locked directory.
 pub(super) struct Cluster {
     pub(super) dir: PathBuf,
     pub(super) nodes: Vec<NodeAddresses>,
@@ -24,7 +24,7 @@ impl Cluster {
         node_dir(&self.dir, number)
     }
 
-    /// Writes a node's configuration where it is missing: what somebody changed in it stays.
+    /// Writes a node's configuration file if it is missing. An existing file is kept, with any manual changes.
     pub(super) fn configure(&self, number: usize) -> anyhow::Result<()> {
         let dir = self.node_dir(number);
         if dir.join(CONFIG_FILE).exists() {

@@ -1,7 +1,7 @@
 //! A node's process: `insid run`, tied to this process by a pipe.
 //!
-//! The pipe leads to the node's standard input, and this process alone holds its other end. When the pipe is closed, or
-//! this process is killed, the node stops in order. So no node outlives its supervisor and keeps its ports.
+//! The pipe is the node's standard input, and only this process holds the writing end. When the pipe is closed, or this
+//! process is killed, the node shuts down. So no node outlives its supervisor and keeps its ports.
 
 use std::{
     io::{BufRead, BufReader, ErrorKind, IsTerminal, Read, Write, stderr},
@@ -16,7 +16,8 @@ use tokio::sync::oneshot;
 
 use crate::config::{ENVIRONMENT_PREFIX, Environment};
 
-/// Settings that differ between the nodes, or that a development cluster has none of: not taken from the environment.
+/// Settings that the nodes do not inherit from the environment, because they differ between nodes or do not apply to a
+/// development cluster.
 const PER_NODE_SETTINGS: [&str; 17] = [
     "data_dir",
     "public_address",
@@ -37,16 +38,16 @@ const PER_NODE_SETTINGS: [&str; 17] = [
     "log_format",
 ];
 
-/// A running node, or one that has just ended.
+/// The child process of one node.
 pub(super) struct Process {
     child: Child,
     stdin: Option<ChildStdin>,
-    /// Is told when all of its log has been passed on.
+    /// Completes when the node's whole log has been forwarded.
     log_ended: oneshot::Receiver<()>,
 }
 
 impl Process {
-    /// Starts the node of a configuration file; what it logs goes to standard error behind `name`.
+    /// Starts a node from a configuration file. Its log lines go to standard error, prefixed with `name`.
     pub(super) fn start(
         name: &str,
         config: &Path,
@@ -63,9 +64,10 @@ impl Process {
         }
         let log_format = format!("{ENVIRONMENT_PREFIX}LOG_FORMAT");
         let chosen = environment.get(&log_format).unwrap_or("auto");
-        // The node itself sees a pipe.
+        // The node's standard error is a pipe, so the node cannot detect a terminal itself.
         command.env(log_format, if chosen == "auto" && stderr().is_terminal() { "text" } else { chosen });
-        // Ctrl-C at a terminal is for this process alone, which stops the nodes in order.
+        // In its own process group the node does not receive Ctrl-C. The supervisor does, and stops the nodes one at a
+        // time.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.spawn().with_context(|| format!("cannot start the process of {name}"))?;
         let (stdin, log) = (child.stdin.take(), child.stderr.take());
@@ -85,46 +87,46 @@ impl Process {
         self.child.id()
     }
 
-    /// How it has ended; none while it runs.
+    /// The exit status, or `None` while the process runs.
     pub(super) fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// Asks for its end, in order.
+    /// Closes the node's standard input, which makes it shut down cleanly.
     pub(super) fn ask_to_stop(&mut self) {
         self.stdin = None;
     }
 
-    /// Ends it at once.
+    /// Kills the process and waits for it.
     pub(super) fn kill(&mut self) {
-        // It fails only for a process that has ended.
+        // These calls fail only if the process has already exited.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 
-    /// Returns when all that the ended process has logged is passed on.
+    /// Waits until the whole log of the exited process has been forwarded.
     pub(super) async fn await_log_end(self) {
-        // The thread says nothing: it drops the sender.
+        // The thread signals by dropping the sender, so the result is always an error.
         let _ = self.log_ended.await;
     }
 }
 
-/// Says a line of this program's own among what the nodes log.
+/// Prints a message of the supervisor between the nodes' log lines.
 pub(super) fn say(line: &str) {
-    // Where nobody reads standard error, the cluster runs all the same.
+    // The cluster keeps running if standard error is closed.
     drop(stderr().write_all(format!("insid dev: {line}\n").as_bytes()));
 }
 
-/// Passes a log on, line by line.
+/// Copies a node's log to standard error, and prefixes each line.
 fn forward(log: impl Read, prefix: &str) {
     let mut log = BufReader::new(log);
     loop {
         let mut line = prefix.as_bytes().to_vec();
         match log.read_until(b'\n', &mut line) {
             Ok(0) | Err(_) => return,
-            // In one piece, so that the lines of two nodes do not mix.
+            // Write each line in one call, so that the lines of two nodes do not mix.
             Ok(_) => match stderr().write_all(&line) {
-                // The node finds its own standard error gone then, and counts what it loses.
+                // Returning closes the node's pipe too, and the node then counts its dropped log events.
                 Err(error) if error.kind() == ErrorKind::BrokenPipe => return,
                 Ok(()) | Err(_) => {}
             },

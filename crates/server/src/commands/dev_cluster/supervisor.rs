@@ -1,4 +1,4 @@
-//! Starts the nodes, looks after them, and stops them.
+//! Starts, monitors and stops the nodes of a development cluster.
 
 use std::{io::Write, path::Path, process::ExitStatus, time::Duration};
 
@@ -23,30 +23,30 @@ use crate::{
     server::{addresses::ADDRESSES_FILE, signals::Signals},
 };
 
-/// How often the processes are looked at.
+/// How often the supervisor checks the processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long after the signal to restart a process still counts as ended before it. It may have been killed just before,
-/// and its end may not be known yet.
+/// For this long after SIGUSR1, nodes that exit are restarted too. After `kill -9 PID; kill -USR1 …`, the signal may
+/// arrive before the exit is visible.
 const RESTART_WINDOW: Duration = Duration::from_secs(2);
-/// How long a node may take to stop: longer than what is in flight may (`shutdown_timeout_ms`).
+/// How long a node may take to stop. This exceeds the default `shutdown_timeout_ms`.
 const STOP_TIME_MAX: Duration = Duration::from_secs(20);
-/// How long a node of an earlier run, whose supervisor was killed, may take to stop by itself.
+/// How long to wait for a node to exit whose previous supervisor was killed.
 const LEFTOVER_TIME_MAX: Duration = Duration::from_secs(20);
-/// How long the last lines of a node's log may take.
+/// How long to wait for the last log lines of a node that has exited.
 const LOG_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A node as the supervisor has it.
+/// The supervisor's record of one node.
 struct Node {
     number: usize,
     process: Option<Process>,
-    /// Whether it has served since it was started.
+    /// Whether the current process has begun to serve requests.
     serves: bool,
 }
 
 pub(super) struct Supervisor<'a> {
     cluster: Cluster,
     environment: &'a Environment,
-    /// That of the command line, for every node.
+    /// The value of `--log-level`, which is passed to every node.
     log_level: Option<&'a str>,
     env: System,
     nodes: Vec<Node>,
@@ -59,10 +59,10 @@ impl<'a> Supervisor<'a> {
         Self { cluster, environment, log_level, env: System::new(), nodes, is_announced: false }
     }
 
-    /// Runs the nodes until a signal ends them.
+    /// Runs the nodes until a signal stops them.
     ///
     /// # Errors
-    /// When a node ends before the cluster was ready, or does not stop in order.
+    /// When a node exits before the cluster is ready, or does not shut down cleanly.
     pub(super) async fn run(mut self) -> anyhow::Result<()> {
         let mut signals = Signals::new(None)?;
         let ended = tokio::select! {
@@ -80,9 +80,9 @@ impl<'a> Supervisor<'a> {
         ended.and(stopped)
     }
 
-    /// Starts the nodes and looks after them; returns only with what ends them all.
+    /// Starts the nodes and monitors them. Returns only on a fatal error.
     async fn supervise(&mut self) -> anyhow::Result<()> {
-        // SIGUSR1, and not SIGHUP, which a closed terminal sends.
+        // The restart signal is SIGUSR1, because a closing terminal sends SIGHUP.
         let mut restart = signal(SignalKind::user_defined1()).context("cannot wait for signals")?;
         self.start_missing().await?;
         let mut polls = interval(POLL_INTERVAL);
@@ -110,7 +110,7 @@ impl<'a> Supervisor<'a> {
             let dir = self.cluster.node_dir(number);
             self.cluster.configure(number)?;
             await_unlocked(&dir, number).await?;
-            // From now on it is there when this process serves.
+            // Remove the stale file. The new process writes it again once it serves.
             drop(std::fs::remove_file(dir.join(ADDRESSES_FILE)));
             let name = format!("node{number}");
             let (config, env) = (dir.join(CONFIG_FILE), &self.env as &dyn Env);
@@ -122,7 +122,7 @@ impl<'a> Supervisor<'a> {
         Ok(())
     }
 
-    /// Looks at every node once, and says what has changed.
+    /// Checks every node once, and reports those that have exited or begun to serve.
     async fn poll(&mut self) -> anyhow::Result<()> {
         for node in &mut self.nodes {
             let number = node.number;
@@ -156,12 +156,12 @@ impl<'a> Supervisor<'a> {
         let Cluster { nodes, root_key, .. } = &self.cluster;
         if all_vote(nodes[0].private, root_key, nodes.len()).await {
             self.is_announced = true;
-            // Where nobody reads standard output, the cluster runs all the same.
+            // The cluster keeps running if standard output is closed.
             drop(std::io::stdout().write_all(self.announcement().as_bytes()));
         }
     }
 
-    /// What a newcomer needs, with lines to paste.
+    /// The banner: the addresses, and commands to paste.
     fn announcement(&self) -> String {
         let Cluster { dir, nodes, .. } = &self.cluster;
         let mut said = format!("InsiDB is ready, with {} nodes.\n\n", nodes.len());
@@ -200,7 +200,7 @@ Kill a node with `kill -9 PID`; restart killed nodes with `kill -USR1 {own}`; st
         said
     }
 
-    /// Stops the nodes one after another, so that those that are left serve and lead meanwhile.
+    /// Stops the nodes one at a time, so that each can hand its leadership to a node that still runs.
     async fn stop(&mut self) -> anyhow::Result<()> {
         let mut faults = Vec::new();
         for node in &mut self.nodes {
@@ -231,7 +231,7 @@ Kill a node with `kill -9 PID`; restart killed nodes with `kill -USR1 {own}`; st
     }
 }
 
-/// How the process has ended; none when it has not within `time_max`.
+/// Waits for the exit status. Returns `None` after `time_max`.
 async fn await_end(process: &mut Process, time_max: Duration) -> Option<ExitStatus> {
     let ended = async {
         loop {
@@ -244,7 +244,7 @@ async fn await_end(process: &mut Process, time_max: Duration) -> Option<ExitStat
     timeout(time_max, ended).await.ok()
 }
 
-/// Waits for a node that lost its supervisor to end: it notices, and stops by itself.
+/// Waits until a node's directory is unlocked. A node whose supervisor was killed may still be shutting down.
 async fn await_unlocked(dir: &Path, number: usize) -> anyhow::Result<()> {
     let deadline = Instant::now() + LEFTOVER_TIME_MAX;
     loop {

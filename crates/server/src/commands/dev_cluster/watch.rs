@@ -1,4 +1,4 @@
-//! How the supervisor finds out that the whole cluster runs: it asks a node, as `insic cluster status` does.
+//! Checks whether the whole cluster is up, with the same request as `insic cluster status`.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -10,13 +10,13 @@ use tokio::{
     time::timeout,
 };
 
-/// How long one question may take.
+/// The timeout of one status request.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(6);
-/// The longest answer that is read, in bytes.
+/// The most bytes read of a response.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
-/// Whether the node at this private address answers that `count` nodes vote in both groups: only then does the loss of
-/// one cost nothing.
+/// Whether the node at this private address reports `count` voters in both Raft groups. Only then does the cluster
+/// survive the loss of a node.
 pub(super) async fn all_vote(private: SocketAddr, root_key: &str, count: usize) -> bool {
     match timeout(ANSWER_WAIT_MAX, status(private, root_key)).await {
         Ok(Ok(cluster)) => vote(&cluster, count),
