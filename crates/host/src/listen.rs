@@ -18,7 +18,7 @@ use tokio::{
 };
 use tokio_rustls::server::TlsStream;
 
-use crate::tls::acceptor::Acceptor;
+use crate::tls::{acceptor::Acceptor, plaintext};
 
 /// The most connections past the bound at a time. A new one evicts the oldest.
 const SURPLUS_MAX: usize = 64;
@@ -194,7 +194,7 @@ async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection
 }
 
 async fn shake_hands(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Option<TlsStream<TcpStream>> {
-    match timeout(time_max, tls.accept(socket)).await {
+    match timeout(time_max, async { tls.accept(plaintext::refuse(socket).await?).await }).await {
         Ok(Ok(stream)) => return Some(stream),
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
         Err(_) => tracing::debug!("TLS handshake took too long"),

@@ -3,6 +3,7 @@
 pub mod acceptor;
 pub mod identity;
 pub mod pem;
+pub(crate) mod plaintext;
 mod validity;
 
 /// Makes ring the cryptography of the HTTP clients, which take the process's default.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde_json::json;
 
-use crate::harness::{Answer, Client, Server, wait_for};
+use crate::harness::{Answer, Client, Server, https, self_signed, wait_for};
 
 fn get(address: SocketAddr, path: &str) -> Answer {
     let mut client = Client::connect(address);
@@ -111,4 +111,19 @@ fn a_key_or_value_that_is_too_large_comes_with_the_limit() {
         assert_eq!((&problem["detail"], &problem["max_value_size"]), (&json!(text), &json!(100)));
         serde_json::from_value::<api::response::Problem>(problem).unwrap();
     }
+}
+
+#[test]
+fn a_plain_client_on_a_tls_port_is_told_to_use_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let [certificate, key] = self_signed(dir.path());
+    let environment = [
+        ("INSIDB_PUBLIC_TLS_CERTIFICATE", certificate.to_str().unwrap()),
+        ("INSIDB_PUBLIC_TLS_KEY", key.to_str().unwrap()),
+    ];
+    let server = Server::start_with(&dir.path().join("node"), &[], &environment);
+    let answer = get(server.public, "/db/api/v1/ping");
+    assert_eq!((answer.status, answer.text()), (503, "This port requires TLS: use https://\n"));
+    assert!(exchange(server.resp.unwrap(), b"*1\r\n$4\r\nPING\r\n").starts_with("-ERR this port requires TLS"));
+    assert!(https(server.public, &certificate).starts_with("HTTP/1.1 401 "));
 }
