@@ -1,6 +1,7 @@
-//! Every answer that is not a success. This is the only place that maps errors to status, code, text and headers.
+//! Error responses. Only this module maps errors to a status, a code, a message and headers.
 
 mod describe;
+pub(crate) mod unknown_route;
 
 use std::borrow::Cow;
 
@@ -22,10 +23,10 @@ use state::{Fault, ids::Keyspace, kv, outcome::Rejection};
 /// The value of `WWW-Authenticate`. RFC 6750, section 3, requires a parameter after the scheme.
 const CHALLENGE: &str = "Bearer realm=\"insidb\"";
 
-/// Why a connection refuses a request before anybody looks at what it asks for.
+/// Why a connection refuses a request before it is routed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionRefusal {
-    /// The bytes are no HTTP/1 request.
+    /// The bytes are not an HTTP/1 request.
     NotHttp,
     /// `Host` is missing, or given twice.
     Host,
@@ -35,7 +36,7 @@ pub(crate) enum ConnectionRefusal {
     HeadersTooLarge,
     /// The head did not arrive in time.
     HeadTooSlow,
-    /// The listener has as many connections as it may have, and this is one more.
+    /// The listener has reached `connections_max`.
     TooManyConnections,
 }
 
@@ -44,52 +45,52 @@ pub(crate) enum ConnectionRefusal {
 pub(crate) enum Error {
     /// The connection refuses the request.
     Connection(ConnectionRefusal),
-    /// The body is no JSON, or not of the shape that the route takes.
+    /// The body is not JSON, or does not have the shape that the route requires.
     MalformedBody(Cow<'static, str>),
-    /// A parameter or field is missing, given twice, or not of its kind.
+    /// A parameter or field is missing, given twice, or invalid.
     Invalid(Cow<'static, str>),
-    /// The key or the value is not within its bounds.
+    /// The key is empty, or the key or value is too large.
     Bound(kv::Invalid),
-    /// An alias asks for an alias.
+    /// An alias tries to create another alias.
     AliasCannotCreate,
     /// There is no such alias.
     AliasNotFound,
-    /// No valid API key; why, without a word of the key.
+    /// The request has no valid API key. The message never contains the key.
     Unauthorized(&'static str),
-    /// A valid API key that may not do this; why.
+    /// The API key is valid but lacks the permission. The message says which.
     Forbidden(&'static str),
-    /// There is no such path on this listener.
-    RouteNotFound,
-    /// The path has other methods, as the `Allow` header lists them.
+    /// The listener has no such path. The message comes from [`unknown_route::explain`].
+    RouteNotFound(String),
+    /// The path does not support the method. Holds the value of the `Allow` header.
     MethodNotAllowed(String),
-    /// No path has this method, which no HTTP standard knows.
+    /// The method is not defined by any HTTP standard.
     MethodUnknown,
     /// The body did not arrive in time.
     BodyTimeout,
     /// The body has a `Content-Encoding`.
     EncodedBody,
-    /// To a probe: the node is about to stop.
+    /// The readiness check fails because the node is shutting down.
     Draining,
     /// A handler panicked: a bug.
     Panicked,
-    /// What was asked for is too much for one answer.
+    /// The requested values exceed the size limit of one response.
     AnswerTooLarge,
     /// `If-Match` or `If-None-Match` does not hold.
     PreconditionFailed,
-    /// The value is not text, and the route answers text.
+    /// The value is not UTF-8, and the route can return only text.
     NotText,
-    /// A write of a batch, by its place from 0, and why it was refused.
+    /// One write of a batch was refused. Holds its index, from 0, and the reason.
     OfWrite(u32, Box<Self>),
-    /// The product's own answer.
+    /// An error from the service layer.
     Service(service::Error),
 }
 
-/// What a client is told.
+/// The code and message of an error response.
 #[derive(Debug)]
 pub(crate) struct Described {
-    /// The stable code, which brings the status.
+    /// The stable error code, which determines the HTTP status.
     pub(crate) code: Reason,
-    /// What happened, in a line.
+    /// A one-line message.
     pub text: Cow<'static, str>,
 }
 
@@ -118,7 +119,7 @@ impl From<kv::Invalid> for Error {
 }
 
 impl Error {
-    /// 400 for a parameter or a field; the text must not hold what the client sent.
+    /// A 400 for an invalid parameter or field. The message must not contain the client's input.
     pub(crate) fn invalid(text: impl Into<Cow<'static, str>>) -> Self {
         Self::Invalid(text.into())
     }
@@ -128,17 +129,19 @@ impl Error {
         Self::invalid(format!("Field `{name}` is missing"))
     }
 
-    /// The same, of a write of a batch.
+    /// Attributes the error to the write with index `at` in a batch.
     pub(crate) fn of_write(self, at: u32) -> Self {
         Self::OfWrite(at, Box::new(self))
     }
 
-    /// The answer to a request with these headers.
-    pub(crate) fn respond(&self, request: &HeaderMap) -> Response {
+    /// Builds the response to a request with these headers. `value_bytes_max` is the setting `max_value_size`.
+    pub(crate) fn respond(&self, request: &HeaderMap, value_bytes_max: usize) -> Response {
         let Described { code, text } = self.describe();
         let status = self.status(code);
+        let is_too_large = matches!(code, Reason::Code(Code::KeyTooLarge | Code::ValueTooLarge));
+        let max_value_size = is_too_large.then_some(value_bytes_max);
         let (content_type, body) = if wants_problem(request) {
-            ("application/problem+json", problem(code, status, &text))
+            ("application/problem+json", problem(code, status, &text, max_value_size))
         } else {
             ("text/plain; charset=utf-8", text.into_owned().into_bytes())
         };
@@ -147,11 +150,14 @@ impl Error {
         response.extensions_mut().insert(code);
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         self.add_headers(code, response.headers_mut());
+        if let Some(bytes) = max_value_size {
+            response.headers_mut().insert(HeaderName::from_static(header::MAX_VALUE_SIZE), bytes.into());
+        }
         response
     }
 
-    /// The status belongs to the code, with one exception: a method that no route has. HTTP tells it from a method that
-    /// only this route lacks.
+    /// The code determines the status, with one exception: an unknown method gets 501, although it shares its code with
+    /// 405.
     fn status(&self, code: Reason) -> StatusCode {
         match self {
             Self::MethodUnknown => StatusCode::NOT_IMPLEMENTED,
@@ -194,7 +200,7 @@ impl Error {
             | Self::AliasNotFound
             | Self::Unauthorized(_)
             | Self::Forbidden(_)
-            | Self::RouteNotFound
+            | Self::RouteNotFound(_)
             | Self::MethodUnknown
             | Self::BodyTimeout
             | Self::EncodedBody
@@ -208,9 +214,8 @@ impl Error {
     }
 }
 
-/// Whether the node could not serve the request now, and certainly did nothing of it. `Retry-After` tells HTTP
-/// libraries that, and many of them then repeat the request by themselves, writes included. So no answer that leaves
-/// doubt may have it.
+/// Whether the error is temporary and the request certainly had no effect. Only such responses get `Retry-After`,
+/// because many HTTP libraries retry automatically when they see it, even writes.
 fn proves_nothing_done(code: Reason) -> bool {
     match code {
         Reason::Code(code) => {
@@ -232,8 +237,8 @@ fn add_quota(rejection: &Rejection, keyspace: Keyspace, headers: &mut HeaderMap)
     }
 }
 
-/// [`api::response::Problem`], with the codes of this release.
-fn problem(code: Reason, status: StatusCode, detail: &str) -> Vec<u8> {
+/// Encodes an [`api::response::Problem`], extended by the newer codes and by `max_value_size`.
+fn problem(code: Reason, status: StatusCode, detail: &str, max_value_size: Option<usize>) -> Vec<u8> {
     #[derive(Serialize)]
     struct Problem<'a> {
         r#type: &'a str,
@@ -241,9 +246,12 @@ fn problem(code: Reason, status: StatusCode, detail: &str) -> Vec<u8> {
         status: u16,
         detail: &'a str,
         code: &'a str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        max_value_size: Option<usize>,
     }
     let title = status.canonical_reason().unwrap_or_default();
-    let problem = Problem { r#type: "about:blank", title, status: status.as_u16(), detail, code: code.as_str() };
+    let problem =
+        Problem { r#type: "about:blank", title, status: status.as_u16(), detail, code: code.as_str(), max_value_size };
     serde_json::to_vec(&problem).expect("a struct of text and numbers always serializes")
 }
 
@@ -285,7 +293,7 @@ mod tests {
             refused(Rejection::NotAnInteger, Keyspace::Values),
             Error::Unauthorized("Give an API key"),
             Error::Forbidden("No"),
-            Error::RouteNotFound,
+            Error::RouteNotFound("There is no such route".to_owned()),
             Error::MethodNotAllowed("GET, HEAD".to_owned()),
             Error::MethodUnknown,
             Error::EncodedBody,
@@ -303,8 +311,8 @@ mod tests {
 400 malformed_body The body is not JSON
 400 invalid_parameter Parameter `key` is missing
 400 key_empty Key is empty
-400 key_too_large Key is too large
-400 value_too_large Value is too large
+400 key_too_large Key is too large x-insidb-max-value-size=100
+400 value_too_large Value is too large x-insidb-max-value-size=100
 400 disk_quota_exceeded Disk usage limit exceeded x-insidb-revision=7 x-current-disk-usage=9 x-disk-usage-limit=10
 400 memory_quota_exceeded Memory usage limit exceeded x-insidb-revision=7 x-current-memory-usage=9 x-memory-usage-limit=10
 400 not_an_integer The stored value is not an integer x-insidb-revision=7
@@ -316,14 +324,14 @@ mod tests {
 415 encoded_body Send the body without a Content-Encoding
 409 key_exists Key already exists x-insidb-revision=7
 429 rate_limited Rate limit exceeded retry-after=1 x-ratelimit-limit=25 x-ratelimit-burst=25
-307 leader_elsewhere Another node leads; nothing was done, send the write there
+307 leader_elsewhere Another node is the leader; nothing was done, send the write to the URL in Location
 503 no_leader No leader is known; nothing was done, try again shortly retry-after=1
 503 outcome_unknown The outcome is unknown: the write may or may not have been done; read before writing again
 500 internal Internal error: the node's log has the reason
 ";
         let mut table = String::new();
         for error in errors {
-            let response = error.respond(&HeaderMap::new());
+            let response = error.respond(&HeaderMap::new(), 100);
             let Described { code, text } = error.describe();
             assert_eq!(response.headers()[CONTENT_TYPE], "text/plain; charset=utf-8");
             table += &format!("{} {code} {text}", response.status().as_u16());

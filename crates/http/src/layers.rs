@@ -1,15 +1,17 @@
-//! What every request passes, whatever it asks for:
+//! The steps that every request goes through.
 //!
-//! 1. It gets an id and a place among the requests in flight (503). Operators have places of their own, and monitors
-//!    need none.
-//! 2. Its client's address is checked: is it permitted (403), and within its rate (429)? The public probes answer everybody.
-//! 3. The routing table must have its path (404) and its method (405, or 501 for a method that HTTP does not have).
-//! 4. Its caller is checked: the API key (401, 403), what the caller's scope has in flight already (503), and its rate
-//!    limit (429). Up to here no byte of the body is read, and no store is asked.
-//! 5. The names of its URL's parameters are checked (400), and the handler runs. A panic in it becomes a 500.
+//! 1. The request gets an id, and a slot among the requests in flight (or 503). Operators have a separate pool of
+//!    slots. Health checks and metrics need none.
+//! 2. The client's address must be permitted (403) and within its rate limit (429). Health checks on the public
+//!    listener skip this step.
+//! 3. The routing table must have the path (404) and the method (405, or 501 for a method that HTTP does not define).
+//! 4. The API key must be valid and authorized (401, 403). Its tenant must be within its share of the slots (503) and
+//!    its rate limit (429). Up to here, the body is not read and no Raft group is contacted.
+//! 5. The names of the URL parameters are checked (400), and the handler runs. A panic in it becomes a 500.
 //! 6. The rest of the body is read, the common headers are added, and the request is logged and counted.
 //!
-//! A request that its connection refuses passes 1 and 6 alone, so that its answer keeps the same contract.
+//! A request that the connection has refused gets only its id and step 6, so its response has the usual headers and log
+//! event.
 
 mod request_log;
 
@@ -38,12 +40,12 @@ use state::api_keys::Role;
 use crate::{
     App, Call, KnownCall,
     audit::Audit,
-    error::{ConnectionRefusal, Error},
+    error::{ConnectionRefusal, Error, unknown_route},
     handlers::{monitoring, operate},
     layers::request_log::RequestEvent,
     path::Path,
     request::{authorization::presented, body::Payload, id::RequestId, parameters},
-    routes::{Permission, Route, standard_method},
+    routes::{Listener, Permission, Route, standard_method},
 };
 
 static REQUEST_ID: HeaderName = HeaderName::from_static(header::REQUEST_ID);
@@ -51,11 +53,17 @@ static CACHE_GENERATION: HeaderName = HeaderName::from_static(header::CACHE_GENE
 
 static IGNORED_FIELDS: HeaderName = HeaderName::from_static(header::IGNORED_FIELDS);
 
-/// The address that a request's connection comes from, or why the connection refuses the request.
+/// The peer address of a request's connection, or the reason why the connection refuses the request.
 pub(crate) type Admission = Result<IpAddr, ConnectionRefusal>;
 
-/// Answers one request.
-pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission, request: Request<Body>) -> Response {
+/// Handles one request, from admission to its log event.
+pub(crate) async fn answer(
+    app: &App,
+    listener: Listener,
+    path: Option<&Path>,
+    admission: Admission,
+    request: Request<Body>,
+) -> Response {
     let start = Instant::now();
     let (parts, body) = request.into_parts();
     let id = app.request_ids.of(&parts.headers);
@@ -64,10 +72,10 @@ pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission,
     let mut event = RequestEvent::begin(app, &id, path, &parts, start);
 
     let answered = match admission {
-        Ok(peer) => guard(walk(app, path, peer, &parts, &mut payload, &mut event)).await,
+        Ok(peer) => catch_panic(admit_and_operate(app, listener, path, peer, &parts, &mut payload, &mut event)).await,
         Err(refusal) => Err(Error::Connection(refusal)),
     };
-    let mut response = answered.unwrap_or_else(|error| refuse(&error, &parts));
+    let mut response = answered.unwrap_or_else(|error| refuse(app, &error, &parts));
     if !payload.settle().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -79,33 +87,36 @@ pub(crate) async fn answer(app: &App, path: Option<&Path>, admission: Admission,
     response
 }
 
-/// Turns a panic into an error. So a bug fails its own request, and not the connection's others or the node. This is no
-/// `async fn`, since that would hold `walk` twice: as its argument, and as what it waits for.
-fn guard(walk: impl Future<Output = Result<Response, Error>>) -> impl Future<Output = Result<Response, Error>> {
-    AssertUnwindSafe(walk).catch_unwind().map(|walked| walked.unwrap_or(Err(Error::Panicked)))
+/// Turns a panic into an error, so that a bug fails only its own request. This is not an `async fn`, which would store
+/// `handling` twice: as an argument, and as the awaited future.
+fn catch_panic(
+    handling: impl Future<Output = Result<Response, Error>>,
+) -> impl Future<Output = Result<Response, Error>> {
+    AssertUnwindSafe(handling).catch_unwind().map(|handled| handled.unwrap_or(Err(Error::Panicked)))
 }
 
-/// Steps 1 to 5.
-async fn walk(
+/// Runs steps 1 to 5 of the module's description.
+async fn admit_and_operate(
     app: &App,
+    listener: Listener,
     path: Option<&Path>,
     peer: IpAddr,
     parts: &Parts,
     payload: &mut Payload,
     event: &mut RequestEvent<'_>,
 ) -> Result<Response, Error> {
-    // An overloaded node is alive, and its metrics are never wanted more.
-    let mut place = match path {
+    // Health checks and metrics take no slot, since they must work on an overloaded node.
+    let mut slot = match path {
         Some(path) if path.is_probe() && !path.is_private() => {
-            let row = path.row(&parts.method).ok_or_else(|| no_row(Some(path), &parts.method))?;
+            let row = path.row(&parts.method).ok_or_else(|| no_row(listener, Some(path), parts))?;
             return Ok(Box::pin(monitoring::serve_publicly(app, row.operation)).await);
         }
         Some(path) if path.is_probe() => None,
         Some(path) if path.is_private() => Some(Reservation::new(&app.service.in_flight.operator_slots, None)),
         Some(_) | None => Some(Reservation::new(&app.service.in_flight.slots, None)),
     };
-    if let Some(place) = &mut place {
-        place.add(1)?;
+    if let Some(slot) = &mut slot {
+        slot.add(1)?;
     }
     let client = {
         let networks = app.service.addresses.networks();
@@ -116,7 +127,7 @@ async fn walk(
     };
     let class = path.map_or(Class::System, Path::class);
     app.service.addresses.take(client, class)?;
-    let row = path.and_then(|path| path.row(&parts.method)).ok_or_else(|| no_row(path, &parts.method))?;
+    let row = path.and_then(|path| path.row(&parts.method)).ok_or_else(|| no_row(listener, path, parts))?;
     if row.permission == Permission::Open {
         return Box::pin(monitoring::serve(app, row.operation)).await;
     }
@@ -129,8 +140,8 @@ async fn walk(
     };
     event.note_caller(&known);
     authorize(row.permission, known.kind)?;
-    if let (Some(place), Some(scope_in_flight)) = (&mut place, known.scope_in_flight()) {
-        place.charge_to(scope_in_flight.clone())?;
+    if let (Some(slot), Some(scope_in_flight)) = (&mut slot, known.scope_in_flight()) {
+        slot.charge_to(scope_in_flight.clone())?;
         payload.charge_to(scope_in_flight.clone())?;
     }
     if let Some(query) = parts.uri.query() {
@@ -140,7 +151,7 @@ async fn walk(
     operate_within_rate(row, KnownCall { call, known }).await
 }
 
-/// Takes a token of the rate limit and runs the operation. This is no `async fn`, since a second `await` would enlarge the
+/// Takes a rate limit token and runs the operation. This is not an `async fn`, since a second `await` would enlarge the
 /// future of every request.
 fn operate_within_rate<'a>(
     row: &Route,
@@ -156,15 +167,18 @@ fn operate_within_rate<'a>(
     }))
 }
 
-/// Why the table has nothing for a request.
-fn no_row(path: Option<&Path>, method: &Method) -> Error {
-    if standard_method(method).is_none() {
+/// The error for a request that matches no route.
+fn no_row(listener: Listener, path: Option<&Path>, parts: &Parts) -> Error {
+    if standard_method(&parts.method).is_none() {
         return Error::MethodUnknown;
     }
-    path.map_or(Error::RouteNotFound, |path| Error::MethodNotAllowed(path.allow()))
+    match path {
+        Some(path) => Error::MethodNotAllowed(path.allow()),
+        None => Error::RouteNotFound(unknown_route::explain(listener, parts.uri.path())),
+    }
 }
 
-/// Whether a caller of this kind may use a row.
+/// Checks that a caller of this kind has a route's permission.
 fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
     match (permission, kind) {
         (Permission::Open | Permission::AnyKey, _)
@@ -172,24 +186,28 @@ fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
         | (Permission::Tenant, Kind::Tenant)
         | (Permission::Observer, Kind::Operator(_))
         | (Permission::Admin, Kind::Operator(Role::Admin)) => Ok(()),
-        (Permission::Tenant, Kind::Operator(_)) => Err(Error::Forbidden("An operator's key has no data")),
-        (Permission::Admin, Kind::Operator(Role::Observer)) => Err(Error::Forbidden("An observer may only look")),
-        (Permission::Root, Kind::Operator(_)) => Err(Error::Forbidden("This route takes the root key alone")),
+        (Permission::Tenant, Kind::Operator(_)) => {
+            Err(Error::Forbidden("An operator's key cannot read or write data: use a tenant's API key"))
+        }
+        (Permission::Admin, Kind::Operator(Role::Observer)) => {
+            Err(Error::Forbidden("An observer's key is read-only: use an admin's key or the root key"))
+        }
+        (Permission::Root, Kind::Operator(_)) => Err(Error::Forbidden("This route requires the root key")),
         (Permission::Observer | Permission::Admin | Permission::Root, Kind::Tenant) => {
-            Err(Error::Unauthorized("This route takes the root key or an operator's"))
+            Err(Error::Unauthorized("This route requires the root key or an operator's key"))
         }
     }
 }
 
-/// The answer to an error. An error that only the node can explain is logged with its reason.
-fn refuse(error: &Error, parts: &Parts) -> Response {
+/// Builds the response for an error. The cause of an internal error goes only to the log.
+fn refuse(app: &App, error: &Error, parts: &Parts) -> Response {
     if let Error::Service(service::Error::Internal(reason)) = error {
         tracing::error!(reason, "request failed");
     }
-    let mut response = error.respond(&parts.headers);
+    let mut response = error.respond(&parts.headers, app.service.bounds.value_bytes_max);
     if let Error::Service(service::Error::Redirect(base)) = error {
         let rest = parts.uri.path_and_query().map_or("/", |rest| rest.as_str());
-        // A leader whose URL no header can hold is told of without it.
+        // If the leader's URL is not a valid header value, the 307 has no `Location`.
         if let Ok(url) = HeaderValue::from_str(&format!("{}{rest}", base.trim_end_matches('/'))) {
             response.headers_mut().insert(LOCATION, url);
         }
@@ -197,8 +215,8 @@ fn refuse(error: &Error, parts: &Parts) -> Response {
     response
 }
 
-/// Adds what every answer has. No cache on the way may keep an answer, since it belongs to one caller and one moment, unless it
-/// says that the cache must ask anew.
+/// Adds the common headers. Unless the handler has set `Cache-Control`, responses are `no-store`, since each is
+/// specific to one caller and one moment.
 fn finish(app: &App, class: Class, id: &RequestId, method: &Method, response: &mut Response) {
     response.headers_mut().insert(REQUEST_ID.clone(), id.header());
     response.headers_mut().entry(CACHE_CONTROL).or_insert(const { HeaderValue::from_static("no-store") });
@@ -224,26 +242,26 @@ mod tests {
 
     use super::*;
 
-    fn future_bytes<'a, F: Future>(_: fn(&'a App, Option<&'a Path>, Admission, Request<Body>) -> F) -> usize {
+    fn future_bytes<'a, F: Future>(_: fn(&'a App, Listener, Option<&'a Path>, Admission, Request<Body>) -> F) -> usize {
         size_of::<F>()
     }
 
     #[test]
-    fn what_a_request_carries_with_it_stays_small() {
+    fn the_future_of_a_request_stays_small() {
         let bytes = future_bytes(answer);
-        assert!(bytes <= 1_500, "{bytes}: what grew belongs into a box, see `operate`");
+        assert!(bytes <= 1_500, "{bytes}: box the part that has grown, see `operate`");
     }
 
     #[tokio::test]
     async fn a_panic_is_an_internal_error() {
-        let panicking = guard(async { panic!("the reason is for the log alone") }).await;
-        let answer = panicking.unwrap_err().respond(&HeaderMap::new());
+        let panicking = catch_panic(async { panic!("the reason is for the log alone") }).await;
+        let answer = panicking.unwrap_err().respond(&HeaderMap::new(), 1);
         assert_eq!(
             (answer.status().as_u16(), answer.extensions().get::<Reason>()),
             (500, Some(&Code::Internal.into()))
         );
-        let refused = guard(async { Err(Error::RouteNotFound) }).await;
-        assert!(matches!(refused, Err(Error::RouteNotFound)));
-        assert_eq!(guard(async { Ok(Response::default()) }).await.unwrap().status().as_u16(), 200);
+        let refused = catch_panic(async { Err(Error::Draining) }).await;
+        assert!(matches!(refused, Err(Error::Draining)));
+        assert_eq!(catch_panic(async { Ok(Response::default()) }).await.unwrap().status().as_u16(), 200);
     }
 }

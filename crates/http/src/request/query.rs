@@ -1,4 +1,4 @@
-//! The query string. What cannot be read exactly is refused, never repaired.
+//! Parses the query string. Malformed input is refused, never repaired.
 
 use std::{borrow::Cow, str::FromStr};
 
@@ -76,10 +76,10 @@ impl<'a> Query<'a> {
     }
 }
 
-/// One of two places, or both when they agree.
+/// Merges a value that may be given in the query, in the body, or in both.
 ///
 /// # Errors
-/// 400 when they do not.
+/// 400 if the two values differ.
 pub(crate) fn agree<T: PartialEq>(name: &str, in_query: Option<T>, in_body: Option<T>) -> Result<Option<T>, Error> {
     match (in_query, in_body) {
         (Some(in_query), Some(in_body)) if in_query != in_body => {
@@ -90,7 +90,7 @@ pub(crate) fn agree<T: PartialEq>(name: &str, in_query: Option<T>, in_body: Opti
 }
 
 fn whole_number(text: &str) -> Option<u64> {
-    // `u64::from_str` accepts a leading plus. In a query that can only be an encoded one, and no number here has it.
+    // `u64::from_str` accepts a leading plus sign, which the API does not allow.
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| u64::from_str(text).ok()).flatten()
 }
 
@@ -108,7 +108,7 @@ fn decode(text: &str) -> Result<Cow<'_, str>, Error> {
             || matches!(bytes.get(at + 1..at + 3), Some([a, b]) if a.is_ascii_hexdigit() && b.is_ascii_hexdigit())
     });
     if !well_formed {
-        return Err(Error::invalid("The query has a percent sign that no two hex digits follow"));
+        return Err(Error::invalid("The query has an invalid escape: write a percent sign as %25"));
     }
     let spaced = text.replace('+', " ");
     match percent_decode_str(&spaced).decode_utf8() {
@@ -143,10 +143,10 @@ mod tests {
             ("key=%e2%82%ac", Ok(Some("€"))),
             ("key=a&key=a", invalid("Parameter `key` is given twice")),
             ("key=a&k%65y=b", invalid("Parameter `key` is given twice")),
-            ("key=%", invalid("The query has a percent sign that no two hex digits follow")),
-            ("key=%4", invalid("The query has a percent sign that no two hex digits follow")),
-            ("key=%zz", invalid("The query has a percent sign that no two hex digits follow")),
-            ("key=%+1", invalid("The query has a percent sign that no two hex digits follow")),
+            ("key=%", invalid("The query has an invalid escape: write a percent sign as %25")),
+            ("key=%4", invalid("The query has an invalid escape: write a percent sign as %25")),
+            ("key=%zz", invalid("The query has an invalid escape: write a percent sign as %25")),
+            ("key=%+1", invalid("The query has an invalid escape: write a percent sign as %25")),
             ("key=%ff", invalid("The query is not UTF-8")),
             ("key=%ed%a0%80", invalid("The query is not UTF-8")),
             ("other=%c3", invalid("The query is not UTF-8")),

@@ -39,7 +39,8 @@ pub(crate) async fn join(
         // This loop may run again: an uncommitted membership can be lost, and the node's new address with it.
         while !is_known() {
             let asked = ask_all(&cluster, &*dispatch, &peers, &own).await?;
-            if Instant::now() >= next_log_at {
+            let is_alone = peers.is_empty() && cluster.values.members().members.len() <= 1;
+            if Instant::now() >= next_log_at && !is_alone {
                 next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
                 tracing::info!(reason = asked.err(), "the node asks to be taken into the cluster");
             }
@@ -55,7 +56,8 @@ pub(crate) async fn join(
                 continue;
             }
             let asked = ask_all(&cluster, &*dispatch, &peers, &own).await?;
-            if Instant::now() >= next_log_at {
+            let is_alone = peers.is_empty() && cluster.values.members().members.len() <= 1;
+            if Instant::now() >= next_log_at && !is_alone {
                 next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
                 tracing::warn!(reason = asked.err(), "no leader is known to this node");
             }

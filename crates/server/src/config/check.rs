@@ -1,4 +1,4 @@
-//! Checks the settings: each one's range, and whether they fit together. Every fault names one setting.
+//! Checks the range of each setting, and the dependencies between settings. Every error names one setting.
 
 use std::net::SocketAddr;
 
@@ -14,10 +14,10 @@ pub(crate) type Fault = (&'static str, String);
 const MIB: u64 = 1 << 20;
 
 impl Config {
-    /// Looks at the ranges and at what must fit together.
+    /// Checks all ranges and dependencies.
     ///
     /// # Errors
-    /// The first fault.
+    /// The first invalid setting.
     pub(crate) fn check(&self) -> Result<(), Fault> {
         self.check_sizes()?;
         self.check_times()?;
@@ -38,7 +38,7 @@ impl Config {
         let value_bytes_max = self.max_value_size.0;
         let body_bytes_max = BodyBounds::bytes_max(value_bytes_max) as u64;
         let answer_bytes_max = BodyBounds::answer_bytes_max(value_bytes_max) as u64;
-        // What limits take over HTTP.
+        // The HTTP API represents limits as signed 64-bit integers.
         let limit_max = i64::MAX.unsigned_abs();
         for (name, value, min, max) in [
             ("max_value_size", value_bytes_max as u64, 1, bounds::VALUE_BYTES_MAX_LIMIT as u64),
@@ -103,7 +103,7 @@ impl Config {
         let has_bucket = !self.backup_bucket.is_empty();
         match (self.backup_every, self.backup_directory.is_some(), has_bucket) {
             (None, false, false) => Ok(()),
-            (None, ..) => fault("backup_every", "backups have a place but no schedule: set it, as in \"1d\""),
+            (None, ..) => fault("backup_every", "backups have a destination but no schedule: set it, as in \"1d\""),
             (Some(_), false, false) => fault("backup_every", "backups need `backup_directory` or `backup_bucket`"),
             (Some(_), true, true) => fault("backup_bucket", "set this or `backup_directory`, not both"),
             (Some(every), ..) if !(1..=365 * 86_400).contains(&every.as_secs()) => {
@@ -151,7 +151,10 @@ impl Config {
 
     fn check_peers(&self) -> Result<(), Fault> {
         if let Some(wrong) = self.join.iter().find(|peer| !is_peer(peer)) {
-            return Err(("join", format!("`{wrong}` is no peer address: write host:port, as in \"db1.example:8082\"")));
+            return Err((
+                "join",
+                format!("`{wrong}` is not a peer address: write host:port, as in \"db1.example:8082\""),
+            ));
         }
         if !self.founder.is_empty() && !self.join.contains(&self.founder) {
             return fault("founder", "it must be one of the addresses in `join`");
@@ -196,14 +199,14 @@ fn check_range(name: &'static str, value: u64, min: u64, max: u64) -> Result<(),
     Err((name, format!("it must be {range}, and is {value}")))
 }
 
-/// Whether a path can be put behind this for a client to follow.
+/// Whether `text` is an HTTP or HTTPS URL to which a path can be appended.
 fn is_base_url(text: &str) -> bool {
     let Ok(uri) = text.parse::<Uri>() else { return false };
     let is_http = uri.scheme() == Some(&Scheme::HTTP) || uri.scheme() == Some(&Scheme::HTTPS);
     is_http && uri.host().is_some_and(|host| !host.is_empty()) && uri.query().is_none()
 }
 
-/// Whether this is `host:port`, as the nodes call one another.
+/// Whether `text` is a valid peer address: `host:port`, with a port other than 0.
 fn is_peer(text: &str) -> bool {
     if let Ok(address) = text.parse::<SocketAddr>() {
         return address.port() != 0;

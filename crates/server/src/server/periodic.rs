@@ -1,20 +1,20 @@
-//! The server's periodic work beside the requests.
+//! The server's periodic background tasks.
 
 use std::{sync::Arc, time::Duration};
 
 use service::Service;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// How often callers that are not there any more are forgotten, in ticks of a second.
+/// How often idle callers are dropped from memory, in seconds.
 const SWEEP_TICKS: u64 = 60;
 
-/// Tells the log what was read of the Cache, samples the metrics, and forgets callers and addresses that have not come for a while. Runs for as long as the task
-/// lives.
-pub(crate) async fn keep_house(service: Arc<Service>) {
-    tokio::join!(service.report_accesses(), tidy(&service));
+/// Proposes the Cache's access counts, samples the metrics, and drops the state of idle callers and client addresses.
+/// Runs until the task is aborted.
+pub(crate) async fn run_periodic_tasks(service: Arc<Service>) {
+    tokio::join!(service.report_accesses(), sample_and_sweep(&service));
 }
 
-async fn tidy(service: &Service) {
+async fn sample_and_sweep(service: &Service) {
     let mut ticks = interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for tick in 0_u64.. {

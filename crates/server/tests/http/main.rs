@@ -13,6 +13,7 @@ mod fuzz;
 mod keys;
 mod late_body;
 mod many;
+mod mistakes;
 mod operators;
 mod parameters;
 mod plain;
