@@ -202,8 +202,8 @@ impl<E: Engine> Group<E> {
     /// Returns how long ago this leader last saw that `member` had lost entries that it had acknowledged. Such a member
     /// has broken Raft's durability assumption, and must not continue under its identity. `None` if that never
     /// happened, or if it has all entries again.
-    pub fn gone_back_age(&self, member: MemberId) -> Option<Duration> {
-        self.inner.contact.gone_back_age(member)
+    pub fn log_regression_age(&self, member: MemberId) -> Option<Duration> {
+        self.inner.contact.log_regression_age(member)
     }
 
     /// Whether writes are refused because the disk is full.

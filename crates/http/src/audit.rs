@@ -15,8 +15,8 @@ use state::{
 use storage::View;
 
 use super::{
-    handlers::timestamp,
     routes::{Listener, Operation, Permission, Route},
+    timestamp,
 };
 
 /// The target of the audit log's events, which no log level turns off.

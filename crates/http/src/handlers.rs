@@ -18,7 +18,6 @@ pub(crate) mod operators;
 pub(crate) mod reload;
 pub(crate) mod rights;
 mod secrets;
-pub(crate) mod timestamp;
 pub(crate) mod write;
 
 use axum::response::Response;

@@ -25,6 +25,7 @@ pub mod request;
 pub(crate) mod response;
 pub mod routes;
 pub mod settings;
+mod timestamp;
 
 pub(crate) use self::call::{Call, KnownCall};
 pub use self::{app::App, audit::AUDIT};

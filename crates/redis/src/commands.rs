@@ -26,6 +26,7 @@ mod lookup;
 mod many;
 mod options;
 mod scan;
+pub(super) mod script;
 mod server;
 mod strings;
 mod table;

@@ -29,7 +29,6 @@ mod glob;
 mod integer;
 mod key_locks;
 mod pipeline;
-mod script;
 mod session;
 mod statistics;
 mod store;
@@ -44,7 +43,7 @@ const SCRIPTS_AT_ONCE: usize = 4;
 pub struct Redis {
     service: Arc<Service>,
     cursors: cursors::Cursors,
-    scripts: script::Scripts,
+    scripts: commands::script::Scripts,
     statistics: statistics::Statistics,
     connections: AtomicU64,
 }
@@ -52,7 +51,7 @@ pub struct Redis {
 impl Redis {
     /// Creates the Redis front end for the node's stores.
     pub fn new(service: Arc<Service>) -> Self {
-        let scripts = script::Scripts::new(SCRIPTS_AT_ONCE);
+        let scripts = commands::script::Scripts::new(SCRIPTS_AT_ONCE);
         let statistics = statistics::Statistics::default();
         Self { service, cursors: cursors::Cursors::default(), scripts, statistics, connections: AtomicU64::new(0) }
     }

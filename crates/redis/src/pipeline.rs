@@ -19,10 +19,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     Redis,
-    commands::{self, Answer, Args, AsWrite, Call, Command, CommandFn, Handler, Plain, Special, transactions},
+    commands::{
+        self, Answer, Args, AsWrite, Call, Command, CommandFn, Handler, Plain, Special, script,
+        transactions::{self, Queue},
+    },
     errors::Error,
-    script,
-    session::{Queue, Session, Watched},
+    session::{Session, Watched},
     store::is_failed_condition,
     time_budget::TimeBudget,
     transaction::Transaction,
@@ -52,6 +54,8 @@ const REPLIES_BYTES_KEPT: usize = 64 * 1024;
 pub(super) struct Pipeline<'a> {
     redis: &'a Redis,
     pub(super) session: Session,
+    /// The commands since `MULTI`, while a transaction is open.
+    queue: Option<Queue>,
     client: Client,
     views: Views,
     /// Replies that have not been sent.
@@ -73,6 +77,7 @@ impl<'a> Pipeline<'a> {
         Self {
             redis,
             session,
+            queue: None,
             client,
             views: Views::default(),
             out: Vec::new(),
@@ -120,25 +125,25 @@ impl<'a> Pipeline<'a> {
     /// Answers a command that is larger than `bytes_max`.
     pub(super) async fn refuse_too_large(&mut self, bytes_max: usize) {
         self.settle().await;
-        self.session.spoil_queue();
+        self.spoil_queue();
         self.refuse(&Error::too_large(bytes_max, self.redis.service.bounds.value_bytes_max));
     }
 
     async fn dispatch(&mut self, args: Args<'_>) -> Result<(), Error> {
         let command = Command::find(args).inspect_err(|error| match error {
-            Error::Invalid("EXECABORT", _) => self.session.end_transaction(),
-            _ => self.session.spoil_queue(),
+            Error::Invalid("EXECABORT", _) => self.end_transaction(),
+            _ => self.spoil_queue(),
         })?;
         if !command.is_open() {
             self.check_caller()?;
             let rights = &self.session.caller.as_ref().ok_or(Error::NoAuth)?.caller.rights;
-            command.check_rights(args, rights).inspect_err(|_| self.session.spoil_queue())?;
+            command.check_rights(args, rights).inspect_err(|_| self.spoil_queue())?;
         }
         if let Handler::Connection(special) = command.handler {
             self.settle().await;
             return Box::pin(self.special(special, args)).await;
         }
-        if let Some(queue) = &mut self.session.queue {
+        if let Some(queue) = &mut self.queue {
             let (service, caller) = (&self.redis.service, self.session.caller.as_ref());
             let reserve = || {
                 Reservation::new(
@@ -210,8 +215,8 @@ impl<'a> Pipeline<'a> {
     }
 
     async fn special(&mut self, special: Special, args: Args<'_>) -> Result<(), Error> {
-        if self.session.queue.is_some() && matches!(special, Special::Auth | Special::Hello) {
-            self.session.spoil_queue();
+        if self.queue.is_some() && matches!(special, Special::Auth | Special::Hello) {
+            self.spoil_queue();
             return Err(Error::invalid("Command not allowed inside a transaction".to_owned()));
         }
         let said = match special {
@@ -219,6 +224,7 @@ impl<'a> Pipeline<'a> {
             Special::Hello => return self.hello(args).await,
             Special::Exec => return self.exec().await,
             Special::Reset => {
+                self.queue = None;
                 self.session.reset();
                 "RESET"
             }
@@ -226,15 +232,15 @@ impl<'a> Pipeline<'a> {
                 self.is_over = true;
                 "OK"
             }
-            Special::Multi if self.session.queue.is_some() => {
+            Special::Multi if self.queue.is_some() => {
                 return Err(Error::invalid("MULTI calls can not be nested".to_owned()));
             }
             Special::Multi => {
-                self.session.queue = Some(Queue::default());
+                self.queue = Some(Queue::default());
                 "OK"
             }
             Special::Discard => {
-                let queue = self.session.queue.take();
+                let queue = self.queue.take();
                 queue.ok_or_else(|| Error::invalid("DISCARD without MULTI".to_owned()))?;
                 self.session.watched.clear();
                 "OK"
@@ -244,8 +250,21 @@ impl<'a> Pipeline<'a> {
         Ok(())
     }
 
+    /// Discards the queued commands and ends the watch.
+    fn end_transaction(&mut self) {
+        self.queue = None;
+        self.session.watched.clear();
+    }
+
+    /// Makes `EXEC` fail, because a command could not be queued.
+    fn spoil_queue(&mut self) {
+        if let Some(queue) = &mut self.queue {
+            queue.is_spoilt = true;
+        }
+    }
+
     async fn exec(&mut self) -> Result<(), Error> {
-        let (queue, watched) = transactions::take(&mut self.session)?;
+        let (queue, watched) = transactions::take(&mut self.queue, &mut self.session)?;
         let done = self.run_queue(&queue, &watched).await;
         if watched.is_empty() { done } else { done.map_err(Error::after_watch) }
     }
@@ -257,7 +276,7 @@ impl<'a> Pipeline<'a> {
         let load = if has(|handler| matches!(handler, Handler::Script(_))) {
             Load::Script
         } else if has(|handler| matches!(handler, Handler::Scan(_) | Handler::Flush(_)))
-            || queue.deletes.count > LIGHT_DELETES_MAX
+            || queue.deleted_keys() > LIGHT_DELETES_MAX
         {
             Load::Scan
         } else {

@@ -3,11 +3,11 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use resp::reply::Version;
-use service::admission::{callers::KnownCaller, in_flight::Reservation};
+use service::admission::callers::KnownCaller;
 use state::{ids::Keyspace, kv::Key};
 use tokio::time::Instant;
 
-use super::{commands::Command, statistics::Meter, store::Seen};
+use super::{statistics::Meter, store::Seen};
 
 /// The state of one connection.
 pub(super) struct Session {
@@ -21,8 +21,6 @@ pub(super) struct Session {
     pub(super) database: Keyspace,
     pub(super) name: String,
     pub(super) library: Library,
-    /// The commands queued since `MULTI`. `None` outside a transaction.
-    pub(super) queue: Option<Queue>,
     pub(super) watched: Vec<Watched>,
     pub(super) meter: Meter,
 }
@@ -41,34 +39,6 @@ pub(super) struct Watched {
     pub(super) seen: Seen,
 }
 
-/// The commands queued between `MULTI` and `EXEC`.
-#[derive(Default)]
-pub(super) struct Queue {
-    pub(super) commands: Vec<Queued>,
-    /// The size of the commands other than `DEL` and `UNLINK`.
-    pub(super) others: Size,
-    /// The size of the `DEL` and `UNLINK` commands, which have larger bounds.
-    pub(super) deletes: Size,
-    /// The memory reserved for the queued deletes. It counts as request bodies in flight.
-    pub(super) reserved: Option<Reservation>,
-    /// Whether a command failed to queue. `EXEC` then discards the whole transaction.
-    pub(super) is_spoilt: bool,
-}
-
-/// The size of queued commands.
-#[derive(Default)]
-pub(super) struct Size {
-    /// The number of commands, or for deletes the number of keys.
-    pub(super) count: usize,
-    pub(super) bytes: usize,
-}
-
-/// A command that is queued for `EXEC`.
-pub(super) struct Queued {
-    pub(super) command: &'static Command,
-    pub(super) args: Vec<Vec<u8>>,
-}
-
 impl Session {
     pub(super) fn new(id: u64, peer: SocketAddr) -> Self {
         Self {
@@ -80,7 +50,6 @@ impl Session {
             database: Keyspace::Values,
             name: String::new(),
             library: Library::default(),
-            queue: None,
             watched: Vec::new(),
             meter: Meter::default(),
         }
@@ -91,18 +60,5 @@ impl Session {
     pub(super) fn reset(&mut self) {
         let library = std::mem::take(&mut self.library);
         *self = Self { began: self.began, library, ..Self::new(self.id, self.peer) };
-    }
-
-    /// Discards the queued commands and unwatches all keys.
-    pub(super) fn end_transaction(&mut self) {
-        self.queue = None;
-        self.watched.clear();
-    }
-
-    /// Marks the open transaction, if any, as failed, so that `EXEC` discards it.
-    pub(super) fn spoil_queue(&mut self) {
-        if let Some(queue) = &mut self.queue {
-            queue.is_spoilt = true;
-        }
     }
 }

@@ -136,7 +136,7 @@ impl Service {
             match self.cluster.peer_service.ask_leader(Ask::Barrier { wait_ms }, wait).await {
                 Told::InForce { index } => return Ok(index),
                 // Another leader may know.
-                _ => self.values().await_news(deadline).await,
+                _ => self.values().await_leader_change(deadline).await,
             }
         }
         Err(Error::OutcomeUnknown)
@@ -159,7 +159,7 @@ impl Service {
             {
                 return Ok(());
             }
-            self.values().await_news(deadline).await;
+            self.values().await_leader_change(deadline).await;
         }
         Err(Error::OutcomeUnknown)
     }

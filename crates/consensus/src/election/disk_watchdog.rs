@@ -78,7 +78,7 @@ impl<E: Engine> DiskWatchdog<E> {
             tokio::time::sleep_until(held.map_or(next, |until| next.min(until))).await;
             if next.elapsed() > STALL_MAX / 2 {
                 // The process was paused, by SIGSTOP for example. Let an interrupted write finish before judging the disk.
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
     }

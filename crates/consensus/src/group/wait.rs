@@ -16,7 +16,7 @@ const LEADER_CHANGE_WAIT_MAX: Duration = Duration::from_millis(20);
 impl<E: Engine> Group<E> {
     /// Waits briefly for a change of leader or membership, and at most until `until`. It ignores the metrics that
     /// change with every entry or read, because a retrying caller would be woken by its own request and spin.
-    pub async fn await_news(&self, until: Instant) {
+    pub async fn await_leader_change(&self, until: Instant) {
         let until = until.min(Instant::now() + LEADER_CHANGE_WAIT_MAX);
         let mut changes = self.raft().server_metrics();
         // A new receiver reports the current value as a change, so consume that first.

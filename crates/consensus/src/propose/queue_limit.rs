@@ -34,7 +34,7 @@ pub(crate) struct QueueSlot<'a> {
 impl QueueLimit {
     /// None when too many bytes wait already, or when a scope's large commands would hold more than they leave free. So
     /// one tenant alone gets half of the queue, two get a third each, and there is always room for the next one. A
-    /// node's requests keep to the same rule among themselves (`http/in_flight.rs`); here the requests of all nodes
+    /// node's requests keep to the same rule among themselves (`service::admission::in_flight`); here the requests of all nodes
     /// meet.
     pub(crate) fn take(&self, scope: Option<ScopeId>, bytes: usize) -> Option<QueueSlot<'_>> {
         let scope = scope.filter(|_| CommandSize::of(bytes) == CommandSize::Large);

@@ -82,7 +82,7 @@ impl<E: Engine> Group<E> {
                 Err(Failed { command: Some(command), .. }) if Instant::now() < leaderless_until => *command,
                 Err(Failed { error, .. }) => return Err(error),
             };
-            self.await_news(leaderless_until).await;
+            self.await_leader_change(leaderless_until).await;
         }
     }
 

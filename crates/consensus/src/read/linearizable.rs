@@ -61,7 +61,7 @@ impl<E: Engine> Group<E> {
         loop {
             match self.await_linearizable_once(deadline).await {
                 Err(Error::NoLeader | Error::NoQuorum) if Instant::now() < leaderless_until => {
-                    self.await_news(leaderless_until).await;
+                    self.await_leader_change(leaderless_until).await;
                 }
                 done => return done,
             }

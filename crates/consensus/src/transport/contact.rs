@@ -137,7 +137,7 @@ impl Contact {
     }
 
     /// Returns how long ago a member's log was last seen to have regressed.
-    pub(crate) fn gone_back_age(&self, id: MemberId) -> Option<Duration> {
+    pub(crate) fn log_regression_age(&self, id: MemberId) -> Option<Duration> {
         self.reverted().get(&id).map(|at| self.clock.age_of(*at))
     }
 

@@ -19,8 +19,8 @@ use state::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{secrets::issue, timestamp};
-use crate::{App, KnownCall, error::Error, response::json::json};
+use super::secrets::issue;
+use crate::{App, KnownCall, error::Error, response::json::json, timestamp};
 
 /// How routes name an API key, for their errors.
 pub(super) const KEY_NAMES: &str = "`key` or `key_uuid`";

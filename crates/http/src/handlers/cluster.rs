@@ -16,8 +16,7 @@ use peer::message::{Ask, Change, GroupStatus, Status, Told};
 use state::ids::NodeId;
 use tokio::time::Instant;
 
-use super::timestamp;
-use crate::{KnownCall, error::Error, response::json::json};
+use crate::{KnownCall, error::Error, response::json::json, timestamp};
 
 /// How long to wait for each node's status.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -175,7 +174,7 @@ async fn change(mut call: KnownCall<'_>, change: Change) -> Result<Response, Err
         match service.peer_service().ask_leader(Ask::Change(change.clone()), wait).await {
             Told::Done => return Ok(json(&response::Status { status: "ok".to_owned() })),
             Told::Refused(reason) => return Err(service::Error::ClusterChangeRefused(reason).into()),
-            Told::NotLeader(_) => service.values().await_news(deadline).await,
+            Told::NotLeader(_) => service.values().await_leader_change(deadline).await,
             Told::Unknown
             | Told::Identity(_)
             | Told::Status(_)

@@ -7,11 +7,8 @@ use state::{
     command::Admin,
 };
 
-use super::{
-    secrets::{API_KEY_PREFIX, Issued, issue},
-    timestamp,
-};
-use crate::{KnownCall, error::Error, response::json::json};
+use super::secrets::{API_KEY_PREFIX, Issued, issue};
+use crate::{KnownCall, error::Error, response::json::json, timestamp};
 
 /// The most bytes of an operator's name.
 const NAME_BYTES_MAX: usize = 64;

@@ -83,7 +83,7 @@ impl<W: Wire> Driver<W> {
                 Ok(true) => is_failing = false,
                 Ok(false) => {
                     is_failing = false;
-                    self.values.await_news(Instant::now() + POLL_INTERVAL).await;
+                    self.values.await_leader_change(Instant::now() + POLL_INTERVAL).await;
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut is_failing, true) {
@@ -255,7 +255,7 @@ impl<W: Wire> Driver<W> {
             if Instant::now() >= until {
                 bail!("this node does not apply what the leader has committed");
             }
-            self.values.await_news(until).await;
+            self.values.await_leader_change(until).await;
         }
         Ok(())
     }

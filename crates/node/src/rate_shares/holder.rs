@@ -50,7 +50,7 @@ impl ShareHolder {
                 self.shares.take(told, reported_at, self.cluster.now());
                 self.rest(began + self.pause()).await;
             } else {
-                self.cluster.values.await_news(Instant::now() + RENEWAL_INTERVAL).await;
+                self.cluster.values.await_leader_change(Instant::now() + RENEWAL_INTERVAL).await;
             }
         }
     }

@@ -39,7 +39,7 @@ impl Renewer {
             if next > Instant::now() {
                 tokio::time::sleep_until(next).await;
             } else {
-                self.cluster.values.await_news(Instant::now() + RENEWAL_INTERVAL).await;
+                self.cluster.values.await_leader_change(Instant::now() + RENEWAL_INTERVAL).await;
             }
         }
     }

@@ -50,7 +50,7 @@ impl Renewals {
         }
         let now = cluster.now();
         let seen = is_member.then(|| self.health.record(process, renewal.is_disk_full, now));
-        let gone_back_age = cluster.values.gone_back_age(MemberId { node: renewal.node, incarnation: 0 });
+        let log_regression_age = cluster.values.gone_back_age(MemberId { node: renewal.node, incarnation: 0 });
         let (granted, condemned, is_doubted) = {
             let mut leases = self.leadership.leases();
             if !leases.enter(confirmed.term, confirmed.applied, now) {
@@ -58,7 +58,7 @@ impl Renewals {
             }
             // Count a log regression only if it was observed after this process appeared. An earlier process may have
             // run on a different directory.
-            if seen.is_some_and(|seen| gone_back_age.is_some_and(|age| age < seen.known_for)) {
+            if seen.is_some_and(|seen| log_regression_age.is_some_and(|age| age < seen.known_for)) {
                 leases.condemn(process, Condemned::LogWentBack);
             } else if seen.is_some_and(|seen| seen.runs_twice) {
                 leases.condemn(process, Condemned::RunsTwice);

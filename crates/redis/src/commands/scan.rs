@@ -4,13 +4,12 @@ use crate::{
     cursors::{self, Resume},
     errors::Error,
     glob, integer,
-    script::last_moment,
     views::Abort,
 };
 use state::kv::PageStart;
 use tokio::time::Instant;
 
-use super::{Args, Call, is};
+use super::{Args, Call, is, script::last_moment};
 
 /// The maximum number of keys that are read in one page.
 const PAGE_KEYS: u32 = 1_000;

@@ -4,9 +4,8 @@ use super::{
     Access::{self, Nothing, Reads, Writes},
     AsWrite, Command, CommandFn,
     Handler::{self, Connection, Scan},
-    Special, client, counters, delete, describe, expiry, keys, many, scan, server, strings, transactions,
+    Special, client, counters, delete, describe, expiry, keys, many, scan, script, server, strings, transactions,
 };
-use crate::script;
 
 /// Commands whose second argument names a subcommand.
 pub(super) const WITH_SUBCOMMANDS: &[&str] = &["client", "command", "config", "memory", "script"];

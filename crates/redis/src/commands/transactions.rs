@@ -3,10 +3,10 @@
 use service::admission::in_flight::Reservation;
 use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
 
-use super::{Args, Call, Handler};
+use super::{Args, Call, Command, Handler};
 use crate::{
     errors::Error,
-    session::{Queue, Queued, Session, Size, Watched},
+    session::{Session, Watched},
     views::Abort,
 };
 
@@ -17,6 +17,41 @@ const QUEUED_KEY_OVERHEAD_BYTES: usize = 128;
 /// Queued deletes up to this size, in bytes, need no reservation. They count as part of the connection's fixed
 /// overhead.
 const SMALL_DELETES_BYTES: usize = 64 * 1024;
+
+/// The commands queued between `MULTI` and `EXEC`.
+#[derive(Default)]
+pub(crate) struct Queue {
+    pub(crate) commands: Vec<Queued>,
+    /// The size of the commands other than `DEL` and `UNLINK`.
+    others: Size,
+    /// The size of the `DEL` and `UNLINK` commands, which have larger bounds.
+    deletes: Size,
+    /// The memory reserved for the queued deletes. It counts as request bodies in flight.
+    reserved: Option<Reservation>,
+    /// Whether a command failed to queue. `EXEC` then discards the whole transaction.
+    pub(crate) is_spoilt: bool,
+}
+
+/// The size of queued commands.
+#[derive(Default)]
+struct Size {
+    /// The number of commands, or for deletes the number of keys.
+    count: usize,
+    bytes: usize,
+}
+
+/// A command that is queued for `EXEC`.
+pub(crate) struct Queued {
+    pub(crate) command: &'static Command,
+    args: Vec<Vec<u8>>,
+}
+
+impl Queue {
+    /// The number of keys that the queued commands delete by name.
+    pub(crate) fn deleted_keys(&self) -> usize {
+        self.deletes.count
+    }
+}
 
 /// The error for an `EXEC` with the wrong number of arguments.
 pub(super) fn wrong_exec() -> Error {
@@ -52,7 +87,7 @@ pub(super) fn unwatch(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
 /// large.
 pub(crate) fn enqueue(
     queue: &mut Queue,
-    command: &'static super::Command,
+    command: &'static Command,
     args: Args<'_>,
     bytes_max: usize,
     reserve: impl FnOnce() -> Reservation,
@@ -116,7 +151,7 @@ pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watch
 
 /// Runs one queued command. An [`Error::Invalid`] becomes that command's reply, and the remaining commands still run.
 /// Any other error stops the whole transaction.
-fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<(), Abort> {
+fn run(call: &mut Call<'_>, command: &Command, args: Args<'_>) -> Result<(), Abort> {
     let start = call.out.len();
     match command.run_with_others(call, args) {
         Err(Abort::Error(error @ Error::Invalid(..))) => {
@@ -130,8 +165,8 @@ fn run(call: &mut Call<'_>, command: &super::Command, args: Args<'_>) -> Result<
 
 /// Removes the queued commands and the watched keys from the session, for `EXEC`. Fails without a `MULTI`, or if a
 /// command failed to queue.
-pub(crate) fn take(session: &mut Session) -> Result<(Queue, Vec<Watched>), Error> {
-    let queue = session.queue.take().ok_or_else(|| Error::invalid("EXEC without MULTI".to_owned()))?;
+pub(crate) fn take(queue: &mut Option<Queue>, session: &mut Session) -> Result<(Queue, Vec<Watched>), Error> {
+    let queue = queue.take().ok_or_else(|| Error::invalid("EXEC without MULTI".to_owned()))?;
     let watched = std::mem::take(&mut session.watched);
     if queue.is_spoilt {
         let text = "Transaction discarded because of previous errors.";

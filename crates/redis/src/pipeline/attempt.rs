@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{script::last_moment, transaction::Commit};
+use crate::{commands::script::last_moment, transaction::Commit};
 use service::admission::in_flight::Reservation;
 use state::{
     api_keys::WhenFull,

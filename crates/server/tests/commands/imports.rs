@@ -11,7 +11,7 @@ use std::{
 };
 
 /// The directories under `crates` that are checked.
-const CRATES: [&str; 4] = ["host", "peer", "node", "service"];
+const CRATES: [&str; 8] = ["host", "peer", "node", "service", "lua", "redis", "http", "server"];
 
 /// Source texts by their path under `src`, without the extension.
 type Sources = BTreeMap<String, String>;

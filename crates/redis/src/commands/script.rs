@@ -1,8 +1,8 @@
 //! `EVAL`, `EVALSHA` and `SCRIPT`: the commands for Lua scripts.
 //!
-//! 1. Scripts on one node that name the same keys [wait for each other](super::key_locks).
+//! 1. Scripts on one node that name the same keys [wait for each other](crate::key_locks).
 //! 2. The crate [`lua`] runs the script in a sandbox, with limits on its instructions, memory and time.
-//! 3. The script's [commands] share one transaction, like those of an `EXEC`. So a script is atomic, and only its
+//! 3. The script's [commands](calls) share one transaction, like those of an `EXEC`. So a script is atomic, and only its
 //!    writes are replicated. If the data that it read has changed by the time of the commit, the script runs again.
 //! 4. If the script raises an error, its earlier writes are committed, as in Redis. If it is stopped at a limit,
 //!    nothing is written.
@@ -16,9 +16,9 @@ use tokio::{
     time::Instant,
 };
 
-use self::commands::Commands;
-use super::{
-    commands::{Args, Call},
+use self::calls::Commands;
+use super::{Args, Call};
+use crate::{
     errors::Error,
     integer,
     key_locks::{Held, KeyLocks},
@@ -26,7 +26,7 @@ use super::{
 };
 
 mod cache;
-mod commands;
+mod calls;
 
 /// The part of a command's time budget that is reserved for the commit.
 const STORE_TIME_MIN: Duration = Duration::from_millis(150);
@@ -34,10 +34,10 @@ const STORE_TIME_MIN: Duration = Duration::from_millis(150);
 const SCRIPT_BYTES_MAX: usize = 256 * 1024;
 
 /// The state that all scripts of a node share.
-pub(super) struct Scripts {
+pub(crate) struct Scripts {
     remembered: cache::Scripts,
     interpreters: Interpreters,
-    pub(super) key_locks: KeyLocks,
+    pub(crate) key_locks: KeyLocks,
     /// One lock per tenant, so that a tenant holds at most one permit of `places`.
     turns: KeyLocks,
     /// Limits how many scripts run at once on the node.
@@ -45,7 +45,7 @@ pub(super) struct Scripts {
 }
 
 impl Scripts {
-    pub(super) fn new(at_once: usize) -> Self {
+    pub(crate) fn new(at_once: usize) -> Self {
         Self {
             remembered: cache::Scripts::default(),
             interpreters: Interpreters::default(),
@@ -57,7 +57,7 @@ impl Scripts {
 
     /// Waits until a script of this tenant may run. The caller releases the guards before it commits, so that the next
     /// script runs during the commit.
-    pub(super) async fn turn(&self, scope: ScopeId) -> (Held<'_>, SemaphorePermit<'_>) {
+    pub(crate) async fn turn(&self, scope: ScopeId) -> (Held<'_>, SemaphorePermit<'_>) {
         let turn = self.turns.lock(scope, Keyspace::Values, &[]).await;
         (turn, self.places.acquire().await.expect("the semaphore is never closed"))
     }
@@ -118,7 +118,7 @@ pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
 }
 
 /// Splits the arguments of `EVAL` into `KEYS` and `ARGV`. Both are empty for `SCRIPT LOAD`.
-pub(super) fn split<'a>(args: Args<'a>) -> Result<(Args<'a>, Args<'a>), Error> {
+pub(crate) fn split<'a>(args: Args<'a>) -> Result<(Args<'a>, Args<'a>), Error> {
     if args[0].eq_ignore_ascii_case(b"script") {
         return Ok((&[], &[]));
     }
@@ -203,7 +203,7 @@ fn bounds(call: &Call<'_>) -> Bounds {
 }
 
 /// The time by which a script or scan must finish, so that its command can commit and reply by `deadline`.
-pub(super) fn last_moment(deadline: Instant) -> Instant {
+pub(crate) fn last_moment(deadline: Instant) -> Instant {
     deadline - STORE_TIME_MIN
 }
 

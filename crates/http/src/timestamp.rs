@@ -13,7 +13,7 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 ///
 /// # Errors
 /// 400 if the text is not an RFC 3339 time.
-pub(super) fn parse(text: &str) -> Result<u64, Error> {
+pub(crate) fn parse(text: &str) -> Result<u64, Error> {
     // jiff also takes a space for the `T`, and annotations in brackets. The grammar of RFC 3339 has neither.
     let looks_right = text.is_ascii() && matches!(text.as_bytes().get(10), Some(b'T' | b't')) && !text.ends_with(']');
     looks_right
