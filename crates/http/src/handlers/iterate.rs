@@ -51,7 +51,8 @@ async fn respond_page(
     call.permit_read(page.prefix())?;
     if with_entries && form == IterateForm::Plain {
         let mut response =
-            entries::respond(call.call.app, call.scope_in_flight(), reader, (call.known.scope(), page)).await?;
+            entries::respond(call.call.app, call.scope_in_flight(), reader, (keyspace, call.known.scope(), page))
+                .await?;
         add_staleness(&mut response, staleness);
         return Ok(response);
     }

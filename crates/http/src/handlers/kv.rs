@@ -12,7 +12,7 @@ use axum::{
     response::Response,
 };
 use service::{
-    Consistency, Place,
+    Consistency, Location,
     admission::in_flight::{ScopeInFlight, count_answer},
 };
 use state::{api_keys::WhenFull, ids::Keyspace, kv::Key, query::Stored};
@@ -134,8 +134,8 @@ async fn find(
     let mut ttl_ms = None;
     if let Some(slot) = stored.slot() {
         let (service, deadline) = (&call.call.app.service, call.call.deadline());
-        let (place, found) = (Place { keyspace, scope, key }, (reader, stored, slot));
-        (stored, ttl_ms) = service.unless_expired(place, consistency, found, deadline).await?;
+        let (location, found) = (Location { keyspace, scope, key }, (reader, stored, slot));
+        (stored, ttl_ms) = service.unless_expired(location, consistency, found, deadline).await?;
         // Another view may have been taken.
         call.renew_caller()?;
         call.permit_read(key.as_bytes())?;

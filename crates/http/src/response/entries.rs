@@ -10,7 +10,11 @@ use service::{
     AnyReader,
     admission::in_flight::{ScopeInFlight, count_answer},
 };
-use state::{ids::ScopeId, kv, query::Stored};
+use state::{
+    ids::{Keyspace, ScopeId},
+    kv,
+    query::Stored,
+};
 
 use super::json::written;
 use crate::{App, error::Error};
@@ -33,25 +37,27 @@ pub(crate) async fn respond(
     app: &App,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
     reader: AnyReader,
-    (scope, page): (ScopeId, kv::Page),
+    (keyspace, scope, page): (Keyspace, ScopeId, kv::Page),
 ) -> Result<Response, Error> {
     let permit = app.service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
+    let now_ms = app.service.now_ms(keyspace)?;
     let read = move || {
-        // The cursor is a key, not an offset, so keys that expire between two pages do not shift the next page.
-        let now_ms = reader.time_ms()?;
+        // Only a time that is in the log may hide a key, because the next leader's clock may be slightly behind.
+        let logged_ms = reader.time_ms()?;
         let (mut entries, mut bytes, mut has_more) = (Vec::<Entry>::new(), 0, false);
         let all = kv::Page::unbounded(page.prefix(), page.start().clone(), u32::MAX);
         reader.visit_entries(scope, &all, |key, stored| {
-            if stored.has_expired(now_ms) {
+            if stored.has_expired(logged_ms) {
                 return Ok::<_, Error>(true);
             }
             bytes += key.len() + stored.value().len();
             has_more = entries.len() >= page.limit() as usize || (bytes > ANSWER_BYTES_MAX && !entries.is_empty());
             if !has_more {
-                entries.push(entry(key, &stored, now_ms)?);
+                entries.push(entry(key, &stored, now_ms.max(logged_ms))?);
             }
             Ok(!has_more)
         })?;
+        // The cursor is a key, not an offset, so keys that expire between two pages do not shift the next page.
         let next = entries.last().filter(|_| has_more).map(|last| last.key.clone());
         Ok::<_, Error>(
             serde_json::to_vec(&Page::new(entries, next)).expect("a struct of text and numbers always serializes"),

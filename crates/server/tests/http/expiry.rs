@@ -126,6 +126,22 @@ fn a_key_lives_as_long_as_it_was_given() {
 }
 
 #[test]
+fn iterate_reports_no_more_time_to_live_than_an_earlier_get() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut client = server.client(&server.create_key("tenant"));
+    for store in ["/vs", "/cache"] {
+        client.post(store, json!({"key": "k", "value": "v", "ttl_ms": 600_000}));
+        let left_ms = wait_for("the time to live to fall", || {
+            let left_ms: u64 = client.get(&format!("{store}?key=k")).header("x-insidb-ttl-ms")?.parse().unwrap();
+            (left_ms < 600_000).then_some(left_ms)
+        });
+        let page = client.get(&format!("{store}/iterate?prefix=k&entries=true")).json();
+        assert!(page["entries"][0]["ttl_ms"].as_u64().unwrap() <= left_ms, "{store}: {page}, after {left_ms}");
+    }
+}
+
+#[test]
 fn what_is_written_says_whether_the_key_still_expires() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
