@@ -22,7 +22,7 @@ restore-drill BACKUP:
 
 # A node to try things on: data in ./insidb-data.
 dev *ARGS:
-    cargo run --release --bin insid -- dev {{ARGS}}
+    cargo run --profile quick --bin insid -- dev {{ARGS}}
 
 # What the dependency tree may hold.
 deny:
@@ -92,6 +92,6 @@ overload *ARGS:
 # InsiDB beside Redis, etcd and a bare handler, as far as they are there, and whatever else bench/README.md lists. For example
 # `just bench`, `just bench --suite sizes,keys`, `just bench --suite table --rounds 2 --seconds 3`, `just bench --help`.
 bench *ARGS:
-    cargo build --release --bin insid --bin insic
+    cargo build --release -p insidb-server -p insidb-cli
     cargo build --release -p insidb-server --example bare
     bench/run.py {{ARGS}}

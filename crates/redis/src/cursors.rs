@@ -27,7 +27,7 @@ pub(super) fn leading_to(key: &[u8]) -> u64 {
 
 /// The key of the cursor cache: scope, store and cursor. Two tenants may hold the same cursor number, and must not see
 /// or change each other's position.
-pub(super) type Place = (ScopeId, Keyspace, u64);
+pub(super) type CursorId = (ScopeId, Keyspace, u64);
 
 /// The cached position of a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,21 +44,21 @@ pub(super) struct Cursors(Mutex<Remembered>);
 
 #[derive(Default)]
 struct Remembered {
-    keys: HashMap<Place, Resume>,
+    keys: HashMap<CursorId, Resume>,
     /// The cursors in insertion order. The oldest is evicted first.
-    order: VecDeque<Place>,
+    order: VecDeque<CursorId>,
 }
 
 impl Cursors {
     /// Caches the position of a cursor. Returns false if the key is too long to be cached.
-    pub(super) fn remember(&self, place: Place, resume: Resume) -> bool {
+    pub(super) fn remember(&self, id: CursorId, resume: Resume) -> bool {
         let (Resume::Scan(key) | Resume::Search(key)) = &resume;
         if key.len() > KEY_BYTES_MAX {
             return false;
         }
         let mut remembered = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if remembered.keys.insert(place, resume).is_none() {
-            remembered.order.push_back(place);
+        if remembered.keys.insert(id, resume).is_none() {
+            remembered.order.push_back(id);
         }
         if remembered.order.len() > REMEMBERED_MAX
             && let Some(oldest) = remembered.order.pop_front()
@@ -69,8 +69,8 @@ impl Cursors {
     }
 
     /// Returns the cached position of a cursor.
-    pub(super) fn find(&self, place: Place) -> Option<Resume> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).keys.get(&place).cloned()
+    pub(super) fn find(&self, id: CursorId) -> Option<Resume> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).keys.get(&id).cloned()
     }
 }
 
@@ -81,12 +81,12 @@ mod tests {
     #[test]
     fn the_oldest_cursors_are_forgotten() {
         let cursors = Cursors::default();
-        let place = |cursor| (ScopeId::ROOT, Keyspace::Values, cursor);
+        let id = |cursor| (ScopeId::ROOT, Keyspace::Values, cursor);
         for cursor in 0..=REMEMBERED_MAX as u64 {
-            cursors.remember(place(cursor), Resume::Scan(b"k".to_vec()));
+            cursors.remember(id(cursor), Resume::Scan(b"k".to_vec()));
         }
-        assert_eq!(cursors.find(place(0)), None);
-        assert_eq!(cursors.find(place(1)), Some(Resume::Scan(b"k".to_vec())));
+        assert_eq!(cursors.find(id(0)), None);
+        assert_eq!(cursors.find(id(1)), Some(Resume::Scan(b"k".to_vec())));
     }
 
     #[test]

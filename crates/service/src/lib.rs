@@ -42,7 +42,7 @@ pub(crate) use access_counts::AccessedKeys;
 pub use class::Class;
 pub use error::Error;
 pub use read::{AnyReader, BothStores, Consistency};
-pub use ttl::Place;
+pub use ttl::Location;
 pub use write::{WriteError, WriteRequest, Written};
 
 /// The way to the leader.

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::{AnyReader, Consistency, Error, Service};
 
 /// Identifies the key that a read looked up.
-pub struct Place<'a> {
+pub struct Location<'a> {
     /// The store.
     pub keyspace: Keyspace,
     /// The tenant.
@@ -35,22 +35,22 @@ impl Service {
     /// [`Error::KeyNotFound`] if the key has expired.
     pub fn unless_expired<'a>(
         &'a self,
-        place: Place<'a>,
+        location: Location<'a>,
         consistency: Consistency,
         found: (AnyReader, Stored, Slot),
         deadline: Instant,
     ) -> BoxFuture<'a, Result<(Stored, Option<u64>), Error>> {
-        Box::pin(self.check_expiry(place, consistency, found, deadline))
+        Box::pin(self.check_expiry(location, consistency, found, deadline))
     }
 
     async fn check_expiry(
         &self,
-        place: Place<'_>,
+        location: Location<'_>,
         consistency: Consistency,
         found: (AnyReader, Stored, Slot),
         deadline: Instant,
     ) -> Result<(Stored, Option<u64>), Error> {
-        let Place { keyspace, scope, key } = place;
+        let Location { keyspace, scope, key } = location;
         let (reader, stored, slot) = found;
         let now_ms = self.now_ms(keyspace)?;
         if !stored.has_expired(now_ms) {

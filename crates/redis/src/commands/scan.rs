@@ -125,11 +125,11 @@ fn cursor_behind(call: &mut Call<'_>, prefix: &[u8], last: Vec<u8>) -> Result<u6
     }
     let Some(next) = keys.first().or(end.as_ref()) else { return Ok(0) };
     let cursor = cursors::leading_to(next);
-    call.redis.cursors.remember(place(call, cursor), Resume::Scan(last));
+    call.redis.cursors.remember(cursor_id(call, cursor), Resume::Scan(last));
     Ok(cursor)
 }
 
-fn place(call: &Call<'_>, cursor: u64) -> cursors::Place {
+fn cursor_id(call: &Call<'_>, cursor: u64) -> cursors::CursorId {
     (call.transaction.scope(), call.transaction.database, cursor)
 }
 
@@ -139,7 +139,7 @@ fn place_of(call: &mut Call<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<Pa
     if cursor == 0 {
         return Ok(Some(PageStart::Offset(0)));
     }
-    let (cursors, place) = (&call.redis.cursors, place(call, cursor));
+    let (cursors, place) = (&call.redis.cursors, cursor_id(call, cursor));
     let mut after = match cursors.find(place) {
         Some(Resume::Scan(key)) => return Ok(Some(PageStart::After(key))),
         Some(Resume::Search(key)) => key,
