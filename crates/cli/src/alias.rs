@@ -1,4 +1,4 @@
-//! `insic alias`: further API keys for the scope of the one in use.
+//! `insic alias`: manages additional API keys for the caller's scope.
 
 use clap::Subcommand;
 use insidb_client::{access::Rights, response};

@@ -51,7 +51,8 @@ enum Part {
 
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
     if let Some(Part::Extract { file }) = command.part {
-        // The option for the API key in use, which nothing else needs here.
+        // `--key` normally gives the caller's API key. Extraction is offline, so here it selects the API key to
+        // extract.
         let whose = session.settings.key_option().ok_or_else(|| {
             Failure::usage("--key is missing", "name the API key: insic backup extract FILE --key shop")
         })?;
@@ -86,7 +87,7 @@ async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
             "check the free disk space and the permissions",
         )
     };
-    // It has its name once it is whole.
+    // Write to a temporary file, and rename it once it is complete.
     let partial = partial(path);
     let file =
         File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial).map_err(cannot_write)?;
@@ -106,7 +107,7 @@ async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Syncs a file in small steps. A node on the same disk would wait for one large sync, with all its writes.
+/// Syncs a file in small increments. One large sync would stall the writes of a node on the same disk.
 struct Synced<'a> {
     file: &'a File,
     unsynced_bytes: usize,
@@ -132,7 +133,7 @@ struct Saved {
     bytes: u64,
 }
 
-/// Gives a whole file its name, durably.
+/// Syncs the completed file and durably renames it to `path`.
 fn publish(file: &File, partial: &Path, path: &Path) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(partial, path)?;
@@ -146,7 +147,7 @@ fn partial(file: &Path) -> PathBuf {
     name.into()
 }
 
-/// Writes all pieces, and returns how many bytes they were.
+/// Writes the backup stream to `to`, and returns its size in bytes.
 async fn save(backup: &mut Backup, to: &mut impl Write, is_quiet: bool) -> Result<u64, Failure> {
     let target = if is_quiet { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
     let bar = ProgressBar::with_draw_target(None, target).with_style(ProgressStyle::default_spinner());
@@ -162,7 +163,7 @@ async fn save(backup: &mut Backup, to: &mut impl Write, is_quiet: bool) -> Resul
     Ok(bytes)
 }
 
-/// What a backup holds.
+/// A summary of a backup's contents.
 #[derive(Serialize)]
 struct Contents {
     created: String,
@@ -172,7 +173,7 @@ struct Contents {
     bytes: u64,
     api_keys: u64,
     expiring_keys: u64,
-    /// Of the keys that never expire.
+    /// A hash of the keys that never expire.
     data_hash: String,
 }
 

@@ -1,15 +1,15 @@
 //! `insic bench`: a load generator and its report.
 //!
-//! 1. `args` parses the options; `target` finds the nodes, and each is asked once by the SDK, so that a wrong URL, key
-//!    or certificate fails as it does with every other command.
-//! 2. `crew` opens all connections, on threads of their own.
-//! 3. `fill` sets all keys, if the workload reads them.
-//! 4. `measure` sends requests of a `workload` by a `schedule`, closed or open; `connection` carries them, as bytes that
-//!    `request` has prepared, and `answer` reads what comes back.
-//! 5. `tally` counts; `report` prints, with `notes` on what the figures do not say.
+//! 1. `args` parses the options, and `target` resolves the nodes. The SDK sends one request to each node, so that a
+//!    wrong URL, API key or certificate fails as it does in other commands.
+//! 2. `crew` starts the worker threads and opens all connections.
+//! 3. `fill` writes all keys, if the workload reads them.
+//! 4. `measure` sends the requests of a `workload` on a closed-loop or open-loop `schedule`. `request` encodes them,
+//!    `connection` sends them, and `answer` parses the responses.
+//! 5. `tally` counts the results. `report` prints them, with caveats from `notes`.
 //!
-//! It shares the machine with the server as a rule, so a request costs as little as it can: it does not go through the
-//! SDK, which does more for each call than the server does.
+//! The benchmark usually shares a machine with the server, so requests must be cheap. They bypass the SDK, which does
+//! more work per call than the server does.
 
 mod alarm;
 mod answer;
@@ -51,7 +51,7 @@ struct Service {
     /// The nodes that are measured. Connections are assigned to them in turn.
     measured: Vec<Arc<Target>>,
     api_keys: Arc<[String]>,
-    /// Data operations a second that the first API key may do; root has no bound.
+    /// The first API key's rate limit, in data operations per second. `None` for the root key.
     rate_limit: Option<u64>,
 }
 
@@ -77,7 +77,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         ));
     }
     if let Some(path) = &command.hdr {
-        // Now, and not when all is measured: whether the file can be written.
+        // Check that the file is writable before the run, so that the results are not lost.
         write_distribution(path, "")?;
     }
     let service = reach(&command, session).await?;
@@ -102,7 +102,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     }
 }
 
-/// Finds the nodes and the API keys, and asks every node once.
+/// Resolves the nodes and API keys, and sends a test request to every node.
 async fn reach(command: &Command, session: &mut Session) -> Result<Service, Failure> {
     let mut profile = session.settings.in_use()?;
     let api_keys = match &command.api_keys_file {
@@ -119,7 +119,7 @@ async fn reach(command: &Command, session: &mut Session) -> Result<Service, Fail
         let one = Profile { url: vec![url.clone()], ..profile.clone() };
         let client = settings::builder(&one, session.out.json)?.key(api_keys[0].clone()).build()?;
         client.ping().await?;
-        // Both stores are asked for it, and one of them may be without a leader while the other is measured.
+        // Ignore errors: this reads both stores, and the one that is not benchmarked may have no leader.
         if let Ok(limits) = client.limits().await {
             rate_limit = limits.max_limits.rate_per_second_data_limit;
         }
@@ -132,8 +132,8 @@ async fn reach(command: &Command, session: &mut Session) -> Result<Service, Fail
     Ok(Service { targets, measured, api_keys: api_keys.into(), rate_limit })
 }
 
-/// Where Redis clients connect. A connection has one API key from its begin to its end, so each has a target of its own until
-/// all API keys have met all nodes.
+/// Resolves the Redis listeners. A Redis connection keeps one API key for its lifetime, so connections get separate
+/// targets until every pair of API key and node is covered.
 async fn find_redis(
     command: &Command,
     profile: &Profile,
@@ -157,7 +157,7 @@ async fn find_redis(
     Ok((0..count).map(target).collect())
 }
 
-/// Reads API keys, one a line; empty lines and those that begin with `#` are none. No error shows one.
+/// Reads one API key per line, skipping empty lines and `#` comments. Errors never include a key.
 fn read_api_keys(path: &Path) -> Result<Vec<String>, Failure> {
     let file = path.display();
     let hint = "--api-keys-file takes a text file with one API key a line";

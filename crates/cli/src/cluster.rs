@@ -1,4 +1,4 @@
-//! `insic cluster`: the nodes, and changes of them.
+//! `insic cluster`: shows and changes the cluster's membership.
 
 use std::time::Duration;
 

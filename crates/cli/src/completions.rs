@@ -13,7 +13,7 @@ pub(crate) struct Command {
 }
 
 pub(crate) fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
-    // Into memory first: the generator panics when its output breaks.
+    // Generate into a buffer, because `clap_complete` panics on a write error.
     let mut script = Vec::new();
     clap_complete::generate(command.shell, &mut crate::args::Args::command(), "insic", &mut script);
     session.out.bytes(&script)?;

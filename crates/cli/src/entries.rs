@@ -61,7 +61,7 @@ pub(crate) async fn print_many<S: Keyspace>(many: Many, store: &Store<S>, out: &
     Ok(exit)
 }
 
-/// Writes a value into a file, in place of what the file held.
+/// Writes a value to a file, replacing its contents.
 pub(crate) async fn save<S: Keyspace>(
     store: &Store<S>,
     key: &str,
@@ -88,7 +88,7 @@ pub(crate) struct Listing {
 /// The most entries that are asked for at once.
 const PAGE_ENTRIES_MAX: u64 = 1_000;
 
-/// Lists page by page, so that memory holds one page however many there are.
+/// Lists entries page by page, so that only one page is in memory.
 pub(crate) async fn list<S: Keyspace>(store: &Store<S>, listing: Listing, out: &mut Output) -> Result<Exit, Failure> {
     let Listing { prefix, mut after, entries_max } = listing;
     let mut left = entries_max;

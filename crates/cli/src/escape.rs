@@ -1,5 +1,5 @@
-//! Text that others chose, made safe to show: a control character in a stored key or in a name would act on the
-//! reader's terminal, and a newline would forge a row.
+//! Escapes untrusted text for display. A control character in a key or name could control the user's terminal, and a
+//! newline could forge a row.
 
 use std::borrow::Cow;
 
@@ -24,11 +24,11 @@ pub(crate) fn controls<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
     Cow::Owned(shown)
 }
 
-/// `document` as JSON without control characters. JSON itself leaves DEL and C1 as they are, and many a terminal takes
-/// U+009B for the beginning of an escape sequence; escaped, they are the same document to a parser.
+/// Serializes `document` as JSON with all control characters escaped. JSON allows raw DEL and C1 characters, but many
+/// terminals treat U+009B as the start of an escape sequence. Escaping them does not change the parsed document.
 pub(crate) fn json(document: &impl Serialize) -> serde_json::Result<String> {
     let mut text = serde_json::to_string(document)?;
-    // Outside of its strings, JSON on one line holds none.
+    // Compact JSON has control characters only inside strings, so a global replacement is safe.
     while let Some(c) = text.chars().find(|c| c.is_control()) {
         text = text.replace(c, &format!("\\u{:04x}", u32::from(c)));
     }

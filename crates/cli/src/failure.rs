@@ -1,4 +1,4 @@
-//! How a run ends: the exit code, one sentence on what happened, and one on what to do.
+//! Failures of `insic`: each has an exit code, a message and a hint.
 
 use std::fmt;
 use std::io;
@@ -31,7 +31,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// What went wrong. No message holds an API key.
+/// A failure of a command. Messages never contain an API key.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The command cannot be run as it was given.
@@ -75,12 +75,12 @@ struct ReportBody<'a> {
 }
 
 impl Failure {
-    /// A mistake in usage, and what to do instead.
+    /// Creates a usage error with a hint on how to fix it.
     pub(crate) fn usage(message: impl fmt::Display, hint: impl Into<String>) -> Self {
         Self::Usage { message: message.to_string(), hint: hint.into() }
     }
 
-    /// Prints the failure to standard error, and says how to exit.
+    /// Prints the failure to standard error, and returns the exit code.
     pub(crate) fn report(&self, json: bool, listener: Listener) -> Exit {
         // A closed pipe is not a failure: `head` closes it when it has read enough.
         if matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe) {
@@ -119,7 +119,7 @@ impl Failure {
         }
     }
 
-    /// Whether the key's rate limit is 0, which no waiting helps against.
+    /// Whether the API key's rate limit is 0, so that waiting does not help.
     fn is_shut_out(&self) -> bool {
         self.client_error()
             .and_then(Error::refusal)
@@ -192,7 +192,7 @@ impl Failure {
     }
 }
 
-/// How a refusal ends a run.
+/// Maps a refusal to an exit code.
 pub(crate) fn exit_of(status: u16, code: Option<Code>) -> Exit {
     code.map_or_else(|| exit_of_status(status), exit_of_code)
 }
@@ -260,7 +260,7 @@ fn config_hint(error: &ConfigError) -> &'static str {
     }
 }
 
-/// What to do about a refusal; `wait_seconds` is how long the server asks to wait.
+/// The hint for an error code. `wait_seconds` is the server's `Retry-After`.
 pub(crate) fn code_hint(code: Code, wait_seconds: u64) -> Option<String> {
     let hint = match code {
         Code::Unauthorized => {

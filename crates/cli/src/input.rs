@@ -6,7 +6,7 @@ use insidb_client::Value;
 
 use crate::failure::Failure;
 
-/// Standard input, which gives one argument at most.
+/// Standard input, which can supply at most one argument.
 #[derive(Default)]
 pub(crate) struct Stdin {
     is_taken: bool,
@@ -21,7 +21,7 @@ impl Stdin {
         Ok(String::from_utf8(self.read()?).map_or_else(|error| Value::Bytes(error.into_bytes()), Value::Text))
     }
 
-    /// A text file, as any editor or shell saves it.
+    /// Reads standard input as text in UTF-8 or UTF-16.
     pub(crate) fn text(&mut self) -> Result<String, Failure> {
         text::file::decode(&self.read()?)
             .map_err(|error| Failure::usage(format!("standard input is not text: {error}"), "convert it to UTF-8"))

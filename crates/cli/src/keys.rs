@@ -287,12 +287,12 @@ fn print_one(entity: &response::Entity, out: &mut Output) -> Result<(), Failure>
     Ok(())
 }
 
-/// `1024 of 1GiB`.
+/// Formats usage against a limit, such as `1024 of 1GiB`.
 fn of(used: u64, max: Option<u64>) -> String {
     format!("{} of {}", used, limit(max, size::show))
 }
 
-/// The root key has no limits.
+/// Formats a limit. `None`, as for the root key, is shown as "no limit".
 pub(crate) fn limit(max: Option<u64>, show: impl Fn(u64) -> String) -> String {
     max.map_or_else(|| "no limit".to_owned(), show)
 }

@@ -1,4 +1,4 @@
-//! `insic limits`: what a key uses and may use.
+//! `insic limits`: the usage and limits of an API key.
 
 use clap::{Args, Subcommand, ValueEnum};
 use insidb_client::account::{self, CacheWhenFull};

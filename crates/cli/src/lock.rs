@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use crate::failure::{Exit, Failure};
 use crate::session::Session;
 
-/// How long a command may take to end after it was asked to, when the lock is lost.
+/// How long the command may take to exit after SIGTERM, when the lock is lost.
 const END_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The default of `--wait`.
 const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
@@ -70,7 +70,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     }
 }
 
-/// Waits until the command has ended; none when the lock was lost before.
+/// Waits for the command to exit. Returns `None` if the lock was lost first.
 async fn hold(lock: &Lock, mut child: Child) -> Result<Option<ExitStatus>, Failure> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     loop {
@@ -90,11 +90,11 @@ async fn hold(lock: &Lock, mut child: Child) -> Result<Option<ExitStatus>, Failu
     }
 }
 
-/// Asks the command to end.
+/// Sends SIGTERM to the command.
 fn end(child: &Child) {
     let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(rustix::process::Pid::from_raw);
     if let Some(id) = id {
-        // One that has ended just now needs no signal.
+        // An error means that the process has already exited.
         let _ = rustix::process::kill_process(id, rustix::process::Signal::TERM);
     }
 }

@@ -1,8 +1,8 @@
-//! `insic login`: saves URL and key as a profile.
+//! `insic login`: saves a URL and an API key as a profile.
 //!
-//! 1. The URL is the one given, or the one that the profile already has.
-//! 2. The key is the one given, or is asked for without showing it.
-//! 3. Both are tried with a ping, so that a typing error is met now; then the profile is saved.
+//! 1. The URL comes from the arguments, or else from the existing profile.
+//! 2. The API key comes from the arguments, or else from a prompt that does not echo it.
+//! 3. A ping tests both, so that a typo is caught immediately. Then the profile is saved.
 
 use clap::Args;
 use insidb_client::ConfigError;
@@ -42,7 +42,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     }
     let key = obtain_key(key, &mut session.stdin)?;
     profile.key = Some(key.clone());
-    // Settings that no client can be made of are refused either way.
+    // Building the client validates the settings, even with `--no-check`.
     let client = settings::builder(&profile, session.out.json)?.key(key).build()?;
     if !command.no_check {
         client.ping().await?;

@@ -1,4 +1,4 @@
-//! `insic operators`: keys with names, for those who run the cluster.
+//! `insic operators`: named keys for the cluster's administrators.
 
 use clap::{Subcommand, ValueEnum};
 use insidb_client::access::{self, Operator};

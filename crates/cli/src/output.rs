@@ -1,9 +1,9 @@
-//! What commands print.
+//! The output of commands.
 //!
-//! 1. Text for people is escaped, so that no key or name acts on a terminal or forges a line (`escape`).
-//! 2. `get` and `ls` escape on a terminal only: a script gets the bytes as they are.
-//! 3. Standard output is flushed before anything is written to standard error, so that the two stay in order when they
-//!    go to the same place.
+//! 1. Human-readable text is escaped, so that no key or name can control the terminal or forge a line (`escape`).
+//! 2. `get` and `ls` escape only on a terminal. A script gets the raw bytes.
+//! 3. Standard output is flushed before each write to standard error, so that the two stay in order when they share a
+//!    destination.
 
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::escape;
 
-/// Standard output, for people or as JSON. Every method fails with what writing to it fails with.
+/// Standard output, as text or JSON. All methods pass on write errors.
 pub(crate) struct Output<W: Write = Stdout> {
     stdout: BufWriter<W>,
     /// Whether JSON was asked for.
@@ -29,12 +29,12 @@ impl Output {
 }
 
 impl<W: Write> Output<W> {
-    /// One line of text, whatever is in it.
+    /// Prints one line, with control characters escaped.
     pub(crate) fn line(&mut self, text: &str) -> io::Result<()> {
         writeln!(self.stdout, "{}", escape::controls(text, &[]))
     }
 
-    /// A line of texts with tabs between them, none of which is in a text.
+    /// Prints one line of tab-separated fields. Tabs inside a field are escaped.
     pub(crate) fn fields<const N: usize>(&mut self, fields: [&str; N]) -> io::Result<()> {
         writeln!(self.stdout, "{}", fields.map(|field| escape::controls(field, &[]).into_owned()).join("\t"))
     }
@@ -54,7 +54,8 @@ impl<W: Write> Output<W> {
         if self.json { self.json(&serde_json::json!({ "status": "ok" })) } else { Ok(()) }
     }
 
-    /// A stored value: its bytes and nothing else. On a terminal its lines and tabs, and a newline.
+    /// Prints a stored value unchanged. On a terminal, it escapes control characters other than newlines and tabs, and
+    /// ends with a newline.
     pub(crate) fn value(&mut self, value: &str) -> io::Result<()> {
         if self.is_terminal {
             writeln!(self.stdout, "{}", escape::controls(value, &['\n', '\t']))
@@ -75,7 +76,7 @@ impl<W: Write> Output<W> {
         self.stdout.write_all(escape::json(part)?.as_bytes())
     }
 
-    /// A table: columns with two spaces between them, and no lines.
+    /// Prints a table without borders, with two spaces between columns.
     pub(crate) fn table<const N: usize>(&mut self, header: [&str; N], rows: Vec<[String; N]>) -> io::Result<()> {
         let rows = rows.iter().map(|row| row.each_ref().map(|cell| escape::controls(cell, &[]).into_owned()));
         let mut table = Table::new();
@@ -128,10 +129,10 @@ pub(crate) fn say_notice(text: &str, json: bool) {
     }
 }
 
-/// Says `text` on standard error, in one piece: it is not buffered, and what is written bit by bit mixes with what other
-/// programs write there.
+/// Writes `text` to standard error in a single write. Standard error is unbuffered, so several writes could interleave
+/// with the output of other programs.
 pub(crate) fn say(text: &str) {
-    // With standard error closed, nobody is there to read it, and the exit code is all that is left.
+    // If standard error is closed, the message cannot be reported anywhere. The exit code still is.
     let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
 }
 

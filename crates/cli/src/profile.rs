@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 
-/// How one service is reached, as far as is known.
+/// The connection settings of one service. Any of them may be missing.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Profile {
@@ -26,7 +26,7 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// This, with `fallback` for each setting that is missing.
+    /// Fills the missing settings from `fallback`.
     pub(crate) fn or(self, fallback: Self) -> Self {
         let first = |own: Vec<String>, other| if own.is_empty() { other } else { own };
         Self {
@@ -61,7 +61,7 @@ impl Profiles {
         self.0.remove(name)
     }
 
-    /// Takes out a profile that was asked for.
+    /// Removes and returns the profile `name`. Fails if it does not exist.
     pub(crate) fn named(&mut self, name: &str) -> Result<Profile, Failure> {
         self.remove(name).ok_or_else(|| {
             let known = self.0.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
@@ -74,13 +74,13 @@ impl Profiles {
         })
     }
 
-    /// Puts a profile in, in place of one of that name.
+    /// Adds a profile, replacing any with the same name.
     pub(crate) fn insert(&mut self, name: &str, profile: Profile) {
         self.0.insert(name.to_owned(), profile);
     }
 
-    /// Writes the file whole beside the old one and swaps them, so that an interruption leaves one of the two; the
-    /// new one has mode 0600 from its first byte on. Answers where it lies.
+    /// Saves the profiles atomically, by writing a temporary file and renaming it. The file is created with mode 0600.
+    /// Returns its path.
     pub(crate) fn save(&self) -> Result<PathBuf, Failure> {
         let path = path().ok_or_else(|| {
             Failure::usage("there is nowhere to save a profile", "set XDG_CONFIG_HOME or HOME to an absolute path")
@@ -106,14 +106,14 @@ fn write_private(path: &Path, text: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// By the XDG base directory specification, which has relative paths ignored.
+/// The file's path according to the XDG base directory specification, which says to ignore relative paths.
 fn path() -> Option<PathBuf> {
     let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let directory = absolute("XDG_CONFIG_HOME").or_else(|| Some(absolute("HOME")?.join(".config")))?;
     Some(directory.join("insidb").join("profiles.toml"))
 }
 
-/// Names the line, but shows nothing of it: a key may stand there.
+/// The error gives the line number but not the text, which could contain an API key.
 fn malformed(path: &Path, text: &str, error: &toml::de::Error) -> Failure {
     let line = 1 + error.span().map_or(0, |span| text[..span.start].matches('\n').count());
     Failure::usage(

@@ -22,14 +22,14 @@ use serde::{Deserialize, Serialize};
 use self::{lines::Lines, table::Table};
 use crate::failure::Failure;
 
-/// A key with what it holds, as a line of JSON.
+/// A key and its value, in the JSON Lines format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Record {
     pub(crate) key: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) value: Option<String>,
-    /// A value that is no text.
+    /// The value in base64, if it is not text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) value_base64: Option<String>,
     /// In milliseconds since the Unix epoch; none: it never expires.
@@ -59,7 +59,7 @@ impl Record {
         }
     }
 
-    /// How long it lives from now on. None: its time is over.
+    /// The remaining time to live. `None` if the record has expired, and `Some(None)` if it never expires.
     pub(crate) fn ttl(&self) -> Option<Option<Duration>> {
         let Some(at_ms) = self.expires_at_ms else { return Some(None) };
         at_ms.checked_sub(unix_ms()).filter(|left_ms| *left_ms > 0).map(|left_ms| Some(Duration::from_millis(left_ms)))

@@ -1,4 +1,4 @@
-//! `insic reload`: has a node read its settings and certificates again.
+//! `insic reload`: makes a node reload its settings and certificates.
 
 use crate::failure::{Exit, Failure};
 use crate::session::Session;

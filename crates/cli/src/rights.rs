@@ -1,4 +1,4 @@
-//! Rights, as they are typed and shown.
+//! Parses and formats the rights of API keys.
 
 use std::io;
 

@@ -7,7 +7,7 @@ use crate::output::Output;
 use crate::settings::Settings;
 use crate::{alias, backup, bench, cluster, completions, keys, limits, lock, login, operators, ping, reload, store};
 
-/// Where a command reads, where it prints, and how it reaches the service.
+/// The settings, input and output of a command.
 pub(crate) struct Session {
     pub(crate) settings: Settings,
     pub(crate) stdin: Stdin,

@@ -1,7 +1,7 @@
-//! Where URL and key come from.
+//! Resolves the URL and the API key.
 //!
-//! Each setting is taken from the first of these that has it: the flags; a profile named by `--profile`; the
-//! environment; the profile `default`.
+//! Each setting comes from the first source that has it: the flags, the profile named by `--profile`, the environment,
+//! and the profile `default`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The profile that is used when none is named.
 pub(crate) const DEFAULT_PROFILE: &str = "default";
 
-/// The layers above the default profile.
+/// The sources of settings that override the default profile.
 pub(crate) struct Settings {
     flags: Profile,
     environment: Profile,
@@ -85,7 +85,7 @@ impl Settings {
     }
 }
 
-/// Takes the API key out, which may be `-`.
+/// Removes the API key from `settings` and returns it. It may be `-`, for standard input.
 pub(crate) fn key_of(settings: &mut Profile) -> Result<String, Failure> {
     settings.key.take().ok_or_else(|| {
         Failure::usage(
@@ -122,7 +122,7 @@ pub(crate) fn read_ca(path: &Path) -> Result<Vec<u8>, Failure> {
     let bytes = text::file::read_bytes(path).map_err(refused)?;
     match text::file::decode(&bytes) {
         Ok(pem) => Ok(pem.into_bytes()),
-        // PEM is ASCII; what stands around it may be in an older encoding.
+        // PEM is ASCII, but the text around it may be in a legacy encoding.
         Err(text::file::Error::NotUtf8 { .. }) => Ok(bytes),
         Err(error) => Err(refused(error)),
     }

@@ -1,4 +1,4 @@
-//! Byte counts, as they are typed and shown.
+//! Parses and formats byte counts.
 
 const UNITS: [(&str, u64); 4] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
 

@@ -1,4 +1,4 @@
-//! `insic export` and `insic import`: all of an API key's data, out of a store and into one.
+//! `insic export` and `insic import`: copy all of an API key's data from a store to a file, and back.
 
 use std::{
     fs::File,
@@ -73,7 +73,7 @@ struct Imported {
     keys: u64,
     /// Keys that were skipped because they had expired.
     expired: u64,
-    /// Keys whose expiry was moved to the longest time to live that HTTP takes. Redis clients can set a longer one.
+    /// The number of keys whose time to live was capped at the HTTP API's maximum. Redis clients can set a longer one.
     #[serde(skip)]
     shortened: u64,
 }

@@ -85,7 +85,7 @@ pub(crate) struct Batch {
     file: String,
 }
 
-/// A batch that was done, or the write that was refused.
+/// The result of a batch: whether it was applied, and otherwise which write was refused.
 #[derive(Serialize)]
 struct BatchReport {
     done: bool,
@@ -133,7 +133,8 @@ fn parse(text: &str) -> Result<Vec<BatchWrite>, Failure> {
         refused(index, error.inner())
     };
     let json = || serde_json::Deserializer::from_str(text);
-    // This pass only finds the form: a `Value` keeps the last of two fields with the same name.
+    // This pass only detects the format. It cannot validate, since a `Value` silently keeps the last of two duplicate
+    // fields.
     let documents = json().into_iter().collect::<Result<Vec<serde_json::Value>, _>>();
     let documents =
         documents.map_err(|error| Failure::usage(format!("the writes are not valid JSON: {error}"), hint))?;

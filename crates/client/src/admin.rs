@@ -55,7 +55,7 @@ impl Admin {
         Self { idempotency_key: Some(key.into()), ..self }
     }
 
-    /// Every node of the cluster, in both groups.
+    /// Returns the status of every node in both Raft groups.
     ///
     /// # Errors
     /// See [`Error`].
@@ -80,16 +80,16 @@ impl Admin {
         self.client.read_json(&call(Effect::Write, path::ADMIN_RELOAD)).await
     }
 
-    /// A backup of the whole Value Store, with API keys, limits and aliases, as of one moment.
+    /// Streams a consistent backup of the whole Value Store, with API keys, limits and aliases.
     ///
     /// # Errors
-    /// `overloaded` while another one is taken from the same node; see [`Error`].
+    /// `overloaded` while the node is taking another backup; see [`Error`].
     pub async fn backup(&self) -> Result<Backup, Error> {
         let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_BACKUP);
         self.client.open_private(&call).await.map(Backup::new)
     }
 
-    /// Takes the node that listens at this peer address into the cluster: as a learner, and as a voter when it has caught
+    /// Adds the node at this peer address to the cluster. It joins as a learner, and becomes a voter when it has caught
     /// up.
     ///
     /// # Errors
@@ -179,7 +179,7 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::ADMIN_RIGHTS_SET).json(&body)).await.map(drop)
     }
 
-    /// What an API key and its aliases may do.
+    /// Returns the rights of an API key and its aliases.
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].

@@ -12,8 +12,8 @@ pub struct Answer<T> {
     /// After a write: the scope's counter of accepted writes to this store. After a get: the revision at which the
     /// key was last written.
     pub revision: Option<u64>,
-    /// On every answer of the cache: revisions compare only within one generation, and a new one means that the
-    /// cache was lost and starts empty.
+    /// The Cache's generation, set on every response from the Cache. Revisions are comparable only within one
+    /// generation. A new generation means that the Cache lost its data.
     pub cache_generation: Option<u64>,
     /// On a stale read: the time since the node last heard from the leader.
     pub staleness: Option<Duration>,
@@ -41,7 +41,7 @@ impl<T> Answer<T> {
     }
 }
 
-/// A header that holds a whole number.
+/// Parses a header as an integer.
 pub(crate) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
     headers.get(name)?.to_str().ok()?.trim().parse().ok()
 }

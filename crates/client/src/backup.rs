@@ -18,10 +18,10 @@ impl Backup {
         Self { response }
     }
 
-    /// The next piece; `None` at the end.
+    /// Returns the next chunk of the backup, or `None` at the end.
     ///
     /// # Errors
-    /// [`Error::Interrupted`] when the rest does not come.
+    /// [`Error::Interrupted`] if the stream breaks off.
     pub async fn piece(&mut self) -> Result<Option<Bytes>, Error> {
         let piece = self.response.chunk().await;
         piece.map_err(|error| Transport::broken_off(self.response.url(), &error))

@@ -1,4 +1,4 @@
-//! Several writes as one.
+//! Atomic batches of writes.
 
 use api::write::{self, BatchWrite, Op};
 

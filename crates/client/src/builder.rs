@@ -1,4 +1,4 @@
-//! Setting a client up.
+//! Configures and builds a client.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub struct Builder {
     tell_ignored: Option<TellIgnored>,
 }
 
-// Programs may take a builder into `catch_unwind`. It only holds its callbacks, and never calls them.
+// The builder is unwind safe: it only stores its callbacks, and never calls them.
 impl UnwindSafe for Builder {}
 impl RefUnwindSafe for Builder {}
 
@@ -161,8 +161,8 @@ impl Builder {
         let http = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
             .default_headers(headers(self.key.as_deref())?)
-            // A redirect is followed by `transport`, which knows where the key may go; and a database is asked
-            // directly, whatever proxy the environment names for browsers.
+            // `transport` follows redirects itself, because it knows which hosts may receive the API key. Proxies from
+            // the environment are ignored, so that the client connects to the database directly.
             .redirect(reqwest::redirect::Policy::none())
             .no_proxy()
             .retry(reqwest::retry::never())
@@ -184,8 +184,8 @@ impl Builder {
     }
 }
 
-/// How long an unused connection is kept: less than servers do, since a write that meets a closing connection has an
-/// unknown outcome.
+/// How long an idle connection is kept. This is shorter than the server's timeout, because a write on a closing
+/// connection has an unknown outcome.
 const POOL_IDLE: Duration = Duration::from_secs(10);
 
 fn headers(key: Option<&str>) -> Result<HeaderMap, ConfigError> {
@@ -199,7 +199,7 @@ fn headers(key: Option<&str>) -> Result<HeaderMap, ConfigError> {
     Ok(headers)
 }
 
-/// Parses URLs. Errors name no URL, since one with a password in it would be shown.
+/// Parses URLs. Errors omit the URL, which could contain a password.
 fn parse_urls(texts: &[String]) -> Result<Vec<Url>, ConfigError> {
     texts
         .iter()

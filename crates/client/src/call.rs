@@ -1,11 +1,11 @@
-//! One request, before it is known which node gets it.
+//! A request, independent of the node that it is sent to.
 
 use bytes::Bytes;
 use reqwest::{Method, Url};
 use serde::Serialize;
 
-/// The longest URL that is sent, in bytes. The server takes 65,534, but many a proxy ends at 8 KiB; longer keys go
-/// into a body.
+/// The longest URL that is sent, in bytes. The server accepts 65,534, but many proxies allow only 8 KiB. Longer keys
+/// are sent in the body.
 pub(crate) const URL_BYTES_MAX: usize = 8 * 1024;
 
 /// Which of a node's two addresses serves the call.
@@ -59,13 +59,13 @@ impl Call {
         }
     }
 
-    /// The same call, tried once.
+    /// Marks the call as a probe, which is not retried.
     pub(crate) fn probe(mut self) -> Self {
         self.is_probe = true;
         self
     }
 
-    /// The same call, tried once at the first node that can be reached.
+    /// Marks the call as a probe that is sent once, to the first reachable node.
     pub(crate) fn probe_any(self) -> Self {
         Self { skips_unreachable: true, ..self.probe() }
     }
@@ -76,13 +76,13 @@ impl Call {
         self
     }
 
-    /// The same call with a parameter in its query.
+    /// Adds a query parameter.
     pub(crate) fn query(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.query.push((name, value.into()));
         self
     }
 
-    /// The same call with `body` as JSON.
+    /// Sets `body` as the JSON body.
     pub(crate) fn json(mut self, body: &impl Serialize) -> Self {
         let text = serde_json::to_vec(body).expect("the contract's types are plain structs with text for keys");
         self.body = Some(Bytes::from(text));
@@ -102,6 +102,6 @@ impl Call {
 
 /// Whether a query that holds `texts` stays within [`URL_BYTES_MAX`] however they are escaped.
 pub(crate) fn fits_url(texts: &[&str]) -> bool {
-    // Three bytes for an escaped one; a quarter of the room is left to host, path and the other parameters.
+    // Escaping can triple each byte. A quarter of the limit is reserved for the host, the path and other parameters.
     texts.iter().map(|text| 3 * text.len()).sum::<usize>() <= URL_BYTES_MAX / 4 * 3
 }

@@ -207,7 +207,7 @@ impl Client {
         self.transport.once.has_level(level, ask).await
     }
 
-    /// Sends, and takes the body as JSON.
+    /// Sends the call, and parses the response body as JSON.
     pub(crate) async fn answer<T: DeserializeOwned>(&self, call: &Call) -> Result<Answer<T>, Error> {
         let success = self.send(call).await?;
         match serde_json::from_slice(&success.body) {

@@ -7,7 +7,7 @@ use api::request;
 use crate::error::Error;
 use crate::store::{Keyspace, Store};
 
-/// The most keys that one page may hold, by the contract.
+/// The API's maximum page size.
 const PAGE_KEYS_MAX: u64 = 1000;
 
 /// Walks through keys in byte order. Each page starts after the last key of the previous page, so late pages cost
@@ -60,7 +60,7 @@ impl<S: Keyspace> Cursor<S> {
         Ok(self.page.pop_front())
     }
 
-    /// The keys that [`Self::next`] still holds, or else the next page; empty after the last one.
+    /// Returns the keys that [`Self::next`] has buffered, or else the next page. Empty after the last page.
     ///
     /// # Errors
     /// See [`Error`].

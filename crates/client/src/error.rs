@@ -101,8 +101,8 @@ impl Error {
         self.refusal().and_then(|refusal| refusal.retry_after)
     }
 
-    /// Whether sending the same request again, unchanged, is safe and may succeed. `false` for what the server will
-    /// refuse again, and for what may have been done already.
+    /// Whether retrying the same request is safe and may succeed. `false` if the server would refuse it again, or if it
+    /// may already have been applied.
     #[must_use]
     pub fn is_retry_safe(&self) -> bool {
         match self {

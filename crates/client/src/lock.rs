@@ -1,4 +1,4 @@
-//! A lock among all clients of a cluster: a key of the Value Store that expires, and that its holder renews.
+//! A distributed lock: an expiring key in the Value Store that its holder keeps renewing.
 
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ impl Store<Values> {
 }
 
 impl Lock {
-    /// Whether it is certainly held.
+    /// Whether the lock is certainly still held.
     #[must_use]
     pub fn is_held(&self) -> bool {
         Instant::now() < *self.until.borrow()
@@ -88,7 +88,7 @@ impl Lock {
                 () = sleep_until(end) => return,
                 changed = until.changed() => {
                     if changed.is_err() {
-                        // Nobody renews it any more.
+                        // The renewal task has ended, so the lock lasts until its current expiry.
                         sleep_until(end).await;
                         return;
                     }

@@ -16,7 +16,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(30);
 
 /// The cluster's feature level, and the generator of this client's idempotency keys.
 pub(crate) struct Once {
-    /// The feature level that the cluster was found to have; 0 as long as nobody asked.
+    /// The cluster's known feature level; 0 until a node has reported it.
     level: AtomicU64,
     asked: Mutex<Option<Instant>>,
     /// The random prefix of all idempotency keys of this client.

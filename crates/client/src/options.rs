@@ -40,7 +40,7 @@ impl From<Vec<u8>> for Value {
 }
 
 impl Value {
-    /// As the fields `value` and `value_base64`, of which one is there.
+    /// Converts to the fields `value` and `value_base64`. Exactly one of them is set.
     pub(crate) fn into_fields(self) -> (Option<String>, Option<String>) {
         match self {
             Self::Text(text) => (Some(text), None),

@@ -1,10 +1,10 @@
 //! Error responses, and whether they prove that a write was not applied.
 //!
-//! 1. The body is problem JSON, since every request asks for it; an older server or a proxy sends something else.
-//! 2. The headers add what a caller needs to wait or to shrink: `Retry-After`, usage, quota, rate.
-//! 3. An older server says that it has too many connections before it reads the request, and so its `Accept`.
-//! 4. A refused read is just that. A refused write was not done if the status is below 500, or if its code says so;
-//!    every other answer leaves its outcome unknown.
+//! 1. The body is problem JSON, since every request asks for it. An older server or a proxy may send another format.
+//! 2. Headers give `Retry-After`, the usage, the quota and the rate limit.
+//! 3. An older server reports too many connections before it reads the request, so that reply ignores `Accept`.
+//! 4. A failed read is always a refusal. A failed write was not applied if the status is below 500, or if its code says
+//!    so. Any other response leaves its outcome unknown.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use crate::answer::{Answer, number};
 use crate::call::Effect;
 use crate::error::Error;
 
-/// The most that is kept of an answer's text, in bytes: it is a sentence, and what is longer is not InsiDB's.
+/// How many bytes of an error message are kept. InsiDB's messages are one sentence, so longer text comes from
+/// elsewhere.
 const DETAIL_BYTES_MAX: usize = 512;
 
 /// The plain-text answer of an older node that has too many connections. It reads no request from it.
@@ -63,7 +64,7 @@ pub struct RateLimit {
 }
 
 impl RateLimit {
-    /// Whether no request is let through, however long one waits: the limit is 0.
+    /// Whether the limit is 0, so that waiting does not help.
     #[must_use]
     pub fn refuses_all(self) -> bool {
         self.per_second == 0
@@ -83,7 +84,8 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// The part of a problem document that is used. The code is text here, so that a later server's new one is no error.
+/// The fields of a problem document that the client uses. The code is a string, so that unknown codes from newer
+/// servers still parse.
 #[derive(Deserialize)]
 struct Problem {
     detail: String,
@@ -113,7 +115,7 @@ impl Refusal {
         }
     }
 
-    /// The error that this refusal is, for a read or a write.
+    /// Converts the response to an [`Error`]. For a write, that may be an unknown outcome.
     pub(crate) fn into_error(self, effect: Effect, node: &str, body: &[u8]) -> Error {
         match effect {
             Effect::Read => Error::Refused(Box::new(self)),
@@ -139,7 +141,7 @@ fn is_upgrade(body: &[u8]) -> bool {
     serde_json::from_slice::<Problem>(body).is_ok_and(|problem| problem.code == Reason::UpgradeUnfinished.as_str())
 }
 
-/// The one line of a `text/plain` answer; anything else is a proxy's page, which helps nobody.
+/// Extracts the message of a `text/plain` response. Other bodies, such as a proxy's error page, are discarded.
 fn plain_text(status: u16, headers: &HeaderMap, body: &[u8]) -> String {
     let is_plain = headers
         .get(CONTENT_TYPE)

@@ -1,4 +1,4 @@
-//! When a failed try may be followed by another. Pure, but for the jitter.
+//! The retry policy. It is deterministic except for the jitter.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -9,24 +9,24 @@ use api::code::Code;
 use crate::error::Error;
 use crate::refusal::RateLimit;
 
-/// The bounds of trying again.
+/// The limits on retries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
-    /// The most tries of one call, or rounds of all nodes, the first included ([`Policy::pause`]).
+    /// The maximum number of attempts per call, or of rounds over all nodes, including the first ([`Policy::pause`]).
     pub(crate) tries_max: u32,
     /// The pause after the first round; it doubles with each.
     pub(crate) backoff: Duration,
-    /// The longest pause. When the server asks for a longer one, the error is handed out instead.
+    /// The longest pause. If the server asks for a longer one, the error is returned instead.
     pub(crate) wait_max: Duration,
 }
 
 impl Policy {
-    /// How long to pause after try number `tried` (from 1) failed with `error`; `None` to give up.
+    /// How long to pause after attempt number `tried` (from 1) failed with `error`; `None` to give up.
     ///
-    /// After a failure that concerns only one node, the next node is tried without a pause. Trying each node once is
-    /// a round, and there are `tries_max` rounds. Any other failure pauses after every try, and ends after `tries_max` tries or
-    /// one for each node. A rate limit and a body that was sent too slowly are the caller's to mend: safe to retry, but
-    /// not retried here.
+    /// After a failure that concerns only one node, the next node is tried without a pause. Trying each node once is a
+    /// round, and there are `tries_max` rounds. Any other failure pauses after every attempt, and ends after
+    /// `tries_max` attempts or one for each node. Rate limit errors and slow-body timeouts are safe to retry, but that
+    /// is left to the caller.
     pub(crate) fn pause(&self, tried: u32, nodes: usize, error: &Error) -> Option<Duration> {
         let nodes = u32::try_from(nodes).unwrap_or(u32::MAX).max(1);
         let is_callers =
@@ -46,18 +46,18 @@ impl Policy {
     }
 }
 
-/// Waiting for a rate limit to let a call in.
+/// The settings for waiting and retrying when a call is rate limited.
 #[derive(Clone)]
 pub(crate) struct RateLimitWait {
-    /// The longest that one call waits, all its pauses together.
+    /// The maximum total wait of one call.
     pub(crate) total_max: Duration,
-    /// Is told of each pause before it begins.
+    /// A callback that is called before each pause.
     pub(crate) tell: Arc<dyn Fn(Duration) + Send + Sync>,
 }
 
 impl RateLimitWait {
-    /// How long to pause after `error`, when the call has `waited` so long already; `None` when that would not help, or would
-    /// take too long.
+    /// How long to pause after `error`, given that the call has already `waited`. `None` if waiting would not help or
+    /// would take too long.
     pub(crate) fn pause(&self, waited: Duration, error: &Error) -> Option<Duration> {
         let refusal = error.refusal().filter(|refusal| refusal.status == 429)?;
         // `Retry-After` counts whole seconds. Wait at least one.
@@ -70,8 +70,9 @@ impl RateLimitWait {
     }
 }
 
-/// Whether another node may well do at once what this one could not: it was not reached, or it knows no leader or holds
-/// no lease, as one that is cut off from the others, or its disk is full. What it asks to wait is meant for its own sake.
+/// Whether the error is specific to one node, so that another node can be tried immediately. The node may be
+/// unreachable, cut off from the others (no leader or no lease), or out of disk space. Its `Retry-After` applies only
+/// to itself.
 fn is_one_nodes_trouble(error: &Error) -> bool {
     match error {
         Error::Unreachable { .. } => true,
@@ -83,7 +84,7 @@ fn is_one_nodes_trouble(error: &Error) -> bool {
     }
 }
 
-/// A random time between half of `pause` and the whole, so that clients that failed together do not return together.
+/// A random time between half of `pause` and all of it, so that clients that failed together do not retry together.
 fn jitter(pause: Duration) -> Duration {
     // A hasher's seed is the only source of randomness in std.
     let sample = RandomState::new().hash_one(0_u8) >> 32;

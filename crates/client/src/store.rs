@@ -142,7 +142,7 @@ impl<S: Keyspace> Store<S> {
 
     fn iterate_call(&self, page: &request::Iterate) -> Call {
         let prefix = page.prefix.as_deref().unwrap_or_default();
-        // The store's own route takes a page without a prefix from the root key alone.
+        // The store's own route allows an empty prefix only for the root key, so use the route for all keys.
         let route = if prefix.is_empty() {
             format!("{}{}", S::ALL_KEYS_PATH, path::ITERATE_ALL)
         } else {
@@ -214,7 +214,7 @@ impl Store<Values> {
     }
 }
 
-/// A page of keys, as one route or another answers it.
+/// A page of keys. The routes return it in different JSON shapes.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Keys {

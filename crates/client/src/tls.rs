@@ -1,4 +1,4 @@
-//! TLS by rustls with ring, whose build needs a C compiler and nothing else.
+//! TLS configuration, using rustls with ring, which needs only a C compiler to build.
 
 use std::sync::Arc;
 

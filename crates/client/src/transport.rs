@@ -1,4 +1,4 @@
-//! From a call to an answer: which node, how many tries, and what a broken connection means.
+//! Sends calls: chooses the node, retries, and classifies connection failures.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use crate::once::Once;
 use crate::refusal::Refusal;
 use crate::retry::{Policy, RateLimitWait};
 
-/// How often a node may send a write on to the leader: the leader may change while the redirect is under way.
+/// The maximum number of redirects to the leader per write. One is not enough, because the leader may change meanwhile.
 const REDIRECTS_MAX: usize = 3;
 
 /// The longest that a stream may take.
 const STREAM_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-/// The nodes of one listener, and which of them answered last.
+/// The URLs of one kind of listener, and the node that answered last.
 pub(crate) struct Nodes {
     urls: Vec<Url>,
     preferred: AtomicUsize,
@@ -32,7 +32,7 @@ impl Nodes {
         Self { urls, preferred: AtomicUsize::new(0) }
     }
 
-    /// Which of them a request to `url` went to; none for a node that only the others know.
+    /// The index of the node that `url` points to. `None` if that node is not configured, as after a redirect.
     fn at(&self, url: &Url) -> Option<usize> {
         self.urls.iter().position(|node| node.origin() == url.origin())
     }
@@ -53,11 +53,11 @@ pub(crate) struct Transport {
 /// Is called with the names of fields that a node has ignored.
 pub(crate) type TellIgnored = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// A success, read whole.
+/// A successful response with its complete body.
 pub(crate) struct Success {
     pub(crate) headers: HeaderMap,
     pub(crate) body: Vec<u8>,
-    /// Who answered, for messages.
+    /// The node that answered, for error messages.
     pub(crate) node: String,
     pub(crate) status: u16,
 }
@@ -76,7 +76,7 @@ impl Transport {
         };
         let first = nodes.preferred.load(Ordering::Relaxed);
         let mut tried = 0;
-        // Why this round of all nodes has brought no answer so far.
+        // The most informative error so far in this round over the nodes.
         let mut round: Option<Error> = None;
         let mut waited = Duration::ZERO;
         let mut unknown: Option<Error> = None;
@@ -113,7 +113,7 @@ impl Transport {
             {
                 continue;
             }
-            // A node that answered says more than one that cannot be reached: why, and how long to wait.
+            // Prefer a node's response to a connection failure, because it gives a reason and a time to wait.
             let error = match (round.take(), error) {
                 (Some(said), Error::Unreachable { .. }) => said,
                 (Some(_) | None, error) => error,
@@ -121,7 +121,7 @@ impl Transport {
             match self.policy.pause(tried, nodes.urls.len(), &error) {
                 Some(pause) if !call.is_probe => {
                     tokio::time::sleep(pause).await;
-                    // Without a pause it goes on in the same round.
+                    // A zero pause means that the same round continues.
                     round = pause.is_zero().then_some(error);
                 }
                 Some(_) | None => return Err(unknown.unwrap_or(error)),
@@ -183,7 +183,7 @@ impl Transport {
         request.send().await.map_err(|error| broken(call.effect, url, &error))
     }
 
-    /// Reads the answer whole, and tells success from refusal.
+    /// Reads the whole response, and returns an error if it is a refusal.
     async fn read(
         &self,
         effect: Effect,
@@ -222,8 +222,8 @@ impl Transport {
     }
 }
 
-/// What a failed try proves: without a connection, or before the first byte of the request, nothing was sent; after that, a
-/// write may have been done.
+/// Classifies a transport error. If it happened before the first byte of the request, nothing was sent. After that, a
+/// write may have been applied.
 fn broken(effect: Effect, url: &Url, error: &reqwest::Error) -> Error {
     if error.is_connect() {
         return Error::Unreachable { node: node(url), reason: root_cause(error) };
@@ -235,7 +235,7 @@ fn broken(effect: Effect, url: &Url, error: &reqwest::Error) -> Error {
     lost(effect, url, if error.is_timeout() { "timed out".to_owned() } else { root_cause(error) })
 }
 
-/// Whether the request was never begun: it had no connection yet, or the connection ended while it waited to be written.
+/// Whether no byte of the request was sent: it had no connection yet, or the connection closed while it was queued.
 fn was_never_sent(error: &reqwest::Error) -> bool {
     let mut cause = error.source();
     while let Some(inner) = cause {
@@ -260,7 +260,7 @@ fn unexpected(url: &Url, status: u16, reason: &'static str) -> Error {
     Error::UnexpectedAnswer { node: node(url), status, reason }
 }
 
-/// The innermost cause: the layers around it say nothing, and the outermost would show the URL with its key.
+/// The message of the innermost cause. The outer errors add nothing, and the outermost would show the URL with its key.
 fn root_cause(error: &reqwest::Error) -> String {
     let Some(mut cause) = error.source() else { return "the request could not be sent".to_owned() };
     while let Some(inner) = cause.source() {

@@ -186,7 +186,7 @@ impl<S: Keyspace> Store<S> {
         body.prefix = Some(prefix.to_owned());
         let mut deleted = 0;
         loop {
-            // A step may be repeated: it would delete the same keys.
+            // A step is safe to retry, because it would delete the same keys.
             let step: Answer<Cleared> = self.ask(Method::POST, path::CLEAR, &body).await?;
             deleted += step.value.deleted;
             if step.value.done {

@@ -1,9 +1,9 @@
-//! Whether the disks have room for more, and what goes on while they have none.
+//! Tracks whether the disks are full, and decides which commands are accepted while they are.
 //!
-//! 1. The log says for each proposal whether it has room to grow. The store finds out when a checkpoint, or the
-//!    installation of a snapshot, runs into a full disk. That is repeated until there is room.
-//! 2. Until then, writes are refused. They are also refused while a majority of the members has no room, since nothing
-//!    could be committed.
+//! 1. The log is asked for disk space on every proposal. The store detects a full disk when a checkpoint or a snapshot
+//!    installation fails, and retries that operation until it succeeds.
+//! 2. Until then, writes are refused. They are also refused while a majority of the members lacks disk space, since
+//!    nothing could be committed.
 //! 3. A few small commands are [vital](is_vital), and are always accepted.
 
 use std::{
@@ -19,15 +19,14 @@ use state::command::Command;
 
 use crate::log::LocalLog;
 
-/// How long to wait before what found the disk full is tried again.
+/// The pause before retrying an operation that failed on a full disk.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 
-/// Asks a log whether it has no room to grow. Called for every proposal: it must be quick.
+/// Returns whether the log's disk is full. Called for every proposal, so it must be fast.
 pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// Whether a command goes on when the disk is full. What a node needs to come up and serve reads is a few small
-/// entries. The log always has room for them: its next segment is made ahead of need, so a full disk leaves it most of
-/// one.
+/// Whether a command is accepted even when the disk is full. A node needs these few small entries to start and serve
+/// reads. They always fit: the log preallocates its next segment, so most of a segment is free when the disk fills up.
 pub(crate) fn is_vital(command: &Command) -> bool {
     match command {
         Command::Registry(_) | Command::RaiseLevel(_) => true,
@@ -45,9 +44,9 @@ pub(crate) fn is_vital(command: &Command) -> bool {
     }
 }
 
-/// An error that can be a full disk below the store.
+/// A storage error whose cause may be a full disk.
 pub(crate) trait StoreError {
-    /// The file that finds no room, when that is the error.
+    /// The path of the file that could not be written, if the cause is a full disk.
     fn full_disk(&self) -> Option<&str>;
 }
 
@@ -69,7 +68,7 @@ impl StoreError for state::snapshot::Error {
     }
 }
 
-/// What one member knows of the room on its own disks, and on those of the others.
+/// One member's view of whether its own disks, or those of a majority, are full.
 pub(crate) struct DiskSpace {
     is_store_full: AtomicBool,
     is_log_full: DiskFull,
@@ -81,31 +80,31 @@ impl DiskSpace {
         Self { is_store_full: AtomicBool::new(false), is_log_full, majority_lacks_disk_space: AtomicBool::new(false) }
     }
 
-    /// Whether the store has no room to grow.
+    /// Whether the storage engine's disk is full.
     pub(crate) fn is_store_full(&self) -> bool {
         self.is_store_full.load(Ordering::Relaxed)
     }
 
-    /// Whether the log or the store has no room to grow.
+    /// Whether the disk of the log or of the storage engine is full.
     pub(crate) fn is_full(&self) -> bool {
         (self.is_log_full)() || self.is_store_full()
     }
 
-    /// Whether a proposal that needs room could not be committed, for want of room here or on a majority.
+    /// Whether writes must be refused because this member, or a majority of the voters, is out of disk space.
     pub(crate) fn lacks_disk_space(&self) -> bool {
         self.is_full() || self.majority_lacks_disk_space.load(Ordering::Relaxed)
     }
 
-    /// Notes whether no majority of the voters has room; true when that is news.
+    /// Records whether too few voters have disk space to form a majority. Returns true if the value changed.
     pub(crate) fn note_majority(&self, lacks_disk_space: bool) -> bool {
         self.majority_lacks_disk_space.swap(lacks_disk_space, Ordering::Relaxed) != lacks_disk_space
     }
 
-    /// Repeats what needs room below the store for as long as the disk stays full. Meanwhile writes are refused, and
-    /// the log gives back the space that it can do without. `on_full` is called when the disk is first found full.
+    /// Retries a storage operation for as long as it fails on a full disk. Meanwhile writes are refused, and the log
+    /// releases its spare disk space. `on_full` is called when the disk is first found full.
     ///
     /// # Errors
-    /// Those of an attempt, except for a full disk.
+    /// Any error of `attempt` other than a full disk.
     pub(crate) async fn retry_while_full<T, E: StoreError, F: Future<Output = Result<T, E>>>(
         &self,
         what: &str,

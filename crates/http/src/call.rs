@@ -1,4 +1,4 @@
-//! One request as its handler sees it, after the layers.
+//! The request context that handlers receive after the middleware layers.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -21,9 +21,9 @@ use crate::{
     request::{body::Payload, json, query::Query},
 };
 
-/// One request, past the layers: what its handler works with.
+/// An admitted request, as passed to its handler.
 pub(crate) struct Call<'a> {
-    /// What every request shares.
+    /// The application state that all requests share.
     pub app: &'a App,
     /// The URL.
     pub uri: &'a Uri,
@@ -31,7 +31,7 @@ pub(crate) struct Call<'a> {
     pub(crate) headers: &'a HeaderMap,
     /// The body, unread.
     pub(crate) payload: &'a mut Payload,
-    /// What the audit log will say of it, on the routes that it covers.
+    /// The request's audit record, if the route is audited.
     pub(crate) audit: Option<&'a mut Audit>,
 }
 
@@ -73,7 +73,7 @@ impl<'a> Call<'a> {
         Ok(body)
     }
 
-    /// As [`Call::json`], and names ignored fields inside of others too.
+    /// As [`Call::json`], but also reports ignored fields of nested objects.
     ///
     /// # Errors
     /// As [`Call::json`].
@@ -83,7 +83,7 @@ impl<'a> Call<'a> {
         Ok(body)
     }
 
-    /// The body as JSON; nothing at all is the default.
+    /// Parses the body as JSON. An empty body gives `T::default()`.
     ///
     /// # Errors
     /// As [`Call::json`].
@@ -92,12 +92,12 @@ impl<'a> Call<'a> {
         if text.is_empty() { Ok(T::default()) } else { self.parse(text).await }
     }
 
-    /// When the store must have answered, counted from now. Called when the whole request has arrived.
+    /// The deadline for the store operation, counted from now. Call this after the whole request has arrived.
     pub(crate) fn deadline(&self) -> Instant {
         Instant::now() + self.app.service.bounds.request_time_max
     }
 
-    /// A tenant's key.
+    /// Validates `text` as a data key.
     ///
     /// # Errors
     /// 400 when it is empty or too large.
@@ -105,7 +105,7 @@ impl<'a> Call<'a> {
         Ok(Key::new(text.into().into_owned(), self.app.service.bounds.value_bytes_max)?)
     }
 
-    /// A value to store.
+    /// Validates `bytes` as a value.
     ///
     /// # Errors
     /// 400 when it is too large.
@@ -114,16 +114,16 @@ impl<'a> Call<'a> {
     }
 }
 
-/// A caller and its request.
+/// A request with its authenticated caller.
 pub(crate) struct KnownCall<'a> {
     /// The request.
     pub(crate) call: Call<'a>,
-    /// Who makes it.
+    /// The authenticated caller.
     pub(crate) known: Arc<KnownCaller>,
 }
 
 impl KnownCall<'_> {
-    /// On whose account the request's parts of what all share are; the root key has none.
+    /// The tenant's in-flight usage, which this request is charged to. `None` for the root key and for operators.
     pub(crate) fn scope_in_flight(&self) -> Option<Arc<ScopeInFlight>> {
         self.known.scope_in_flight().cloned()
     }
@@ -136,10 +136,11 @@ impl KnownCall<'_> {
         Ok(permit(self.known.caller.rights.may_read(key))?)
     }
 
-    /// Changes keys, aliases, limits or operators if the caller is still valid, and tells the audit log what it is about.
+    /// Checks the caller again, notes the change in the audit record, and applies it to API keys, aliases, limits or
+    /// operators.
     ///
     /// # Errors
-    /// As [`KnownCall::renew_caller`], and refusals of the state.
+    /// As [`KnownCall::renew_caller`], and rejections by the state machine.
     pub(crate) async fn administer(&mut self, admin: Admin) -> Result<(), Error> {
         self.prepare_admin(&admin)?;
         Ok(self.call.app.service.administer(admin, self.call.deadline()).await?)

@@ -1,35 +1,36 @@
-//! Errors in the words by which Redis clients tell them apart.
+//! Error replies, with the prefixes that Redis clients use to classify errors.
 //!
-//! Many clients repeat a command by themselves when its error begins with `MASTERDOWN`. So only what was surely not done
-//! is answered with it.
+//! Many clients automatically retry a command whose error begins with `MASTERDOWN`. So that prefix is used only when
+//! the command was certainly not applied.
 
 use std::borrow::Cow;
 
 use resp::reply::Writer;
 use state::{kv, outcome::Rejection};
 
-/// Why a command was not carried out.
+/// Why a command failed.
 #[derive(Debug)]
 pub(super) enum Error {
-    /// The command cannot be done as it was sent: the code and the text.
+    /// The command is invalid as sent. Holds the error prefix and the message.
     Invalid(&'static str, Cow<'static, str>),
-    /// A script or command was stopped, so that nothing of it, nor of the transaction around it, was done.
+    /// A script or command was aborted. Neither it nor its enclosing transaction took effect.
     Stopped(&'static str),
     /// The client has not authenticated, or its API key is not valid any more.
     NoAuth,
-    /// The API key is none.
+    /// `AUTH` or `HELLO` was given an invalid API key.
     WrongPass,
-    /// The scope's rate limit.
+    /// The scope's rate limit is exceeded.
     RateLimited,
-    /// Nothing was done: somebody else changed the same keys again and again.
+    /// Not applied: every attempt conflicted with concurrent writes to the same keys.
     Contended,
-    /// Nothing was done: an earlier command of the pipeline has failed, and the client may send both again.
+    /// Not applied: an earlier command of the pipeline failed, and the client may resend both.
     Skipped,
-    /// Nothing was done, for this reason, and `EXEC` has ended the watch. Sent again, the transaction would have no guard.
+    /// Not applied, for the wrapped reason. `EXEC` has cleared the `WATCH`, so a resent transaction would run
+    /// unguarded.
     WatchEnded(Box<Self>),
-    /// `DEL` or `FLUSHDB` has failed for this reason, and may have deleted some or all of its keys.
+    /// `DEL` or `FLUSHDB` failed for the wrapped reason, and may have deleted some or all of its keys.
     DeleteUnfinished(Box<Self>),
-    /// The product's own answer.
+    /// An error from the service layer.
     Service(service::Error),
 }
 
@@ -70,12 +71,12 @@ impl Error {
         Self::Invalid("ERR", text.into())
     }
 
-    /// The wrong number of arguments, of a command by its full name.
+    /// The error for a wrong number of arguments. `name` is the command's full name.
     pub(super) fn arity(name: &str) -> Self {
         Self::invalid(format!("wrong number of arguments for '{name}' command"))
     }
 
-    /// A command that is larger than `bytes_max`.
+    /// The error for a command that is larger than `bytes_max`.
     pub(super) fn too_large(bytes_max: usize, value_bytes_max: usize) -> Self {
         Self::invalid(format!(
             "the command is over {bytes_max} bytes: a value may have {value_bytes_max} bytes (max_value_size), \
@@ -83,17 +84,17 @@ impl Error {
         ))
     }
 
-    /// A time that is none, of a command by its name.
+    /// The error for an invalid expire time in the command `name`.
     pub(super) fn expire_time(name: &str) -> Self {
         Self::invalid(format!("invalid expire time in '{name}' command"))
     }
 
-    /// Whether clients may send the command again with all that followed it, so that the rest of the pipeline must be skipped.
+    /// Whether the rest of the pipeline must be skipped, because the client may resend this command and all later ones.
     pub(super) fn ends_pipeline(&self) -> bool {
         self.is_outcome_unknown() || self.cause().describe().0 == MASTERDOWN
     }
 
-    /// Whether the command may have been done.
+    /// Whether the command may have been applied.
     pub(super) fn is_outcome_unknown(&self) -> bool {
         matches!(self, Self::Service(service::Error::OutcomeUnknown) | Self::DeleteUnfinished(_))
     }
@@ -103,7 +104,8 @@ impl Error {
         if let Self::WatchEnded(cause) | Self::DeleteUnfinished(cause) = self { cause } else { self }
     }
 
-    /// The answer to an `EXEC` that had watched keys. It never invites the client to send the same transaction again.
+    /// Converts the error for an `EXEC` with watched keys, so that the reply never prompts a client to resend the
+    /// transaction.
     pub(super) fn after_watch(self) -> Self {
         let invites_retry = self.is_transient()
             || matches!(
@@ -131,7 +133,7 @@ impl Error {
         format!("{code} {text}")
     }
 
-    /// The reply's text without its advice, which does not hold for an error that wraps this one.
+    /// The reply's text without the advice after `;`, which would be wrong for an error that wraps this one.
     fn reason(&self) -> String {
         self.to_text().split(';').next().unwrap_or_default().to_owned()
     }

@@ -1,5 +1,5 @@
-//! How many requests one core parses a second, from a pipeline in pieces as a socket gives them. Run with
-//! `cargo test --release -p insidb-resp --test speed -- --ignored --nocapture`.
+//! Measures how many pipelined requests one core parses per second, fed in socket-sized pieces. Run with `cargo test
+//! --release -p insidb-resp --test speed -- --ignored --nocapture`.
 
 use std::{
     hint::black_box,

@@ -135,7 +135,7 @@ impl Service {
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
             match self.cluster.peer_service.ask_leader(Ask::Barrier { wait_ms }, wait).await {
                 Told::InForce { index } => return Ok(index),
-                // Another leader may know.
+                // Retry once the leader has changed: a new leader may be able to confirm.
                 _ => self.values().await_leader_change(deadline).await,
             }
         }

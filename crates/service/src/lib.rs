@@ -1,10 +1,10 @@
-//! The product's verbs, and the admission of requests. Both protocols use them, and neither is known here.
+//! The operations of the service, and request admission. HTTP and Redis both use this crate, which depends on neither.
 //!
-//! 1. A protocol passes a request through [`admission`]. It then calls a verb with parsed types and a deadline.
-//! 2. A write becomes one [`Command`](state::command::Command), goes to the group of its keyspace, and the
-//!    [`Outcome`](state::outcome::Outcome) becomes the answer.
-//! 3. A read asks the group for a state that holds everything acknowledged before, and reads one view of it.
-//! 4. A failure becomes one [`Error`], which says whether anything can have been done.
+//! 1. A protocol passes a request through [`admission`]. It then calls an operation with parsed types and a deadline.
+//! 2. A write becomes one [`Command`](state::command::Command) for the Raft group of its keyspace, and the
+//!    [`Outcome`](state::outcome::Outcome) becomes the response.
+//! 3. A read waits until the group's state includes all previously acknowledged writes, and reads one view of it.
+//! 4. A failure becomes one [`Error`], which says whether the request may have taken effect.
 
 use std::{sync::Arc, time::Duration};
 
@@ -45,10 +45,10 @@ pub use read::{AnyReader, BothStores, Consistency};
 pub use ttl::Place;
 pub use write::{WriteError, WriteRequest, Written};
 
-/// The way to the leader.
+/// The handles and settings for routing requests to the leader.
 struct ClusterSide {
     peer_service: Arc<PeerService>,
-    /// Where clients reach the leader; empty while that is not known.
+    /// The leader's URL for clients. Empty while it is unknown.
     leader_url: Arc<ArcSwap<String>>,
     on_follower: OnFollower,
 }
@@ -58,7 +58,7 @@ struct ClusterSide {
 pub struct Bounds {
     /// The largest key and the largest value, in bytes.
     pub value_bytes_max: usize,
-    /// How long the store may take for one request.
+    /// The timeout of the store operation of one request.
     pub request_time_max: Duration,
 }
 
@@ -95,7 +95,7 @@ pub struct Service {
     /// The node's metrics.
     pub metrics: Metrics,
     values: Group<DiskEngine>,
-    /// Empty while no generation runs; the node swaps it when a new one begins.
+    /// The running cache group, if any. The node replaces it when a new generation begins.
     cache: Arc<ArcSwapOption<Cache>>,
     cluster: ClusterSide,
     accessed: AccessedKeys,
@@ -121,8 +121,8 @@ impl Service {
         }
     }
 
-    /// Lets a readiness probe succeed only when this process votes in the cache group. Until then the end of another
-    /// node may cost the Cache its majority, and restarting the nodes one after another relies on that probe.
+    /// Fails unless this process is a voter in the cache group. The readiness probe checks this, and rolling restarts
+    /// rely on it: until this node votes, stopping another node could cost the Cache its majority.
     pub fn check_cache_vote(&self) -> Result<(), Error> {
         let cache = self.cache().ok_or(Error::NoLeader)?;
         let votes = cache.group.members().voters.contains(&cache.group.member());
@@ -135,12 +135,12 @@ impl Service {
         self.values.status().applied_index
     }
 
-    /// What the node asks of the cluster.
+    /// The handle for this node's requests to the cluster.
     pub fn peer_service(&self) -> &PeerService {
         &self.cluster.peer_service
     }
 
-    /// The group of the durable store, which holds the control plane too.
+    /// The Raft group of the Value Store, which also holds API keys and limits.
     pub fn values(&self) -> &Group<DiskEngine> {
         &self.values
     }
@@ -151,7 +151,7 @@ impl Service {
     }
 }
 
-/// Refuses what the caller's rights do not allow.
+/// Turns a failed rights check into [`Error::NotPermitted`].
 pub fn permit(is_allowed: bool) -> Result<(), Error> {
     if is_allowed { Ok(()) } else { Err(Error::NotPermitted) }
 }

@@ -17,7 +17,7 @@ use state::Fault;
 type DiskView = <storage::disk::DiskEngine as storage::Engine>::View;
 type MemoryView = <storage::memory::MemoryEngine as storage::Engine>::View;
 
-/// Which state a read wants.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
     /// A state with all writes that were acknowledged before the read began.
@@ -28,9 +28,9 @@ pub enum Consistency {
 
 /// A reader of either store.
 pub enum AnyReader {
-    /// Of the Value Store.
+    /// A reader of the Value Store.
     Values(Reader<DiskView>),
-    /// Of the Cache.
+    /// A reader of the Cache.
     Cache(Reader<MemoryView>),
 }
 
@@ -51,7 +51,7 @@ impl AnyReader {
         }
     }
 
-    /// The time of the state that it shows, in milliseconds.
+    /// The group's time as of this view, in milliseconds.
     pub fn time_ms(&self) -> Result<u64, Error> {
         let applied = match self {
             Self::Values(reader) => reader.applied()?,
@@ -126,7 +126,7 @@ impl Service {
         }
     }
 
-    /// A reader of this node's replica, however old it is; none while no generation of the Cache runs.
+    /// A reader of this node's replica, which may be stale. `None` for the Cache while no generation is running.
     pub fn local_reader(&self, keyspace: Keyspace) -> Option<AnyReader> {
         match keyspace {
             Keyspace::Values => Some(AnyReader::Values(self.values().local())),

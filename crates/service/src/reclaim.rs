@@ -25,10 +25,10 @@ use tokio::{
 
 use super::{Cache, Error, Service, write::quota_in_memory};
 
-/// One part in this many of the stored bytes is freed in addition, so that the next writes are not refused at once.
+/// Eviction frees an extra 1/256 of the stored bytes, so that the next writes are not refused immediately.
 const HEADROOM_DIVISOR: u64 = 256;
 
-/// Lets one request of this node evict at a time.
+/// Serializes eviction among the requests of this node.
 #[derive(Default)]
 pub(super) struct Reclaimer {
     turn: Mutex<EvictingScopes>,
@@ -50,10 +50,10 @@ struct Victim {
 }
 
 impl Service {
-    /// Evicts keys for a command, but none that it names. Returns whether the command is worth another try.
+    /// Evicts keys to free memory for `command`, sparing the keys that it writes. Returns whether to retry the command.
     ///
     /// # Errors
-    /// Never [`Error::OutcomeUnknown`], since the write itself was not done.
+    /// Never [`Error::OutcomeUnknown`], since the write itself was not applied.
     pub(super) async fn reclaim(
         &self,
         cache: &Cache,
@@ -80,7 +80,8 @@ impl Service {
         if victims.iter().map(|victim| victim.bytes_max).sum::<u64>() < need.missing_bytes {
             return Ok(false);
         }
-        // Nothing is missing here if the leader has counted other writes in flight, or has a newer state.
+        // `missing_bytes` can be 0 despite the refusal: the leader also counts writes in flight, and may have a newer
+        // state.
         let needed_bytes = if need.missing_bytes > 0 { need.missing_bytes } else { need.growth_bytes.max(1) };
         let headroom_bytes = if has_level { cache.group.local().totals()?.bytes / HEADROOM_DIVISOR } else { 0 };
         let mut freed_bytes = 0;
@@ -111,7 +112,7 @@ impl EvictingScopes {
     }
 }
 
-/// The scopes that may lose keys for a write of `caller`, in the order in which they do.
+/// The scopes that may lose keys for a write of `caller`, in eviction order.
 fn victims(cache: &Cache, caller: &Caller, evicting: &[ScopeId], has_level: bool) -> Result<Vec<Victim>, Error> {
     let (state, own) = (cache.group.local(), caller.entity.scope);
     let own_bytes = state.usage(own)?.bytes;

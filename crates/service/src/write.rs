@@ -28,7 +28,7 @@ pub struct WriteRequest<'a> {
     pub caller: &'a mut Arc<KnownCaller>,
     /// The store.
     pub keyspace: Keyspace,
-    /// When the store must have answered.
+    /// The deadline of the store operation.
     pub deadline: Instant,
     /// Whether the client's protocol can redirect it to the leader.
     pub follows_redirects: bool,
@@ -182,7 +182,7 @@ impl Admitted<'_> {
             {
                 return Err(Error::MemoryFull);
             }
-            // If the deadline cut the next try off, its outcome would be unknown.
+            // Give up if the next attempt might run past the deadline, which would leave its outcome unknown.
             if Instant::now() + 2 * began.elapsed().min(STEP_TIME_MAX) >= self.deadline {
                 return Err(Error::Overloaded);
             }

@@ -39,7 +39,7 @@ pub enum Command {
     Flush(Flush),
     /// Changes API keys, aliases or limits (`values` group only).
     Admin(Admin),
-    /// A change that issues a secret, applied once however often it is sent (`values` group only).
+    /// A change that issues a secret, deduplicated by its idempotency key (`values` group only).
     AdminOnce(Box<AdminOnce>),
     /// One bounded step of a deleted scope's removal.
     Cleanup(Cleanup),
@@ -141,15 +141,16 @@ pub struct Reclaim {
 pub struct Fence {
     /// The scope.
     pub scope: ScopeId,
-    /// The index of the `values` group's log up to which a node must have applied.
+    /// The `values` log index that a node must have applied for its writes to the scope to be accepted.
     pub control_index: u64,
 }
 
-/// The removal of a deleted scope. The `values` group does `Purge` until it answers done; the `cache` group does
-/// `CloseScope`, then `Purge` until done; then the `values` group does `Finish`.
+/// The steps that remove a deleted scope. The `values` group applies `Purge` until it reports done. The `cache` group
+/// applies `CloseScope`, then `Purge` until done. Finally the `values` group applies `Finish`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cleanup {
-    /// Refuses all later writes of the scope (`cache` group: it does not see keys being deleted).
+    /// Refuses all later writes to the scope. The `cache` group needs this because it does not see the deletion of API
+    /// keys.
     CloseScope(ScopeId),
     /// Removes up to `rows_max` of the scope's rows. Refused for a scope that is not closed or being deleted.
     Purge {
@@ -162,11 +163,11 @@ pub enum Cleanup {
     Finish(ScopeId),
 }
 
-/// The cache group's registry: the rules of `ARCHITECTURE.md`, the volatile group.
+/// A change to the cache group's registry. Rule numbers refer to "The volatile group" in `ARCHITECTURE.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Registry {
-    /// A process declares its former cache member ended and takes a new incarnation (rule 1). A compare-and-set
-    /// on `previous`, so that a late duplicate is refused.
+    /// A process declares that its previous cache member has stopped, and gets a new incarnation (rule 1). This is a
+    /// compare-and-set on `previous`, so a delayed duplicate is refused.
     Register {
         /// The node.
         node: NodeId,
@@ -195,12 +196,12 @@ pub enum Registry {
     AddNode(NodeId),
     /// Removes a node from the node set, for good (rule 5).
     RemoveNode(NodeId),
-    /// The leader of the running generation reports that its voters are committed, uniform, and the nodes of the set
-    /// (rule 5): the next change of the set may come.
+    /// The current generation's leader reports that its voter set is committed, is not joint, and equals the node set
+    /// (rule 5). This allows the next change of the node set.
     Settle {
         /// The generation.
         generation: u64,
-        /// The change, by its number.
+        /// The sequence number of the node set change.
         change: u64,
     },
 }
@@ -218,7 +219,7 @@ impl Command {
 
     /// The approximate size of the command in memory and in the log, in bytes. Queues and batches are bounded by it.
     pub fn weight_bytes(&self) -> usize {
-        /// Ids, lengths and the like, rounded up.
+        /// A generous allowance for ids, lengths and other fixed fields.
         const OVERHEAD_BYTES: usize = 128;
         match self {
             Self::Writes(writes) => OVERHEAD_BYTES + writes.weight_bytes(),

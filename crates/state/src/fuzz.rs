@@ -1,11 +1,12 @@
-//! Harnesses for whatever bytes may come: what each decoder must do with any input, more than not to panic.
+//! Fuzz harnesses. Each checks properties that a decoder must keep for any input, beyond not panicking.
 //!
-//! 1. A [`Target`] is one harness: `check` panics when its promise is broken, `seeds` are whole and true inputs of every kind.
-//! 2. `fuzz/` at the root of the repository runs them guided by coverage, for as long as one likes.
-//! 3. [`Target::run_short`] runs the corpus of the repository and a fixed number of mutations of it, from a fixed seed: the
-//!    test suite does. The corpus is written by [`Target::write_seeds`], and by whoever adds what a long run has found.
+//! 1. A [`Target`] is one harness: `check` panics if a property is violated, and `seeds` are valid inputs of every
+//!    kind.
+//! 2. `fuzz/` at the root of the repository runs the targets under a coverage-guided fuzzer.
+//! 3. The test suite calls [`Target::run_short`], which runs the checked-in corpus and a fixed number of deterministic
+//!    mutations. The corpus comes from [`Target::write_seeds`], plus inputs that long fuzzing runs have found.
 //!
-//! This module has the harnesses of this crate; the crates above have their own.
+//! This module has the harnesses of this crate. Other crates have their own.
 
 mod command;
 mod layout;
@@ -23,19 +24,19 @@ pub use crate::snapshot::fuzz::SNAPSHOT;
 /// One harness.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// Its name: that of the corpus's directory, and of the program in `fuzz/`.
+    /// The name of the target, of its corpus directory, and of its program in `fuzz/`.
     pub name: &'static str,
-    /// Panics when the promise is broken.
+    /// Runs one input, and panics if a property is violated.
     pub check: fn(&[u8]),
-    /// Inputs to begin with.
+    /// Returns the initial corpus.
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
 impl Target {
-    /// Checks every file of the target's corpus in `corpora`, and `mutations` mutations of them. The same ones each time.
+    /// Checks every file of the target's corpus in `corpora`, and `mutations` deterministic mutations of them.
     ///
     /// # Panics
-    /// When the promise is broken, or the corpus lacks one of the seeds.
+    /// If a check fails, or the corpus lacks one of the seeds.
     pub fn run_short(&self, corpora: &Path, mutations: u64) {
         let dir = corpora.join(self.name);
         let corpus = read(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
@@ -54,7 +55,7 @@ impl Target {
     /// Writes the seeds into the target's corpus in `corpora`.
     ///
     /// # Errors
-    /// The file system's.
+    /// If a directory or file cannot be written.
     pub fn write_seeds(&self, corpora: &Path) -> io::Result<()> {
         let dir = corpora.join(self.name);
         fs::create_dir_all(&dir)?;
@@ -72,12 +73,12 @@ fn read(dir: &Path) -> io::Result<Vec<Vec<u8>>> {
     paths.into_iter().map(fs::read).collect()
 }
 
-/// What the tests and the writing of seeds call: the corpora of the repository, as a crate's manifest directory sees them.
+/// The path of the repository's fuzz corpora, given a crate's manifest directory.
 pub fn corpora(manifest_dir: &str) -> PathBuf {
     Path::new(manifest_dir).join("../../fuzz/corpus")
 }
 
-/// Takes bytes off an input, zeros when there are none left.
+/// Consumes bytes from a fuzz input. Fixed-size reads are padded with zeros when the input runs out.
 pub struct Taker<'a>(pub &'a [u8]);
 
 impl<'a> Taker<'a> {
@@ -86,7 +87,7 @@ impl<'a> Taker<'a> {
         self.array::<1>()[0]
     }
 
-    /// So many bytes.
+    /// Takes `N` bytes, padded with zeros.
     pub fn array<const N: usize>(&mut self) -> [u8; N] {
         let taken = self.bytes(N);
         let mut out = [0; N];
@@ -94,7 +95,7 @@ impl<'a> Taker<'a> {
         out
     }
 
-    /// At most so many bytes.
+    /// Takes up to `count` bytes.
     pub fn bytes(&mut self, count: usize) -> &'a [u8] {
         let (taken, rest) = self.0.split_at(count.min(self.0.len()));
         self.0 = rest;
@@ -106,7 +107,7 @@ impl<'a> Taker<'a> {
 mod tests {
     use super::*;
 
-    /// Enough to reach every branch, and over in a second or two.
+    /// Enough mutations to reach every branch, while finishing in a second or two.
     const MUTATIONS: u64 = 10_000;
 
     fn run(target: Target) {

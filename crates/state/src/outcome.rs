@@ -92,14 +92,14 @@ impl From<Rejection> for Refusal {
 /// The result of an applied command other than a tenant's writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
-    /// The key or alias exists, the limits are set, or the scope is flushed.
+    /// The API key or alias was created, the limits were set, or the scope was flushed.
     Accepted,
-    /// The key, or alias, is gone; for a key, its scope is now being removed.
+    /// The API key or alias was deleted. For an API key, the removal of its scope has begun.
     KeyDeleted {
         /// The scope.
         scope: ScopeId,
     },
-    /// One step of removal.
+    /// One step of a scope's removal was applied.
     Purged {
         /// How many rows it removed.
         rows: u32,
@@ -110,7 +110,7 @@ pub enum Done {
     Registered {
         /// The node.
         node: NodeId,
-        /// The incarnation that is now its own.
+        /// The process's new incarnation.
         incarnation: u64,
         /// The nonce of the proposal that this answers.
         nonce: u64,
@@ -122,7 +122,8 @@ pub enum Done {
         /// Its first voters, with their incarnations.
         voters: Vec<(NodeId, u64)>,
     },
-    /// The registry is changed: a node joined, came into the node set or left it, or a change of the set is settled.
+    /// The registry changed: a node joined the generation, was added to or removed from the node set, or a change of
+    /// the set was settled.
     RegistryChanged,
     /// One step of the removal of expired keys.
     Expired {
@@ -143,24 +144,24 @@ pub enum Done {
 /// A deterministic refusal: the command was applied and changed nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Rejection {
-    /// setnx on a key that exists.
+    /// `setnx` found that the key exists.
     #[error("the key exists")]
     KeyExists,
-    /// cas on a value that differs, or on an absent key.
+    /// `cas` found a different value, or no key.
     #[error("the value differs")]
     ValueDiffers,
     /// The write would bring the scope above its quota.
     #[error("quota exceeded")]
     QuotaExceeded {
-        /// What the scope uses now, in bytes.
+        /// The scope's current usage, in bytes.
         used_bytes: u64,
         /// Its quota, in bytes.
         quota_bytes: u64,
     },
-    /// bump on a stored value that is not an integer.
+    /// `bump` found a stored value that is not an integer.
     #[error("the stored value is not an integer")]
     NotAnInteger,
-    /// bump past the greatest i64.
+    /// `bump` would exceed `i64::MAX`.
     #[error("the sum is out of range")]
     SumOutOfRange,
     /// The scope is deleted, or was never made.
@@ -172,7 +173,7 @@ pub enum Rejection {
     /// The alias exists but belongs to another key.
     #[error("the alias belongs to another key")]
     NotItsAlias,
-    /// The key has as many aliases as it may have.
+    /// The API key already has the maximum number of aliases.
     #[error("too many aliases")]
     TooManyAliases,
     /// The random id or hash of a new API key is already in use.
@@ -184,10 +185,10 @@ pub enum Rejection {
     /// The registry has changed since the command was proposed.
     #[error("the registry has moved on")]
     RegistryConflict,
-    /// The command is not one for this keyspace's group.
+    /// The command was sent to the wrong Raft group.
     #[error("not a command for this group")]
     WrongGroup,
-    /// The API key or alias that asked has been deleted since.
+    /// The caller's API key or alias was deleted after the request was admitted.
     #[error("the key has been deleted")]
     KeyGone,
     /// The scope's API keys or limits have changed since the caller was checked.
@@ -196,7 +197,7 @@ pub enum Rejection {
     /// The key was last written at another revision.
     #[error("the revision differs")]
     RevisionDiffers,
-    /// touch on an absent key.
+    /// `touch` found no such key.
     #[error("the key does not exist")]
     KeyAbsent,
     /// The write exceeds the quota until more keys are expired or evicted than one step removes. A retry continues the removal.
@@ -211,7 +212,7 @@ pub enum Rejection {
     /// Another operator has the name.
     #[error("the name is in use")]
     NameInUse,
-    /// The cluster has as many operators as it may have.
+    /// The cluster already has the maximum number of operators.
     #[error("too many operators")]
     TooManyOperators,
 }
@@ -238,7 +239,7 @@ pub enum Fault {
         /// The index of the entry that was to be applied.
         found: u64,
     },
-    /// Usage would fall below zero, or a counter above its range: the books do not balance.
+    /// The usage accounting is inconsistent: usage would fall below zero, or a counter would overflow.
     #[error("the usage of scope {scope} does not balance")]
     Unbalanced {
         /// The scope.

@@ -1,4 +1,4 @@
-//! Lengths of time, as they are typed and shown.
+//! Parses and formats durations with units.
 
 use std::time::Duration;
 

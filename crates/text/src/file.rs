@@ -1,4 +1,4 @@
-//! Text files as editors save them: UTF-8 or UTF-16, with or without a byte-order mark.
+//! Reads text files in UTF-8 or UTF-16, and handles byte-order marks.
 
 use std::{
     fs::File,
@@ -25,10 +25,10 @@ pub enum Error {
     /// The file is in another encoding, or is no text at all.
     #[error("line {line} is not UTF-8 text: save the file as UTF-8")]
     NotUtf8 {
-        /// Where the first wrong character stands, from 1.
+        /// The line of the first invalid character, counted from 1.
         line: usize,
     },
-    /// A UTF-16 file is cut off, or is no text.
+    /// A UTF-16 file is truncated or invalid.
     #[error("it begins as UTF-16, but is damaged: save the file as UTF-8")]
     DamagedUtf16,
     /// The file holds NUL characters, as UTF-16 without a byte-order mark does.

@@ -1,10 +1,10 @@
-//! Byte counts as people type them.
+//! Parses byte counts with units, such as `10MB`.
 
 /// Describes the input of [`parse`], for error messages. It is worded to follow "must be".
 pub const EXPECTED: &str = "a whole number of bytes, as in 1048576, 10MB or 1GiB";
 
-/// Reads `1048576`, `10MB` or `1GiB`: a whole number, and a unit in any letter case, perhaps after a blank. `MB` are
-/// 1,000,000 bytes, `MiB` 1,048,576. None for anything else, and for more than [`u64::MAX`] bytes.
+/// Parses `1048576`, `10MB` or `1GiB`: an integer with an optional case-insensitive unit, which may follow a space.
+/// `MB` is 1,000,000 bytes and `MiB` is 1,048,576. Returns `None` for other text, and above [`u64::MAX`] bytes.
 pub fn parse(text: &str) -> Option<u64> {
     let unit_at = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (count, unit) = text.split_at(unit_at);

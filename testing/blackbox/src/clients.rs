@@ -1,12 +1,13 @@
-//! Clients: each asks its node one thing after another, over the SDK, which sends every request once, or as a [Redis
-//! client](redis). When its node takes no connection it asks the next one, for a moment.
+//! The test clients. Each sends one operation at a time to its node, through the SDK without retries or as a [Redis
+//! client](redis). If the node refuses connections, the client briefly uses the next one.
 //!
 //! Every key of a tenant begins with [`PREFIX`], so that it can be listed:
-//! - `k/N`: registers, which a few clients at a time read, write, swap, bump and delete; now and then the next ones are used;
-//! - `k/sum`: a number in the Value Store that is only ever bumped and read;
-//! - `k/once/N`: written once, with setnx, and never again: what was acknowledged must be there.
+//! - `k/N`: registers that a few clients concurrently read, write, swap, bump and delete. The set in use changes
+//!   periodically.
+//! - `k/sum`: a counter in the Value Store that is only bumped and read.
+//! - `k/once/N`: written once with setnx. Every acknowledged write must persist.
 //!
-//! Beside them there are [`pairs`], which expire.
+//! Clients also write [`pairs`], which expire.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -37,25 +38,25 @@ pub(crate) const PASSING: &str = "passing";
 pub(crate) const CLIENTS_PER_NODE: usize = 2;
 /// How many registers of each store are in use at a time.
 const REGISTERS: u64 = 4;
-/// After so many operations the next registers are used.
+/// The number of operations after which clients move to the next set of registers.
 const OPERATIONS_PER_REGISTERS: u64 = 6_000;
-/// How long a client waits for an answer: longer than any fault is held, so that what a node says when it wakes is heard.
+/// The client timeout. It is longer than any fault lasts, so that the response of a node that resumes is recorded.
 pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(12);
-/// How long a client stays away from its node when that took no connection.
+/// How long a client avoids its node after a failed connection.
 const AWAY: Duration = Duration::from_secs(1);
 /// The pause after a refusal.
 const PAUSE: Duration = Duration::from_millis(20);
-/// How many of a thousand operations are asked for by Redis clients.
+/// How many of a thousand operations use the Redis protocol.
 const REDIS_PER_MILLE: u64 = 350;
 
 /// A tenant's role in the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Ample limits, for as long as the run lasts.
+    /// A tenant with ample limits that exists for the whole run.
     Main,
-    /// Its quotas move around what it uses.
+    /// A tenant whose quotas are moved above and below its usage.
     Tight,
-    /// It is deleted after a while.
+    /// A short-lived tenant that is deleted during the run.
     Passing,
 }
 
@@ -78,13 +79,13 @@ pub(crate) struct World {
     pub(crate) recorder: Recorder,
     pub(crate) seed: u64,
     pub(crate) stop: AtomicBool,
-    /// Whether clients shall write much, since a disk is full.
+    /// Whether clients should write large values, during a full-disk fault.
     pub(crate) is_flooding: AtomicBool,
-    /// Those that clients use; a passing one for a moment longer than it is there.
+    /// The tenants that clients use. A deleted tenant stays in the list briefly.
     pub(crate) tenants: RwLock<Vec<Tenant>>,
-    /// Those whose deletion was acknowledged.
+    /// The tenants whose deletion was acknowledged.
     pub(crate) deleted: Mutex<Vec<Tenant>>,
-    /// Every key that was ever asked for.
+    /// Every key that any operation has used.
     pub(crate) places: Mutex<BTreeSet<Place>>,
     /// How many operations were begun.
     pub(crate) begun: AtomicU64,
@@ -142,7 +143,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Asks until the run is over.
+    /// Sends operations until the run is over.
     pub(crate) async fn run(mut self) -> anyhow::Result<()> {
         while !self.world.is_over() {
             let Some(tenant) = self.tenant() else {
@@ -179,7 +180,7 @@ impl<'a> Worker<'a> {
 
     fn choose(&mut self, tenant: &Tenant) -> (Store, String, Request) {
         let number = self.world.begun.fetch_add(1, Ordering::Relaxed) + 1;
-        // Values are told apart by the number of the operation that wrote them, however often they are bumped.
+        // Each value encodes the number of the operation that wrote it, and stays distinct however often it is bumped.
         let is_flooding = self.world.is_flooding.load(Ordering::Relaxed) && tenant.purpose == Purpose::Main;
         let is_long = self.random.below(64) == 0 || is_flooding;
         let signed = i64::try_from(number).unwrap_or(0);
@@ -214,7 +215,7 @@ impl<'a> Worker<'a> {
         if let Some(client) = self.clients.get(&place) {
             return Ok(client.clone());
         }
-        // Those of tenants that are gone are not needed any more.
+        // Clear the cached clients periodically, to drop those of deleted tenants.
         if self.clients.len() > 8 * NODES {
             self.clients.clear();
         }
@@ -223,7 +224,7 @@ impl<'a> Worker<'a> {
         Ok(client)
     }
 
-    /// Whether the node did as it was asked.
+    /// Sends one operation, and returns whether the node served it.
     async fn perform(&mut self, tenant: &Tenant, store: Store, key: &str, request: Request) -> anyhow::Result<bool> {
         let node = self.node();
         let client = self.client(node, tenant)?;
@@ -251,7 +252,7 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// Asks one node once, and writes down what it was asked and what it answered.
+/// Sends one request to one node, and records the request and its outcome.
 pub(crate) async fn ask_and_record(
     world: &World,
     client: &Client,
@@ -265,7 +266,7 @@ pub(crate) async fn ask_and_record(
     record(world, (node, number), place, (request, called_ns), heard)
 }
 
-/// Writes down what a node was asked, and what a client heard.
+/// Records a request and the outcome that the client saw.
 fn record(
     world: &World,
     (node, number): (usize, usize),
@@ -296,7 +297,7 @@ fn record(
     Ok(heard)
 }
 
-/// Asks one node once. An error is an answer that must not be, whatever happened.
+/// Sends one request to one node. `Err` means a response that is invalid under any fault.
 async fn ask(client: &Client, store: Store, key: &str, request: Request) -> Result<Heard, String> {
     let result = match (store, request) {
         (Store::Values, Request::Bump(by)) => {
@@ -332,7 +333,7 @@ async fn ask_store<S: Keyspace>(store: &Sdk<S>, key: &str, request: Request) -> 
         Request::Cas { old, new } => {
             store.cas(key, &value::text(old), &value::text(new)).await?.map(|done| Ok(Answer::Met(done)))
         }
-        // There is none in the Cache; clients do not ask for it.
+        // The Cache has no bump, and clients never choose it there.
         Request::Bump(_) => store.delete(key).await?.map(|()| Err("bump is for the Value Store".to_owned())),
     })
 }
@@ -351,7 +352,7 @@ fn hear(error: &Error) -> Result<Heard, String> {
                 | Code::MemoryQuotaExceeded
                 | Code::Unauthorized),
             ) => Ok(Heard::Refused(code.to_string())),
-            // What a read is told: nothing was to be done, so nothing was.
+            // A read can get this code too, and then it has no effect.
             Some(Code::OutcomeUnknown) => Ok(Heard::Unknown(Code::OutcomeUnknown.to_string())),
             _ => Err(format!("refused with status {} {:?}", refusal.status, refusal.code)),
         },

@@ -1,6 +1,6 @@
-//! Wall clocks that can be moved while the nodes run: `libfaketime` under each node, which reads the offset from a file.
+//! Shifts the wall clocks of running nodes. Each node preloads `libfaketime`, which reads the offset from a file.
 //!
-//! The monotonic clock stays what it is: no administrator and no time server can move that one.
+//! The monotonic clock is left alone, since neither an administrator nor a time server can set it.
 
 use std::{
     path::{Path, PathBuf},
@@ -27,7 +27,7 @@ pub(crate) struct FakeClock {
 }
 
 impl FakeClock {
-    /// Finds the library and tries it, or says why that cannot be. The offsets are kept in `dir`.
+    /// Finds and tests the library, or returns why it is unusable. The offset files are kept in `dir`.
     pub(crate) fn find(dir: &Path, nodes: usize) -> anyhow::Result<Self> {
         let Some(library) = LIBRARY_PATHS.iter().map(PathBuf::from).find(|path| path.exists()) else {
             bail!("libfaketime is not here (Debian: package `faketime`)");
@@ -62,7 +62,7 @@ impl FakeClock {
         ]
     }
 
-    /// Has a node's wall clock be so far from the true time, from within a second on.
+    /// Sets a node's wall clock offset from the true time. It takes effect within a second.
     pub(crate) fn set(&self, number: usize, offset_seconds: i64) -> anyhow::Result<()> {
         let path = self.file(number);
         let new = path.with_extension("clock.new");

@@ -19,13 +19,13 @@ use crate::{
     watch::{self, Watch},
 };
 
-/// How long a cluster at rest may refuse a read, and may take until the data of deleted tenants is gone.
+/// How long an idle cluster may refuse a read, and may take to purge the data of deleted tenants.
 const REST_WAIT_MAX: Duration = Duration::from_secs(30);
 const PACE: Duration = Duration::from_millis(50);
 /// The number of the client that reads everything in the end.
 const READER: usize = NODES * CLIENTS_PER_NODE;
 
-/// Waits until the cluster is whole, and reads everything.
+/// Waits until the cluster has recovered, and reads all data.
 pub(crate) async fn close(world: &World, watch: &Watch) -> anyhow::Result<()> {
     if let Err(missing) = watch.await_whole(WHOLE_WAIT_MAX).await {
         return world.recorder.wrong(format!("not whole within {WHOLE_WAIT_MAX:?} in the end: {missing}"));
@@ -123,7 +123,7 @@ async fn list<S: Keyspace>(
     world.recorder.event(&Event::Listed { tenant: tenant.name.clone(), store, node, keys })
 }
 
-/// Asks again while it is refused for the moment.
+/// Retries a request while it is temporarily refused.
 async fn until_served<T>(mut ask: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
     let deadline = Instant::now() + REST_WAIT_MAX;
     loop {

@@ -1,4 +1,4 @@
-//! The nodes: real processes, in their own namespaces where there are any.
+//! The nodes: real processes, each in its own network namespace if namespaces are available.
 
 use std::{
     fs::File,
@@ -15,12 +15,12 @@ use crate::{clock::FakeClock, disk::SmallDisk, network::Network};
 
 /// How many nodes there are.
 pub(crate) const NODES: usize = 3;
-/// Checkpoints and segments are as small as can be, so that logs are purged and snapshots made all the time. Requests are
-/// recorded by those who make them, and not logged.
+/// Checkpoints and segments are as small as possible, so that logs are purged and snapshots are made constantly.
+/// Requests are not logged, since the clients record them.
 const SETTINGS: &str = "checkpoint_bytes = 65536\nlog_segment_bytes = 1048576\nlog_tail_bytes = 262144\n\
                         max_value_size = 262144\nlog_format = \"json\"\nlog_level = \"info,server::http::layers=warn\"\n";
 const SECRET: &str = "the-black-box-s-own-secret";
-/// How long a process that was told to end may take: longer than it has for what is in flight.
+/// How long a process may take to exit after SIGTERM. This exceeds its grace period for requests in flight.
 const END_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Where a node is reached.
@@ -42,7 +42,7 @@ pub(crate) struct Means {
     pub(crate) clock: Option<FakeClock>,
 }
 
-/// The nodes. Those that run are killed when it is dropped, before what they stand on is taken away.
+/// The nodes. On drop, running nodes are killed before their disks and namespaces are removed.
 pub(crate) struct Cluster {
     insid: PathBuf,
     dir: PathBuf,
@@ -58,7 +58,7 @@ pub(crate) fn data_dir(dir: &Path, number: usize) -> PathBuf {
 }
 
 fn free_port(from: &mut u16) -> anyhow::Result<u16> {
-    // Below those that the system gives to outgoing connections.
+    // Stay below the ephemeral port range.
     while *from < 30_000 {
         *from += 1;
         if TcpListener::bind(("127.0.0.1", *from)).is_ok() {
@@ -90,12 +90,12 @@ impl Cluster {
         self.dir.join(format!("node{number}.toml"))
     }
 
-    /// Writes a node's configuration; the first has nobody to join until it has founded.
+    /// Writes a node's configuration. The first node has no `join` list until it has founded the cluster.
     fn configure(&self, number: usize) -> anyhow::Result<()> {
         let join: Vec<String> = self.addresses.iter().map(|node| format!("\"{}\"", node.peer)).collect();
         let join = if number == 0 && !self.has_founded { String::new() } else { join.join(", ") };
         let Addresses { public, private, peer, resp } = self.addresses[number];
-        // A mount point is nobody's to move or remove: the data lies below it.
+        // A mount point cannot be renamed or removed, so the data goes in a subdirectory.
         let data = data_dir(&self.dir, number).join("data");
         let toml = format!(
             "data_dir = \"{}\"\npublic_address = \"{public}\"\nprivate_address = \"{private}\"\n\
@@ -119,12 +119,12 @@ impl Cluster {
         Ok(String::from_utf8(output.stdout).context("the root key is no text")?.trim().to_owned())
     }
 
-    /// The first node has founded: from now on it joins as all others.
+    /// Records that the first node has founded the cluster. From now on it gets a `join` list like the others.
     pub(crate) fn founded(&mut self) {
         self.has_founded = true;
     }
 
-    /// Starts a node's process. It ends with this program, whose pipe its standard input is.
+    /// Starts a node's process. Its standard input is a pipe from this program, so it exits when this program does.
     pub(crate) fn spawn(&mut self, number: usize) -> anyhow::Result<()> {
         ensure!(self.children[number].is_none(), "node {number} runs already");
         self.configure(number)?;
@@ -170,7 +170,7 @@ impl Cluster {
         kill_process(pid, signal).with_context(|| format!("cannot send a signal to node {number}"))
     }
 
-    /// An orderly stop; how it ended. None: it did not, and was killed.
+    /// Stops a node gracefully, and returns its exit status. `None` if it had to be killed.
     pub(crate) fn stop(&mut self, number: usize) -> anyhow::Result<Option<ExitStatus>> {
         self.signal(number, Signal::TERM)?;
         let Some(child) = &mut self.children[number] else { return Ok(None) };
@@ -186,7 +186,7 @@ impl Cluster {
         Ok(None)
     }
 
-    /// A node that has ended by itself, and how. It counts as not running from then on.
+    /// Returns a node that has exited by itself, with its exit status, and marks it as not running.
     pub(crate) fn ended(&mut self) -> anyhow::Result<Option<(usize, ExitStatus)>> {
         for (number, slot) in self.children.iter_mut().enumerate() {
             let Some(child) = slot else { continue };

@@ -23,10 +23,10 @@ use crate::{
     value,
 };
 
-/// How long a change of quotas without an answer may still be under way.
+/// How long a quota change with unknown outcome may still take effect.
 const UNDER_WAY_NS: u64 = 60_000_000_000;
 
-/// Everything that is wrong.
+/// Runs all checks, and returns the violations.
 pub(crate) fn judge(history: &History, events: &[Event]) -> Vec<String> {
     let mut wrong = self::wrong(events);
     wrong.extend(linearizable(history, events));
@@ -41,8 +41,8 @@ pub(crate) fn judge(history: &History, events: &[Event]) -> Vec<String> {
     wrong
 }
 
-/// The deletion of a tenant is a delete of each of its keys, at a moment of its own: between its call and its acknowledgement a
-/// node that knows the key still may find nothing below it.
+/// Checks linearizability. A tenant's deletion is modelled as a separate delete of each key: until it is acknowledged,
+/// a node may still accept the API key but find no data.
 fn linearizable(history: &History, events: &[Event]) -> Option<String> {
     let mut all = History::default();
     let mut registers = BTreeMap::<&str, Vec<&Operation>>::new();
@@ -194,7 +194,7 @@ fn stored(events: &[Event]) -> Vec<String> {
     off.collect()
 }
 
-/// Quotas that may be in force, and the last usage that was seen since they are.
+/// The quotas that may be in force, and the last usage observed under them.
 #[derive(Default)]
 struct Quotas {
     acknowledged: Option<Bytes>,
@@ -289,7 +289,7 @@ fn cache(events: &[Event]) -> Vec<String> {
     wrong
 }
 
-/// How far a member has applied, and the hash of its state.
+/// A member's applied index and state hash.
 type State<'a> = (Option<u64>, Option<&'a str>);
 
 fn states(events: &[Event]) -> Vec<String> {

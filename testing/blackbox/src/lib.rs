@@ -1,17 +1,17 @@
-//! The black box: a cluster of real `insid` processes, real clients, and a nemesis, for a given time; and the judgement of what
-//! the clients were answered. Nothing in here knows the inside of the server.
+//! The black-box test: runs real `insid` processes and real clients under injected faults, and checks the responses
+//! that the clients got. It uses none of the server's internals.
 //!
-//! 1. `cluster.rs` starts the nodes, each in a network namespace of its own where those can be made (`network.rs`), one of
-//!    them on a small disk (`disk.rs`), all with a clock that can be moved (`clock.rs`).
-//! 2. `clients.rs` asks them without an end, one HTTP request for one operation, and `tenants.rs` makes and deletes tenants and
-//!    moves limits. Each operation is recorded with the times of its call and its return (`record.rs`).
-//! 3. `nemesis.rs` makes the faults that `schedule.rs` draws from the seed, one at a time, and after each waits, with a bound,
-//!    until the cluster is whole again.
-//! 4. `closing.rs` reads everything through every node when the faults are over.
-//! 5. `judge.rs` says what is wrong with all that was recorded. It sees the records alone, so that a run can be judged again.
+//! 1. `cluster.rs` starts the nodes, each in its own network namespace if possible (`network.rs`). One has a small disk
+//!    (`disk.rs`), and all have an adjustable clock (`clock.rs`).
+//! 2. `clients.rs` sends operations continuously, one request each. `tenants.rs` creates and deletes tenants and
+//!    changes limits. Each operation is recorded with its call and return times (`record.rs`).
+//! 3. `nemesis.rs` injects the faults that `schedule.rs` draws from the seed, one at a time. After each, it waits a
+//!    bounded time for the cluster to recover.
+//! 4. `closing.rs` reads all data through every node after the last fault.
+//! 5. `judge.rs` checks the records. It uses nothing else, so a run can be checked again later.
 //!
 //! The seed decides the schedule of faults and the clients' requests. It does not decide the results, because real
-//! processes are not deterministic. The records of a run can be checked again.
+//! processes are not deterministic.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -47,12 +47,12 @@ pub struct Options {
     pub insid: PathBuf,
     /// Where the nodes keep their data, and everything is recorded. Must not exist, or be empty.
     pub dir: PathBuf,
-    /// How long faults are made. Starting, healing and checking come on top.
+    /// How long faults are injected. Startup, recovery and checking take additional time.
     pub duration: Duration,
     /// The seed of the schedule of faults.
     pub seed: u64,
-    /// Which faults are made. Those that cannot be made here are passed over, and the report says so.
+    /// The kinds of faults to inject. Those that this machine does not support are skipped and reported.
     pub faults: BTreeSet<FaultKind>,
-    /// How many operations all clients together begin in a second.
+    /// The total rate of all clients, in operations per second.
     pub rate_per_second: u32,
 }

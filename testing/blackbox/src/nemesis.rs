@@ -21,11 +21,11 @@ use crate::{
     watch::Watch,
 };
 
-/// How long a cluster without faults may take until it is whole.
+/// How long the cluster may take to recover after a fault ends.
 pub(crate) const WHOLE_WAIT_MAX: Duration = Duration::from_secs(60);
-/// How long the others may take until they take writes without a node.
+/// How long the remaining nodes may take to accept writes after one node fails.
 const GO_ON_WAIT_MAX: Duration = Duration::from_secs(20);
-/// So many writes show that they go on.
+/// The number of writes that shows that the remaining nodes are available.
 const GO_ON_WRITES: u64 = 5;
 const PACE: Duration = Duration::from_millis(20);
 
@@ -40,14 +40,14 @@ pub(crate) struct Nemesis<'a> {
 struct Begun {
     /// The nodes that the fault takes out.
     victims: Vec<usize>,
-    /// Whether the others must take writes meanwhile.
+    /// Whether the unaffected nodes must accept writes during the fault.
     others_go_on: bool,
     /// The expected effect on the Cache.
     cache: CacheFate,
 }
 
 impl Nemesis<'_> {
-    /// Makes faults until the time is over; returns the cluster whole, or as whole as it becomes.
+    /// Injects faults for `duration`, and returns the cluster after it has recovered as far as it can.
     pub(crate) fn run(mut self, mut schedule: Option<Schedule>, duration: Duration) -> anyhow::Result<Cluster> {
         let end = Instant::now() + duration;
         while Instant::now() < end && !self.world.is_over() {
@@ -80,7 +80,7 @@ impl Nemesis<'_> {
         self.runtime.block_on(async { sleep(time).await });
     }
 
-    /// Waits until the cluster is whole. The inner error has been recorded.
+    /// Waits until the cluster has recovered. The inner error has already been recorded.
     fn await_whole(&mut self, when: &str) -> anyhow::Result<Result<u64, ()>> {
         let whole = self.runtime.block_on(self.watch.await_whole(WHOLE_WAIT_MAX));
         while let Some((number, status)) = self.cluster.ended()? {
@@ -114,7 +114,7 @@ impl Nemesis<'_> {
         self.calm((hold / 2).saturating_sub(begun.elapsed()));
         let second = self.begin(also)?;
         self.calm(hold.saturating_sub(begun.elapsed()));
-        // The first to come is the last to go, so that there are times with both, with one, and with the other.
+        // End the faults in the order in which they began, so that each is active alone and both are active together.
         self.end(action, &victims)?;
         self.calm(hold / 4);
         self.end(also, &second.victims)?;
@@ -125,7 +125,7 @@ impl Nemesis<'_> {
         })
     }
 
-    /// Two nodes: this one and the next.
+    /// The node with this role, and the next node.
     fn pair(&self, role: Role) -> Vec<usize> {
         let first = self.place(role);
         vec![first, (first + 1) % NODES]
@@ -146,9 +146,10 @@ impl Nemesis<'_> {
             Action::KillAll => ((0..NODES).collect(), false, Lost),
             Action::PauseTwo(role) => (self.pair(role), false, Kept),
             Action::PauseAll => ((0..NODES).collect(), false, Kept),
-            // Which of the two ends is followed on is theirs to find.
+            // There is no fixed victim: the cluster decides which end of a cut link stays with the majority.
             Action::CutLink(_) | Action::FillDisk | Action::MoveClocks(_) => (Vec::new(), true, Kept),
-            // Nobody has a majority, so nobody may conclude anything; when it ends, the Value Store may be faster than the Cache.
+            // No side has a majority, so none may declare the Cache lost. After the split, the Value Store may recover
+            // first, and the Cache may then be reset.
             Action::Split => (Vec::new(), false, Either),
             Action::RestartAllInTurn | Action::Transfer(_) => (Vec::new(), true, Kept),
         };
@@ -216,7 +217,7 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Cuts the ways for which this holds.
+    /// Cuts the links for which `which` returns true.
     fn cut(&mut self, which: impl Fn(usize, usize) -> bool) -> anyhow::Result<()> {
         let Some(network) = &mut self.cluster.means.network else { return Ok(()) };
         let ways = (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to)));
@@ -227,7 +228,7 @@ impl Nemesis<'_> {
         self.cluster.means.clock.as_ref().map_or(Ok(()), |clock| clock.set(number, seconds))
     }
 
-    /// Stops a node in order, which must end with 0.
+    /// Stops a node gracefully, and requires exit code 0.
     fn stop(&mut self, number: usize) -> anyhow::Result<()> {
         match self.cluster.stop(number)? {
             Some(status) if status.success() => Ok(()),
@@ -238,7 +239,8 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Hands the leadership to whoever follows, or to whom the cluster chooses. A refusal is an answer: it may be under way.
+    /// Transfers the leadership to a follower, or to the cluster's choice. A refusal is acceptable, since a transfer
+    /// may be in progress.
     fn transfer(&self, n: u64) {
         self.runtime.block_on(async {
             let to = if n == 0 { None } else { self.watch.id(self.watch.place(Role::Follower).await).await };
@@ -250,12 +252,12 @@ impl Nemesis<'_> {
         });
     }
 
-    /// The nodes that are left take writes.
+    /// Checks that the remaining nodes accept writes.
     fn others_go_on(&self, victims: &[usize], action: Action) -> anyhow::Result<()> {
         let writes = || self.world.recorder.writes_through((0..NODES).filter(|number| !victims.contains(number)));
         let before = writes();
         let deadline = Instant::now() + GO_ON_WAIT_MAX;
-        // When the run is ended before its time, the clients have ended too.
+        // If the run ends early, the clients stop too, so no more writes will come.
         while writes() < before + GO_ON_WRITES && !self.world.is_over() {
             if Instant::now() > deadline {
                 return self

@@ -1,13 +1,15 @@
 //! Overloads nodes with far more connections, requests and bytes than they can serve, and with misbehaving clients.
 //! Measures the accepted and the refused requests, the nodes' memory, and their speed afterwards.
 //!
-//! 1. `overload/nodes.rs` starts real nodes. A closed loop of a few connections finds out what they can serve.
-//! 2. `overload/pace.rs` then asks for many times as much, in an open loop over thousands of connections, while
-//!    `overload/nuisance.rs` has silent, slow and greedy clients, and `overload/watch.rs` looks as an operator does.
-//! 3. The closed loop again, at once: are the nodes as fast as before?
-//! 4. `overload/neighbours.rs`: two tenants, of whom one asks for a hundred times its rate.
+//! 1. `overload/nodes.rs` starts real nodes. A closed loop over a few connections measures their capacity.
+//! 2. `overload/pace.rs` then sends a multiple of that load, in an open loop over thousands of connections. Meanwhile
+//!    `overload/nuisance.rs` runs silent, slow and greedy clients, and `overload/watch.rs` probes the nodes as an
+//!    operator would.
+//! 3. The closed loop runs again immediately, to check that the nodes are as fast as before.
+//! 4. `overload/neighbours.rs` runs two tenants, one of which sends a hundred times its rate limit.
 //!
-//! The nodes and the load share one machine. What the load could not send in time is counted, and told.
+//! The nodes and the load generator share one machine. Requests that could not be sent in time are counted and
+//! reported.
 
 mod neighbours;
 mod nodes;
@@ -44,13 +46,13 @@ use self::{nodes::Nodes, nuisance::Means, pace::Target, wire::Connection};
 const CLOSED_CONNECTIONS: usize = 64;
 /// How long nuisances have to make their connections before the load begins.
 const CONNECT_WAIT_MAX: Duration = Duration::from_secs(30);
-/// A rate limit that nobody meets.
+/// A rate limit that is too high to be reached.
 const NO_RATE: i64 = 100_000_000;
 /// The quiet tenant's greatest rate: less than half of the nodes' capacity.
 const QUIET_PER_SECOND_MAX: u32 = 1_000;
 
-/// The nodes' own bounds in a run: small, so that a node that does not keep to them is seen. What is not here is as the
-/// server has it.
+/// The nodes' resource limits in a run. They are small, so that a violation is visible. Other settings keep their
+/// defaults.
 const SETTINGS: [(&str, u64); 6] = [
     ("body_bytes_in_flight_max", BODY_BYTES_MAX),
     ("answer_bytes_in_flight_max", ANSWER_BYTES_MAX),
@@ -82,7 +84,7 @@ pub struct Options {
     pub nodes: usize,
     /// How many connections there are at once, of all kinds.
     pub connections: usize,
-    /// How many times as much is asked for as can be served.
+    /// The offered load, as a multiple of the measured capacity.
     pub factor: f64,
     /// How long each part of a round takes.
     pub time: Duration,
@@ -90,7 +92,7 @@ pub struct Options {
     pub rounds: usize,
     /// Rounds of each kind with two tenants, for sets and for gets.
     pub neighbour_rounds: usize,
-    /// How long each of those takes.
+    /// The length of each round with two tenants.
     pub neighbour_time: Duration,
     /// The bounds that the run must keep.
     pub bounds: Bounds,
@@ -113,7 +115,7 @@ pub struct Bounds {
     pub neighbour_slack: Duration,
 }
 
-/// How much memory a node may hold at most: what it held before the load, and what the load may add.
+/// A node's memory bound: its idle memory plus what the load may add.
 fn memory_bound(idle_bytes: u64, connections: u64) -> u64 {
     idle_bytes
         + connections * CONNECTION_BYTES
@@ -123,11 +125,11 @@ fn memory_bound(idle_bytes: u64, connections: u64) -> u64 {
         + PAGE_CACHE_BYTES
 }
 
-/// Runs it all, and says what came of it.
+/// Runs the overload test, and returns its report.
 ///
 /// # Errors
-/// When it could not be run: nodes that do not start or end by themselves, a directory that cannot be used, too few
-/// files that may be open.
+/// If the test cannot run: nodes fail to start or exit by themselves, the directory is unusable, or the open file limit
+/// is too low.
 pub fn run(options: &Options) -> anyhow::Result<Report> {
     let files = nodes::raise_file_limit()?;
     ensure!(options.connections as u64 + 200 < files, "no more than {files} files and connections may be open here");
@@ -140,7 +142,7 @@ pub fn run(options: &Options) -> anyhow::Result<Report> {
     let key = runtime.block_on(nodes.tenant("load", NO_RATE))?;
     let mixed = neighbours::requests(Verb::Set, &key).into_iter().zip(neighbours::requests(Verb::Get, &key));
     let target = Target::new(&nodes.public(), mixed.flat_map(|(set, get)| [set, get]).collect());
-    // Keys that are there, and a node that has found its pace.
+    // Warm up the nodes and create the keys.
     runtime.block_on(pace::closed(&target, CLOSED_CONNECTIONS, options.time));
     let mut report =
         Report { nodes: options.nodes, bounds: options.bounds, rounds: Vec::new(), neighbours: Vec::new() };
@@ -210,7 +212,7 @@ fn round(
                     all_made.recv().await;
                 }
             };
-            // Where not all can be made, the count of open files tells.
+            // Ignore a timeout here: the count of open files shows if connections are missing.
             drop(timeout(CONNECT_WAIT_MAX, all).await);
             pace::open(target, pace_connections, offered, options.time).await
         });
@@ -239,7 +241,7 @@ fn round(
     })
 }
 
-/// A large value for slow readers, and bodies of every size that a node has an opinion about.
+/// Prepares a large value for slow readers, and request bodies at each of the node's size limits.
 fn means(nodes: &Nodes, key: &str, runtime: &Runtime) -> anyhow::Result<Means> {
     let large = "v".repeat(VALUE_BYTES_MAX);
     let set = |path: &str, value: &str| {

@@ -1,5 +1,5 @@
-//! Pairs of keys that only batches write, with one value and one time to live: whoever reads both at one moment finds them alike,
-//! and in the end both are gone.
+//! Pairs of keys that are written only in batches, with the same value and time to live. A consistent read must find
+//! them equal, and both must eventually expire.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ const PREFIX: &str = "pair/";
 const KEYS: [&str; 2] = ["pair/a", "pair/b"];
 /// How long a pair lives at most.
 const TTL_MS_MAX: u64 = 4_000;
-/// How long it may take until the last pairs are gone, from the pages of keys too.
+/// How long the last pairs may take to disappear, including from listings.
 const GONE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Writes a pair, or reads one, in either store.

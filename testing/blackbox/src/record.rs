@@ -20,7 +20,7 @@ use crate::schedule::FaultKind;
 pub(crate) const HISTORY_FILE: &str = "history.jsonl";
 pub(crate) const EVENTS_FILE: &str = "events.jsonl";
 
-/// An operation, and whom it was asked. The oracle reads the operation alone.
+/// An operation with its node and client. The oracle reads only the operation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Line {
     #[serde(flatten)]
@@ -29,7 +29,7 @@ pub(crate) struct Line {
     pub(crate) node: usize,
     /// The client that asked.
     pub(crate) client: usize,
-    /// Why it is refused or unknown: the server's code, or what broke.
+    /// Why the operation was refused or has an unknown outcome: the server's error code, or the connection error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
 }
@@ -38,9 +38,9 @@ pub(crate) struct Line {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CacheFate {
-    /// It must be there afterwards, under the same generation.
+    /// The Cache must keep its data and its generation.
     Kept,
-    /// It must be empty, under a later one.
+    /// The Cache must be empty, in a later generation.
     Lost,
     /// Either of the two.
     Either,
@@ -59,15 +59,15 @@ pub(crate) struct Bytes {
 pub(crate) enum Event {
     /// A run begins.
     Began { seed: u64, seconds: u64, rate_per_second: u32, insid: String },
-    /// A kind of fault cannot be made on this machine.
+    /// This machine does not support a kind of fault.
     Skipped { kind: FaultKind, why: String },
     /// A fault begins.
     Fault { at_ns: u64, kind: FaultKind, what: String },
-    /// The cluster is whole again after a fault.
+    /// The cluster has recovered from a fault.
     Healed { at_ns: u64, kind: FaultKind, after_ms: u64, cache: CacheFate, generation_before: u64, generation: u64 },
     /// A tenant was deleted, and that was acknowledged.
     Deleted { tenant: String, called_ns: u64, returned_ns: u64 },
-    /// A tenant's quotas were set; no return: the outcome is unknown.
+    /// A tenant's quotas were set. `returned_ns` is `None` if the outcome is unknown.
     Quotas { tenant: String, called_ns: u64, returned_ns: Option<u64>, quotas: Bytes },
     /// A tenant's usage, as its `/limits` tells.
     Usage { tenant: String, node: usize, called_ns: u64, returned_ns: u64, usage: Bytes },
@@ -77,7 +77,7 @@ pub(crate) enum Event {
     Listed { tenant: String, store: Store, node: usize, keys: Vec<String> },
     /// A tenant's usage in the end.
     ClosingUsage { tenant: String, node: usize, usage: Bytes },
-    /// How a node answers the key of a tenant that was deleted.
+    /// A node's response to the API key of a deleted tenant.
     DeletedAnswers { tenant: String, node: usize, code: String },
     /// All that a node stores, of all tenants.
     Stored { node: usize, stored: Bytes },
@@ -89,7 +89,7 @@ pub(crate) enum Event {
     Ended { at_ns: u64 },
 }
 
-/// Writes down what happens, and counts.
+/// Records and counts operations and events.
 pub(crate) struct Recorder {
     begun: Instant,
     history: Mutex<BufWriter<File>>,
@@ -116,7 +116,7 @@ impl Recorder {
         u64::try_from(self.begun.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Writes a line down. A record that cannot be kept proves nothing: that ends the run.
+    /// Records an operation. A write error ends the run, because an incomplete history proves nothing.
     pub(crate) fn operation(&self, line: &Line) -> anyhow::Result<()> {
         let Operation { store, request, outcome, .. } = &line.operation;
         if *store == Store::Values && !request.is_read() && matches!(outcome, Outcome::Known { .. }) {
@@ -127,7 +127,7 @@ impl Recorder {
 
     pub(crate) fn event(&self, event: &Event) -> anyhow::Result<()> {
         write_line(&self.events, event)?;
-        // Events are few, and what led to an end is what one looks for.
+        // Flush every event: they are rare, and the last ones explain an abort.
         Ok(self.events.lock().unwrap_or_else(PoisonError::into_inner).flush()?)
     }
 

@@ -1,10 +1,10 @@
-//! Redis clients: they ask a node for what the others ask over HTTP.
+//! Redis clients, which send the same operations as the HTTP clients.
 //!
-//! A swap is done in three ways, which have to come to the same: by an option of SET, by a script, and by a transaction that
-//! watches its key.
+//! Compare-and-swap is done in three ways, which must be equivalent: with an option of `SET`, with a script, and with a
+//! `WATCH` transaction.
 //!
-//! An answer of the Cache does not say which generation gave it. So the node is asked over HTTP before and after. If these
-//! differ, nobody knows it, and the answer is not used.
+//! A Redis reply does not name the Cache's generation. So the client reads it over HTTP before and after the operation,
+//! and discards the reply if the two differ.
 
 use std::{collections::HashMap, io};
 
@@ -42,7 +42,7 @@ impl Swap {
     pub(crate) const ALL: [Self; 3] = [Self::Option, Self::Script, Self::Transaction];
 }
 
-/// Whether a Redis client can ask for it. INCR refuses a number that is padded with zeros.
+/// Whether the request can be sent over Redis. `INCR` rejects numbers with leading zeros.
 pub(crate) fn can_ask(key: &str, request: Request) -> bool {
     match request {
         Request::Bump(_) => key == format!("{PREFIX}/sum"),
@@ -59,7 +59,7 @@ pub(crate) struct Connections(HashMap<(usize, String, Store), Connection>);
 const CONNECTIONS_MAX: usize = 24;
 
 impl Connections {
-    /// Asks a node once. An error is an answer that must not be, whatever happened.
+    /// Sends one request to one node. `Err` means a reply that is invalid under any fault.
     pub(crate) async fn ask(
         &mut self,
         (node, addresses): (usize, Addresses),
@@ -97,7 +97,7 @@ impl Connections {
     }
 }
 
-/// The generation of the Cache that a node asks now.
+/// The Cache generation that a node currently uses.
 async fn generation(http: &Client, store: Store) -> Option<u64> {
     if store == Store::Values {
         return None;
@@ -119,7 +119,7 @@ fn hear(error: &str) -> Result<Heard, String> {
 
 /// Why there is no answer.
 enum Failed {
-    /// The connection broke, or none came about.
+    /// The connection broke or could not be established.
     Broken(String),
     /// The node answered with an error.
     Said(String),
@@ -131,7 +131,7 @@ impl From<io::Error> for Failed {
     }
 }
 
-/// An answer that is none of an error.
+/// A reply that is not an error.
 #[derive(Debug, PartialEq, Eq)]
 enum Reply {
     Nothing,
@@ -186,7 +186,7 @@ impl Connection {
         }
     }
 
-    /// The inner error is an answer that must not be.
+    /// Sends one operation. The inner error means a reply that is invalid under any fault.
     async fn perform(&mut self, key: &str, request: Request, swap: Swap) -> Result<Result<Answer, String>, Failed> {
         let reply = match request {
             Request::Get => self.call(&["GET", key]).await?,
@@ -211,7 +211,7 @@ impl Connection {
         })
     }
 
-    /// Answers 1 when it was done, and 0 when the key held something else.
+    /// Compare-and-swap. Replies 1 on success, and 0 if the key held another value.
     async fn swap(&mut self, key: &str, old: &str, new: &str, swap: Swap) -> Result<Reply, Failed> {
         match swap {
             Swap::Option => match self.call(&["SET", key, new, "IFEQ", old]).await? {

@@ -1,4 +1,4 @@
-//! A run from its beginning to its verdict.
+//! Runs a black-box test from startup to verdict.
 
 use std::{
     collections::BTreeSet,
@@ -38,14 +38,14 @@ use crate::{
     watch::Watch,
 };
 
-/// What the operators draw random numbers for.
+/// The names of the operators' random streams.
 const COMING_AND_GOING: &str = "coming and going";
 const QUOTAS: &str = "quotas";
 
-/// Runs a cluster under faults, and judges what it recorded.
+/// Runs a cluster under faults, and checks the records.
 ///
 /// # Errors
-/// When it cannot be run. What is wrong with the nodes is in the report.
+/// If the test cannot run. Violations by the nodes are in the report instead.
 pub fn run(options: &Options) -> anyhow::Result<Report> {
     let dir = std::path::absolute(&options.dir).context("cannot find the directory")?;
     let insid = options.insid.canonicalize().with_context(|| format!("cannot find {}", options.insid.display()))?;
@@ -76,7 +76,7 @@ pub fn run(options: &Options) -> anyhow::Result<Report> {
         interval,
     };
     let schedule = Schedule::new(options.seed, &kinds);
-    // A thread that has entered the hub stays there: it must not be the caller's.
+    // A thread that enters the hub's network namespace stays in it, so use a new thread.
     thread::scope(|scope| {
         let inside = || inside(&world, cluster, schedule, options.duration, door.as_ref());
         let thread = named("clients").spawn_scoped(scope, inside).context("cannot start a thread")?;
@@ -145,7 +145,7 @@ fn runtime(door: Option<&Door>) -> anyhow::Result<Runtime> {
     Builder::new_current_thread().enable_all().build().context("cannot start a runtime")
 }
 
-/// All that talks to nodes, where they are to be reached.
+/// Runs everything that connects to the nodes, in the network namespace where they are reachable.
 fn inside(
     world: &World,
     mut cluster: Cluster,
@@ -191,7 +191,7 @@ async fn found(cluster: &mut Cluster, watch: &Watch) -> anyhow::Result<()> {
     whole.map(drop).map_err(|missing| anyhow!("the cluster does not become whole: {missing}"))
 }
 
-/// Makes faults until the time is over; without any kind of them, just lets it pass.
+/// Injects faults until the time is over. If no faults are enabled, it only waits.
 fn faults(
     world: &World,
     cluster: Cluster,
@@ -206,7 +206,7 @@ fn faults(
     nemesis.run(schedule, duration)
 }
 
-/// Clients and operators, until the nemesis has ended or somebody ends the run.
+/// Runs the clients and operators until the nemesis finishes or the run is stopped.
 async fn ask(world: &World, root_key: &str, mut end: oneshot::Receiver<()>) -> anyhow::Result<()> {
     let operator = |purpose| Operator::new(world, root_key, purpose);
     operator(QUOTAS)?.make("main", Purpose::Main).await?;

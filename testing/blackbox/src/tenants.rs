@@ -1,4 +1,4 @@
-//! Makes tenants and deletes them, and moves the quotas of one, while clients use them.
+//! Creates and deletes tenants, and changes one tenant's quotas, while clients use them.
 
 use std::{
     sync::{PoisonError, atomic::Ordering},
@@ -16,9 +16,9 @@ use crate::{
     watch,
 };
 
-/// More than clients ever ask for.
+/// A rate limit that clients never reach.
 const RATE: i64 = 10_000_000;
-/// How long a tenant may take to be deleted when no fault is made any more.
+/// How long a tenant's deletion may take after the last fault.
 const DELETE_WAIT_MAX: Duration = Duration::from_secs(90);
 /// The pause before a call is made again.
 const PACE: Duration = Duration::from_millis(100);
@@ -43,7 +43,7 @@ impl<'a> Operator<'a> {
         usize::try_from(self.random.below(NODES as u64)).unwrap_or(0)
     }
 
-    /// Makes a tenant, at whatever node does it. None when the run is over before.
+    /// Creates a tenant through any node. Returns `None` if the run ends first.
     pub(crate) async fn make(&mut self, name: &str, purpose: Purpose) -> anyhow::Result<Option<Tenant>> {
         let made = loop {
             if self.world.is_over() {
@@ -73,7 +73,7 @@ impl<'a> Operator<'a> {
         Ok(None)
     }
 
-    /// A refusal that a fault explains is none that is wrong.
+    /// Records `error` as a violation, unless a fault can explain it.
     fn check(&self, error: &Error) -> anyhow::Result<()> {
         let is_explained = match error {
             Error::Refused(refusal) => matches!(
@@ -89,14 +89,14 @@ impl<'a> Operator<'a> {
         if is_explained { Ok(()) } else { self.world.recorder.wrong(format!("an operator's call: {error}")) }
     }
 
-    /// Tenants come and go, until the run is over.
+    /// Creates and deletes tenants until the run is over.
     pub(crate) async fn come_and_go(mut self) -> anyhow::Result<()> {
         for n in 0.. {
             let Some(tenant) = self.make(&format!("{PASSING}{n}"), Purpose::Passing).await? else { break };
             let lifetime_ms = 2_000 + self.random.below(6_000);
             self.wait(lifetime_ms).await;
             self.delete(&tenant).await?;
-            // Its clients go on with a key that is dead.
+            // Let the tenant's clients keep using the deleted API key for a while.
             self.wait(1_000).await;
             self.world.tenants.write().unwrap_or_else(PoisonError::into_inner).retain(|it| it.uuid != tenant.uuid);
         }
@@ -112,7 +112,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Deletes a tenant, at whatever node does it; goes on when the run is over, since no data of it may be left.
+    /// Deletes a tenant through any node. Keeps trying after the run ends, since none of its data may remain.
     async fn delete(&mut self, tenant: &Tenant) -> anyhow::Result<()> {
         let mut deadline = None;
         loop {
@@ -130,7 +130,8 @@ impl<'a> Operator<'a> {
                     let tenant = tenant.name.clone();
                     return self.world.recorder.event(&Event::Deleted { tenant, called_ns, returned_ns });
                 }
-                // An earlier call did it, and was not answered: nothing was acknowledged.
+                // An earlier attempt deleted the tenant but its response was lost, so there is no acknowledgement to
+                // record.
                 Err(error) if error.code() == Some(Code::ApiKeyNotFound) => return Ok(()),
                 Err(error) => self.check(&error)?,
             }
@@ -138,7 +139,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Moves a tenant's quotas around what it uses, until the run is over, and looks at its usage in between.
+    /// Moves a tenant's quotas above and below its usage until the run is over, and records the usage in between.
     pub(crate) async fn move_quotas(mut self, tenant: Tenant) -> anyhow::Result<()> {
         let clients: Vec<Client> = (self.world.nodes.iter())
             .map(|node| watch::client(*node, &tenant.key, ANSWER_WAIT_MAX))
@@ -196,7 +197,7 @@ impl<'a> Operator<'a> {
     }
 }
 
-/// Ends what runs until the run is over.
+/// Signals all tasks that the run is over.
 pub(crate) fn end(world: &World) {
     world.stop.store(true, Ordering::Relaxed);
 }

@@ -1,15 +1,15 @@
-//! The texts of values: the number that the history knows, padded with zeros to a length that follows from it.
+//! Encodes values: the history's number, padded with zeros to a length that depends on the number.
 //!
-//! So values differ in length, and quotas and usage are tried; a number has one text alone, so that `cas` compares what the
-//! history compares; and the server takes it for the number that it is when it is bumped.
+//! Varying lengths exercise quotas and usage. Each number has exactly one text, so `cas` agrees with the history's
+//! comparison. The server still parses the text as that number for a bump.
 
-/// Values that are written are multiples of this, so that sums of additions never meet them.
+/// Written values are multiples of this, so that bumps never turn one into another.
 const STEP: i64 = 1_000_000;
-/// The last of so many multiples is a long one.
+/// One in this many multiples of [`STEP`] is a long value.
 const KINDS: i64 = 16;
 
-/// The value that an operation writes, by its number: no other writes it. A long one makes the log grow into its next segments,
-/// which are of 4.3 MiB at least.
+/// The unique value that operation `number` writes. Long values push the log into new segments, which are at least 4.3
+/// MiB.
 pub(crate) fn written(number: i64, is_long: bool) -> i64 {
     (number * KINDS + if is_long { KINDS - 1 } else { number % (KINDS - 1) }) * STEP
 }
@@ -24,7 +24,7 @@ pub(crate) fn text(value: i64) -> String {
     let is_long = written % KINDS == KINDS - 1;
     let length = if is_long { 40_000 + written * 7_919 % 160_000 } else { 20 + written * 7_919 % 600 };
     let digits = value.to_string();
-    // A width of `format!` ends at 65,535.
+    // `format!` limits a width to 65,535.
     "0".repeat(usize::try_from(length).unwrap_or(20).saturating_sub(digits.len())) + &digits
 }
 

@@ -12,12 +12,12 @@ use crate::{
     schedule::Role,
 };
 
-/// How long one look may take.
+/// The timeout of one status request.
 const LOOK_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The pause between two looks.
+/// The pause between two status requests.
 const PACE: Duration = Duration::from_millis(50);
 
-/// A client of one node with this key that sends every request once.
+/// Creates a client of one node that never retries.
 pub(crate) fn client(node: Addresses, key: &str, wait_max: Duration) -> anyhow::Result<Client> {
     Ok(Client::builder()
         .url(format!("http://{}", node.public))
@@ -29,7 +29,7 @@ pub(crate) fn client(node: Addresses, key: &str, wait_max: Duration) -> anyhow::
         .build()?)
 }
 
-/// Looks at the nodes with the root key.
+/// Polls the nodes' status with the root key.
 pub(crate) struct Watch {
     nodes: Vec<Addresses>,
     pub(crate) clients: Vec<Client>,
@@ -46,7 +46,7 @@ impl Watch {
         self.clients[number].admin().is_ready().await.unwrap_or(false)
     }
 
-    /// The cluster, as the first node sees it that knows both leaders.
+    /// The cluster status from the first node that knows the leaders of both groups.
     async fn settled(&self) -> Option<Cluster> {
         for client in &self.clients {
             match client.admin().cluster().await {
@@ -83,8 +83,8 @@ impl Watch {
         cluster.nodes.iter().find(|it| it.address == self.nodes[number].peer.to_string()).map(|it| it.node.clone())
     }
 
-    /// The generation of the Cache, when all nodes are ready, and voters of both groups by the word of each of them; else
-    /// what is missing.
+    /// Returns the Cache's generation if all nodes are ready, and each reports all as voters of both groups. Otherwise
+    /// describes what is missing.
     pub(crate) async fn whole(&self) -> Result<u64, String> {
         let mut generations = Vec::new();
         for (number, client) in self.clients.iter().enumerate() {
@@ -117,7 +117,8 @@ impl Watch {
         }
     }
 
-    /// Waits until all members of both groups have applied the same; the cluster as it is then, or in the end.
+    /// Waits until all members of both groups have the same applied index. Returns the status at that point, or at the
+    /// timeout.
     pub(crate) async fn await_level(&self, wait_max: Duration) -> Option<Cluster> {
         let deadline = Instant::now() + wait_max;
         loop {

@@ -7,7 +7,7 @@ use crate::{BASE, Client, Server};
 /// The metric of backups that ended early.
 pub const CUT_OFF: &str = "insidb_backups_total{outcome=\"cut off\"}";
 
-/// Stores so many mebibytes that do not compress, under `noise0` and so on.
+/// Stores this many MiB of incompressible data, under the keys `noise0` and so on.
 pub fn fill(server: &Server, mebibytes: usize) {
     let (mut client, mut random) = (server.client(&server.root_key), Random::new(1));
     for n in 0..mebibytes {
@@ -16,7 +16,7 @@ pub fn fill(server: &Server, mebibytes: usize) {
     }
 }
 
-/// Asks for a backup, and reads only the head of the answer. None, if the node refuses.
+/// Requests a backup, and reads only the response headers. `None` if the node refuses.
 pub fn begin(server: &Server) -> Option<Client> {
     let mut client = Client::connect(server.private);
     let head = format!("GET {BASE}/admin/backup HTTP/1.1\r\nHost: x\r\nAuthorization: {}\r\n\r\n", server.root_key);

@@ -109,8 +109,7 @@ impl Cluster {
         Self::start_at(namespaces.len(), settings, namespaces, false)
     }
 
-    /// Starts nodes at new addresses on the directories `node0` and so on in `dir`, which a cluster with this secret has left
-    /// there.
+    /// Starts an existing cluster with this secret from the directories `node0` and so on in `dir`, at new addresses.
     pub fn open(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
         let mut cluster = Self::stored(dir, count, secret);
         (0..count).for_each(|number| cluster.spawn(number));
@@ -128,7 +127,7 @@ impl Cluster {
         cluster
     }
 
-    /// Nodes that have not been started, and that all know node 0 as their `founder`.
+    /// Configures nodes with node 0 as their `founder`, without starting them.
     pub fn with_founder(count: usize) -> Self {
         let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
         cluster.settings = format!("founder = \"{}\"", cluster.advertised(0));
@@ -137,7 +136,7 @@ impl Cluster {
         cluster
     }
 
-    /// Nodes that have a configuration each, and have not been started.
+    /// Configures nodes without starting them.
     fn configured(
         dir: tempfile::TempDir,
         count: usize,
@@ -198,7 +197,7 @@ impl Cluster {
         cluster
     }
 
-    /// A node that does not run yet, with addresses of its own.
+    /// Adds a node with its own addresses, without starting it.
     pub fn reserve(&mut self) -> usize {
         let number = self.nodes.len();
         let addresses: Vec<SocketAddr> = if self.namespaces.is_empty() {
@@ -219,7 +218,7 @@ impl Cluster {
         self.settings = format!("{}\n{settings}", self.settings);
     }
 
-    /// Other settings for nodes that are configured from now on.
+    /// Replaces the settings for nodes that are configured from now on.
     pub fn replace_settings(&mut self, settings: &str) {
         settings.clone_into(&mut self.settings);
     }
@@ -228,7 +227,7 @@ impl Cluster {
         self.dir.path().join(format!("node{number}.toml"))
     }
 
-    /// Writes a node's configuration; node 0 has nobody to join until it has founded.
+    /// Writes a node's configuration. Node 0 has no `join` list until it has founded the cluster.
     pub fn configure(&self, number: usize) {
         let join: Vec<String> =
             (0..self.nodes.len()).map(|number| format!("\"{}\"", self.advertised(number))).collect();
@@ -361,7 +360,7 @@ impl Cluster {
         std::fs::remove_dir_all(&self.nodes[number].dir).unwrap();
     }
 
-    /// Gives a node that does not run another peer address, which its next start takes.
+    /// Gives a stopped node a new peer address for its next start.
     pub fn move_peer(&mut self, number: usize) {
         self.nodes[number].peer.set_port(free_port());
     }

@@ -30,7 +30,7 @@ use crate::{Answer as HttpAnswer, Client, books, cluster::Cluster, encode, wait_
 const CLIENTS_PER_NODE: usize = 2;
 /// How many keys of each store are in use at a time.
 const KEYS: u64 = 4;
-/// After so many operations the next keys are used.
+/// The number of operations after which clients move to the next set of keys.
 const OPERATIONS_PER_KEYS: u64 = 1_600;
 /// How long a client waits for an answer. It exceeds every pause in the tests, so that the answers of a resumed node
 /// are checked too.
@@ -38,7 +38,7 @@ const ANSWER_WAIT_MAX: Duration = Duration::from_secs(8);
 /// The pause of a client that was refused.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Where a store's routes begin.
+/// The path prefix of a store's routes.
 pub fn path(store: Store) -> &'static str {
     match store {
         Store::Values => "/vs",
@@ -163,7 +163,8 @@ impl Worker {
             let number = self.shared.begun.fetch_add(1, Ordering::SeqCst) + 1;
             let key = number / OPERATIONS_PER_KEYS * KEYS + self.random.below(KEYS);
             let store = if self.random.below(2) == 0 { Store::Values } else { Store::Cache };
-            // Values are told apart by the number of the operation that wrote them, however often they are bumped.
+            // Each value encodes the number of the operation that wrote it, and stays distinct however often it is
+            // bumped.
             let new = i64::try_from(number).unwrap() * 1_000_000;
             let request = self.asker.choose(&mut self.random, store, &(store, key), new);
             if !self.perform(node, store, key, request) {
@@ -236,7 +237,8 @@ fn http(store: Store, name: &str, request: Request) -> (&'static str, String, St
     }
 }
 
-/// Whatever happens to the nodes, a tenant with ample limits is answered, or told that the cluster cannot serve now.
+/// Converts a response for the oracle. Under any fault, a tenant with ample limits must be served or told that the
+/// cluster is unavailable.
 fn hear(answer: &HttpAnswer, request: Request) -> Reply {
     let heard = match answer.status {
         200 => Reply::from_success(request, || answer.json()["data"].as_str()?.parse().ok()),

@@ -260,7 +260,7 @@ fn drain(child: &mut Child) {
     pump(child.stderr.take());
 }
 
-/// An HTTP answer, as it came.
+/// A raw HTTP response.
 #[derive(Clone, Debug)]
 pub struct Answer {
     pub status: u16,
@@ -314,7 +314,7 @@ impl Client {
         self
     }
 
-    /// Waits no longer than this for an answer.
+    /// Sets the read timeout.
     pub fn patience(self, wait: Duration) -> std::io::Result<Self> {
         self.stream.get_ref().set_read_timeout(Some(wait))?;
         Ok(self)

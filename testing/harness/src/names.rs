@@ -35,7 +35,7 @@ impl Names {
         std::fs::rename(&new, &self.file).unwrap();
     }
 
-    /// From now on this name alone resolves.
+    /// Makes `name` the only name that resolves.
     pub fn resolve_only(&self, name: &str) {
         std::fs::write(&self.file, format!("0\n{name} 127.0.0.1\n")).unwrap();
     }

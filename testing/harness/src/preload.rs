@@ -1,5 +1,5 @@
-//! Libraries that are loaded before the system's, to give a real process other names or another clock. They are compiled with
-//! `cc`, which links these tests too.
+//! `LD_PRELOAD` libraries that fake name resolution or the clock for a real process. They are compiled with `cc`, which
+//! is already needed to link the tests.
 
 use std::{
     io::Write,

@@ -107,7 +107,7 @@ fn text(answer: &Answer<'_>) -> String {
 
 /// Runs `work` while another thread repeats `step`.
 pub fn meanwhile<T>(mut step: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
-    // Also a panic of `work` drops the sender, and so ends the thread.
+    // The sender is dropped even if `work` panics, which ends the thread.
     let (working, ended) = mpsc::channel::<()>();
     thread::scope(|scope| {
         scope.spawn(move || {

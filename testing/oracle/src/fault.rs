@@ -14,7 +14,7 @@ pub struct Fault {
     pub store: Store,
     /// The key.
     pub key: String,
-    /// The generation of the Cache whose register it is; none in the Value Store.
+    /// The Cache generation that the register belongs to. `None` for the Value Store.
     pub generation: Option<u64>,
     /// The violation.
     pub finding: Finding,
@@ -25,16 +25,16 @@ pub struct Fault {
 pub enum Finding {
     /// No order of the operations explains all answers.
     NotLinearizable {
-        /// The operation whose answer is the first, by its return, that nothing explains.
+        /// The earliest operation, by return time, whose answer no order can explain.
         first: Box<Operation>,
         /// How many answers came before it; all of these can be explained.
         explained: usize,
-        /// What the register may hold at most one step before it: the content at the furthest point that any order reached.
+        /// The register's content at the furthest point that any order reached, at most one step before that operation.
         holds: Content,
-        /// The operations around it, by their calls, and those before it that last wrote.
+        /// The operations around it in call order, and the last writes before it.
         excerpt: Vec<Operation>,
     },
-    /// An older generation of the Cache answered what was called after a newer one had answered.
+    /// An older Cache generation answered an operation that was called after a newer generation had already answered.
     OlderGeneration {
         /// The operation that the older generation answered.
         operation: Box<Operation>,
@@ -46,7 +46,7 @@ pub enum Finding {
         /// The operation with that answer.
         operation: Box<Operation>,
     },
-    /// The search was given up: too many operations at a time, or too many without an outcome.
+    /// The search gave up: too many concurrent operations, or too many with unknown outcome.
     Undecided {
         /// How many operations the register has.
         operations: usize,

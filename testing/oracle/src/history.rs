@@ -1,8 +1,8 @@
-//! A history of many keys, taken apart into registers.
+//! Splits a history of many keys into registers.
 //!
-//! The Cache begins anew, empty, with each generation, so that a key has a register for each. An operation without an outcome
-//! may belong to any generation but those that had been replaced when it was called: what a newer generation has answered
-//! before, no older one may do later.
+//! Each generation of the Cache starts empty, so a key has one register per generation. An operation with unknown
+//! outcome may belong to any generation that had not been replaced when it was called. Once a newer generation has
+//! answered, an older one must not apply later operations.
 
 use std::{collections::BTreeMap, io::BufRead};
 
@@ -33,10 +33,10 @@ impl History {
         &self.operations
     }
 
-    /// Reads what [`Operation::write_line`] wrote. Fields that it did not write are passed over, so that a line may say more.
+    /// Reads lines that [`Operation::write_line`] wrote. Unknown fields are ignored, so a line may carry extra data.
     ///
     /// # Errors
-    /// When a line cannot be read or is no operation.
+    /// If a line cannot be read or is not a valid operation.
     pub fn read(from: impl BufRead) -> Result<Self, ReadError> {
         let operation = |(n, text): (usize, std::io::Result<String>)| {
             let line = n + 1;
@@ -47,8 +47,8 @@ impl History {
         Ok(Self { operations })
     }
 
-    /// Whether each key's history is linearizable, of the Cache's keys in each generation, and no older generation answered
-    /// after a newer one.
+    /// Checks that each key's history is linearizable (per generation, in the Cache), and that no older generation
+    /// answered after a newer one.
     ///
     /// # Errors
     /// The first fault, in the order of stores, keys and generations.
@@ -102,7 +102,7 @@ impl History {
     }
 }
 
-/// From when on which generation was known to have answered.
+/// The times at which each newer generation first answered.
 struct Replaced(Vec<(u64, u64)>);
 
 impl Replaced {
@@ -123,7 +123,7 @@ impl Replaced {
         Self(answers)
     }
 
-    /// The newest generation of which an answer had come before this moment; 0 when none had.
+    /// The newest generation that had answered before `moment_ns`, or 0 if none had.
     fn newest_before(&self, moment_ns: u64) -> u64 {
         let before = self.0.partition_point(|(returned_ns, _)| *returned_ns < moment_ns);
         before.checked_sub(1).map_or(0, |last| self.0[last].1)

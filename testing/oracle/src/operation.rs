@@ -1,4 +1,4 @@
-//! One operation of one client, and its line of JSON.
+//! One operation of one client, and its JSON encoding.
 
 use std::io::{self, Write};
 
@@ -23,11 +23,11 @@ pub enum Store {
 pub struct Operation {
     /// The key's store.
     pub store: Store,
-    /// The key. Equal keys of different tenants are different registers: put the tenant's name before it.
+    /// The key. Prefix it with the tenant's name, since equal keys of different tenants are different registers.
     pub key: String,
     /// The request.
     pub request: Request,
-    /// A moment before it was sent.
+    /// A time just before the request was sent.
     pub called_ns: u64,
     /// The outcome, as far as the client knows it.
     pub outcome: Outcome,
@@ -39,18 +39,18 @@ pub struct Operation {
 pub enum Outcome {
     /// It was answered.
     Known {
-        /// A moment after the answer had come.
+        /// A time just after the answer arrived.
         returned_ns: u64,
         /// The answer.
         answer: Answer,
-        /// The generation of the Cache that answered; none of the Value Store.
+        /// The Cache generation that answered. `None` for the Value Store.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
     },
-    /// It may have been done, may be done at any later time, or never. So it is with every write that failed and was not
-    /// surely refused.
+    /// The operation may have been applied, may be applied at any later time, or never. This covers every failed write
+    /// that was not definitely refused.
     Unknown,
-    /// It was not done, and never will be.
+    /// The operation was not applied, and never will be.
     Refused,
 }
 
@@ -65,7 +65,7 @@ pub enum ReadError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// The line is no operation.
+    /// The line is not a valid operation.
     #[error("line {line} is no operation: {source}")]
     Json {
         /// Counted from 1.

@@ -1,7 +1,7 @@
 //! The model of one key: a register of integers, with its requests, effects and answers.
 //!
-//! Values are whole numbers, since `bump` needs them. Whoever wants long values pads their text with leading zeros, always in
-//! the same way for the same number: `cas` compares texts.
+//! Values are integers because `bump` needs them. A test that wants long values pads them with leading zeros. It must
+//! pad each number the same way every time, because `cas` compares text.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,9 +16,9 @@ pub enum Request {
     Get,
     /// Let it hold this.
     Set(i64),
-    /// Let it hold this if it is absent.
+    /// Stores this value if the key is absent.
     SetNx(i64),
-    /// Let it hold `new` if it holds `old`.
+    /// Stores `new` if the key holds `old`.
     Cas {
         /// The expected value.
         old: i64,
@@ -27,11 +27,11 @@ pub enum Request {
     },
     /// Let it be absent.
     Delete,
-    /// Add this; an absent one counts as 0, and a sum below 0 is stored as 0.
+    /// Adds this amount. An absent key counts as 0, and a sum below 0 is stored as 0.
     Bump(i64),
-    /// Let it be absent if it holds this. No client asks for it: it is what becomes of a value that was written with an
-    /// expiry. Whoever notes such a write notes this too, as answered, between the earliest and the latest moment of the
-    /// expiry.
+    /// Removes the key if it holds this value. Clients never send this: it models the expiry of a value. For each write
+    /// with a time to live, the test records an answered `Expire` that spans the earliest to the latest possible expiry
+    /// time.
     Expire(i64),
 }
 
@@ -41,11 +41,11 @@ pub enum Request {
 pub enum Answer {
     /// The value that [`Request::Get`] read.
     Content(Content),
-    /// Of [`Request::Set`] and [`Request::Delete`].
+    /// The answer to [`Request::Set`] and [`Request::Delete`].
     Done,
-    /// Of [`Request::SetNx`] and [`Request::Cas`]: whether the condition held.
+    /// The answer to [`Request::SetNx`] and [`Request::Cas`]: whether the condition held.
     Met(bool),
-    /// Of [`Request::Bump`]: the sum that it holds now.
+    /// The answer to [`Request::Bump`]: the new value.
     Sum(i64),
 }
 
@@ -69,7 +69,7 @@ impl Request {
         }
     }
 
-    /// Whether it only looks.
+    /// Whether the request is read-only.
     #[must_use]
     pub fn is_read(self) -> bool {
         matches!(self, Self::Get)

@@ -1,22 +1,24 @@
-//! Is a history of one register linearizable?
+//! Decides whether the history of one register is linearizable.
 //!
-//! The search of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the memory of Lowe ("Testing for
-//! linearizability", 2017): take one operation after another that may be next by real time and whose answer fits, and never
-//! visit the same place twice. A place is the set of operations that are done and the value that they left.
+//! This is the search of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the memoization of Lowe
+//! ("Testing for linearizability", 2017). It repeatedly linearizes an operation that real time allows next and whose
+//! answer matches, and never visits a search state twice. A state ([`Place`]) is the set of linearized operations and
+//! the resulting value.
 //!
-//! What keeps it fast with thousands of operations, hundreds of them without an outcome:
-//! - A read that fits is taken at once, and so is a swap that failed: wherever else it stood, it would change nothing.
-//! - An operation without an outcome may take effect at any time after its call, or never. It is used only where an answer
-//!   that does not fit needs it, and looked for backwards from what that answer needs (`unknown.rs`). Of equal ones only the
-//!   first called is used. Having used fewer of them is never worse: a place that was reached with fewer is not visited again
-//!   with more.
-//! - Values that nobody asks for any more are one value, and what was used to write them is not missed (`need.rs`).
-//! - It goes into the depth first, which finds an order soon where there is one. Where it does not, it goes on in breadth: all
-//!   places with as many answers explained before any with more. Those are few when only what still matters tells them apart,
-//!   and when none is left there is no order.
+//! These rules keep it fast with thousands of operations, hundreds of them with unknown outcome:
+//! - A matching read or failed swap is linearized immediately, since it changes nothing in any position.
+//! - An operation with unknown outcome may take effect at any time after its call, or never. It is used only when an
+//!   answer does not match without it, and is found by searching backwards from the value that the answer needs
+//!   (`unknown.rs`). Among identical operations, the earliest call is used first. Using fewer is never worse, so a
+//!   state that was reached with fewer is not revisited with more.
+//! - Values that no remaining operation depends on are treated as equal, and so are the writes that produced them
+//!   (`need.rs`).
+//! - The search starts depth-first, which quickly finds an order if there is one. If that runs out of steps, it
+//!   restarts breadth-first, in order of the number of explained answers. Each level is small, because states differ
+//!   only in what still matters. If no state is left, there is no order.
 //!
-//! A history that is linearizable stays so when its end is cut off. So the first answer that nothing explains is found by
-//! halving, and the excerpt is what lies around it.
+//! Every prefix of a linearizable history is linearizable. So a binary search finds the first unexplained answer, and
+//! the excerpt shows the operations around it.
 
 mod need;
 mod unknown;
@@ -33,18 +35,18 @@ use crate::{
     register::{Answer, Content, Request},
 };
 
-/// Steps that the search takes into the depth, before it goes in breadth.
+/// The step budget of the depth-first search, after which the breadth-first search takes over.
 const DEPTH_STEPS_MAX: usize = 400_000;
-/// Steps that it takes in breadth, before it says that it cannot tell.
+/// The step budget of the breadth-first search, after which the result is undecided.
 const BREADTH_STEPS_MAX: usize = 40_000_000;
-/// Places that it remembers at a time at most, for the same.
+/// The maximum number of visited states in memory, after which a search gives up.
 const PLACES_MAX: usize = 400_000;
-/// The most operations of an excerpt that were answered before the one that nothing explains was called.
+/// How many operations an excerpt shows that returned before the unexplained operation was called.
 const BEFORE_MAX: usize = 8;
-/// The most of the others.
+/// How many concurrent operations an excerpt shows.
 const AROUND_MAX: usize = 16;
 
-/// An operation of the register: when it was called, and when and what it was answered, if it was.
+/// An operation on the register, with its return time and answer if it has them.
 #[derive(Clone, Copy, Debug)]
 struct Call {
     called: u64,
@@ -52,7 +54,7 @@ struct Call {
     returned: Option<(u64, Answer)>,
 }
 
-/// An answered one.
+/// An operation with a known outcome.
 #[derive(Clone, Copy, Debug)]
 struct Answered {
     called: u64,
@@ -61,7 +63,7 @@ struct Answered {
     answer: Answer,
 }
 
-/// Checks the operations of one register, which is absent at its beginning.
+/// Checks the operations of one register, which starts absent.
 pub(crate) fn check(operations: &[&Operation]) -> Result<(), Finding> {
     let calls: Vec<Call> = operations.iter().filter_map(|operation| call(operation)).collect();
     match decide(&calls) {
@@ -77,7 +79,7 @@ fn call(operation: &Operation) -> Option<Call> {
         Outcome::Unknown => None,
         Outcome::Refused => return None,
     };
-    // A read without an answer says nothing.
+    // A read with unknown outcome constrains nothing, so it is dropped.
     (returned.is_some() || !operation.request.is_read()).then_some(Call {
         called: operation.called_ns,
         request: operation.request,
@@ -85,15 +87,16 @@ fn call(operation: &Operation) -> Option<Call> {
     })
 }
 
-/// Finds the shortest beginning of the history that has no order.
+/// Finds the shortest prefix of the history that is not linearizable.
 fn explain(operations: &[&Operation], calls: &[Call], stuck: Stuck) -> Finding {
     let mut ends: Vec<u64> = calls.iter().filter_map(|call| call.returned.map(|(at, _)| at)).collect();
     ends.sort_unstable();
     ends.dedup();
     let mut holds = stuck.holds;
-    // All ends before `good` have an order, and `bad` has none. One that cannot be decided counts as having one.
+    // Prefixes that end before `good` are linearizable, and the one at `bad` is not. An undecided prefix counts as
+    // linearizable.
     let (mut good, mut bad) = (0, ends.len() - 1);
-    // The furthest place is most often stuck at the end that is looked for.
+    // Try first where the search got stuck, which is usually the end of the shortest bad prefix.
     let mut guesses = vec![stuck.returned, ends[ends.partition_point(|end| *end < stuck.returned).saturating_sub(1)]];
     while good < bad {
         let guess = guesses.pop().map(|end| ends.partition_point(|it| *it < end)).filter(|at| (good..bad).contains(at));
@@ -122,7 +125,7 @@ fn explain(operations: &[&Operation], calls: &[Call], stuck: Stuck) -> Finding {
     Finding::NotLinearizable { first: Box::new((*first).clone()), explained, holds, excerpt }
 }
 
-/// The history as it was known at a moment.
+/// The prefix of the history up to `end`. Operations that return later get an unknown outcome.
 fn until(calls: &[Call], end: u64) -> Vec<Call> {
     let known = |call: &Call| Call { returned: call.returned.filter(|(at, _)| *at <= end), ..*call };
     let calls = calls.iter().filter(|call| call.called <= end).map(known);
@@ -136,11 +139,11 @@ enum Verdict {
     Undecided,
 }
 
-/// The furthest place that any order came to.
+/// The furthest state that the search reached.
 #[derive(Clone, Copy, Debug)]
 struct Stuck {
     holds: Content,
-    /// When the first of the operations that are not explained there returned.
+    /// The earliest return time among the operations that are unexplained in that state.
     returned: u64,
 }
 
@@ -152,14 +155,14 @@ fn decide(calls: &[Call]) -> Verdict {
     }
 }
 
-/// A place in the search.
+/// A state of the search.
 #[derive(Clone)]
 struct Place {
-    /// All answered operations before this one are done,
+    /// All answered operations before this index are linearized.
     first: usize,
-    /// and of the others these, in order.
+    /// The indexes after `first` that are also linearized, in ascending order.
     beyond: Vec<usize>,
-    /// The operations without an outcome that have taken effect.
+    /// The operations with unknown outcome that are assumed to have taken effect.
     used: Used,
     /// The register's value.
     content: Content,
@@ -172,11 +175,11 @@ impl Place {
     }
 }
 
-/// The places to go to.
+/// The states that are still to be explored.
 enum Open {
-    /// The last one first.
+    /// Depth-first: the most recently pushed state first.
     Depth(Vec<Place>),
-    /// Those with the fewest answers explained first, and of these the ones that used least.
+    /// Breadth-first: fewest explained answers first, then fewest unknown operations used.
     Breadth(BTreeMap<(usize, u32), Vec<Place>>),
 }
 
@@ -203,7 +206,8 @@ impl Open {
     }
 }
 
-/// A place but for what was used: what is done and what the register holds, where all that nobody asks for is one.
+/// The memoization key of a state: the linearized operations and the register's value, without `used`. Values that no
+/// remaining operation depends on count as equal.
 type Where = (usize, Vec<usize>, Held);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -212,18 +216,17 @@ enum Held {
     WhatNobodyAsksFor,
 }
 
-/// The places where the search was, each with what of the used operations can be missed there; none of them misses all that
-/// another misses.
+/// The visited states. For each key it keeps the sets of consumed unknown operations, none of which contains another.
 #[derive(Default)]
 struct Visited {
     places: HashMap<Where, Vec<Missed>>,
     count: usize,
-    /// How many steps it took to look.
+    /// The number of comparisons made, which counts against the step budget.
     steps: usize,
 }
 
 impl Visited {
-    /// Notes a place; false when it was there, or at one that is never worse.
+    /// Records a state. Returns false if it, or a state that is at least as good, was already visited.
     fn add(&mut self, place: Where, missed: Missed) -> bool {
         let known = self.places.entry(place).or_default();
         self.steps += known.len();
@@ -239,7 +242,7 @@ impl Visited {
 }
 
 struct Search {
-    /// Sorted by their calls.
+    /// The answered operations, sorted by call time.
     answered: Vec<Answered>,
     unknowns: Unknowns,
     needs: Needs,
@@ -273,7 +276,7 @@ impl Search {
             if place.explained() > furthest.explained() {
                 furthest = place.clone();
                 if matches!(open, Open::Breadth(_)) {
-                    // Nothing leads back to where fewer answers are explained.
+                    // The search never returns to states with fewer explained answers, so forget them.
                     (visited.places, visited.count) = (HashMap::new(), 0);
                 }
             }
@@ -296,7 +299,8 @@ impl Search {
         }
     }
 
-    /// The answered operations that may be next, the first returned last, and up to when what is next was called.
+    /// Returns the answered operations that may be linearized next, by descending return time, and the horizon: the
+    /// latest call time that the next operation may have.
     fn candidates(&self, place: &Place) -> (Vec<usize>, u64) {
         let mut horizon = u64::MAX;
         let mut found = Vec::new();
@@ -314,7 +318,7 @@ impl Search {
         (found, horizon)
     }
 
-    /// Puts into `open` what may follow; what is tried first into the depth comes last. How many steps that took.
+    /// Pushes the successors of `place` onto `open`, the most promising last. Returns the number of steps taken.
     fn go_on(&self, place: &Place, open: &mut Open, budget: usize) -> usize {
         let (candidates, horizon) = self.candidates(place);
         let mut steps = 1 + candidates.len();
@@ -324,16 +328,16 @@ impl Search {
             Request::Get | Request::SetNx(_) | Request::Cas { .. } => {
                 self.answered[**n].request.apply(place.content).0 == place.content
             }
-            // To add nothing makes a key that is absent.
+            // Adding 0 creates an absent key, so it is certainly a no-op only if the sum is not 0.
             Request::Bump(0) => self.answered[**n].answer != Answer::Sum(0),
-            // A sum that was cut off at 0 may change nothing here and something elsewhere.
+            // A bump that is clamped at 0 may be a no-op here but not in another position.
             Request::Set(_) | Request::Delete | Request::Bump(_) | Request::Expire(_) => false,
         };
         if let Some(n) = fitting.iter().find(is_still) {
             open.push(self.done(place, *n));
             return steps;
         }
-        // An expiry fits everywhere, and does something only where its value is.
+        // An expiry matches in any state, but has an effect only if the register holds its value.
         let does = |n: usize, content: Content| match self.answered[n].request {
             Request::Expire(value) => content == Some(value),
             _ => fits(n, content),
@@ -352,7 +356,8 @@ impl Search {
             for chain in chains {
                 let content = chain.requests.iter().fold(place.content, |content, request| request.apply(content).0);
                 let after = Place { used: chain.used, content, ..place.clone() };
-                // The answer that the chain was made for comes at once: else it would have been made too early.
+                // Linearize the operation that needed the chain immediately. Otherwise the chain could have been
+                // applied later.
                 for n in others.iter().filter(|n| does(**n, content)) {
                     open.push(self.done(&after, *n));
                 }
@@ -365,8 +370,8 @@ impl Search {
         steps
     }
 
-    /// If `n` is the expiry of what the register holds, a swap or an addition without an outcome may come before it. A blind
-    /// write can as well come after it. Answers how many steps that took.
+    /// If operation `n` expires the register's current value, also tries an unknown swap or bump before it. A blind
+    /// write needs no such case, since it can equally follow the expiry. Returns the number of steps taken.
     fn forestall(&self, place: &Place, n: usize, horizon: u64, open: &mut Open) -> usize {
         if place.content.map(Request::Expire) != Some(self.answered[n].request) {
             return 0;

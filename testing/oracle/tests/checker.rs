@@ -1,5 +1,5 @@
-//! The checker of linearizability on histories whose verdict is known, and beside two others: a search that tries every
-//! order, and the tester of `stateright`.
+//! Tests the linearizability checker on histories with known verdicts, and against a brute-force search and
+//! `stateright`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -66,12 +66,12 @@ fn is_bad(history: &[Operation]) {
 fn good_histories_are_accepted() {
     is_good(&[]);
     is_good(&[get(0, 1, None), set(2, 3, 7), get(4, 5, Some(7)), delete(6, 7), get(8, 9, None)]);
-    // Two reads beside a write see it one after the other, in this order.
+    // Two reads that are concurrent with a write may see the old value and then the new one.
     is_good(&[set(0, 10, 7), get(1, 2, None), get(3, 4, Some(7))]);
     is_good(&[set(0, 9, 1), set(0, 9, 2), get(10, 11, Some(1)), get(12, 13, Some(1))]);
     is_good(&[bump(0, 5, 2), bump(0, 5, 1), bump(6, 7, 3), get(8, 9, Some(3))]);
     is_good(&[swap(0, 1, None, 5, true), swap(2, 3, None, 6, false), swap(4, 5, Some(5), 6, true), get(6, 7, Some(6))]);
-    // To add nothing makes the key that the deletion beside it took away.
+    // Adding 0 recreates the key that the concurrent delete removed.
     let nothing = |called, returned| answered(called, returned, Request::Bump(0), Answer::Sum(0));
     is_good(&[nothing(0, 0), nothing(1, 3), delete(3, 8), get(12, 12, Some(0))]);
 }
@@ -82,9 +82,9 @@ fn what_has_no_answer_may_be_done_late_or_never() {
     is_good(&[unanswered(0, Request::Set(7)), get(1, 2, None), set(3, 4, 1), get(5, 6, Some(7))]);
     is_good(&[set(0, 1, 1), unanswered(2, Request::Bump(1)), bump(3, 4, 3), get(5, 6, Some(3))]);
     is_good(&[unanswered(0, Request::Set(1)), unanswered(0, Request::Cas { old: 1, new: 2 }), get(1, 2, Some(2))]);
-    // A swap that failed because of a write that nobody ever saw.
+    // The swap failed because of a write with unknown outcome that no read observed.
     is_good(&[set(0, 1, 1), unanswered(2, Request::Set(9)), swap(3, 4, Some(1), 2, false), set(5, 6, 3)]);
-    // But not before its call, and not twice.
+    // An unknown operation cannot take effect before its call, or twice.
     is_bad(&[get(0, 1, Some(7)), unanswered(2, Request::Set(7))]);
     is_bad(&[unanswered(0, Request::Set(7)), get(1, 2, Some(7)), set(3, 4, 1), get(5, 6, Some(1)), get(7, 8, Some(7))]);
     is_bad(&[set(0, 1, 1), unanswered(2, Request::Bump(1)), bump(3, 4, 4)]);
@@ -106,11 +106,11 @@ fn stale_reads_lost_writes_and_doubled_bumps_are_found() {
     is_bad(&[set(0, 1, 1), set(2, 3, 2), get(4, 5, Some(1))]);
     // New, then old again.
     is_bad(&[set(0, 1, 1), set(2, 20, 2), get(4, 5, Some(2)), get(6, 7, Some(1))]);
-    // A lost write, a deletion that comes back, a read of nothing.
+    // A lost write, a deleted value that reappears, and a read of a value that was never written.
     is_bad(&[set(0, 1, 1), get(2, 3, None)]);
     is_bad(&[set(0, 1, 1), delete(2, 3), get(4, 5, Some(1))]);
     is_bad(&[get(0, 1, Some(3))]);
-    // A doubled bump, a lost one, and two that saw the same.
+    // A doubled bump, a lost bump, and two bumps that return the same sum.
     is_bad(&[bump(0, 1, 1), bump(2, 3, 3)]);
     is_bad(&[bump(0, 1, 1), bump(2, 3, 2), get(4, 5, Some(1))]);
     is_bad(&[bump(0, 9, 1), bump(0, 9, 1)]);
@@ -120,7 +120,7 @@ fn stale_reads_lost_writes_and_doubled_bumps_are_found() {
     is_bad(&[set(0, 1, 1), swap(2, 3, Some(1), 2, false), get(4, 5, Some(1))]);
 }
 
-/// What may have been done is used only where it must be, so that it is still there for a later answer.
+/// An unknown operation is consumed only when necessary, so that it remains available to explain a later answer.
 #[test]
 fn what_has_no_answer_is_not_wasted() {
     // The failed swap may be due to either write, and the read needs the second one, or the first.
@@ -157,7 +157,7 @@ fn what_has_no_answer_is_not_wasted() {
         get(5, 6, Some(0)),
     ]);
     is_bad(&[set(0, 1, 5), unanswered(2, Request::Bump(-1)), answered(3, 4, Request::Bump(-2), Answer::Sum(0))]);
-    // One that changes nothing where it stands may have stood where it did.
+    // A bump that is a no-op in one position may have to be linearized in another, where it has an effect.
     is_good(&[set(0, 1, 0), answered(2, 9, Request::Bump(-1), Answer::Sum(0)), bump(3, 4, 1), get(10, 11, Some(0))]);
 }
 
@@ -189,11 +189,11 @@ fn each_generation_of_the_cache_is_a_register_of_its_own() {
     is_good(&[set(0, 1, 1), get(10, Some(1), 1), get(20, None, 2)]);
     is_bad(&[set(0, 1, 1), get(10, None, 1)]);
     is_bad(&[set(0, 1, 1), get(10, Some(1), 2)]);
-    // A late answer of the older one is an answer to what was called before.
+    // The older generation may answer late, if the operation was called before the newer generation answered.
     is_good(&[set(0, 1, 1), get(10, None, 2), cached(11, 40, Request::Get, Answer::Content(Some(1)), 1)]);
     let fault = check(&[set(0, 1, 1), get(10, None, 2), get(16, Some(1), 1)]).unwrap_err();
     assert!(matches!(fault.finding, Finding::OlderGeneration { newest: 2, .. }), "{fault}");
-    // What has no answer may belong to the generation that runs, or to a later one; to an older one it may not.
+    // An unknown operation may belong to the current or a later generation, but not to an older one.
     let unknown = |called| operation(Store::Cache, called, Request::Set(9), Outcome::Unknown);
     is_good(&[get(0, None, 1), unknown(8), get(20, None, 2), get(30, Some(9), 2)]);
     is_good(&[unknown(8), get(20, Some(9), 1), get(30, None, 2)]);
@@ -221,7 +221,7 @@ fn what_is_written_as_lines_is_read_again() {
     history.iter().for_each(|operation| operation.write_line(&mut lines).unwrap());
     let read = History::read(lines.as_slice()).unwrap();
     assert_eq!(read.operations(), history);
-    // The format, as other programs see it; what a line says besides is passed over.
+    // The line format that other programs rely on. Unknown fields are ignored.
     let line = r#"{"store":"cache","key":"k","request":{"cas":{"old":1,"new":2}},"called_ns":5,"outcome":{"known":{"returned_ns":9,"answer":{"met":true},"generation":3}},"node":1}"#;
     let read = History::read(line.as_bytes()).unwrap();
     assert_eq!(read.operations(), [cached(5, 9, Request::Cas { old: 1, new: 2 }, Answer::Met(true), 3)]);
@@ -229,8 +229,8 @@ fn what_is_written_as_lines_is_read_again() {
     assert!(error.to_string().starts_with("line 2 is no operation"), "{error}");
 }
 
-/// Clients that do one thing after another on one key, and a fault now and then that leaves outcomes unknown: thousands of
-/// operations and hundreds of unknown ones are decided.
+/// Sequential clients on one key, with occasional faults that leave outcomes unknown. The checker must decide thousands
+/// of operations, hundreds of them unknown.
 #[test]
 fn thousands_of_operations_with_hundreds_of_unknown_outcomes_are_decided() {
     for (seed, clients, amounts) in [(1, 8, 1), (2, 8, 1), (3, 6, 2), (4, 6, 2)] {
@@ -245,15 +245,16 @@ fn thousands_of_operations_with_hundreds_of_unknown_outcomes_are_decided() {
     }
 }
 
-/// A history that happened: `clients` at a time, each operation taking effect at one moment between call and return. In
-/// every other twentieth of it, a quarter of the outcomes are unknown; of these, half take effect, up to long after.
+/// Generates a linearizable history of `clients` concurrent clients. Each operation takes effect between its call and
+/// return. In every other twentieth of the history, a quarter of the outcomes are unknown. Half of those take effect,
+/// possibly much later.
 fn simulated(seed: u64, operations: usize, clients: u64, amounts: u64) -> Vec<Operation> {
     let mut state = seed;
     let mut below = |bound: u64| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) % bound
     };
-    // When it takes effect, its number, call, return, and whether it is answered.
+    // For each operation: the time of its effect, its number, its call and return times, and whether it is answered.
     let mut drawn = Vec::new();
     let mut free: Vec<u64> = (0..clients).collect();
     for n in 0..operations {
@@ -298,7 +299,7 @@ fn simulated(seed: u64, operations: usize, clients: u64, amounts: u64) -> Vec<Op
     history
 }
 
-/// A register, as `stateright` takes one.
+/// The register as a sequential specification for `stateright`.
 #[derive(Clone, Debug)]
 struct Register(Content);
 
@@ -307,7 +308,7 @@ impl SequentialSpec for Register {
     type Ret = Answer;
 
     fn invoke(&mut self, request: &Request) -> Answer {
-        // Said anew, and not by `Request::apply`, so that a mistake there is found.
+        // Implemented independently of `Request::apply`, so that a bug there is detected.
         let Self(content) = self;
         match *request {
             Request::Get => Answer::Content(*content),
@@ -346,11 +347,11 @@ impl SequentialSpec for Register {
     }
 }
 
-/// What `stateright` says: each operation is a thread of its own, and one without an answer never returns.
+/// The verdict of `stateright`. Each operation is its own thread, and an unknown one never returns.
 fn is_linearizable_by_stateright(history: &[Operation]) -> bool {
     let mut events = Vec::new();
     for (n, operation) in history.iter().enumerate() {
-        // A return at the moment of a call is beside it.
+        // A return and a call at the same instant count as concurrent.
         events.push((operation.called_ns, 0, n));
         if let Outcome::Known { returned_ns, .. } = operation.outcome {
             events.push((returned_ns, 1, n));
@@ -406,11 +407,11 @@ fn requests() -> impl Strategy<Value = Request> {
     ]
 }
 
-/// An operation as it is drawn: its request, call, length, the place within it at which it takes effect, and whether
-/// it is answered and, if not, whether it takes effect at all.
+/// A generated operation: its request, call time, duration, the offset at which it takes effect, whether it is
+/// answered, and whether it takes effect if it is not.
 type Drawn = (Request, u64, u64, u64, bool, bool);
 
-/// A history that happened, so that it is linearizable.
+/// Executes the generated operations, which gives a linearizable history.
 fn happened(drawn: &[Drawn]) -> Vec<Operation> {
     let mut order: Vec<&Drawn> = drawn.iter().collect();
     order.sort_by_key(|(_, called, length, part, ..)| called + part % (length + 1));

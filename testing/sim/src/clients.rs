@@ -1,4 +1,4 @@
-//! The clients: each does one operation after another, as one tenant, at any node; and notes what it was told.
+//! The simulated clients. Each sends one operation at a time, as one tenant, to any node, and records the result.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,8 @@ mod rotation;
 const MS_NS: u64 = 1_000_000;
 /// A client's timeout. It exceeds a node's own, so only a broken link causes it.
 const TIMEOUT_NS: u64 = 6_000 * MS_NS;
-/// A change whose answer is missing is made within this, or never: a cut holds it up, and a node gives it up in time.
+/// A change with unknown outcome is assumed to apply within this time or never. A partition can delay it, but nodes
+/// eventually give up.
 const LATE_CHANGE_NS: u64 = 20_000 * MS_NS;
 /// The increments of counters, and the spacing of the numbers written to them. A sum then shows which increments took
 /// effect. Without that, the oracle cannot decide some histories.
@@ -41,17 +42,17 @@ const KEYS: u64 = 3;
 pub(crate) struct Tenant {
     pub(crate) name: String,
     pub(crate) key: String,
-    /// The greatest quota that was ever asked for: in the Value Store, in the Cache.
+    /// The highest quotas ever requested, for the Value Store and the Cache.
     pub(crate) quota_max: (u64, u64),
-    /// The quotas, while they are surely in force: since their last change was acknowledged.
+    /// The quotas, if they are known to be in force because their last change was acknowledged.
     pub(crate) quota: Option<(u64, u64)>,
-    /// How often a change of them was asked for.
+    /// The number of quota changes requested so far.
     pub(crate) quota_epoch: u64,
     /// Changes under way.
     quota_changes: u32,
-    /// Whether several were under way at a time: which of them came last is not known then.
+    /// Whether quota changes ran concurrently, so that it is unknown which was applied last.
     quota_changes_overlap: bool,
-    /// Until when a change of which nothing is known may still come about.
+    /// Until when a quota change with unknown outcome may still be applied.
     quota_open_until_ns: u64,
     /// When its deletion was asked for, and when it was acknowledged.
     pub(crate) deletion_called_ns: Option<u64>,
@@ -78,8 +79,8 @@ impl Tenant {
         }
     }
 
-    /// A change of the quotas was answered. They are known again when it was the only one, was made, and none of unknown
-    /// outcome can still come.
+    /// Handles the response to a quota change. The quotas are known again if the change succeeded, overlapped no other,
+    /// and no change with unknown outcome can still be applied.
     fn quota_changed(&mut self, now: u64, quota: (u64, u64), answer: Option<&Answer>) {
         self.quota_changes -= 1;
         let is_alone = self.quota_changes == 0 && !self.quota_changes_overlap;
@@ -110,7 +111,7 @@ enum Pending {
     Usage { tenant: usize, called_ns: u64 },
     /// A page of a tenant's keys.
     Page { tenant: usize, called_ns: u64 },
-    /// A read of what a node has, which asks nobody else: of a tenant that still is one.
+    /// A stale read of a node's local state, for a tenant that has not been deleted.
     Stale { tenant: usize, called_ns: u64 },
     /// A change of a tenant's quotas to these.
     Limits { tenant: usize, quota: (u64, u64) },
@@ -118,7 +119,7 @@ enum Pending {
     Deletion { tenant: usize },
     /// A step of a key's rotation.
     Rotation(rotation::Step),
-    /// An operator's, whose answer somebody waits for.
+    /// A request whose response is collected with [`Clients::take_answer`].
     Waited,
 }
 
@@ -128,7 +129,8 @@ pub(crate) struct Clients {
     place: Place,
     nodes: usize,
     random: Random,
-    /// For what came later, so that it changes nothing of what the others choose.
+    /// A second random stream for features that were added later, so that they do not change the other choices of a
+    /// seed.
     twins: Random,
     trace: Trace,
     root_key: String,
@@ -138,7 +140,7 @@ pub(crate) struct Clients {
     pending: BTreeMap<u64, (u64, Pending)>,
     waited: BTreeMap<u64, Option<Answer>>,
     next_value: i64,
-    /// How many times as long values are as usually, and quotas as great.
+    /// The factor by which value lengths and quotas are scaled.
     pub(crate) scale: u64,
     pub(crate) history: History,
     /// The writes that had an expiry.
@@ -148,10 +150,10 @@ pub(crate) struct Clients {
     pub(crate) counts: BTreeMap<&'static str, u64>,
 }
 
-/// How many times as long values are in runs of long ones: most of them then fit no page of the store's file.
+/// The scale factor in runs with long values. Most values then exceed a page of the store's file.
 const LONG: u64 = 60;
 
-/// The text of a number, of a length of its own, up to 192 bytes times `scale`.
+/// Formats a number as a value. Its length depends on the number, up to 192 bytes times `scale`.
 fn text(number: i64, is_counter: bool, scale: u64) -> String {
     if is_counter {
         number.to_string()
@@ -232,24 +234,24 @@ impl Clients {
         id
     }
 
-    /// An operator's request, whose answer [`Clients::take_answer`] has later.
+    /// Sends an admin request. [`Clients::take_answer`] returns the response later.
     pub(crate) fn administer(&mut self, now: u64, to: Place, call: (Method, &str, Option<Value>)) -> u64 {
         let key = self.root_key.clone();
         self.send(now, to, &key, call, Pending::Waited)
     }
 
-    /// A tenant's request, whose answer [`Clients::take_answer`] has later.
+    /// Sends a tenant's request. [`Clients::take_answer`] returns the response later.
     pub(crate) fn ask(&mut self, now: u64, to: Place, tenant: usize, call: (Method, &str, Option<Value>)) -> u64 {
         let key = self.tenants[tenant].key.clone();
         self.send(now, to, &key, call, Pending::Waited)
     }
 
-    /// The answer to a request of an operator, once it has one; none within when the connection broke.
+    /// Takes the response to request `id`. `None` if it is still pending, and `Some(None)` if the connection broke.
     pub(crate) fn take_answer(&mut self, id: u64) -> Option<Option<Answer>> {
         self.waited.remove(&id)
     }
 
-    /// Takes what was answered, gives up what takes too long, and asks anew while `asks`.
+    /// Processes responses, times out slow requests, and sends new requests if `asks` is set.
     pub(crate) fn step(&mut self, now: u64, asks: bool) {
         for (id, answer) in self.net.responses(self.place) {
             if let Some((_, pending)) = self.pending.remove(&id) {
@@ -286,7 +288,7 @@ impl Clients {
             (5, false) => Asked::SetNx(value),
             (5, true) => Asked::SetNx(value * COUNTER_STEP),
             (_, true) => Asked::Bump(*self.random.pick(&AMOUNTS)),
-            // Mostly of what may well be there.
+            // Expect a recently written value, so that the swap has a chance to succeed.
             (6 | 7, false) => {
                 Asked::Cas { old: value - i64::try_from(self.random.between(1, 12)).expect("small"), new: value }
             }
@@ -358,7 +360,7 @@ impl Clients {
         self.send(now, to, &token, (Method::POST, &below, Some(body)), pending);
     }
 
-    /// Makes the tenant end, at any node.
+    /// Deletes the tenant through a random node.
     pub(crate) fn delete_tenant(&mut self, now: u64, tenant: usize) {
         let (to, root) = (self.any_node(), self.root_key.clone());
         self.tenants[tenant].deletion_called_ns.get_or_insert(now);
@@ -425,7 +427,8 @@ impl Clients {
         }
     }
 
-    /// The body of a 200 of a tenant that was not deleted before it was asked.
+    /// Returns the body of a 200 response. Records a violation if the tenant's deletion was acknowledged before the
+    /// request.
     fn served(&mut self, tenant: usize, called_ns: u64, answer: &Option<Answer>) -> Option<Value> {
         let answer = answer.as_ref().filter(|answer| answer.status == 200)?;
         let Tenant { name, deletion_acknowledged_ns, .. } = &self.tenants[tenant];
@@ -498,11 +501,11 @@ impl Clients {
         } else {
             let problem: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
             if problem["code"] == Reason::UpgradeUnfinished.as_str() {
-                // Until all nodes have been heard of once.
+                // The cluster refuses this until every node has reported its feature level.
                 return Outcome::Refused;
             }
             match serde_json::from_value(problem["code"].clone()).ok() {
-                // A failed disk, or a bug: nothing is known, and the node ends.
+                // A disk failure or a bug: the outcome is unknown, and the node stops.
                 Some(Code::Internal) => Some(Reply::Unknown),
                 code => code.and_then(|code| Reply::from_code(request, code)),
             }

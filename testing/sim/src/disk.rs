@@ -1,4 +1,4 @@
-//! The disk below one process: it dies with it, in the middle of an operation when told to, fails, fills up, and rots.
+//! The simulated disk of one process. It can crash in the middle of an operation, fail, fill up, and corrupt data.
 
 use std::{
     io,
@@ -16,7 +16,7 @@ use storage::fs::{Disk, File, faulty::FaultyDisk};
 /// The faults that are scheduled for a process's disk.
 #[derive(Clone, Copy, Debug, Default)]
 struct Plan {
-    /// The operation at which machine and process die, and the seed of what is left.
+    /// The operation at which the machine crashes, and the seed that decides which unsynced data survives.
     crash_at: Option<(u64, u64)>,
     /// The operation that fails.
     fail_at: Option<u64>,
@@ -44,24 +44,24 @@ impl Life {
         self.0.plan.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends process and machine now; some of what was not synced survives, by the seed.
+    /// Crashes the machine now. The seed `torn` decides which unsynced data survives.
     pub(crate) fn crash(&self, torn: u64) {
         if !self.0.is_dead.swap(true, Ordering::Relaxed) {
             self.0.disk.crash_torn(torn);
         }
     }
 
-    /// Ends the process alone: the operating system keeps what was written.
+    /// Kills only the process. The operating system keeps all written data.
     pub(crate) fn kill(&self) {
         self.0.is_dead.store(true, Ordering::Relaxed);
     }
 
-    /// Ends process and machine so many operations from now.
+    /// Crashes the machine after this many more disk operations.
     pub(crate) fn crash_after(&self, operations: u64, torn: u64) {
         self.plan().crash_at = Some((self.0.operations.load(Ordering::Relaxed) + operations, torn));
     }
 
-    /// Lets an operation so far from now fail.
+    /// Makes one disk operation fail, after this many more.
     pub(crate) fn fail_after(&self, operations: u64) {
         self.plan().fail_at = Some(self.0.operations.load(Ordering::Relaxed) + operations);
     }
@@ -201,7 +201,7 @@ impl File for LifeFile {
     }
 }
 
-/// Flips a bit of a file of a node that is down; answers which file, when there was one with content.
+/// Flips one bit in a file of a stopped node. Returns the file, or `None` if no file has content.
 pub(crate) fn rot(disk: &FaultyDisk, dirs: &[PathBuf], random: &mut Random) -> io::Result<Option<PathBuf>> {
     let mut files = Vec::new();
     for dir in dirs {

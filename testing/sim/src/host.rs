@@ -1,9 +1,8 @@
-//! One machine with one node: its disk, its clocks, and the process that may run on it.
+//! One simulated machine: its disk, its clocks, and its node's process.
 //!
-//! A process has a runtime of its own with virtual time. The host runs it for as long as its slice of a tick lasts; what
-//! becomes ready meanwhile runs at once, and time jumps from timer to timer. A paused process gets no slices, and finds
-//! its clock ahead when it wakes; that of a suspended machine has stood still. A clock that runs fast gets a little more time
-//! in each.
+//! Each process has its own runtime with virtual time, which the host runs for one time slice per tick. Ready tasks run
+//! immediately, and time jumps from timer to timer. A paused process gets no slices, and its clock has advanced when it
+//! resumes. The monotonic clock of a suspended machine stops. A fast clock gains a little in each slice.
 
 use std::{
     io,
@@ -34,7 +33,7 @@ const MS_NS: u64 = 1_000_000;
 const LOOK: Duration = Duration::from_millis(5);
 /// The instance secret of all nodes.
 pub(crate) const SECRET: &str = "a simulated cluster's secret, of no use anywhere else";
-/// Small, so that checkpoints, snapshots and the turn of log segments all happen within a run.
+/// Small thresholds, so that checkpoints, snapshots and log segment rotation all happen within a run.
 const SETTINGS: &str = "log_level = \"off\"\ncheckpoint_bytes = 65536\ncheckpoint_interval_ms = 1500\n\
     log_segment_bytes = 1048576\nlog_tail_bytes = 16384\nmax_value_size = 16384\nbody_bytes_in_flight_max = 4194304\n\
     request_timeout_ms = 3000\n";
@@ -43,7 +42,7 @@ const SETTINGS: &str = "log_level = \"off\"\ncheckpoint_bytes = 65536\ncheckpoin
 #[derive(Default)]
 struct Fate {
     app: Option<Arc<Embedded>>,
-    /// The node has ended by itself, with this reason; empty after an orderly stop.
+    /// The reason why the node exited by itself. Empty after a graceful shutdown.
     ended: Option<String>,
     /// The last reason why it was not ready.
     missing: String,
@@ -69,13 +68,13 @@ pub(crate) struct Host {
     home: PathBuf,
     /// The id of the node on its disk.
     node: u64,
-    /// How often its disk was lost: each time it is another node.
+    /// How often the disk was wiped. Each wipe gives the host a new node id.
     wipes: u64,
     clocks: Arc<Clocks>,
-    /// How far its clock has come, and what it has been given of that.
+    /// The machine's local time, and how much of it the runtime has been given.
     local_ns: u64,
     given_ms: u64,
-    /// How long it was suspended, in all: this is missing on its monotonic clock.
+    /// The total time spent suspended, which the monotonic clock does not count.
     suspended_ms: u64,
     drift_ppm: i64,
     wall_offset_ms: i64,
@@ -101,7 +100,7 @@ impl Host {
             node: 1 + place as u64,
             wipes: 0,
             clocks: Arc::new(Clocks { boot_id: ((place as u64) << 32).into(), ..Clocks::default() }),
-            // Clocks of different machines begin anywhere.
+            // Each machine's clock starts at a different value.
             local_ns: (place as u64 + 1) * 1_000_000 * MS_NS,
             given_ms: (place as u64 + 1) * 1_000_000,
             suspended_ms: 0,
@@ -118,7 +117,7 @@ impl Host {
         }
     }
 
-    /// The node's id: another one after each loss of the disk.
+    /// The node's id, which changes with each wipe of the disk.
     pub(crate) fn node(&self) -> u64 {
         self.node
     }
@@ -128,8 +127,8 @@ impl Host {
         &self.address
     }
 
-    /// Moves the machine, which is off, to another socket address, under its name or another one. Nobody has the former
-    /// ones then.
+    /// Gives the stopped machine a new socket address, and a new name unless `keeps_name`. The old ones become
+    /// unreachable.
     pub(crate) fn change_address(&mut self, net: &Net, keeps_name: bool) {
         assert!(self.process.is_none());
         if !keeps_name {
@@ -152,7 +151,7 @@ impl Host {
         self.disk.create_dir(&self.data_dir()).expect("an empty disk");
     }
 
-    /// Starts the process, which knows the cluster by the addresses in `join`.
+    /// Starts the process, with `join` as the addresses of the cluster.
     pub(crate) fn start(&mut self, net: &Net, join: &[String]) {
         assert!(self.process.is_none());
         self.starts += 1;
@@ -183,7 +182,7 @@ impl Host {
         self.process = Some(Process { runtime, threads, life, fate, stop: Some(stop), has_served });
     }
 
-    /// Gives the process its slice of a tick of so many nanoseconds.
+    /// Runs the process for one tick of `tick_ns` nanoseconds.
     pub(crate) fn tick(&mut self, net: &Net, tick_ns: u64, unix_ms: u64) {
         let drift = i64::try_from(tick_ns).expect("short") * self.drift_ppm / 1_000_000;
         self.local_ns = self.local_ns.saturating_add_signed(i64::try_from(tick_ns).expect("short") + drift);
@@ -206,7 +205,7 @@ impl Host {
         }
         self.given_ms += due_ms;
         self.clocks.unix_ms.store(unix_ms.saturating_add_signed(self.wall_offset_ms), Ordering::Relaxed);
-        // The runtime's clock shows the same when the process goes on.
+        // Set the clocks to the time that the runtime will show when the process resumes.
         let (missed_ms, boot_ms) = (due_ms.saturating_sub(2), self.given_ms - due_ms.min(2));
         self.clocks.boot_ns.store(boot_ms * MS_NS, Ordering::Relaxed);
         self.clocks.monotonic_ns.store((boot_ms - self.suspended_ms) * MS_NS, Ordering::Relaxed);
@@ -216,7 +215,7 @@ impl Host {
         let place = self.place;
         process.runtime.block_on(async {
             if missed_ms > 0 {
-                // It did not run meanwhile: all timers are due at once.
+                // The process was paused, so all timers that it missed fire at once.
                 tokio::time::advance(Duration::from_millis(missed_ms)).await;
             }
             net.receive(place);
@@ -247,13 +246,13 @@ impl Host {
         fate.app.clone()
     }
 
-    /// Looks at the node, while its process runs and has started, by the process's own clock.
+    /// Calls `look` on the running node, inside its runtime so that it sees the process's clock.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Embedded) -> T) -> Option<T> {
         let _inside = self.process.as_ref()?.runtime.enter();
         self.app().map(|app| look(&app))
     }
 
-    /// Why the process has ended by itself, when it has: empty after an orderly stop.
+    /// The reason why the process exited by itself, if it has. Empty after a graceful shutdown.
     pub(crate) fn ended(&self) -> Option<String> {
         let process = self.process.as_ref()?;
         if process.life.is_dead() {
@@ -265,14 +264,14 @@ impl Host {
         process.fate.lock().unwrap_or_else(PoisonError::into_inner).ended.clone()
     }
 
-    /// Asks the process to end in order.
+    /// Requests a graceful shutdown.
     pub(crate) fn stop(&mut self) {
         if let Some(stop) = self.process.as_mut().and_then(|process| process.stop.take()) {
             let _ = stop.send(());
         }
     }
 
-    /// Ends the process where it is: by itself, or with its machine and all that was not synced.
+    /// Kills the process. With `torn`, the machine crashes too and may lose unsynced data.
     pub(crate) fn end(&mut self, net: &Net, torn: Option<u64>) {
         let Some(process) = self.process.take() else { return };
         self.has_rebooted &= !process.has_served.load(Ordering::Relaxed);
@@ -299,21 +298,21 @@ impl Host {
         (self.is_paused, self.is_suspended, self.is_disk_stalled) = (false, false, false);
     }
 
-    /// Lets machine and process die at an operation of the disk to come.
+    /// Crashes the machine after this many more disk operations.
     pub(crate) fn crash_after(&self, operations: u64, torn: u64) {
         if let Some(process) = &self.process {
             process.life.crash_after(operations, torn);
         }
     }
 
-    /// Lets an operation of the disk to come fail.
+    /// Makes one disk operation fail, after this many more.
     pub(crate) fn fail_after(&self, operations: u64) {
         if let Some(process) = &self.process {
             process.life.fail_after(operations);
         }
     }
 
-    /// Lets a sync of the disk to come fail: the operating system then takes for clean what the disk does not hold.
+    /// Makes a future sync fail. The operating system then marks pages as clean although they never reached the disk.
     pub(crate) fn fail_sync_after(&self, syncs: u64) {
         self.disk.fail_sync_at(self.disk.syncs() + syncs, io::ErrorKind::Other);
     }
@@ -330,13 +329,13 @@ impl Host {
         self.disk.set_capacity(room_bytes.map(|room| self.disk.used_bytes() + room));
     }
 
-    /// Flips a bit of what the node, which is down, has stored.
+    /// Flips one bit in the files of the stopped node.
     pub(crate) fn rot(&mut self) -> Option<PathBuf> {
         let dirs = [self.data_dir().join("log"), self.data_dir().join("store")];
         rot(&self.disk, &dirs, &mut self.random).expect("the disk works")
     }
 
-    /// Takes the disk out and puts an empty one in: the host then runs another node.
+    /// Replaces the disk with an empty one. The host then runs a new node.
     pub(crate) fn wipe(&mut self) {
         assert!(self.process.is_none());
         self.wipes += 1;
@@ -355,7 +354,7 @@ impl Host {
         self.disk.list(&self.data_dir().join("store")).is_ok_and(|names| !names.is_empty())
     }
 
-    /// Sets the wall clock this far from the true time.
+    /// Sets the wall clock's offset from the true time.
     pub(crate) fn set_wall_clock(&mut self, offset_ms: i64) {
         self.wall_offset_ms = offset_ms;
         self.was_clock_wrong |= offset_ms != 0;
@@ -367,7 +366,7 @@ impl Host {
     }
 }
 
-/// Runs a node until it is told to end or has a fault; why it ended.
+/// Runs a node until it is stopped or fails, and returns the reason.
 async fn run(
     app: Embedded,
     net: &Net,
@@ -397,7 +396,7 @@ async fn run(
     fate.lock().unwrap_or_else(PoisonError::into_inner).app = None;
     let mut app = app;
     loop {
-        // Requests under way hold it too.
+        // Requests in flight also hold references to the node.
         match Arc::try_unwrap(app) {
             Ok(app) => return app.stop().await.err().map(|error| format!("{error:#}")).unwrap_or_default(),
             Err(held) => app = held,

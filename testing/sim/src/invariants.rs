@@ -19,9 +19,9 @@ pub struct Violation {
 /// A property that every run must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Invariant {
-    /// Each key of each store behaves as one register: so an acknowledged write is there until the next one, none is applied
-    /// twice, a deleted key is nowhere, and an older generation of the Cache answers nothing that was asked after a newer
-    /// one had answered.
+    /// Each key of each store behaves as one register. So an acknowledged write stays until the next one, no write is
+    /// applied twice, and a deleted key never reappears. An older Cache generation answers no request that was sent
+    /// after a newer one had answered.
     Linearizable,
     /// A term has one leader.
     OneLeader,
@@ -29,14 +29,14 @@ pub enum Invariant {
     EqualStates,
     /// No accepted write raises usage above the quota that it was admitted under.
     Quota,
-    /// All nodes show the same, usage is what a recount finds, and a page has exactly the keys that are there.
+    /// All nodes return the same data, usage matches a recount, and a listing has exactly the keys that exist.
     Contents,
-    /// No answer shows what it must not: another tenant's keys, a deleted tenant's, more than a quota.
+    /// No response reveals another tenant's keys or a deleted tenant's keys, or shows usage above a quota.
     Answers,
     /// After the faults, the cluster serves again within a bound.
     ServesAgain,
-    /// A copy of a node's directory that is started elsewhere while the node goes on serves nobody, and says what it is when
-    /// it ends.
+    /// A copy of a running node's directory that is started elsewhere serves no client, and reports that it is a copy
+    /// when it exits.
     CopiesStayOut,
     /// No thread panics, and a node ends by itself only when its disk has failed.
     NoPanic,
@@ -50,7 +50,7 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// A violation of `invariant`, unless it holds.
+/// Returns a violation of `invariant` if `is` is false.
 pub(crate) fn holds(is: bool, invariant: Invariant, detail: impl FnOnce() -> String) -> Result<(), Violation> {
     if is { Ok(()) } else { Err(Violation { invariant, detail: detail() }) }
 }

@@ -67,7 +67,7 @@ pub enum Fault {
     DelayAcks,
 }
 
-/// Every fault, and how often it is drawn.
+/// Every fault, with its weight in the random choice.
 const FAULTS: &[(Fault, u64)] = &[
     (Fault::Crash, 10),
     (Fault::CrashWhileWriting, 10),
@@ -104,12 +104,12 @@ pub(crate) struct Nemesis {
     pub(crate) random: Random,
     next_at: u64,
     until: u64,
-    /// The kinds of this run: a few, so that each run is about something.
+    /// The kinds of faults in this run. There are only a few, so that each run has a focus.
     kinds: Vec<(Fault, u64)>,
 }
 
 impl Nemesis {
-    /// Faults of the kinds in `wanted`; without any, of kinds that are drawn.
+    /// Injects the kinds of faults in `wanted`, or randomly chosen kinds if it is empty.
     pub(crate) fn new(mut random: Random, wanted: &[Fault], from: u64, until: u64) -> Self {
         let mut kinds: Vec<(Fault, u64)> = if wanted.is_empty() {
             FAULTS.iter().filter(|_| random.chance(400)).copied().collect()

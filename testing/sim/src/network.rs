@@ -1,13 +1,12 @@
-//! The network of a simulation: what is sent waits in a queue until it is due, and links can be slow, lossy, or cut in one
+//! The simulated network. Messages wait in a queue until they are due, and links can be slow, lossy, or cut in one
 //! direction.
 //!
-//! 1. It stands where gRPC stands: below are connections that neither lose, double nor reorder what one stream carries. So
-//!    what a bad network does is to hold things up for long, to break a connection with what is under way on it, and to
-//!    leave it open whether a question arrived. Questions are independent of each other: they overtake each other and
-//!    streams. A bad one delivers questions twice where that must do no harm: all but those that carry commands, which
-//!    nothing below the transport ever sends again.
-//! 2. What is sent into a cut is lost, or held until the cut heals, however late that is.
-//! 3. Everything is received on the runtime of the host that it is for, in the host's own slice of time.
+//! 1. It replaces gRPC, whose streams never lose, duplicate or reorder frames. So a bad network delays messages, breaks
+//!    connections with the data in flight, and leaves it unknown whether a request arrived. Requests are independent,
+//!    and may overtake each other and streams. Requests are also duplicated where that must be harmless: all except
+//!    those that carry commands, which nothing below the transport ever resends.
+//! 2. A message on a cut link is lost, or held until the cut heals, however late that is.
+//! 3. Each message is received on the destination host's runtime, during that host's time slice.
 
 use std::{
     collections::BTreeMap,
@@ -46,10 +45,10 @@ pub(crate) use way::SimNetwork;
 /// The index of a node on the network. All clients share the last one.
 pub(crate) type Place = usize;
 
-/// Frames of one direction of a stream that may be under way or unread.
+/// The flow control window: how many frames may be in flight or unread in one direction of a stream.
 const WINDOW_FRAMES: usize = 16;
 
-/// How long a sender may wait before it tries again to reach a machine that was silent, in microseconds.
+/// The longest delay before a sender retransmits to a machine that was unresponsive, in microseconds.
 const RETRY_MAX_US: u64 = 1_000_000;
 
 /// The delays and losses of a link.
@@ -59,7 +58,7 @@ pub(crate) struct Weather {
     pub(crate) delay_us: (u64, u64),
     /// How many of a thousand messages are lost.
     pub(crate) loss_per_mille: u64,
-    /// How many of a thousand questions arrive twice.
+    /// How many of a thousand requests are delivered twice.
     pub(crate) doubled_per_mille: u64,
 }
 
@@ -78,7 +77,7 @@ struct Port {
     app: Option<Arc<Embedded>>,
     calls: BTreeMap<u64, oneshot::Sender<Replied>>,
     opening: BTreeMap<u64, oneshot::Sender<Result<(), WireError>>>,
-    /// Where a stream's frames go, by stream and whether this is its opener's end.
+    /// The receivers of stream frames, by stream id and whether this is the end that opened the stream.
     frames: BTreeMap<(u64, bool), mpsc::UnboundedSender<Result<Bytes, WireError>>>,
     /// The tasks that send the answers on streams that other nodes opened.
     pumps: BTreeMap<u64, AbortHandle>,
@@ -109,12 +108,12 @@ struct State {
     delayed_votes: DelayedVotes,
     lanes: BTreeMap<(u64, bool), u64>,
     streams: BTreeMap<u64, Ends>,
-    /// Questions under way at a place, and whose they are.
+    /// The requests being served, with the two hosts involved.
     serving: BTreeMap<u64, (Place, Place)>,
     ports: BTreeMap<Place, Port>,
 }
 
-/// The network. Clones are the same one.
+/// A shared handle to the simulated network.
 #[derive(Clone)]
 pub(crate) struct Net(Arc<Mutex<State>>);
 
@@ -147,7 +146,7 @@ impl State {
             && asked.may_arrive_twice()
             && self.random.chance(self.weather.doubled_per_mille)
         {
-            // Nobody waits for the answer to the second one.
+            // The duplicate gets a new id, so its response is discarded.
             let double = Parcel::Call { id: self.id(), sender: *sender, asked: asked.clone() };
             self.deliver(from, to, double);
         }
@@ -166,7 +165,7 @@ impl State {
         self.due.insert((to, at, self.sequence), (from, parcel));
     }
 
-    /// Both ends of a stream learn that it is gone, each as its link lets it.
+    /// Breaks a stream. Each end is notified when its link allows.
     fn break_stream(&mut self, id: u64) {
         let Some(Ends { opener, acceptor, .. }) = self.streams.remove(&id) else { return };
         self.send(acceptor, opener, Parcel::Broken { id });
@@ -217,7 +216,7 @@ impl Net {
         self.state().links.entry((from, to)).or_default().is_cut = true;
     }
 
-    /// Ends all cuts: what was held comes now, and some connections turn out to be broken.
+    /// Heals all cuts. Held messages are delivered, and some connections break.
     pub(crate) fn heal(&self) {
         let mut state = self.state();
         let cut: Vec<(Place, Place)> =
@@ -237,7 +236,7 @@ impl Net {
         }
     }
 
-    /// The machine at this place is silent: clients cannot connect to it, and ask another one soon.
+    /// Makes the machine unresponsive to clients, which soon try another one.
     pub(crate) fn lose_requests(&self, place: Place) {
         let mut state = self.state();
         let due = state.due.range((place, 0, 0)..=(place, state.now_ns, u64::MAX));
@@ -248,8 +247,8 @@ impl Net {
         }
     }
 
-    /// The machine at this place runs again after a long silence. What was sent to it meanwhile comes when its senders try
-    /// again, as TCP does: later than what is sent from now on over new connections.
+    /// Resumes a machine after a long outage. Messages that were sent meanwhile arrive when their senders retransmit,
+    /// as in TCP, and so later than messages on new connections.
     pub(crate) fn resume(&self, place: Place) {
         let mut state = self.state();
         let now = state.now_ns;
@@ -268,12 +267,12 @@ impl Net {
         }
     }
 
-    /// A process begins at this place.
+    /// Connects a newly started process to the network.
     pub(crate) fn plug_in(&self, place: Place) {
         self.state().ports.insert(place, Port::default());
     }
 
-    /// The process at this place is gone: connections with it break.
+    /// Disconnects a process that has exited, and breaks its connections.
     pub(crate) fn unplug(&self, place: Place) {
         let mut state = self.state();
         let port = state.ports.remove(&place);
@@ -312,7 +311,7 @@ impl Net {
         id
     }
 
-    /// The answers that have come for clients; none where the connection broke.
+    /// Takes the responses that have arrived for clients. `None` marks a broken connection.
     pub(crate) fn responses(&self, place: Place) -> Vec<(u64, Option<Answer>)> {
         let due = self.take_due(place);
         due.into_iter()
@@ -445,7 +444,7 @@ impl Net {
         }
     }
 
-    /// Sends the answer to a question that is being served; nothing when the connection has broken.
+    /// Sends the response to a request, unless its connection has broken.
     fn finish(&self, place: Place, to: Place, id: u64, parcel: Parcel) {
         let mut state = self.state();
         if state.serving.remove(&id).is_some() {

@@ -1,9 +1,9 @@
-//! The blocking threads of one process of a node, which take turns.
+//! Schedules the blocking threads of one simulated process deterministically.
 //!
-//! They are real threads, since what runs on them blocks, but never more than one of them runs, and none beside the
-//! node's runtime: whoever waits for a [`Signal`] gives the turn back, and the host hands it out again, once in a tick, in
-//! the order in which the threads were made. So a thread takes at least a tick to answer, as a disk does, and with a
-//! process's threads stopped its disk stands still.
+//! They are real threads, because their work blocks. But only one runs at a time, and never concurrently with the
+//! node's runtime. A thread yields when it waits for a [`Signal`]. Once per tick, the host resumes the threads in
+//! creation order. So a thread takes at least a tick to respond, like a disk, and stopping a process's threads stalls
+//! its disk.
 
 use std::{
     any::Any,
@@ -22,9 +22,9 @@ use consensus::env::{Body, Boot, Env, Join, Signal};
 use insidb_testkit::Random;
 use tokio::runtime::Handle;
 
-/// A thread that keeps its turn for so long, in real time, waits for a lock that another one holds which has given its turn
-/// back: two checkpoints of one engine, say. The others go on, and it does when it gets the lock, whenever that is: such a run
-/// may differ from its next.
+/// A thread that runs this long in real time is assumed to be blocked on a lock that a yielded thread holds, as with
+/// two checkpoints of one engine. The other threads then continue, and it resumes whenever it gets the lock. Such a run
+/// may not be reproducible.
 const BLOCKED_AFTER: Duration = Duration::from_millis(500);
 
 /// The panic payload that unwinds a killed thread.
@@ -33,7 +33,7 @@ struct Killed;
 /// A process's clocks.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    /// The clock that never jumps, in nanoseconds. It stands still while the machine is suspended.
+    /// The monotonic clock, in nanoseconds. It stops while the machine is suspended.
     pub(crate) monotonic_ns: AtomicU64,
     /// The boot clock, in nanoseconds. It also runs while the machine is suspended.
     pub(crate) boot_ns: AtomicU64,
@@ -43,7 +43,7 @@ pub(crate) struct Clocks {
     pub(crate) boot_id: AtomicU64,
 }
 
-/// The world of one process: its threads, clocks and randomness.
+/// The environment of one process: its threads, clocks and randomness.
 #[derive(Clone, Debug)]
 pub(crate) struct Threads(Arc<Shared>);
 
@@ -96,7 +96,7 @@ impl Threads {
         self.0.clocks.monotonic_ns.load(Ordering::Relaxed)
     }
 
-    /// Gives each thread that has something to do one turn. Answers whether any had.
+    /// Gives each runnable thread one turn. Returns whether any ran.
     pub(crate) fn run(&self) -> bool {
         let slots = lock(&self.0.slots).clone();
         let now = self.now_ns();
@@ -111,7 +111,7 @@ impl Threads {
         ran
     }
 
-    /// Ends all threads where they are.
+    /// Terminates all threads immediately.
     pub(crate) fn kill(&self) {
         let slots = std::mem::take(&mut *lock(&self.0.slots));
         for slot in &slots {
@@ -132,7 +132,7 @@ impl Threads {
         let state = State { turn: Turn::Waiting, waits_for: None, until_ns: None, killed: false };
         let slot = Arc::new(Slot { name: name.to_owned(), state: Mutex::new(state), changed: Condvar::new() });
         let (threads, own) = (self.clone(), slot.clone());
-        // Tokio's clock is the runtime's, and not the real one, only inside of it.
+        // Tokio uses the virtual clock only inside the runtime's context, so the thread must enter it.
         let runtime = Handle::try_current().ok();
         thread::Builder::new().name(format!("sim-{name}")).spawn(move || {
             let _inside = runtime.as_ref().map(Handle::enter);
@@ -202,7 +202,8 @@ impl Signal for SimSignal {
             return true;
         }
         let Some((threads, slot)) = OWN.with_borrow(Clone::clone) else {
-            // The runtime's own thread, which only an orderly stop blocks: the others go on meanwhile.
+            // This is the runtime's own thread, which blocks only during a graceful shutdown. Run the other threads
+            // while it waits.
             while !std::mem::take(&mut *lock(&self.flag.0)) {
                 assert!(self.threads.run(), "the runtime waits for a signal that nobody raises");
             }

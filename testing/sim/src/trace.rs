@@ -9,7 +9,7 @@ struct State {
     shown: bool,
 }
 
-/// The trace of one run. Clones are the same one.
+/// A shared handle to the event trace of one run.
 #[derive(Clone, Debug, Default)]
 pub struct Trace(Arc<Mutex<State>>);
 
@@ -35,7 +35,7 @@ impl Trace {
         }
     }
 
-    /// How many events there were, and what they all hash to.
+    /// The number of events, and their combined hash.
     pub fn digest(&self) -> (u64, u64) {
         let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         (state.events, state.hash)

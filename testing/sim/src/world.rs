@@ -31,11 +31,11 @@ mod faults;
 mod names;
 
 const MS_NS: u64 = 1_000_000;
-/// A tick: the least time between two things that happen to a node from outside.
+/// The simulation's time step: the minimum interval between two external events at a node.
 const TICK_NS: u64 = MS_NS;
 /// When the simulated time begins, in milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_800_000_000_000;
-/// The greatest quota that a tenant gets, where values are not longer than usually: about what its keys and values weigh, so that it is met again and again.
+/// A tenant's highest quota, before scaling. It is about the size of the tenant's data, so that the quota is hit often.
 const QUOTA_BYTES_MAX: u64 = 700;
 /// How often the invariants of the nodes' states are checked.
 const LOOK_TICKS: u64 = 16;
@@ -71,24 +71,24 @@ pub struct Report {
     pub nodes: usize,
     /// Simulated time, in milliseconds.
     pub simulated_ms: u64,
-    /// Operations, by what clients learned of them.
+    /// The number of operations, by the outcome that clients saw.
     pub operations: BTreeMap<String, u64>,
     /// Faults, by kind.
     pub faults: BTreeMap<String, u64>,
     /// Generations of the Cache that were seen.
     pub generations: u64,
-    /// Events of the trace, and what they hash to.
+    /// The number of trace events, and their combined hash.
     pub digest: (u64, u64),
 }
 
-/// Runs one simulation, on a thread of its own. The first run of a process is the one that a seed stands for: a later one
-/// has other numbers in it, since tokio counts the runtimes that a process has made.
+/// Runs one simulation on its own thread. A seed is reproducible only as the first run of a process, because Tokio's
+/// runtime ids differ in later runs.
 ///
 /// # Errors
-/// The first invariant that was broken.
+/// The first invariant that was violated.
 ///
 /// # Panics
-/// When the machine has no thread or no directory to give.
+/// If a thread or a temporary directory cannot be created.
 pub fn run(options: Options) -> Result<Report, Violation> {
     let random = Random::new(options.seed);
     let _simulated = Simulated::begin(random.fork("entropy"));
@@ -108,7 +108,7 @@ struct World {
     hosts: Vec<Host>,
     copies: Copies,
     trial: Option<Trial>,
-    /// When it is looked whether the nodes go on without names.
+    /// When to check that the nodes keep working without name resolution.
     names_judged_ns: Option<u64>,
     clients: Clients,
     random: Random,
@@ -119,7 +119,7 @@ struct World {
     ends: BTreeMap<(u64, u64), End>,
     faults: BTreeMap<String, u64>,
     generations: u64,
-    /// A disk was lost, or rots, or a node was removed: another one would be a majority's.
+    /// Whether a disk was lost or corrupted, or a node was removed. A second such fault could destroy a majority.
     has_lost_disk: bool,
     /// The nodes whose disks may have failed. They are allowed to exit.
     may_end: Vec<bool>,
@@ -222,7 +222,7 @@ impl World {
             .map_err(|fault| Violation { invariant: Invariant::Linearizable, detail: fault.to_string() })
     }
 
-    /// Lets a tick pass for all.
+    /// Advances the whole simulation by one tick.
     fn tick(&mut self, clients_ask: bool) -> Result<(), Violation> {
         self.now_ns += TICK_NS;
         self.ticks += 1;
@@ -304,8 +304,8 @@ impl World {
     fn mind_end(&mut self, place: Place) -> Result<(), Violation> {
         let Some(reason) = self.hosts[place].ended() else { return Ok(()) };
         self.trace.note(self.now_ns, &format!("node {place} has ended: {}", redacted(&reason)));
-        // A machine that dies in its node's first moments comes back with the marker of its first start used up and an empty
-        // log, which is refused as a lost one (`docs/limits.md`).
+        // A machine that crashes early in its node's first start has consumed the first-start marker but has an empty
+        // log. The node refuses that as a lost log (`docs/limits.md`).
         let is_rotten = self.rotten == Some(place) || (self.hosts[place].was_wiped() && reason.contains(EMPTY_LOG));
         // An existing store opens on a full disk. A new one needs disk space.
         let lacks_room = reason.contains(NO_ROOM) && !self.hosts[place].has_store();
@@ -324,7 +324,7 @@ impl World {
     }
 }
 
-/// A reason without the temporary directory in it, which is another one in each run.
+/// Removes paths from an exit reason, because the temporary directory differs between runs.
 fn redacted(reason: &str) -> String {
     reason.split_whitespace().filter(|word| !word.contains('/')).collect::<Vec<_>>().join(" ")
 }

@@ -24,7 +24,7 @@ impl<K> Default for Asker<K> {
 }
 
 impl<K: Eq + Hash> Asker<K> {
-    /// The next request for a key. `new` is the value to write; no other operation may write the same.
+    /// Chooses the next request for a key. `new` is the value to write, and must be unique among all operations.
     pub fn choose(&mut self, random: &mut Random, store: Store, key: &K, new: i64) -> Request {
         self.choices += 1;
         if self.choices.is_multiple_of(CHOICES_PER_MEMORY) {

@@ -1,5 +1,5 @@
-//! Waiting to the microsecond: tokio's own timer goes by milliseconds, and that error would be in every latency of an
-//! open loop.
+//! A timer with microsecond precision. Tokio's timer rounds to milliseconds, which would distort every open-loop
+//! latency.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -14,8 +14,10 @@ use tokio::io::unix::AsyncFd;
 pub(crate) struct Alarm(AsyncFd<OwnedFd>);
 
 impl Alarm {
+    /// Creates the timer. Must be called within a Tokio runtime.
+    ///
     /// # Errors
-    /// When the process may open no more files. Must be called within a runtime.
+    /// If the process is out of file descriptors.
     pub(crate) fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
@@ -24,7 +26,7 @@ impl Alarm {
         Ok(Self(timer))
     }
 
-    /// Waits until `at`, and not at all when that is past.
+    /// Waits until `at`. Returns immediately if `at` has passed.
     pub(crate) async fn until(&self, at: Instant) {
         let left = at.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -37,7 +39,7 @@ impl Alarm {
         timerfd_settime(&self.0, TimerfdTimerFlags::empty(), &time).expect("the timer is open and the time legal");
         loop {
             let mut guard = self.0.readable().await.expect("the runtime outlives what runs on it");
-            // Reading takes the expiry, so that the next wait does not find this one.
+            // Reading clears the expiration, so that it does not end the next wait early.
             if guard.try_io(|timer| Ok(rustix::io::read(timer, &mut [0; 8])?)).is_ok() {
                 return;
             }

@@ -1,4 +1,4 @@
-//! Answers out of a stream of bytes.
+//! Parses responses from a byte stream.
 
 mod http;
 mod redis;
@@ -8,21 +8,21 @@ use bytes::BytesMut;
 
 pub(crate) use self::{http::Malformed, redis::Replies};
 
-/// One answer, read to its end. Those of the Redis protocol have the status and the code that HTTP has for the same.
+/// One complete response. Redis replies are mapped to the equivalent HTTP status and error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
-    /// The code of a refusal, when it has one that this version knows.
+    /// The error code, if the response has one that this version knows.
     pub(crate) code: Option<Code>,
     /// How long the server asks to wait, in seconds.
     pub(crate) retry_after_seconds: Option<u64>,
     /// Whether the server closes the connection after it.
     pub(crate) is_last: bool,
-    /// How long it was, with its head.
+    /// The size of the response, including its headers.
     pub(crate) bytes: u64,
 }
 
-/// Reads answers in whatever pieces they arrive.
+/// An incremental response parser for either protocol.
 #[derive(Debug)]
 pub(crate) enum Reader {
     Http(http::Reader),
@@ -34,10 +34,10 @@ impl Reader {
         Self::Http(http::Reader::default())
     }
 
-    /// Takes the next answer out of `bytes`; `None` when it has not arrived to its end.
+    /// Removes the next response from `bytes`. Returns `None` if it is still incomplete.
     ///
     /// # Errors
-    /// When the bytes are not a valid answer. The connection is then of no use any more.
+    /// If the bytes are not a valid response. The connection is then unusable.
     pub(crate) fn take(&mut self, bytes: &mut BytesMut) -> Result<Option<Answer>, Malformed> {
         match self {
             Self::Http(reader) => reader.take(bytes),

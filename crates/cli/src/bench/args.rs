@@ -150,7 +150,7 @@ impl Command {
     /// The operations and their weights.
     ///
     /// # Errors
-    /// When a store does not have one of them.
+    /// If the selected store does not support one of the operations.
     pub(super) fn shares(&self) -> Result<Vec<Share>, Failure> {
         let shares = match (self.reads, self.op.as_slice()) {
             (Some(reads), _) => {
@@ -177,7 +177,7 @@ impl Command {
         Ok(shares)
     }
 
-    /// Whether to set all keys before.
+    /// Whether to write all keys before the measurement.
     pub(super) fn is_filled(&self, shares: &[Share]) -> bool {
         self.fill || (!self.no_fill && shares.iter().any(|share| share.operation.needs_keys()))
     }
@@ -192,12 +192,12 @@ impl Command {
         }
     }
 
-    /// How long to measure, unless it ends after so many requests.
+    /// How long to measure, unless `--requests` ends the run.
     pub(super) fn duration(&self) -> Duration {
         self.duration.unwrap_or(Duration::from_secs(10))
     }
 
-    /// When a thread ends. The requests are shared out, the first threads taking what is over.
+    /// The end condition of one thread. Requests are divided evenly, and the first threads take the remainder.
     pub(super) fn end(&self, thread: u64, threads: u64) -> End {
         match self.requests {
             Some(requests) => End::Requests(requests / threads + u64::from(thread < requests % threads)),
@@ -207,7 +207,7 @@ impl Command {
 }
 
 fn value_size(text: &str) -> Result<usize, String> {
-    // The most that a server can be configured to take.
+    // The largest value size that a server can be configured to accept.
     const BYTES_MAX: i64 = 16 << 20;
     match size::parse(text)? {
         bytes @ 0..=BYTES_MAX => Ok(usize::try_from(bytes).expect("at most 16 MiB")),
@@ -228,7 +228,7 @@ fn duration(text: &str) -> Result<Duration, String> {
         _ => return Err(expected()),
     };
     let millis = count.parse::<u64>().map_err(|_| expected())?.checked_mul(unit_millis);
-    // A year: a sum of such times never overflows.
+    // The limit of one year keeps sums of durations from overflowing.
     millis
         .filter(|millis| *millis <= 31_536_000_000)
         .map(Duration::from_millis)

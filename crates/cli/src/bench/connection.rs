@@ -1,9 +1,10 @@
-//! One connection: requests go out as far as its window allows, answers come back in their order.
+//! One benchmark connection. It pipelines requests up to its window size, and responses arrive in request order.
 //!
-//! 1. [`Work`] says what to send and when, and hears what became of it.
-//! 2. Requests that may go out together are one write.
-//! 3. It writes and reads at the same time: a server that waits for its answers to be taken reads no requests.
-//! 4. A connection that breaks, or answers nothing for [`ANSWER_TIMEOUT`], is reopened.
+//! 1. [`Work`] decides what to send and when, and receives the results.
+//! 2. Requests that are ready together are sent in one write.
+//! 3. The connection reads while it writes, because a server stops reading requests when its responses are not
+//!    consumed.
+//! 4. A connection that breaks, or gets no response for [`ANSWER_TIMEOUT`], is reopened.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -20,8 +21,8 @@ use super::answer::{Answer, Reader};
 use super::schedule::Turn;
 use super::target::{Stream, Target};
 
-/// How long the oldest request may be without an answer: as with the other commands, longer than a server takes to say
-/// that an outcome is unknown.
+/// How long the oldest request may wait for a response. As in other commands, this is longer than a server takes to
+/// report an unknown outcome.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How much is read at once, in bytes.
 const READ_BYTES: usize = 16 * 1024;
@@ -38,19 +39,19 @@ pub(crate) trait Work: Send {
     fn next(&mut self, now: Instant, out: &mut BytesMut) -> Next<Self::Ticket>;
     /// Waits until [`Self::next`] says something other than [`Next::Later`].
     fn later(&mut self) -> impl Future<Output = ()> + Send;
-    /// Takes an answer that came at `now`.
+    /// Handles a response that arrived at `now`.
     fn answered(&mut self, ticket: Self::Ticket, answer: Answer, now: Instant);
-    /// Takes back a request that gets no answer.
+    /// Handles a request that will never get a response.
     fn unanswered(&mut self, ticket: Self::Ticket);
     /// Is called when the connection is open.
     fn opened(&mut self);
     /// Is called when the connection breaks or cannot be opened.
     fn broken(&mut self, reason: String);
-    /// Whether there is nothing to send any more.
+    /// Whether no requests are left to send.
     fn is_over(&self, now: Instant) -> bool;
 }
 
-/// What there is to send.
+/// The result of asking [`Work`] for its next request.
 pub(crate) enum Next<T> {
     Sent(T),
     Later,
@@ -58,7 +59,7 @@ pub(crate) enum Next<T> {
 }
 
 impl<T> Next<T> {
-    /// What a turn of a schedule comes to.
+    /// Converts a schedule's [`Turn`], and calls `send` if a request is due.
     pub(crate) fn of(turn: Turn, send: impl FnOnce(Instant) -> T) -> Self {
         match turn {
             Turn::Send { due } => Self::Sent(send(due)),
@@ -72,7 +73,7 @@ impl<T> Next<T> {
 pub(crate) struct Connection<W: Work> {
     pub(crate) target: Arc<Target>,
     pub(crate) work: W,
-    /// The most requests without an answer at once; at least 1.
+    /// The maximum number of requests in flight; at least 1.
     pub(crate) pipeline: usize,
 }
 
@@ -80,13 +81,13 @@ pub(crate) struct Connection<W: Work> {
 enum Left {
     /// There is no more to send.
     Done,
-    /// The server closed it in order, with every request answered.
+    /// The server closed the connection cleanly, after answering every request.
     Closed,
     Broken(String),
 }
 
 impl<W: Work> Connection<W> {
-    /// Works until there is nothing more to send and everything sent is answered or given up.
+    /// Runs until no requests are left and every sent request is answered or abandoned.
     pub(crate) async fn run(mut self, stream: Box<dyn Stream>) {
         let mut open = Some(stream);
         let mut pause = PAUSE_MIN;
@@ -126,7 +127,7 @@ impl<W: Work> Connection<W> {
     }
 }
 
-/// Why no more requests go out for now.
+/// Why the connection has stopped sending for now.
 enum Rest {
     /// The window is full, or the server has said that it closes the connection.
     Full,
@@ -134,12 +135,12 @@ enum Rest {
     Over,
 }
 
-/// The life of one open connection.
+/// The state of one open connection.
 struct Session<T> {
     out: BytesMut,
     inbox: BytesMut,
     reader: Reader,
-    /// Requests without an answer, the oldest first.
+    /// The requests in flight, oldest first.
     window: VecDeque<T>,
     window_max: usize,
     is_answered: bool,
@@ -200,7 +201,7 @@ impl<T: Send> Session<T> {
         }
     }
 
-    /// Writes requests until there is a reason not to.
+    /// Encodes requests until the window is full or none is due, and returns why it stopped.
     fn fill<W: Work<Ticket = T>>(&mut self, work: &mut W) -> Rest {
         let mut now = None;
         while !self.is_last && self.window.len() < self.window_max {
@@ -213,7 +214,7 @@ impl<T: Send> Session<T> {
         Rest::Full
     }
 
-    /// Hands out the answers that have arrived.
+    /// Passes the responses that have arrived to `work`.
     fn take<W: Work<Ticket = T>>(&mut self, work: &mut W, now: Instant) -> Result<(), String> {
         while let Some(answer) = self.reader.take(&mut self.inbox).map_err(|error| error.to_string())? {
             let ticket = self.window.pop_front().ok_or("an answer to no request")?;
@@ -247,7 +248,7 @@ async fn exchange(
                 Poll::Pending => break,
             }
         }
-        // TLS keeps what the socket did not take.
+        // TLS buffers the bytes that the socket did not accept, so they must be flushed.
         if *is_unflushed && let Poll::Ready(flushed) = Pin::new(&mut *stream).poll_flush(context) {
             flushed?;
             *is_unflushed = false;

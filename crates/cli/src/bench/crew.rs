@@ -14,19 +14,19 @@ use crate::failure::Failure;
 
 /// An open connection, with its target.
 pub(crate) struct Seat {
-    /// Its number among all connections.
+    /// The connection's index across all threads.
     pub(crate) number: usize,
     pub(crate) target: usize,
     pub(crate) stream: Box<dyn Stream>,
 }
 
-/// Something that runs on a thread until it is done.
+/// A task that runs to completion on a worker thread.
 pub(crate) type Job = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Makes a thread's jobs out of its seats, on that thread.
+/// Builds a worker thread's jobs from its open connections. Runs on that thread.
 pub(crate) type Shift = Box<dyn FnOnce(Vec<Seat>) -> io::Result<Vec<Job>> + Send>;
 
-/// Threads whose connections are open, and that wait for their work.
+/// Worker threads that have opened their connections and are waiting for jobs.
 pub(crate) struct Crew(Vec<Member>);
 
 struct Member {
@@ -68,17 +68,17 @@ impl Crew {
         Ok(Self(members))
     }
 
-    /// Gives each thread its jobs; done when all of them are.
+    /// Gives each thread its jobs. The future completes when all jobs have finished.
     ///
     /// # Errors
-    /// When a thread cannot make its jobs.
+    /// If a thread cannot build its jobs.
     pub(crate) fn begin(self, shift: impl Fn(usize) -> Shift) -> impl Future<Output = Result<(), Failure>> {
         let waits: Vec<_> = self
             .0
             .into_iter()
             .enumerate()
             .map(|(thread, member)| {
-                // A thread that ended early says so below.
+                // If the thread has already exited, waiting on `done` below reports it.
                 let _ = member.begin.send(shift(thread));
                 member.done
             })

@@ -1,5 +1,5 @@
-//! Setting every key once, before reads are measured. What is refused for the moment, or lost with a connection, is
-//! sent again: to set a key to the same value twice does no harm.
+//! Writes every key once before reads are measured. A write that is temporarily refused or lost with its connection is
+//! retried, which is safe because it sets the same value.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,7 +12,7 @@ use super::answer::Answer;
 use super::connection::{Next, Work};
 use super::request::Template;
 
-/// The pause before a refused request is sent again, when the server asks for none.
+/// The pause before retrying a refused request, if the server gives no `Retry-After`.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The progress of the fill, over all keys of all tenants.
@@ -22,7 +22,7 @@ pub(crate) struct Fill {
     begun: AtomicU64,
     done: AtomicU64,
     stop: watch::Receiver<bool>,
-    /// Why the last request was not served.
+    /// The most recent failure.
     trouble: Mutex<Option<Trouble>>,
 }
 
@@ -31,12 +31,12 @@ pub(crate) struct Fill {
 pub(crate) enum Trouble {
     /// The connection broke, or could not be opened.
     Broken(String),
-    /// It was refused.
+    /// The server refused the request.
     Refused(Answer),
 }
 
 impl Trouble {
-    /// Whether the same request may be served a little later.
+    /// Whether the failure is transient, so that a retry may succeed.
     fn passes(&self) -> bool {
         match self {
             Self::Broken(_) => true,
@@ -46,18 +46,18 @@ impl Trouble {
 }
 
 impl Fill {
-    /// `stop` ends it early.
+    /// Creates the fill's shared state. `stop` cancels the fill.
     pub(crate) fn new(keys: u64, api_keys: Arc<[String]>, stop: watch::Receiver<bool>) -> Self {
         let (begun, done) = (AtomicU64::new(0), AtomicU64::new(0));
         Self { keys, api_keys, begun, done, stop, trouble: Mutex::new(None) }
     }
 
-    /// How many sets there are to do.
+    /// The total number of writes: one per key and API key.
     pub(crate) fn total(&self) -> u64 {
         self.keys.saturating_mul(self.api_keys.len() as u64)
     }
 
-    /// How many are done.
+    /// The number of completed writes.
     pub(crate) fn done(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }
@@ -85,7 +85,7 @@ impl Fill {
     }
 }
 
-/// One connection's part.
+/// One connection's share of the fill.
 pub(crate) struct Filling {
     fill: Arc<Fill>,
     template: Arc<Template>,

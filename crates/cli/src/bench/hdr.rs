@@ -1,13 +1,13 @@
-//! The percentile distribution of a histogram as text: what HdrHistogram's tools write, and its plotter reads.
+//! Formats a histogram's percentile distribution in the text format that HdrHistogram's plotter reads.
 
 use std::fmt::Write;
 
 use hdrhistogram::Histogram;
 
-/// How many rows there are for each halving of what is left to 100 %.
+/// The number of rows for each halving of the distance to the 100th percentile.
 const TICKS_PER_HALVING: u32 = 5;
 
-/// Of latencies in microseconds; the values are written in milliseconds.
+/// Formats latencies that were recorded in microseconds. The output is in milliseconds.
 pub(crate) fn distribution(latency: &Histogram<u64>) -> String {
     let mut text = format!("{:>12} {:>14} {:>10} {:>14}\n\n", "Value", "Percentile", "TotalCount", "1/(1-Percentile)");
     let mut seen = 0;

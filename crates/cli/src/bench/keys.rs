@@ -1,4 +1,4 @@
-//! Which keys a run touches, and how they are written.
+//! Chooses and formats the keys of a benchmark.
 
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -10,7 +10,7 @@ pub(crate) const KEY_BYTES: usize = 20;
 pub(crate) const VALUE_PREFIX: &str = "bench/";
 /// The prefix of the counters. They are separate keys, because bump refuses a value that is not an integer.
 pub(crate) const COUNTER_PREFIX: &str = "bench:";
-/// The most keys: as many as 14 digits tell apart.
+/// The maximum key count, which the 14 digits of a key allow.
 pub(crate) const KEYS_MAX: u64 = 100_000_000_000_000;
 
 /// The exponent that the YCSB benchmark uses.
@@ -19,9 +19,9 @@ const THETA: f64 = 0.99;
 /// How often each key is chosen.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Distribution {
-    /// All alike.
+    /// Every key is equally likely.
     Uniform,
-    /// The key of rank r with a weight of r^-theta: few keys get most requests.
+    /// The key of rank r has weight r^-theta, so a few keys get most requests.
     Zipf { theta: f64 },
 }
 
@@ -45,18 +45,18 @@ impl std::fmt::Display for Distribution {
     }
 }
 
-/// Chooses keys by their numbers, 0 to below the count.
+/// Chooses key numbers in `0..keys`.
 #[derive(Clone, Debug)]
 pub(crate) struct Chooser {
     keys: u64,
     zipf: Option<Ranks>,
 }
 
-/// The ranks of a Zipf distribution, and where in the order of keys each rank is.
+/// A Zipf distribution of ranks, and the mapping from a rank to a key number.
 #[derive(Clone, Debug)]
 struct Ranks {
     zipf: Zipf<f64>,
-    /// Has no divisor in common with the count, so that its multiples pass every key once.
+    /// The multiplier from rank to key number. It is coprime to the key count, so the mapping is a permutation.
     step: u64,
 }
 
@@ -65,7 +65,7 @@ impl Chooser {
     pub(crate) fn new(keys: u64, distribution: Distribution) -> Self {
         let zipf = match distribution {
             Distribution::Uniform => None,
-            // 14 digits are below the 53 bits that a float holds.
+            // The cast is exact: 14 digits fit in the 53-bit mantissa of an `f64`.
             Distribution::Zipf { theta } => Some(Ranks {
                 zipf: Zipf::new(keys as f64, theta).expect("at least one key, and an exponent above 0"),
                 step: scattering_step(keys),
@@ -80,7 +80,7 @@ impl Chooser {
             None => random.random_range(0..self.keys),
             Some(ranks) => {
                 let rank = (ranks.zipf.sample(random) as u64).clamp(1, self.keys) - 1;
-                // Neighbours in rank would be neighbours in the store, and hot keys would share its pages.
+                // Scatter the ranks. Otherwise the hot keys would be adjacent in the store and share pages.
                 let scattered = u128::from(rank) * u128::from(ranks.step) % u128::from(self.keys);
                 u64::try_from(scattered).expect("below the count of keys")
             }
@@ -88,7 +88,7 @@ impl Chooser {
     }
 }
 
-/// The first number from about 0.618 of `keys` on that shares no divisor with it: its multiples are spread evenly.
+/// The first number at or above about 0.618 × `keys` that is coprime to `keys`. Its multiples spread evenly.
 fn scattering_step(keys: u64) -> u64 {
     let first = keys / 1_000 * 618 + keys % 1_000 * 618 / 1_000;
     (first.max(1)..).find(|step| greatest_common_divisor(*step, keys) == 1).expect("the next prime at the latest")
@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn uniform_chooses_all_keys_alike() {
         let counts = counts(100, Distribution::Uniform, 100_000);
-        // 1,000 each with a deviation of about 32.
+        // Each count has a mean of 1,000 and a standard deviation of about 32.
         assert!(counts.iter().all(|count| (840..1_160).contains(count)), "{counts:?}");
     }
 

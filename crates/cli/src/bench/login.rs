@@ -9,14 +9,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::target::Stream;
 use super::workload::Store;
 
-/// What is sent before anything else.
+/// The commands that authenticate a new Redis connection and select its store.
 #[derive(Clone)]
 pub(crate) struct Login {
     pub(crate) store: Store,
     commands: Vec<u8>,
 }
 
-/// How many commands that is.
+/// The number of login commands.
 const COMMANDS: usize = 2;
 
 impl Login {
@@ -31,10 +31,10 @@ impl Login {
         Self { store, commands }
     }
 
-    /// Sends it, and waits until it is answered.
+    /// Sends the login commands, and waits for their replies.
     ///
     /// # Errors
-    /// When the connection breaks, or the server refuses it.
+    /// If the connection breaks, or the server refuses a command.
     pub(crate) async fn run(&self, stream: &mut dyn Stream) -> io::Result<()> {
         stream.write_all(&self.commands).await?;
         stream.flush().await?;

@@ -1,4 +1,4 @@
-//! The measured run: random requests by schedule, and a tally of what became of them.
+//! The measurement phase: sends random requests on a schedule and counts the results.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -13,7 +13,7 @@ use super::schedule::Schedule;
 use super::tally::Tally;
 use super::workload::{Operation, Workload};
 
-/// What a thread's connections share.
+/// The state that the connections of one thread share.
 pub(crate) struct Desk {
     pub(crate) schedule: Schedule,
     pub(crate) tally: Mutex<Tally>,
@@ -42,12 +42,12 @@ pub(crate) struct Stock {
     pub(crate) templates: [Template; Operation::ALL.len()],
 }
 
-/// One connection's part.
+/// One connection's share of the measurement.
 pub(crate) struct Measured {
     desk: Arc<Desk>,
     stock: Arc<Stock>,
     random: SmallRng,
-    /// Whether the schedule has handed out a turn that was not taken yet.
+    /// Whether this connection holds an unused permit from the schedule to send a request.
     has_permit: bool,
 }
 

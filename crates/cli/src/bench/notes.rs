@@ -8,10 +8,10 @@ use super::report::Findings;
 use super::tally::{Refusals, Tally};
 use crate::failure::{self, Exit, Failure};
 
-/// How long it takes to set all keys of one API key under its rate limit.
+/// How many seconds it takes to write all keys of one API key under its rate limit.
 ///
 /// # Errors
-/// When the limit is 0: then it takes forever.
+/// If the limit is 0, since the fill would never finish.
 pub(crate) fn fill_seconds(keys: u64, rate_limit: u64) -> Result<u64, Failure> {
     keys.checked_div(rate_limit).ok_or_else(|| Failure::Unserved {
         message: "the API key may do nothing: its rate limit is 0".to_owned(),
@@ -29,7 +29,7 @@ pub(crate) fn rate_limit(rate_limit: u64, fill_seconds: Option<u64>) -> String {
     }
 }
 
-/// Adds the notes that the findings call for. `rate_limit` is that of the API key in use, when it has one.
+/// Adds caveats and advice to the results. `rate_limit` is the API key's limit, if it has one.
 pub(crate) fn add(findings: &mut Findings, rate_limit: Option<u64>) {
     let mut notes = Vec::new();
     let tally = &findings.tally;
@@ -58,7 +58,7 @@ pub(crate) fn add(findings: &mut Findings, rate_limit: Option<u64>) {
     findings.notes = notes;
 }
 
-/// What to do about refusals of one kind.
+/// Advice for the user about refusals with this error code.
 pub(crate) fn refusal_note(code: Option<Code>, rate_limit: Option<u64>) -> Option<String> {
     match (code?, rate_limit) {
         (Code::RateLimited, Some(limit)) => Some(format!(
@@ -83,14 +83,14 @@ pub(crate) fn refusal_note(code: Option<Code>, rate_limit: Option<u64>) -> Optio
     }
 }
 
-/// Whether the load's threads were busy nearly all the time.
+/// Whether the load generator's threads were busy nearly all the time.
 fn is_saturated(findings: &Findings) -> bool {
     let threads = Duration::from_secs(1).mul_f64(findings.measured.as_secs_f64()) * findings.settings.threads;
-    // A short run says nothing about it.
+    // A run of less than a second is too short to judge.
     findings.measured >= Duration::from_secs(1) && findings.client_cpu.as_secs_f64() > threads.as_secs_f64() * 0.95
 }
 
-/// The failure of a run in which no request was served, by what most of them met.
+/// If no request was served, returns a failure that describes the most common error.
 pub(crate) fn failure(tally: &Tally, rate_limit: Option<u64>) -> Option<Failure> {
     if !tally.all().latency.is_empty() {
         return None;

@@ -1,4 +1,4 @@
-//! Bars on standard error, for people at a terminal: nowhere else, and not beside JSON.
+//! Progress bars on standard error. They are shown only on a terminal, and never with JSON output.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
-    /// A bar with a title, up to `length` of whatever is counted.
+    /// Creates a titled bar that is full at `length`.
     pub(crate) fn new(title: &'static str, length: u64, is_shown: bool) -> Self {
-        // On no terminal it draws nothing by itself.
+        // `indicatif` hides the bar if standard error is not a terminal.
         let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
         let style = ProgressStyle::with_template("{prefix} [{wide_bar}] {percent}% {msg}")
             .expect("the template is legal")
@@ -31,7 +31,7 @@ impl Drop for Progress {
     }
 }
 
-/// Milliseconds, as a bar counts them.
+/// Converts a duration to milliseconds, for use as a bar position.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -23,7 +23,7 @@ pub(crate) struct Settings {
     pub(crate) fill: bool,
     pub(crate) value_bytes: usize,
     pub(crate) distribution: String,
-    /// `None` where nothing iterates.
+    /// `None` if the workload has no `iterate`.
     pub(crate) page: Option<Page>,
     pub(crate) consistency: Consistency,
     pub(crate) api_keys: usize,
@@ -34,18 +34,18 @@ pub(crate) struct Settings {
     /// `None` for a closed loop.
     pub(crate) rate: Option<u64>,
     pub(crate) warmup_seconds: f64,
-    /// `None` when it ends after so many requests.
+    /// `None` if the run ends after a number of requests.
     pub(crate) duration_seconds: Option<f64>,
     pub(crate) requests: Option<u64>,
     pub(crate) seed: u64,
 }
 
-/// What an iterate asks for.
+/// The page parameters of `iterate` requests.
 #[derive(Serialize)]
 pub(crate) struct Page {
-    /// The most keys.
+    /// The maximum number of keys in a page.
     pub(crate) limit: u64,
-    /// How many keys to pass over.
+    /// How many keys to skip.
     pub(crate) offset: u64,
 }
 
@@ -54,9 +54,9 @@ pub(crate) struct Findings {
     pub(crate) settings: Settings,
     pub(crate) tally: Tally,
     pub(crate) series: Vec<Second>,
-    /// How long was measured, until the last answer.
+    /// The length of the measurement, up to the last response.
     pub(crate) measured: Duration,
-    /// The processor time that this program took meanwhile.
+    /// The CPU time that the load generator used during the measurement.
     pub(crate) client_cpu: Duration,
     pub(crate) is_interrupted: bool,
     /// Requests of an open loop that were due and not sent, and how long the oldest had waited.
@@ -71,7 +71,7 @@ struct Report<'a> {
     settings: &'a Settings,
     interrupted: bool,
     seconds: f64,
-    /// Requests served a second.
+    /// Requests served per second.
     rate: f64,
     requests: Requests,
     /// `None` when nothing was served.
@@ -91,11 +91,11 @@ struct Report<'a> {
 struct Requests {
     sent: u64,
     served: u64,
-    /// Those of the served that met no such key, or a condition that does not hold.
+    /// Served requests that found no key or whose condition failed.
     negative: u64,
-    /// 429 and 503.
+    /// Responses with status 429 or 503.
     refused: u64,
-    /// Every other answer.
+    /// All other error responses.
     failed: u64,
     unanswered: u64,
     unsent: u64,
@@ -127,7 +127,7 @@ struct ErrorCount {
     count: u64,
 }
 
-/// In microseconds.
+/// Latency statistics, in microseconds.
 #[derive(Clone, Serialize)]
 struct Latency {
     min: u64,
@@ -154,10 +154,10 @@ impl Latency {
     }
 }
 
-/// One row of the series: about a second.
+/// One row of the time series, which covers about a second.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Second {
-    /// When it ends, from the beginning of what is measured on.
+    /// The end of the interval, in seconds since the measurement began.
     seconds: f64,
     served: u64,
     refused: u64,
@@ -168,7 +168,7 @@ pub(crate) struct Second {
 }
 
 impl Second {
-    /// What was answered in the time that ends `since` after the beginning.
+    /// Summarizes the interval that ends `since` after the measurement began.
     pub(crate) fn new(since: Duration, Interval { refused, latency }: &Interval) -> Self {
         let all = Latency::of(latency);
         Self {
@@ -196,7 +196,7 @@ impl fmt::Display for Second {
 }
 
 impl Findings {
-    /// Prints them. The series is printed if `is_series`.
+    /// Prints the results, with the time series if `is_series` is set.
     pub(crate) fn print(&self, is_series: bool, out: &mut Output) -> std::io::Result<()> {
         let report = self.report(is_series);
         if out.json { out.json(&report) } else { print(&report, out) }

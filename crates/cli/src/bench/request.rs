@@ -1,4 +1,4 @@
-//! Requests as bytes: all but key and API key is written once, before the run.
+//! Request templates. Everything except the key and the API key is encoded once, before the run.
 
 mod http;
 mod redis;
@@ -17,7 +17,7 @@ pub(crate) struct Shape {
     pub(crate) store: Store,
     pub(crate) value_bytes: usize,
     pub(crate) is_stale: bool,
-    /// iterate: how many keys a page has, and how many are passed over before it.
+    /// For `iterate`: the page size, and the number of keys to skip.
     pub(crate) limit: u64,
     pub(crate) offset: u64,
 }
@@ -64,7 +64,7 @@ impl Template {
     }
 }
 
-/// Letters and digits without a pattern that a compressing disk would gain from, and nothing that JSON escapes.
+/// Generates a value of pseudo-random characters, so that it compresses poorly and needs no JSON escaping.
 fn value(bytes: usize) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let mut state: u64 = 0x9E37_79B9_7F4A_7C15;

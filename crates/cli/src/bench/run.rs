@@ -27,11 +27,11 @@ use super::tally::Tally;
 use super::workload::{Operation, Share, Workload};
 use crate::failure::{self, Exit, Failure};
 
-/// How often the bar moves.
+/// The interval between updates of the progress bar.
 const TICK: Duration = Duration::from_millis(250);
-/// How many ticks a second of the series has.
+/// The number of ticks per row of the time series.
 const TICKS_PER_SECOND: u64 = 4;
-/// How many requests of the fill are under way on each connection.
+/// The number of requests in flight per connection during the fill.
 const FILL_PIPELINE: usize = 8;
 /// How long the fill may go without any progress.
 const FILL_STALL_MAX: Duration = Duration::from_secs(30);
@@ -128,7 +128,7 @@ pub(super) async fn measure(
                 jobs.push(Box::pin(async move { desk.schedule.pace(alarm).await }));
             }
             for seat in seats {
-                // Every connection has choices of its own, and a seed repeats them all.
+                // Each connection has its own random stream, derived from the seed so that runs are reproducible.
                 let random = SmallRng::seed_from_u64(seed.wrapping_add((seat.number as u64) << 32));
                 let work = Measured::new(desk.clone(), stocks[seat.target].clone(), random);
                 let target = targets[seat.target].clone();
@@ -148,7 +148,7 @@ pub(super) async fn measure(
     let tally = watch.sum();
     let until = match desks[0].schedule.ends().or(interrupted_at) {
         Some(_) => tally.last_answer.map_or(last_sent, |answer| answer.max(last_sent)),
-        // The last request of an open loop has its share of the time too.
+        // In an open loop, the measurement includes the interval after the last request, until the next would be due.
         None => tally.last_answer.max(desks.iter().filter_map(|desk| desk.schedule.next_due()).min()).unwrap_or(ended),
     };
     let measured = until.saturating_duration_since(measured_from);
@@ -158,7 +158,7 @@ pub(super) async fn measure(
         settings,
         series: watch.series,
         measured,
-        // Warm-up and end cost as much as what lies between them.
+        // Prorate the CPU time, assuming that warm-up and shutdown use CPU at the same rate as the measurement.
         client_cpu: cpu.mul_f64((measured.as_secs_f64() / (ended - start).as_secs_f64().max(1e-9)).min(1.0)),
         is_interrupted: interrupted_at.is_some(),
         unsent: desks.iter().map(|desk| desk.schedule.unsent(last_sent)).sum(),
@@ -280,7 +280,7 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Ends a row of the series.
+    /// Completes the current row of the time series.
     fn take_second(&mut self, now: Instant) {
         let mut sum = Tally::default();
         for desk in self.desks {
@@ -301,7 +301,7 @@ impl<'a> Watch<'a> {
         self.progress.set(position, self.message.clone());
     }
 
-    /// All threads together.
+    /// Merges the tallies of all threads.
     fn sum(&self) -> Tally {
         let mut sum = Tally::default();
         for desk in self.desks {

@@ -1,9 +1,9 @@
-//! When the next request goes out.
+//! Decides when the next request is sent.
 //!
-//! - **Closed loop**: as soon as an answer arrives. A server that stalls is asked less meanwhile.
-//! - **Open loop**: each request is due at its time, whatever became of the ones before, and its latency counts from
-//!   when it was due. So a stall is in the latency of all requests that fell due in it, and not in that of one request a
-//!   connection: leaving them out is what Gil Tene calls coordinated omission.
+//! - **Closed loop**: as soon as a response arrives. A stalled server therefore receives fewer requests.
+//! - **Open loop**: at fixed times, regardless of earlier responses. Latency counts from the time a request was due, so
+//!   a stall shows in every request that fell due during it, not only in one per connection. This avoids what Gil Tene
+//!   calls coordinated omission.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,14 +12,14 @@ use tokio::sync::{Semaphore, watch};
 
 use super::alarm::Alarm;
 
-/// When an open loop's requests are due: the share of one thread in a common rate.
+/// The due times of one thread's requests in an open loop. The threads share one total rate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timetable {
-    /// When the first request of all is due.
+    /// When the first request across all threads is due.
     pub(crate) start: Instant,
-    /// Requests a second of all threads together; at least 1.
+    /// The total rate of all threads, in requests per second; at least 1.
     pub(crate) per_second: u64,
-    /// How many threads take turns, and which of them this is.
+    /// The number of threads, and the index of this one.
     pub(crate) threads: u64,
     pub(crate) thread: u64,
 }
@@ -43,34 +43,34 @@ impl Timetable {
     }
 }
 
-/// When a run ends by itself.
+/// The condition that ends a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     /// This long after the warm-up.
     After(Duration),
-    /// After so many requests of this thread that came after the warm-up.
+    /// After this thread has sent this many requests, not counting the warm-up.
     Requests(u64),
 }
 
 /// What a connection may do now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// Send one request; its latency counts from here.
+    /// Send one request, and measure its latency from `due`.
     Send { due: Instant },
     /// Nothing is due.
     Later,
-    /// Send nothing any more.
+    /// The run is over.
     Over,
 }
 
-/// The turns of one thread's connections.
+/// Tells the connections of one thread when to send.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     /// Requests that are due before this are warm-up, and are not counted.
     pub(crate) measured_from: Instant,
     ends: Option<Instant>,
     stop: watch::Receiver<bool>,
-    /// How many requests were handed out: in a closed loop, after the warm-up alone.
+    /// The number of requests issued. In a closed loop this excludes the warm-up.
     given: AtomicU64,
     given_max: u64,
     open: Option<Open>,
@@ -79,7 +79,7 @@ pub(crate) struct Schedule {
 #[derive(Debug)]
 struct Open {
     timetable: Timetable,
-    /// One for each request that is due and not handed out.
+    /// Holds one permit for each request that is due and not yet issued.
     due: Semaphore,
 }
 
@@ -90,7 +90,7 @@ const GRACE: Duration = Duration::from_millis(100);
 /// is too high would leave the thread no time to send anything.
 const PACE_MIN: Duration = Duration::from_micros(20);
 
-/// More permits than connections ask for, to wake all that wait.
+/// Enough permits to wake every waiting connection.
 const PERMITS_FOR_ALL: usize = 1 << 32;
 
 impl Schedule {
@@ -118,7 +118,7 @@ impl Schedule {
         Self { measured_from, ends, stop, given: AtomicU64::new(0), given_max, open }
     }
 
-    /// When it ends by itself, if the time says so.
+    /// The end time, if the run has a fixed duration.
     pub(crate) fn ends(&self) -> Option<Instant> {
         self.ends
     }
@@ -128,7 +128,7 @@ impl Schedule {
         self.open.as_ref().map(|open| open.timetable.due(self.given_max))
     }
 
-    /// Whether nothing is sent any more.
+    /// Whether the run has stopped sending requests.
     pub(crate) fn is_over(&self, now: Instant) -> bool {
         let grace = if self.open.is_some() { GRACE } else { Duration::ZERO };
         self.ends.is_some_and(|ends| now >= ends + grace)
@@ -136,7 +136,7 @@ impl Schedule {
             || *self.stop.borrow()
     }
 
-    /// The next turn. `has_permit` says that [`Self::later`] was waited for.
+    /// Decides whether a connection may send now. `has_permit` means that it has awaited [`Self::later`].
     pub(crate) fn take(&self, now: Instant, has_permit: bool) -> Turn {
         if self.is_over(now) {
             return Turn::Over;
@@ -168,7 +168,8 @@ impl Schedule {
         }
     }
 
-    /// Makes an open loop's requests due, each at its time. Ends when there are no more, or the run is stopped.
+    /// Releases a permit for each open-loop request at its due time. Returns after the last one, or when the run is
+    /// stopped.
     pub(crate) async fn pace(&self, alarm: Alarm) {
         let Some(open) = &self.open else { return };
         let mut stop = self.stop.clone();
@@ -193,7 +194,7 @@ impl Schedule {
         self.open.as_ref().map_or(0, |open| due(open).saturating_sub(given))
     }
 
-    /// When the oldest of those was due.
+    /// When the oldest unsent request was due.
     pub(crate) fn oldest_unsent(&self, at: Instant) -> Option<Instant> {
         let open = self.open.as_ref()?;
         (self.unsent(at) > 0).then(|| open.timetable.due(self.given.load(Ordering::Relaxed)))

@@ -12,7 +12,7 @@ use super::workload::Operation;
 /// The largest latency that the histogram records, in microseconds: an hour.
 const MICROS_MAX: u64 = 3_600_000_000;
 
-/// Latencies in microseconds, to three digits.
+/// Creates a histogram of latencies in microseconds, with three significant digits.
 pub(crate) fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, MICROS_MAX, 3).expect("the bounds are legal")
 }
@@ -20,7 +20,7 @@ pub(crate) fn histogram() -> Histogram<u64> {
 /// One operation's answers.
 #[derive(Clone)]
 pub(crate) struct Served {
-    /// How many were the expected negative: no such key, or a condition that does not hold. They are among the latencies.
+    /// How many requests found no key or failed their condition. They count as served, and are included in `latency`.
     pub(crate) negative: u64,
     pub(crate) latency: Histogram<u64>,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Refusals {
     pub(crate) count: u64,
 }
 
-/// How the connections fared, warm-up included.
+/// Connection statistics, including the warm-up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Connections {
     pub(crate) opened: u64,
@@ -70,7 +70,7 @@ impl Default for Interval {
 }
 
 impl Tally {
-    /// Counts an answer, and how long after its request was due it came.
+    /// Records a response. `latency` counts from when its request was due.
     pub(crate) fn answered(&mut self, operation: Operation, answer: Answer, latency: Duration) {
         let Answer { status, code, bytes, .. } = answer;
         self.bytes_received += bytes;
@@ -89,7 +89,7 @@ impl Tally {
         self.interval.latency.saturating_record(micros);
     }
 
-    /// Takes what was answered since this was called last.
+    /// Returns and resets the counts since the previous call.
     pub(crate) fn take_interval(&mut self) -> Interval {
         std::mem::take(&mut self.interval)
     }
@@ -136,7 +136,7 @@ impl Tally {
             .filter_map(|(operation, served)| Some((operation, served.as_ref()?)))
     }
 
-    /// All operations' answers as one.
+    /// Merges the results of all operations.
     pub(crate) fn all(&self) -> Served {
         let mut all = Served { negative: 0, latency: histogram() };
         for (_, served) in self.operations() {
@@ -151,7 +151,7 @@ impl Tally {
         self.refusals.values().map(|refusals| refusals.count).sum()
     }
 
-    /// How many requests were answered, in whatever way.
+    /// The number of responses, including errors.
     pub(crate) fn answers(&self) -> u64 {
         self.operations().map(|(_, served)| served.latency.len()).sum::<u64>() + self.refused()
     }

@@ -45,11 +45,11 @@ pub(crate) struct Target {
     pub(crate) node: String,
     /// The `Host` header.
     pub(crate) host: String,
-    /// What its paths begin with; empty as a rule.
+    /// The path prefix of the node's URL, usually empty.
     pub(crate) base: String,
     addresses: Vec<SocketAddr>,
     tls: Option<(TlsConnector, ServerName<'static>)>,
-    /// How a connection begins, if it speaks the protocol of Redis.
+    /// The login commands, if the target uses the Redis protocol.
     login: Option<Login>,
 }
 
@@ -81,11 +81,11 @@ impl Target {
         Ok(Self { node, host: authority, base, addresses, tls, login: None })
     }
 
-    /// Finds where the node at `url` takes Redis clients: at `address`, or at port 6380 of the same host. With TLS if the URL
-    /// has it.
+    /// Resolves the Redis listener of the node at `url`: `address` if given, or else port 6380 of the same host. Uses
+    /// TLS if the URL does.
     ///
     /// # Errors
-    /// Like [`Self::find`].
+    /// As [`Self::find`].
     pub(crate) async fn find_redis(url: &str, address: Option<&str>, ca_pem: Option<&[u8]>) -> Result<Self, Failure> {
         let refused = || ConfigError::Url("it must have the form http://HOST:PORT");
         let mut place = Url::parse(url.trim()).map_err(|_| refused())?;
@@ -103,7 +103,7 @@ impl Target {
         Ok(Self { node, ..Self::find(place.as_str(), ca_pem).await? })
     }
 
-    /// The same node, for connections that speak the protocol of Redis and begin like this.
+    /// A copy of this target whose connections use the Redis protocol and begin with `login`.
     pub(crate) fn with_login(&self, login: Login) -> Self {
         Self { login: Some(login), ..self.clone() }
     }
@@ -112,7 +112,7 @@ impl Target {
         if self.login.is_some() { Protocol::Redis } else { Protocol::Http }
     }
 
-    /// What reads the answers of a new connection.
+    /// Creates the response parser for a new connection.
     pub(crate) fn reader(&self) -> Reader {
         match &self.login {
             Some(login) => Reader::Redis(Replies::of(login.store)),
@@ -127,7 +127,7 @@ impl Target {
     pub(crate) async fn connect(&self) -> io::Result<Box<dyn Stream>> {
         let opened = async {
             let stream = TcpStream::connect(self.addresses.as_slice()).await?;
-            // A request is one write: waiting for more of it would only delay it.
+            // Each request is sent in one write, so Nagle's algorithm would only add delay.
             stream.set_nodelay(true)?;
             let mut stream = match &self.tls {
                 Some((connector, name)) => Box::new(connector.connect(name.clone(), stream).await?) as Box<dyn Stream>,
@@ -163,7 +163,7 @@ fn server_name(host: &Host<&str>) -> Result<ServerName<'static>, Failure> {
     }
 }
 
-/// Trusts what the other commands trust: see the SDK's builder.
+/// Builds a TLS configuration that trusts the same certificates as the SDK.
 fn tls_config(ca_pem: Option<&[u8]>) -> Result<ClientConfig, ConfigError> {
     let start = |error: rustls::Error| ConfigError::Start(error.to_string());
     let provider = Arc::new(rustls::crypto::ring::default_provider());

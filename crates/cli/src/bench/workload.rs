@@ -76,16 +76,16 @@ pub(crate) fn parse_share(text: &str) -> Result<Share, String> {
     }
 }
 
-/// Chooses what to ask next. Nothing in it changes: the randomness is the caller's.
+/// Chooses the next request. It is immutable: the caller supplies the random generator.
 #[derive(Debug)]
 pub(crate) struct Workload {
     pub(crate) shares: Vec<Share>,
     pub(crate) keys: Chooser,
-    /// How many API keys there are to ask under.
+    /// The number of API keys that requests are spread over.
     pub(crate) tenants: usize,
 }
 
-/// One request, before it is written.
+/// The parameters of one request, before it is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(crate) operation: Operation,

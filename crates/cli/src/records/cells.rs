@@ -15,7 +15,7 @@ const QUOTING_HINT: &str = "close the quotation mark; if it is part of the text,
 #[derive(Clone, Copy)]
 pub(super) struct Dialect {
     pub(super) separator: char,
-    /// Whether spaces around a cell are layout, as in `key, value`.
+    /// Whether spaces around a cell are padding to be trimmed, as in `key, value`.
     pub(super) is_padded: bool,
 }
 

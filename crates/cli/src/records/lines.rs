@@ -11,7 +11,7 @@ pub(super) const TEXT_BYTES_MAX: usize = 256 << 20;
 const ENCODING_HINT: &str = "save the file as UTF-8 (\"CSV UTF-8\" in Excel), or convert it from its encoding: \
     iconv -f WINDOWS-1252 -t UTF-8 FILE | insic import -";
 
-/// Files that are given by mistake: their first bytes, what they are, and the next step.
+/// File types that users import by mistake: their magic bytes, a description, and a hint.
 const NOT_TEXT: [(&[u8], &str, &str); 4] = [
     (b"PK\x03\x04", "a spreadsheet or a ZIP archive", "save the sheet as \"CSV UTF-8\""),
     (b"\xd0\xcf\x11\xe0", "a spreadsheet", "save the sheet as \"CSV UTF-8\""),
@@ -20,9 +20,9 @@ const NOT_TEXT: [(&[u8], &str, &str); 4] = [
 ];
 
 pub(super) struct Line {
-    /// From 1.
+    /// The line number, counted from 1.
     pub(super) number: u64,
-    /// With its line end.
+    /// The text, including the line ending.
     pub(super) text: String,
 }
 

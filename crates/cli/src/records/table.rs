@@ -79,7 +79,7 @@ impl Table {
     pub(super) fn read(&mut self, lines: &mut Lines) -> Result<Option<Numbered>, Failure> {
         while let Some(line) = lines.next_filled()? {
             let number = line.number;
-            // The header of another file that was appended to this one.
+            // Skip the repeated header of a concatenated file.
             let is_header = |text: &str| text.split(self.dialect.separator).map(Column::named).eq(self.columns.clone());
             if line.text.strip_prefix(BYTE_ORDER_MARK).is_some_and(is_header) {
                 continue;

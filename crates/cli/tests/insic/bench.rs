@@ -1,4 +1,4 @@
-//! The load generator, against a server that keeps what it is given.
+//! Tests of the load generator against an in-memory mock server.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs;
@@ -153,8 +153,8 @@ fn requests_are_spread_over_api_keys_and_nodes() {
     home.run(&arguments).is(2, "").says("there is no API key in");
 }
 
-/// In the middle of a run at 1,000 requests a second, all connections wait for 400 ms: so do the 400 requests that are due
-/// meanwhile. A closed loop asks nothing meanwhile, and does not see it.
+/// The server stalls for 400 ms during a run at 1,000 requests per second. In an open loop, this delays the 400
+/// requests that fall due meanwhile. A closed loop sends nothing during the stall, so its p90 hides it.
 #[test]
 fn a_stall_is_in_the_latency_of_all_that_fell_due_in_it() {
     let p90_us = |rate: &str| {
@@ -205,7 +205,7 @@ fn an_open_loop_takes_the_time_that_its_rate_says() {
     // Those of the warm-up are not counted.
     assert_eq!(keeper.asked().len(), 100 + 151);
     assert!(report["seconds"].as_f64().unwrap() >= 0.3, "{report}");
-    // The last one has its share of the time as the others have theirs: 5 in 50 ms, not in the 40 from the first to the last.
+    // The interval after the last request counts too: 5 requests in 50 ms, not in the 40 ms from the first to the last.
     let (_, report) = bench(&keeper, "--op set --rate 100 --requests 5");
     assert!(report["rate"].as_f64().unwrap() <= 100.0, "{report}");
 }

@@ -1,4 +1,4 @@
-//! The load generator when the service refuses, breaks off, or is not there.
+//! Tests of the load generator when the service refuses requests, drops connections, or is down.
 
 use serde_json::Value;
 
@@ -54,7 +54,7 @@ fn a_run_in_which_nothing_is_served_fails() {
     assert_eq!(run.exit, 4, "{run:?}");
     run.says("none of 3 requests was answered").says("the server closed the connection without an answer");
     let report: Value = serde_json::from_str(&run.stdout).unwrap();
-    // Nothing was served, which is not quick.
+    // With no served request the latency must be null, not zero.
     assert_eq!(report["latency_us"], Value::Null);
     assert_eq!((number(&report["requests"]["unanswered"]), number(&report["connections"]["broken"])), (3, 3));
 }
@@ -68,7 +68,7 @@ fn a_connection_that_breaks_is_opened_anew_and_counted() {
     let requests = &report["requests"];
     assert_eq!((number(&requests["served"]), number(&requests["unanswered"])), (90, 10));
     assert_eq!(number(&report["connections"]["broken"]), 10);
-    // The last request is one that breaks, and nothing comes behind it.
+    // The last request breaks its connection, which is not reopened.
     assert_eq!(number(&report["connections"]["opened"]), 10);
 }
 

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::scripted::Server;
 
-/// A user's surroundings: a home of their own, and nothing in the environment.
+/// An isolated user environment: a temporary home directory and no environment variables.
 pub(crate) struct Insic {
     pub(crate) home: TempDir,
     environment: Vec<(&'static str, String)>,
@@ -78,7 +78,7 @@ impl Insic {
 impl Finished {
     fn with_input(mut command: Command, input: &[u8]) -> Self {
         let mut child = command.stdin(Stdio::piped()).spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        // A program that does not read may have ended already.
+        // Ignore a broken pipe: a program that does not read its input may have exited.
         let _ = child.stdin.take().unwrap().write_all(input);
         Self::of(child.wait_with_output().unwrap())
     }

@@ -1,4 +1,4 @@
-//! A server that keeps what it is given, as a node does, and counts what it is asked; a test may put faults in.
+//! An in-memory mock server that stores values, records requests, and lets a test inject faults.
 
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
@@ -19,7 +19,7 @@ pub(crate) enum Fault {
     HangUp,
 }
 
-/// What was asked of the stores, in the order of arrival.
+/// A recorded request to one of the stores.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
     pub(crate) line: String,
@@ -33,19 +33,19 @@ struct State {
     stored: HashMap<(String, String), String>,
 }
 
-/// What becomes of a request, by its number and what it asks.
+/// Chooses the fault for a request, given its number and content.
 type Decide = dyn Fn(usize, &Asked) -> Fault + Send + Sync;
 
 struct Shared {
     state: Mutex<State>,
     arrived: Condvar,
-    /// Decides by the number of the request. Called while everything else waits: what it does, all connections feel.
+    /// Chooses each request's fault. It is called under the server's lock, so a sleep in it stalls all connections.
     fault: Box<Decide>,
     rate_limit: Option<u64>,
     is_over: AtomicBool,
 }
 
-/// The running server; it ends with the value.
+/// The running mock server. It stops on drop.
 pub(crate) struct Keeper {
     shared: Arc<Shared>,
     address: SocketAddr,
@@ -57,7 +57,7 @@ impl Keeper {
         Self::faulty(None, |_, _| Fault::None)
     }
 
-    /// With a rate limit that it tells, and leaves to `fault`.
+    /// Starts a server that reports `rate_limit`, but leaves enforcing it to `fault`.
     pub(crate) fn faulty(
         rate_limit: Option<u64>,
         fault: impl Fn(usize, &Asked) -> Fault + Send + Sync + 'static,
@@ -97,7 +97,7 @@ impl Keeper {
         self.shared.state.lock().unwrap().asked.clone()
     }
 
-    /// How many requests were of this kind, by the beginning of their lines.
+    /// The number of requests whose request line begins with `line`.
     pub(crate) fn count(&self, line: &str) -> usize {
         self.asked().iter().filter(|asked| asked.line.starts_with(line)).count()
     }

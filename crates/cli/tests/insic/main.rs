@@ -1,4 +1,4 @@
-//! The real binary against a server that answers what each test wrote down.
+//! Tests of the real `insic` binary against a server with scripted responses.
 
 #![allow(clippy::unwrap_used)]
 

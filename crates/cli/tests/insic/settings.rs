@@ -36,7 +36,7 @@ fn flags_win_over_the_environment_and_that_over_the_default_profile() {
     home.run(&["ping"]).is(0, "ok: demo on node 1, up 3s; the leader is 1\n");
     assert_eq!(home.run(&["--url", &flag.url(), "ping"]).exit, 0);
     assert_eq!(home.pipe(b"insi_piped\n", &["ping", "--key", "-", "--url", &flag.url()]).exit, 0);
-    // A profile that is named on the command line is as good as a flag.
+    // A profile that is named on the command line takes precedence over the environment.
     assert_eq!(home.run(&["--profile", "default", "ping"]).exit, 0);
     assert_eq!(keys(&flag), ["Bearer insi_env", "Bearer insi_piped"]);
     assert_eq!(keys(&environment), ["Bearer insi_env"]);
@@ -54,7 +54,7 @@ fn login_saves_a_profile_for_its_owner_alone() {
     let directory = fs::metadata(insic.profiles().parent().unwrap()).unwrap();
     assert_eq!(directory.permissions().mode() & 0o777, 0o700);
 
-    // A second one stands beside it, and an old file that others may read is closed.
+    // Saving a second profile keeps the first, and makes a world-readable file private.
     fs::set_permissions(insic.profiles(), fs::Permissions::from_mode(0o644)).unwrap();
     let saved = insic.pipe(b"insi_b\n", &["--json", "login", "--profile", "b", "--url", &server.url(), "--key", "-"]);
     saved.is(0, &format!("{{\"profile\":\"b\",\"path\":\"{}\"}}\n", insic.profiles().display()));

@@ -251,7 +251,7 @@ fn a_reader_that_has_seen_enough_is_no_error() {
     let keys = vec!["k".repeat(1000); 1000];
     let server = Server::start(vec![Reply::json(200, &serde_json::to_string(&keys).unwrap()); 2]);
     let mut child = Insic::of(&server).command(&["ls", "k", "--limit", "2000"]).spawn().unwrap();
-    // One byte, then the pipe is closed with far more than its buffer still to come.
+    // Read one byte, then close the pipe while far more than its buffer is still to be written.
     child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
     let output = child.wait_with_output().unwrap();
     assert_eq!((output.status.code(), output.stderr), (Some(0), Vec::new()));

@@ -85,7 +85,7 @@ fn clear_asks_on_a_terminal_also_with_json() {
     assert!(server.requests().is_empty());
 }
 
-/// An older cluster would ignore the time, and keep the key for ever.
+/// An older cluster would ignore the time to live, and keep the key forever.
 #[test]
 fn an_older_cluster_is_not_asked_for_what_it_would_ignore() {
     let server = Server::start([]);

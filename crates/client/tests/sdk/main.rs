@@ -1,4 +1,4 @@
-//! The SDK against a server that answers what each test wrote down.
+//! Tests of the SDK against a server with scripted responses.
 
 #![allow(clippy::unwrap_used)]
 

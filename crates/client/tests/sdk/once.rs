@@ -1,4 +1,5 @@
-//! What the SDK does where the cluster knows all that this release does: names for writes, options, bytes, batches.
+//! Tests of the SDK against a cluster at this release's feature level: idempotency keys, write options, binary values,
+//! batches.
 
 use std::time::Duration;
 

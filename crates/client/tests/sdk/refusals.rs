@@ -1,4 +1,4 @@
-//! How answers that are no success, and no answers at all, become errors.
+//! Tests how error responses and missing responses are mapped to errors.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -16,7 +16,7 @@ async fn every_code_is_told_apart_for_a_read_and_for_a_write() {
     let server = Server::start(replies.flat_map(|reply| [reply.clone(), reply]));
     let values = client(&server).values();
     for code in Code::ALL {
-        // Neither call takes any code for an answer of its own, but for get's `key_not_found`.
+        // These calls return every code as an error. Only `get` turns one, `key_not_found`, into a result.
         let read = values.iterate(&Default::default()).await.unwrap_err();
         assert!(matches!(read, Error::Refused(_)), "{code}: {read}");
         assert_eq!(read.code(), Some(*code));
@@ -88,7 +88,7 @@ async fn answers_of_others_are_not_taken_for_insidbs() {
     assert_eq!(error.to_string(), "HTTP status 404, without a reason that InsiDB would give");
     let error = values.get("k").await.unwrap_err();
     assert!(matches!(error, Error::UnexpectedAnswer { status: 200, .. }), "{error}");
-    // A write that somebody accepted: whatever was done, the sum is not known.
+    // The server may have applied the write, but its result cannot be read, so the outcome is unknown.
     let error = values.bump("k", 1).await.unwrap_err();
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
     let error = values.set("k", "v").await.unwrap_err();
@@ -114,7 +114,7 @@ async fn a_lost_answer_leaves_a_write_unknown_and_no_key_in_the_message() {
 
 #[tokio::test]
 async fn a_time_out_leaves_a_write_unknown() {
-    // The system takes the connection, and nobody ever reads from it.
+    // The kernel accepts the connection, but the server never reads from it.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let client = Client::builder().url(url).timeout(Duration::from_millis(100)).tries_max(9).build().unwrap();

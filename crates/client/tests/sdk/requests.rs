@@ -1,4 +1,4 @@
-//! What each method sends, and how it reads a success.
+//! Tests the request that each method sends, and how it parses a successful response.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What is sent again, to whom, and what never is.
+//! Tests which requests are retried, and on which node.
 
 use std::io::Write;
 use std::net::{Shutdown, TcpListener};
@@ -98,7 +98,7 @@ async fn a_node_with_too_many_connections_is_left_for_another() {
             let mut stream = stream.unwrap();
             let head =
                 "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain; charset=utf-8\r\nconnection: close";
-            // The client may have closed the connection already: an answer without a question is an error to it.
+            // The client may have closed the connection already, because it treats an unsolicited response as an error.
             let _ = stream.write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{text}", text.len()).as_bytes());
             let _ = stream.shutdown(Shutdown::Write);
             let _ = std::io::copy(&mut stream, &mut std::io::sink());
@@ -162,7 +162,7 @@ async fn a_read_goes_on_when_a_node_takes_it_and_never_answers() {
     for _ in 0..2 {
         assert_eq!(client.values().get("k").await.unwrap().value.as_deref(), Some("v"));
     }
-    // The one that answered is asked first from then on.
+    // The node that answered is tried first from then on.
     assert_eq!((silent.requests().len(), healthy.requests().len()), (1, 2));
 }
 

@@ -1,12 +1,12 @@
-//! Makes proposals wait while writes come faster than checkpoints write them to the disk.
+//! Delays proposals while writes arrive faster than checkpoints flush them to disk.
 //!
-//! 1. Applying an entry reports its size, and what the engine holds in memory. When enough has come together, a
-//!    checkpoint is due.
-//! 2. Before the engine's memory passes its bound, proposals have to wait. None is dropped. Each entry asks anew, so
-//!    scopes take turns then too (`fair_queue.rs`).
-//! 3. As the checkpoint proceeds, proposals go on.
-//! 4. Where the disk is full, waiting does not help, since no checkpoint can finish. Then the waiting proposals are
-//!    told ([`EngineCapacity::DiskFull`]): those that need disk space are refused, the others go on.
+//! 1. After each entry is applied, its size and the engine's memory use are reported. Past a threshold, a checkpoint is
+//!    due.
+//! 2. Before the engine exceeds its memory limit, proposals are made to wait. None is dropped. Capacity is checked for
+//!    each log entry, so scopes still take turns (`fair_queue.rs`).
+//! 3. Proposals resume as the checkpoint frees memory.
+//! 4. On a full disk no checkpoint can finish, so waiting does not help. Waiting proposals then get
+//!    [`EngineCapacity::DiskFull`]: those that need disk space are refused, and the others proceed.
 
 use std::{
     future::Future,
@@ -22,22 +22,22 @@ use crate::{
     log::LocalLog,
 };
 
-/// What a proposal that waits for room in the engine's memory is told.
+/// The result of waiting for free memory in the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EngineCapacity {
-    /// There is room.
+    /// The engine can take more writes.
     Free,
-    /// There is none, and no checkpoint can make any before the disk has space.
+    /// The engine is at its memory limit, and a full disk prevents the checkpoint that would free memory.
     DiskFull,
 }
 
-/// Compares what is applied with what checkpoints have written.
+/// Tracks the applied data that is not yet checkpointed, and delays proposals when there is too much.
 pub(crate) struct Backpressure {
-    /// The size of the commands that no checkpoint holds yet.
+    /// The size of the commands that were applied but are not yet in a checkpoint.
     applied_bytes: AtomicU64,
     policy: CheckpointPolicy,
     due: Notify,
-    /// Whether the engine may take more.
+    /// Whether the engine is below its memory limit.
     open: watch::Sender<bool>,
     disk_space: DiskSpace,
 }
@@ -53,20 +53,20 @@ impl Backpressure {
         }
     }
 
-    /// When checkpoints are due, and how much may wait for one.
+    /// The thresholds that trigger a checkpoint and that delay proposals.
     pub(crate) fn policy(&self) -> &CheckpointPolicy {
         &self.policy
     }
 
-    /// Whether there is room on the disks.
+    /// The tracker of full disks.
     pub(crate) fn disk_space(&self) -> &DiskSpace {
         &self.disk_space
     }
 
-    /// As [`DiskSpace::retry_while_full`]. Proposals that wait for room in memory learn of the full disk.
+    /// Calls [`DiskSpace::retry_while_full`], and wakes the proposals that wait for memory when the disk is found full.
     ///
     /// # Errors
-    /// Those of an attempt, except for a full disk.
+    /// Any error of an attempt other than a full disk.
     pub(crate) async fn retry_while_disk_full<T, E: StoreError, F: Future<Output = Result<T, E>>>(
         &self,
         what: &str,
@@ -76,18 +76,18 @@ impl Backpressure {
         self.disk_space.retry_while_full(what, log, || self.open.send_modify(|_| ()), attempt).await
     }
 
-    /// Waits while the engine holds as much as it may, but not for a full disk.
+    /// Waits until the engine is below its memory limit. Returns early if the store's disk is full.
     pub(crate) async fn await_capacity(&self) -> EngineCapacity {
         let free = self.until(|open| open || self.disk_space.is_store_full()).await;
         if free { EngineCapacity::Free } else { EngineCapacity::DiskFull }
     }
 
-    /// Returns when the engine holds as much as it may.
+    /// Waits until the engine reaches its memory limit.
     pub(crate) async fn closed(&self) {
         self.until(|open| !open).await;
     }
 
-    /// Waits until the state is the wanted one, and returns whether the engine may take more.
+    /// Waits until `is_wanted` accepts the value of `open`, and returns that value.
     async fn until(&self, is_wanted: impl Fn(bool) -> bool) -> bool {
         let open = *self.open.borrow();
         if is_wanted(open) {
@@ -98,7 +98,7 @@ impl Backpressure {
         changes.wait_for(|open| is_wanted(*open)).await.map_or(open, |open| *open)
     }
 
-    /// Notes that commands of this size were applied, and what the engine now holds.
+    /// Records that `bytes` of commands were applied, and the engine's resulting backlog.
     pub(crate) fn applied(&self, bytes: u64, backlog: &Backlog) {
         self.applied_bytes.fetch_add(bytes, Ordering::Relaxed);
         if self.is_due(backlog) {
@@ -107,41 +107,41 @@ impl Backpressure {
         self.update_capacity(backlog);
     }
 
-    /// Makes the checkpointer look whether a checkpoint is due.
+    /// Wakes the checkpointer, which then checks whether a checkpoint is due.
     pub(crate) fn wake_checkpointer(&self) {
         self.due.notify_one();
     }
 
-    /// Returns when a checkpoint may be due.
+    /// Waits until a checkpoint may be due.
     pub(crate) async fn due(&self) {
         self.due.notified().await;
     }
 
-    /// The size of the commands that no checkpoint holds yet.
+    /// The size of the commands that were applied but are not yet in a checkpoint.
     pub(crate) fn applied_bytes(&self) -> u64 {
         self.applied_bytes.load(Ordering::Relaxed)
     }
 
-    /// Notes that a checkpoint holds commands of this size.
+    /// Records that a checkpoint has persisted `bytes` of applied commands.
     pub(crate) fn covered(&self, bytes: u64) {
         self.applied_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Whether a checkpoint is due. Removals weigh little in the log and much in the engine, overwrites the other way
-    /// round: either counts.
+    /// Whether the applied commands or the engine's dirty bytes have reached the checkpoint threshold. Both are
+    /// checked: deletes are small in the log and large in the engine, and overwrites are the reverse.
     pub(crate) fn is_due(&self, backlog: &Backlog) -> bool {
         let dirty_bytes = backlog.active_bytes + backlog.frozen_bytes;
         self.applied_bytes.load(Ordering::Relaxed).max(dirty_bytes) >= self.policy.applied_bytes
     }
 
-    /// Whether a checkpoint that holds commands of `covered` bytes has time to pause. It has none while proposals wait
-    /// for its end, or are refused until it has made room.
+    /// Whether the running checkpoint, which covers `covered` bytes of commands, may pause. It may not if it is falling
+    /// behind new writes, if proposals are waiting for it, or if the disk is full.
     pub(crate) fn has_time(&self, covered: u64, backlog: &Backlog) -> bool {
         let new_bytes = self.applied_bytes().saturating_sub(covered).max(backlog.active_bytes);
         !self.disk_space.is_full() && self.policy.has_capacity(backlog) && self.policy.has_time(new_bytes, backlog)
     }
 
-    /// Lets proposals go on, or makes them wait, depending on what the engine holds.
+    /// Blocks or unblocks proposals according to the engine's memory use.
     pub(crate) fn update_capacity(&self, backlog: &Backlog) {
         let open = self.policy.has_capacity(backlog);
         self.open.send_if_modified(|current| std::mem::replace(current, open) != open);
@@ -158,8 +158,8 @@ mod tests {
         Backlog { active_bytes, frozen_bytes, written_bytes }
     }
 
-    /// Commands count also where they leave nothing in the engine's memory, as overwrites of one key do: the log holds
-    /// them.
+    /// Applied commands count even if they do not grow the engine's memory, such as overwrites of one key, because they
+    /// still grow the log.
     #[test]
     fn what_makes_it_hurry_is_what_was_applied_since_it_began_or_what_memory_holds() {
         let policy = CheckpointPolicy { applied_bytes: 100, interval: Duration::MAX, dirty_bytes_max: 1_000 };
@@ -172,7 +172,7 @@ mod tests {
         );
     }
 
-    /// As where memory for little more than one checkpoint is configured.
+    /// The memory limit here is only slightly above the checkpoint threshold.
     #[test]
     fn no_checkpoint_rests_while_proposals_wait_for_it_or_are_refused() {
         let policy = CheckpointPolicy { applied_bytes: 100, interval: Duration::MAX, dirty_bytes_max: 130 };

@@ -1,8 +1,8 @@
-//! Makes log entries of the commands that wait on the leader.
+//! Batches the commands queued on the leader into log entries.
 //!
-//! 1. While earlier entries are in flight, commands queue up. The next entry takes them together, up to
-//!    `BATCH_COMMANDS_MAX` commands or `BATCH_BYTES_MAX` bytes, and scopes take turns (`fair_queue.rs`). No timer is
-//!    involved: an idle group proposes a lone command at once.
+//! 1. While earlier entries are in flight, commands queue up. The next entry takes up to `BATCH_COMMANDS_MAX` commands
+//!    or `BATCH_BYTES_MAX` bytes, and scopes take turns (`fair_queue.rs`). There is no timer: an idle group proposes a
+//!    single command immediately.
 //! 2. The entry is stamped with the group's time (`group_time.rs`). A new leader first waits until it knows the time.
 //! 3. When the entry is applied, each proposer gets the outcome of its own command.
 
@@ -30,14 +30,14 @@ use crate::{
 pub(crate) struct Batcher<E: Engine> {
     pub(crate) raft: Raft<TypeConfig, Machine<E>>,
     pub(crate) queue: FairQueue,
-    /// The batcher takes a permit for each entry, and returns it when the entry is answered.
+    /// Limits the entries in flight. Each entry holds a permit until its result arrives.
     pub(crate) in_flight: Arc<Semaphore>,
     pub(crate) backpressure: Arc<Backpressure>,
     pub(crate) time: Arc<GroupTime>,
 }
 
 impl<E: Engine> Batcher<E> {
-    /// Runs until nothing waits and nobody can queue a command any more.
+    /// Runs until the queue is empty and all its senders are dropped.
     pub(crate) async fn run(mut self) {
         while self.queue.wait().await {
             let permit = self.in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
@@ -49,13 +49,13 @@ impl<E: Engine> Batcher<E> {
             }
             match term {
                 Some(term) => self.propose(term, entry, permit).await,
-                // A receiver that is gone gave up waiting.
+                // The send fails only if the caller has stopped waiting.
                 None => entry.into_iter().for_each(|it| drop(it.answer.send(Err(not_appended(&it.command))))),
             }
         }
     }
 
-    /// The term in which this member leads, once it may stamp entries with that term's time.
+    /// If this member is the leader, waits until it may stamp entries with the group's time, and returns its term.
     async fn stamping_term(&self) -> Option<u64> {
         let term = {
             let metrics = self.raft.metrics();
@@ -69,7 +69,7 @@ impl<E: Engine> Batcher<E> {
         let mut commands = Vec::with_capacity(entry.len());
         let mut answers = Vec::with_capacity(entry.len());
         for pending in entry {
-            // A caller that gave up was told that the outcome is unknown. Not proposing the command is one of the two.
+            // A caller that timed out was told that the outcome is unknown, so it is correct to drop its command.
             if !pending.answer.is_closed() {
                 commands.push(pending.command);
                 answers.push(pending.answer);
@@ -84,7 +84,7 @@ impl<E: Engine> Batcher<E> {
             drop(permit);
             distribute(answers, &proposed, result);
         });
-        // A group that has stopped drops the callback, and the answers with it: their receivers read that as an unknown
+        // A stopped group drops the callback and its reply channels. Callers treat a closed channel as an unknown
         // outcome.
         drop(self.raft.write(Proposal(batch)).with_leader(CommittedLeaderId::new(term)).responder(callback).await);
     }
@@ -94,7 +94,7 @@ impl<E: Engine> Batcher<E> {
 fn refuse_unless_vital(entry: Vec<PendingCommand>) -> Vec<PendingCommand> {
     let (rest, refused): (Vec<_>, Vec<_>) = entry.into_iter().partition(|pending| is_vital(&pending.command));
     for pending in refused {
-        // A receiver that is gone gave up waiting.
+        // The send fails only if the caller has stopped waiting.
         drop(pending.answer.send(Err(Error::DiskFull.into())));
     }
     rest
@@ -106,7 +106,7 @@ fn distribute(answers: Vec<oneshot::Sender<CommandResult>>, proposed: &Batch, re
         Ok(response) => {
             debug_assert_eq!(answers.len(), response.data.0.len(), "one outcome a command");
             for (answer, outcome) in answers.into_iter().zip(response.data.0) {
-                // A receiver that is gone gave up waiting.
+                // The send fails only if the caller has stopped waiting.
                 drop(answer.send(Ok(outcome)));
             }
         }

@@ -37,7 +37,7 @@ struct ScopeQueue {
 pub(crate) struct FairQueue {
     arriving: mpsc::Receiver<PendingCommand>,
     scopes: HashMap<Option<ScopeId>, ScopeQueue>,
-    /// The scopes whose queues are not empty, in the order of their turns.
+    /// The scopes with queued commands, in round-robin order.
     round: VecDeque<Option<ScopeId>>,
     /// The number of commands in all per-scope queues.
     sorted: usize,

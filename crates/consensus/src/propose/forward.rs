@@ -49,7 +49,7 @@ const QUEUED_COMMANDS_MAX: usize = 16_384;
 /// The time allowed for the leader's response to travel back, in addition to the commands' own timeout.
 const WAY_BACK: Duration = Duration::from_millis(200);
 
-/// Sends commands to the leader, whichever member that is.
+/// Forwards commands to the current leader.
 pub(crate) struct Forwarder {
     peers: PeerClient,
     metrics: Metrics,

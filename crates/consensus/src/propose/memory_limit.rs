@@ -26,7 +26,7 @@ const COUNTER_BYTES_MAX: u64 = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemoryNeed {
-    /// The most bytes of keys and values that the command adds.
+    /// An upper bound on the bytes of keys and values that the command adds.
     pub growth_bytes: u64,
     /// The bytes that must be freed before the command fits. Other commands in flight are not counted.
     pub missing_bytes: u64,
@@ -91,7 +91,7 @@ impl MemoryLimit {
     }
 }
 
-/// The most bytes that a write adds to an empty state.
+/// An upper bound on the bytes that a write adds to an empty state.
 fn bytes_of(write: &Write) -> u64 {
     let key_bytes = write.key().as_bytes().len() as u64;
     match write {
@@ -101,7 +101,7 @@ fn bytes_of(write: &Write) -> u64 {
     }
 }
 
-/// The most bytes that a command adds to `state`. Each key counts once, however often it is written.
+/// An upper bound on the bytes that a command adds to `state`. A key that is written several times counts once.
 fn growth_bytes<V: View>(command: &Writes, state: &Reader<V>) -> Result<u64, Fault> {
     // An independent write can be refused alone, so no other write may count on the bytes that it frees.
     let is_atomic = !matches!(command.mode, Mode::Independent(_));

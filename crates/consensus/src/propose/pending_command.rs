@@ -26,7 +26,7 @@ pub(crate) type CommandQueue = mpsc::Sender<PendingCommand>;
 /// The result that a command's caller receives.
 pub(crate) type CommandResult = Result<Outcome, Failed>;
 
-/// Why a command has no outcome.
+/// The error of a command that produced no outcome.
 pub(crate) struct Failed {
     pub(crate) error: Error,
     /// The command, handed back if it was certainly not appended because no leader accepted it. It is then safe to

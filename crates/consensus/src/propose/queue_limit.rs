@@ -1,4 +1,4 @@
-//! How many bytes of commands may wait on one member, and how many of them may be one tenant's.
+//! Limits the bytes of queued commands on one member, in total and per tenant.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -12,7 +12,7 @@ use super::pending_command::CommandSize;
 /// Bytes of commands that may wait to be proposed.
 const QUEUED_BYTES_MAX: usize = 128 * 1_048_576;
 
-/// Counts the bytes that wait, and refuses what would exceed the limit.
+/// Counts the queued bytes, and refuses commands that would exceed the limit.
 #[derive(Default)]
 pub(crate) struct QueueLimit(Mutex<QueuedBytes>);
 
@@ -23,7 +23,7 @@ struct QueuedBytes {
     of_scopes: HashMap<ScopeId, usize>,
 }
 
-/// Bytes that count as waiting until this is dropped.
+/// A reservation of queue bytes, released on drop.
 pub(crate) struct QueueSlot<'a> {
     limit: &'a QueueLimit,
     /// The scope that the bytes count against, if any.
@@ -32,10 +32,10 @@ pub(crate) struct QueueSlot<'a> {
 }
 
 impl QueueLimit {
-    /// None when too many bytes wait already, or when a scope's large commands would hold more than they leave free. So
-    /// one tenant alone gets half of the queue, two get a third each, and there is always room for the next one. A
-    /// node's requests keep to the same rule among themselves (`service::admission::in_flight`); here the requests of all nodes
-    /// meet.
+    /// Reserves `bytes` in the queue. Returns `None` if the queue is full, or if the scope's large commands would
+    /// occupy more than remains free. So one tenant gets at most half of the queue, two get a third each, and space
+    /// always remains for another. `service::admission::in_flight` applies the same rule per node; this queue also
+    /// receives the commands that other nodes forward.
     pub(crate) fn take(&self, scope: Option<ScopeId>, bytes: usize) -> Option<QueueSlot<'_>> {
         let scope = scope.filter(|_| CommandSize::of(bytes) == CommandSize::Large);
         let mut queued = self.lock();

@@ -1,8 +1,8 @@
-//! Finds the leader for a command, and tries again where that is safe.
+//! Routes a command to the leader, and retries when that is safe.
 //!
-//! This is the only place that knows "not leader". Only three things prove that an entry was not appended: openraft's
-//! `ForwardToLeader`, an answer of the leader that says so, and a connection that was never made. Only then is a
-//! command tried again, so none is ever applied twice. Whatever else goes wrong after the proposal is
+//! This is the only module that handles "not leader". Only three things prove that an entry was not appended:
+//! openraft's `ForwardToLeader`, a reply from the leader that says so, and a connection that was never established.
+//! Only then is a command retried, so none is applied twice. Any other failure after proposing is
 //! [`Error::OutcomeUnknown`].
 
 use std::time::Duration;
@@ -22,19 +22,19 @@ use crate::{
     types::{MemberId, Peer},
 };
 
-/// How long a command looks for a leader.
+/// How long a command waits for a leader to be known.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// What becomes of a command on a member that does not lead.
+/// How a member that is not the leader handles a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnFollower {
-    /// It goes to the leader.
+    /// Forwards the command to the leader.
     Forward,
-    /// It is refused: [`Error::NotLeader`].
+    /// Refuses the command with [`Error::NotLeader`].
     Refuse,
 }
 
-/// Who leads, as far as this member knows.
+/// The current leader, as far as this member knows.
 enum Leader {
     Itself,
     Other(MemberId, Peer),
@@ -42,18 +42,17 @@ enum Leader {
 }
 
 impl<E: Engine> Group<E> {
-    /// Has the leader propose a command, wherever the leader is, and returns the outcome once the command is committed
-    /// and applied. While there is no leader, it waits for one, two seconds at most. Dropping the future leaves the
-    /// outcome unknown.
+    /// Submits a command to the leader, and returns the outcome once the command is committed and applied. Waits up to
+    /// two seconds for a leader. Dropping the future leaves the outcome unknown.
     ///
     /// # Errors
-    /// Only [`Error::OutcomeUnknown`] leaves it open whether the command took effect; past the deadline it is the
-    /// answer.
+    /// [`Error::OutcomeUnknown`] if the command may have taken effect, as when the deadline passes. Any other error
+    /// means that it did not.
     pub async fn submit(&self, command: Command, deadline: Instant) -> Result<Outcome, Error> {
         self.submit_as(command, deadline, OnFollower::Forward).await
     }
 
-    /// As [`Group::submit`], with a choice for a member that does not lead.
+    /// As [`Group::submit`], but `on_follower` selects whether a follower forwards or refuses the command.
     ///
     /// # Errors
     /// As [`Group::submit`], and [`Error::NotLeader`].
@@ -86,7 +85,8 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// Proposes what a follower forwarded. A member that does not lead says so; it never passes the commands on.
+    /// Proposes the commands that a follower forwarded. If this member is not the leader, it refuses them and never
+    /// forwards them again.
     pub(crate) async fn propose_forwarded(&self, forwarded: Forwarded) -> Answer {
         let Forwarded { wait_ms, commands } = forwarded;
         let now = Instant::now();
@@ -97,7 +97,7 @@ impl<E: Engine> Group<E> {
         Answer::Proposed(join_all(proposals).await)
     }
 
-    /// Proposes a command on this member, or says that it does not lead.
+    /// Proposes a command on this member. Fails if the member is not the leader.
     async fn propose(&self, command: Command, deadline: Instant) -> Result<EncodedOutcome, Error> {
         let encode = command.outcome_encoder();
         self.enqueue_here(command, deadline).await.map(encode).map_err(|failed| failed.error)
@@ -105,15 +105,14 @@ impl<E: Engine> Group<E> {
 
     async fn enqueue_here(&self, command: Command, deadline: Instant) -> CommandResult {
         let quiet_until = self.quiet_period().until();
-        // This happens once in the group's life. Without the box, every command would carry the timers.
+        // This wait happens once in the group's life. Boxing keeps its timers out of every command's future.
         if Instant::now() < quiet_until
             && Box::pin(timeout_at(deadline, tokio::time::sleep_until(quiet_until))).await.is_err()
         {
             return Err(Error::NoLeader.into());
         }
-        // A member with a full disk refuses its own proposals, and still forwards commands to others. The leader also
-        // refuses when a majority of the disks is full: it would wait for them in vain, and could not say what became
-        // of the command.
+        // A member with a full disk refuses to propose, but still forwards commands. The leader also refuses when a
+        // majority of the disks is full: the command could not commit, and would time out with an unknown outcome.
         if self.disk_space().lacks_disk_space() && !is_vital(&command) {
             return Err(Error::DiskFull.into());
         }
@@ -130,12 +129,12 @@ impl<E: Engine> Group<E> {
         if !(writes.is_conditional() && self.may_read_at_once()) || self.disk_space().lacks_disk_space() {
             return None;
         }
-        // Where the state is damaged, applying the command finds that too, and ends the node.
+        // A read error is ignored here: applying the command hits the same corruption and stops the node.
         self.local().refusal(writes, || self.now_ms()).unwrap_or_default().map(Outcome::Writes)
     }
 
     async fn enqueue(&self, queue: &CommandQueue, command: Command, deadline: Instant) -> CommandResult {
-        // Past the deadline the command may still be proposed, if it is on its way already.
+        // A command that is already in flight may still be proposed after the deadline, so its outcome is unknown.
         let enqueued = timeout_at(deadline, self.proposals().enqueue(queue, command, deadline)).await;
         enqueued.unwrap_or(Err(Error::OutcomeUnknown.into()))
     }

@@ -96,7 +96,7 @@ impl Durable {
         &self.running[&id].group
     }
 
-    /// Starts a member on what its disk holds.
+    /// Restarts a member from its disk.
     pub async fn restart(&mut self, id: u64) {
         let disk = self.disks.entry(id).or_default();
         let options = Options { election_timeout: self.election_timeout, ..options(id) };
@@ -113,7 +113,7 @@ impl Durable {
         member.crash(torn).await;
     }
 
-    /// The member that leads, once it serves.
+    /// Waits until a leader serves, and returns its id.
     pub async fn leader(&self) -> u64 {
         let serving = Cell::new(None);
         eventually("a member to serve as leader", || async {
@@ -141,7 +141,7 @@ impl Durable {
         self.group(id).local().applied().unwrap().state_hash
     }
 
-    /// Waits until all have applied the same; their states must be equal then.
+    /// Waits until all members have the same applied index, and asserts that their states are equal.
     pub async fn await_equal_states(&self) {
         eventually("all members to have applied the same", || async {
             let applied = self.running.values().map(|member| member.group.local().applied().unwrap());

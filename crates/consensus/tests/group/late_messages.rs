@@ -33,9 +33,9 @@ const ALL: [u64; 3] = [1, 2, 3];
 struct Delays {
     /// The requests for votes of all transfers. Only the test delivers them.
     transfer_votes: Mutex<Vec<(Route, Bytes)>>,
-    /// The streams, by sender and receiver, whose answers wait until they are removed from here.
+    /// The streams, by sender and receiver, whose responses are held back while they are in this set.
     answers: watch::Sender<BTreeSet<(MemberId, MemberId)>>,
-    /// The members that have sent an answer which waits.
+    /// The members with a response that is being held back.
     answered: Mutex<BTreeSet<MemberId>>,
 }
 

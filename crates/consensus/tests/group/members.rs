@@ -91,7 +91,7 @@ impl Cluster {
         &self.groups[&id]
     }
 
-    /// The member that leads, once all agree and it serves.
+    /// Waits until all members agree on a leader that serves, and returns its id.
     pub async fn leader(&self) -> u64 {
         for group in self.groups.values() {
             group.await_serving(WAIT_MAX).await.unwrap();
@@ -106,7 +106,7 @@ impl Cluster {
         self.groups.remove(&id).unwrap().shutdown().await;
     }
 
-    /// Starts an empty member and has the leader take it in as a learner.
+    /// Starts an empty member, and adds it as a learner.
     pub async fn add(&mut self, id: u64) -> u64 {
         let leader = self.leader().await;
         let group = start(&self.hub, options(id)).await;

@@ -46,7 +46,7 @@ async fn a_change_decided_in_another_term_is_not_made_by_the_same_leader() {
     assert!(now.term() > old.term());
     assert_eq!(group.change_members(voters(&[first, other]), old).await, Err(ChangeError::Overtaken));
     assert_eq!(group.members().voters.len(), 3);
-    // Two transfers in a row may be followed by another election: whoever leads then decides anew, as in production.
+    // Two transfers in a row may cause another election. The new leader then decides again, as in production.
     members::eventually("a change that is decided now", || async {
         let leader = cluster.member(cluster.leader().await);
         let (_, now) = leader.membership();

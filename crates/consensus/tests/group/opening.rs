@@ -141,7 +141,7 @@ async fn a_checkpoint_does_not_come_ahead_of_a_log_whose_disk_is_slow() {
     for _ in 0..10 {
         durable.group(leader).submit(bump("n"), soon()).await.unwrap();
     }
-    // Committed by the others, it is applied here too.
+    // The other members commit the entry, so this member applies it too.
     durable.await_equal_states().await;
     let group = durable.group(slow).clone();
     let checkpoint = tokio::time::timeout(Duration::from_secs(1), group.checkpoint()).await;

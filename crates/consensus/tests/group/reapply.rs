@@ -8,7 +8,7 @@ use crate::{
     members::{bump, delete, get, set, setnx, soon},
 };
 
-/// Shares no divisor with the kinds of writes, so that each key gets each of them.
+/// Coprime to the number of kinds of writes, so that each key gets every kind.
 const KEYS: u32 = 41;
 /// A size at which one piece of the replay holds a few dozen values.
 const VALUE_BYTES: usize = 20_000;

@@ -1,4 +1,4 @@
-//! A group of one over each engine: what it acknowledges is applied, and what it reads is linearizable.
+//! Tests a single-member group on each engine: acknowledged writes are applied, and reads are linearizable.
 
 use std::{
     sync::{

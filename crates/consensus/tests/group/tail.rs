@@ -270,7 +270,7 @@ async fn a_snapshot_that_takes_longer_than_the_tail_lasts_is_followed_by_the_log
     }
     tailed.cluster.member(leader).checkpoint().await.unwrap();
 
-    // More than a tail is written while 5 MB are on their way, with a checkpoint every now and then.
+    // Write more than the retained log tail, with periodic checkpoints, while the 5 MB snapshot is in transit.
     let end = Arc::new(AtomicBool::new(false));
     let (group, ended) = (tailed.cluster.member(leader).clone(), end.clone());
     let writer = tokio::spawn(async move {

@@ -130,10 +130,10 @@ async fn a_leader_that_is_heard_and_hears_nothing_is_replaced() {
     for other in &others {
         cluster.hub.cut(MemberId::from(*other), MemberId::from(old));
     }
-    // Entries under way whose acknowledgement never comes: the old leader sends them again and again.
+    // Leave unacknowledged entries in flight, which the old leader keeps resending.
     let stranded = cluster.member(old).submit(set("k", "before"), within(Duration::from_millis(200))).await;
     assert!(matches!(stranded, Err(Error::OutcomeUnknown)), "{stranded:?}");
-    // A write that went to the old leader is lost, and said to be unknown.
+    // A write that went to the old leader is lost, and reported as an unknown outcome.
     members::eventually("a write under another leader", || async {
         cluster.member(others[0]).submit(set("k", "after"), soon()).await.is_ok()
     })
@@ -164,7 +164,7 @@ async fn a_leader_without_a_quorum_sends_no_entries_in_its_silence() {
         A => Options { election_timeout, ..members::options(id) },
         _ => Options { election_timeout: Duration::from_secs(60), ..members::options(id) },
     };
-    // Each founder campaigns at once. On a busy machine another one may win, and then stays for a minute.
+    // All founders campaign immediately. On a busy machine the wrong one may win and lead for a minute, so start over.
     let cluster = loop {
         let cluster = Cluster::start_with(3, timing).await;
         if cluster.leader().await == A {

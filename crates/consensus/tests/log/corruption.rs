@@ -159,7 +159,7 @@ fn flipped_bits_and_zeroed_sectors_are_noticed_or_harmless() {
         assert_eq!(tally.take(good, &expected, "nothing").await, None);
         for (path, content) in good {
             let used = used(content);
-            // Every byte of what was written last; of the rest, one in each sector.
+            // Corrupt every byte of the most recent data, and one byte per sector of the rest.
             let fine = used.saturating_sub(3_000);
             let coarse = (0..fine).step_by(SECTOR_BYTES).map(|at| (at + at / 7 % SECTOR_BYTES).min(fine - 1));
             for at in coarse.chain(fine..used) {

@@ -1,4 +1,5 @@
-//! Files that were damaged, lost or mixed up while nobody had the log open: what is refused, and what is cut.
+//! Tests opening a log whose files were damaged, lost or swapped while it was closed: which cases are refused, and
+//! which are truncated.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! A log on a disk in memory, and what lies in its directory.
+//! Test support for inspecting the files of a log on an in-memory disk.
 
 use std::{
     path::{Path, PathBuf},
@@ -45,7 +45,7 @@ pub(crate) fn overwrite(disk: &FaultyDisk, path: &Path, offset: usize, bytes: &[
     disk.open(path).unwrap().write_all_at(bytes, offset as u64).unwrap();
 }
 
-/// How much of a file is in use: the rest is zeros.
+/// The length of a file without its trailing zeros.
 pub(crate) fn used(content: &[u8]) -> usize {
     content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }

@@ -21,19 +21,19 @@ enum Step {
     Append(Vec<usize>),
     /// Waits until the last append is durable.
     Wait,
-    /// Removes so many entries from the end, and begins a new term.
+    /// Removes this many entries from the end, and begins a new term.
     Truncate(u64),
     /// Purges up to so many entries before the end, or past it.
     Purge(i64),
     /// Votes in a new term.
     Vote,
-    /// Says that so many entries from the end are not committed, and the others are.
+    /// Commits all but the last this many entries.
     Commit(u64),
     /// Reads a range, so many entries from the end.
     Read(u64),
     /// Closes the log cleanly, and opens it again.
     Reopen,
-    /// Loses what was not synced; keeps a random part of it with a seed.
+    /// Loses unsynced data. With a seed, a random part of it survives.
     Crash(Option<u64>),
     /// A sync fails and the process exits. The page cache survives, and still shows data that is not on the disk.
     FailSync,
@@ -88,7 +88,7 @@ impl Picture {
     }
 }
 
-/// Every moment since the log was opened, oldest first.
+/// Every state of the log since it was opened, oldest first.
 struct History {
     moments: Vec<Picture>,
     /// The last moment that was acknowledged as durable.

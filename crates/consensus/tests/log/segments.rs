@@ -1,4 +1,4 @@
-//! How segments are made, kept and used again.
+//! Tests how segments are created, kept as spares and reused.
 
 use std::{
     sync::Arc,
@@ -123,7 +123,7 @@ async fn append_many(log: &mut DiskLog, index: &mut u64, entries: u64) {
 fn a_purge_leaves_as_many_spares_as_it_brought_until_the_space_is_needed() {
     logs::runtime().block_on(async {
         let disk = FaultyDisk::new();
-        // Never idle: it writes no mark before its next batch.
+        // This log never goes idle, so it writes no mark before its next batch.
         let env = Arc::new(logs::Patient::default());
         let mut log = DiskLog::open(Setup { env, ..logs::setup(disk.clone(), &logs::dir()) }).unwrap();
         let spares = || disk.list(&logs::dir()).unwrap().iter().filter(|name| name.ends_with(".spare")).count();

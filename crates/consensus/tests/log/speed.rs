@@ -1,5 +1,5 @@
-//! How fast the disk log is, beside the disk itself. Run with
-//! `cargo test --release -p insidb-consensus --test log speed -- --ignored --nocapture`.
+//! Compares the disk log's throughput with that of the raw disk. Run with `cargo test --release -p insidb-consensus
+//! --test log speed -- --ignored --nocapture`.
 
 use std::{
     collections::VecDeque,
@@ -17,7 +17,7 @@ use crate::logs;
 
 const RUN: Duration = Duration::from_secs(3);
 
-/// Syncs a second of a bare loop over a file of zeros, `bytes` a write.
+/// Measures the syncs per second of a plain loop that writes `bytes` to a zero-filled file and syncs.
 fn bare(dir: &std::path::Path, bytes: usize) -> f64 {
     let file = OsDisk.create(&dir.join("bare")).unwrap();
     let file_bytes = disk::SEGMENT_BYTES_DEFAULT;
@@ -34,7 +34,7 @@ fn bare(dir: &std::path::Path, bytes: usize) -> f64 {
     f64::from(syncs) / began.elapsed().as_secs_f64()
 }
 
-/// Appends and syncs a second, with so many appends of one entry in flight.
+/// Measures appends and syncs per second, with `in_flight` concurrent single-entry appends.
 async fn log(dir: &std::path::Path, round: usize, in_flight: usize) -> (f64, f64) {
     let counter = Arc::new(logs::Counter::default());
     let setup = Setup {
@@ -67,7 +67,7 @@ async fn log(dir: &std::path::Path, round: usize, in_flight: usize) -> (f64, f64
 #[test]
 #[ignore = "a measurement"]
 fn appends_and_syncs_a_second() {
-    // Beside the build: a temporary directory may be in memory, where a sync costs nothing.
+    // Use the build directory: the system's temporary directory may be in memory, where syncs are free.
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     for round in 1..=3 {
         println!("round {round}: bare fdatasync of zeros, 200 bytes: {:.0} syncs/s", bare(dir.path(), 200));

@@ -1,4 +1,4 @@
-//! openraft's own tests of a log, on both of ours.
+//! Runs openraft's log storage test suite on both log implementations.
 
 use std::{
     io,
@@ -25,7 +25,7 @@ use crate::logs;
 struct Machine {
     applied: Option<LogId>,
     membership: StoredMembership,
-    /// Shared with the builders: what was built is the current snapshot.
+    /// Shared with the snapshot builders, so that a newly built snapshot becomes the current one.
     snapshot: Arc<Mutex<Option<SnapshotMetaOf<TypeConfig>>>>,
 }
 

@@ -82,7 +82,7 @@ impl Session {
         !*self.alive.read().unwrap()
     }
 
-    /// From now on syncs begin but do not end.
+    /// Blocks all syncs from now on.
     pub fn hold_syncs(&self) {
         self.syncs.state.lock().unwrap().held = true;
     }

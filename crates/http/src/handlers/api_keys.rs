@@ -22,7 +22,7 @@ use uuid::Uuid;
 use super::secrets::issue;
 use crate::{App, KnownCall, error::Error, response::json::json, timestamp};
 
-/// How routes name an API key, for their errors.
+/// The body fields that identify an API key on each route, for error messages.
 pub(super) const KEY_NAMES: &str = "`key` or `key_uuid`";
 const API_KEY_NAMES: &str = "`api_key` or `key_uuid`";
 const ROOT_API_KEY_NAMES: &str = "`root_api_key` or `key_uuid`";
@@ -72,7 +72,8 @@ pub(crate) async fn admin_rotate(mut call: KnownCall<'_>) -> Result<Response, Er
         Subject::Root => return Err(Error::Forbidden("The root key changes with the instance secret")),
         Subject::Key(which) => which,
     };
-    // The state refuses an unknown key. A replay may name the key by a secret that its first try has ended.
+    // An unknown key is left for the state machine to refuse: a retried request may identify the key by a secret that
+    // its first attempt revoked.
     let before = app.service.values().read(deadline).await.map_err(service::Error::from)?.entity(&key)?;
     let expires_at_unix_ms = before.as_ref().and_then(|entity| entity.expires_at_unix_ms);
     if let Some(at) = expires_at_unix_ms.filter(|at| *at <= app.service.env.unix_ms()).map(timestamp::format) {
@@ -88,7 +89,7 @@ pub(crate) async fn admin_rotate(mut call: KnownCall<'_>) -> Result<Response, Er
         deletes_aliases: body.delete_aliases,
     });
     let issued = issued.await?;
-    // The former secret may have made an alias until a moment ago.
+    // Read the key again: the old secret may have created an alias just before the rotation.
     let after = app.service.values().local().entity(&KeyRef::Hash(issued.hash))?;
     let entity = after.or(before).ok_or(service::Error::OutcomeUnknown)?;
     let aliases = entity.aliases.iter().map(ToString::to_string).collect();
@@ -167,7 +168,7 @@ pub(crate) async fn admin_entity_by_alias(mut call: KnownCall<'_>) -> Result<Res
     Ok(json(&OneEntity::new(describe(&both, entity)?)))
 }
 
-/// Whom an operator means.
+/// The API key that an admin request refers to.
 pub(crate) enum Subject {
     Root,
     Key(KeyRef),
@@ -177,8 +178,8 @@ pub(crate) fn subject_of(known: &KnownCaller) -> Subject {
     if known.is_root() { Subject::Root } else { Subject::Key(KeyRef::Id(known.caller.entity.id)) }
 }
 
-/// The API key that an operator names, either by its text or by its public id. A name that only one key has works in
-/// place of the id. But what reads as an id is never taken for a name.
+/// Resolves the API key that an operator gave by its secret or its public id. A unique name is accepted in place of the
+/// id, but text that parses as an id is never treated as a name.
 pub(super) async fn subject(
     app: &App,
     deadline: Instant,
@@ -199,10 +200,10 @@ pub(super) async fn subject(
     }
 }
 
-/// Of keys that share a name, how many ids an error shows.
+/// How many ids the error for an ambiguous key name lists.
 const NAMESAKES_SHOWN_MAX: usize = 8;
 
-/// The only API key with this name.
+/// Finds the API key with this name. Fails unless exactly one matches.
 async fn named(app: &App, deadline: Instant, name: &str) -> Result<ApiKeyId, Error> {
     let ids = app.service.api_keys_named(name, NAMESAKES_SHOWN_MAX + 1, deadline).await?;
     match ids.as_slice() {
@@ -257,7 +258,8 @@ fn limit(name: &str, value: Option<i64>) -> Result<Option<u64>, Error> {
     value.map(u64::try_from).transpose().map_err(|_| Error::invalid(format!("Field `limits.{name}` must be 0 or more")))
 }
 
-/// An alias's text never parses as a UUID: it begins with `insi_`.
+/// Interprets `alias` as a public id if it is a UUID, and otherwise as a secret. Secrets begin with `insi_`, so they
+/// never parse as a UUID.
 pub(crate) fn id_or_hash(alias: &str) -> KeyRef {
     match Uuid::try_parse(alias) {
         Ok(id) => KeyRef::Id(ApiKeyId(id)),

@@ -1,4 +1,4 @@
-//! clear: deletes the keys of a prefix, in bounded steps.
+//! Handles `clear`, which deletes the keys with a prefix in bounded steps.
 
 use api::{many::Cleared, write::Clear};
 use axum::response::Response;

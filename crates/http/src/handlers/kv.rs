@@ -1,4 +1,4 @@
-//! get: the value of a key. Both stores have the same handler, with the [`Keyspace`] as a parameter.
+//! Handles reads of a single key. Both stores share the handlers, with the [`Keyspace`] as a parameter.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,7 +32,7 @@ static REVISION: HeaderName = HeaderName::from_static(header::REVISION);
 static TTL_MS: HeaderName = HeaderName::from_static(header::TTL_MS);
 static STALENESS_MS: HeaderName = HeaderName::from_static(header::STALENESS_MS);
 
-/// get with the key in the URL.
+/// Handles a get whose key is in the URL.
 pub(crate) async fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     // The query is dropped before the `await`, which keeps the future of every request small.
     let (key, consistency) = {
@@ -46,7 +46,7 @@ pub(crate) async fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<R
     }
 }
 
-/// get with the key in the body, for keys that no URL can hold.
+/// Handles a get whose key is in the body, for keys that do not fit in a URL.
 pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let consistency = consistency(&call.call.query()?)?;
     let text = call.call.text().await?;
@@ -71,7 +71,7 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> 
     }
 }
 
-/// `GET /{store}/raw`: the value as it is.
+/// `GET /{store}/raw`: returns the value's bytes without a JSON wrapper.
 pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let query = call.call.query()?;
     let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
@@ -103,7 +103,7 @@ pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
 /// The result of a read.
 struct Found {
     stored: Stored,
-    /// How long the key has left, if it expires.
+    /// The key's remaining time to live, if it expires.
     ttl_ms: Option<u64>,
     staleness: Option<Duration>,
 }
@@ -136,7 +136,7 @@ async fn find(
         let (service, deadline) = (&call.call.app.service, call.call.deadline());
         let (place, found) = (Place { keyspace, scope, key }, (reader, stored, slot));
         (stored, ttl_ms) = service.unless_expired(place, consistency, found, deadline).await?;
-        // Another view may have been taken.
+        // The read may have used a newer view, so check the caller and its rights again.
         call.renew_caller()?;
         call.permit_read(key.as_bytes())?;
     }
@@ -175,7 +175,7 @@ fn not_modified(found: &Found) -> Response {
     response
 }
 
-/// The body of a get. Its key may stand in the URL instead.
+/// The body of a get. The key may be given in the URL instead.
 #[derive(Default, serde::Deserialize)]
 struct KeyOrKeys {
     #[serde(default, deserialize_with = "api::request::present")]
@@ -189,7 +189,7 @@ pub(super) fn missing_key() -> Error {
     Error::invalid("Parameter `key` is missing")
 }
 
-/// Which state a read asks for.
+/// Parses the `consistency` parameter of a read. The default is linearizable.
 pub(crate) fn consistency(query: &Query<'_>) -> Result<Consistency, Error> {
     match query.text("consistency")? {
         None | Some("linearizable") => Ok(Consistency::Linearizable),
@@ -202,8 +202,8 @@ pub(super) fn add_revision(response: &mut Response, revision: u64) {
     response.headers_mut().insert(REVISION.clone(), revision.into());
 }
 
-/// For a stale read: how old the state that it sees can be at most. A single node is its own leader, so its state is
-/// never old.
+/// For a stale read, an upper bound on the age of the state that it sees. A single node is its own leader, so it never
+/// lags.
 pub(crate) fn staleness(
     call: &KnownCall<'_>,
     keyspace: Keyspace,

@@ -32,10 +32,10 @@ use crate::{
     },
 };
 
-/// What the JSON around a write may take beside its texts.
+/// The allowance for JSON syntax per write of a batch, in addition to its key and values.
 const SYNTAX_BYTES_MAX: usize = 512;
 
-/// batch: all writes, or none.
+/// Handles an atomic batch of writes.
 pub(crate) async fn batch(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let bounds = call.call.app.body_bounds;
     let bytes_max = bounds.bytes_max + KEYS_MAX * SYNTAX_BYTES_MAX;
@@ -68,7 +68,7 @@ fn parse(call: &Call<'_>, keyspace: Keyspace, write: BatchWrite) -> Result<Write
     fields::parse(call, keyspace, op, write, None)
 }
 
-/// Refuses fields that the operation would ignore: who gives one wants something.
+/// Refuses fields that do not apply to the operation, because ignoring them would hide a client's mistake.
 fn only_its_fields(op: Op, write: &BatchWrite) -> Result<(), Error> {
     let given = [
         ("value", write.value.is_some(), matches!(op, Op::Set | Op::SetNx | Op::Bump)),
@@ -86,7 +86,7 @@ fn only_its_fields(op: Op, write: &BatchWrite) -> Result<(), Error> {
     }
 }
 
-/// get of several keys, all as of one moment.
+/// Handles a get of several keys, all read from one consistent view.
 pub(super) async fn get(
     mut call: KnownCall<'_>,
     keyspace: Keyspace,
@@ -104,7 +104,8 @@ pub(super) async fn get(
     if consistency == Consistency::Linearizable
         && let Some(slot) = found.passed_since(now_ms)
     {
-        // As for a single key, the log learns first how late it is (`Service::unless_expired`).
+        // A key expired after the view was taken. As for a single key, commit the current time to the log before
+        // reporting the key as missing (`Service::unless_expired`).
         app.service.log_time(keyspace, call.known.scope(), slot, call.call.deadline()).await?;
         found = look_up(&mut call, keyspace, consistency, &keys).await?;
         now_ms = found.time_ms;
@@ -137,7 +138,7 @@ struct Found {
 }
 
 impl Found {
-    /// A slot in which a key expires whose time has passed since the view.
+    /// Finds a key that was live in the view but has expired by `now_ms`, and returns its expiry slot.
     fn passed_since(&self, now_ms: u64) -> Option<Slot> {
         let has_passed = |stored: &&Stored| stored.has_expired(now_ms) && !stored.has_expired(self.time_ms);
         self.stored.iter().flatten().find(has_passed)?.slot()
@@ -155,7 +156,7 @@ async fn look_up(
     call.renew_caller()?;
     keys.iter().try_for_each(|key| call.permit_read(key.as_bytes()))?;
     let (keys, scope) = (keys.clone(), call.known.scope());
-    // On a thread that may block: each key may have to be read from the disk.
+    // Runs on a blocking thread, because each key may need a disk read.
     let read = move || {
         let mut bytes = 0;
         let stored = keys.iter().map(|key| {

@@ -40,27 +40,26 @@ use crate::{
 
 static IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static(header::IDEMPOTENT_REPLAYED);
 
-/// set.
 pub(crate) async fn set(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     by_body::<Set>(call, keyspace, Op::Set).await
 }
 
-/// setnx.
+/// Handles `setnx`.
 pub(crate) async fn set_if_absent(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     by_body::<Set>(call, keyspace, Op::SetNx).await
 }
 
-/// cas.
+/// Handles `cas`.
 pub(crate) async fn compare_and_swap(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     by_body::<CompareAndSwap>(call, keyspace, Op::Cas).await
 }
 
-/// touch.
+/// Handles `touch`, which changes a key's expiry.
 pub(crate) async fn touch(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     by_body::<Touch>(call, keyspace, Op::Touch).await
 }
 
-/// bump.
+/// Handles `bump`, which adds to a counter.
 pub(crate) async fn bump(call: KnownCall<'_>) -> Result<Response, Error> {
     by_body::<Bump>(call, Keyspace::Values, Op::Bump).await
 }
@@ -77,11 +76,11 @@ where
     respond(&call, op, written, precondition.is_some())
 }
 
-/// delete, with the key in the URL or in the body.
+/// Handles a delete, with the key in the URL or in the body.
 pub(crate) async fn delete(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let text = call.call.text().await?;
     let has_body = !text.is_empty();
-    // With a key in the URL, the body need not repeat it. What the body says must still be well formed.
+    // The body is optional if the URL has the key. A body that is present must still be valid.
     let body = if has_body { call.call.parse::<Delete>(text).await? } else { Delete::default() };
     let mut fields = BatchWrite::from(body);
     let precondition = read_url(&mut call.call, &mut fields)?;
@@ -94,7 +93,7 @@ pub(crate) async fn delete(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resul
     respond(&call, Op::Delete, written, precondition.is_some())
 }
 
-/// `PUT /{store}/raw`: any bytes as a value.
+/// `PUT /{store}/raw`: stores the request body as the value.
 pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     if call.call.headers.contains_key(CONTENT_RANGE) {
         return Err(Error::invalid("A value is replaced as a whole: send it without Content-Range"));
@@ -142,7 +141,7 @@ fn read_url(call: &mut Call<'_>, fields: &mut BatchWrite) -> Result<Option<Condi
     Ok(None)
 }
 
-/// Names `If-Match` and `If-None-Match` as ignored, for a request whose URL names no key.
+/// Reports `If-Match` and `If-None-Match` as ignored, for a request whose URL has no key.
 fn ignore_preconditions(call: &mut Call<'_>) {
     // Requests have few headers: going through them costs less than hashing two names.
     for name in call.headers.keys() {

@@ -1,4 +1,4 @@
-//! What operators change while a cluster serves: members, keys, and who leads.
+//! Tests changes of members, API keys and leadership while a cluster serves.
 
 use serde_json::json;
 
@@ -20,7 +20,8 @@ fn a_stranger_is_refused_and_both_sides_say_why() {
     logs(&cluster, stranger, "the peer refuses this node's messages", "token");
     assert!(!cluster.is_ready(stranger));
     cluster.kill(stranger);
-    // The same secret, but the data directory of another cluster, of which nobody is left who could elect it.
+    // A node with the same secret but the data directory of another cluster, whose other nodes are down and cannot
+    // elect it.
     let mut other = Cluster::start(2);
     other.kill(1);
     other.kill(0);
@@ -90,7 +91,7 @@ fn a_node_is_removed_for_good_and_not_when_that_would_cost_the_majority() {
     cluster.await_whole();
     let refused = remove(&cluster, &gone_id);
     assert_eq!(refused.status, 409, "{}", refused.text());
-    // Started again with its old directory, it is not taken in, and says why.
+    // Restarted with its old directory, the removed node is rejected and logs why.
     cluster.spawn(gone);
     assert_eq!(cluster.await_end(gone), Some(1));
     let log = cluster.log_text(gone);

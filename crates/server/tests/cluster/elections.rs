@@ -1,4 +1,4 @@
-//! A busy machine is no reason for an election, and a missing majority none to keep the machine busy.
+//! Tests that CPU load causes no election, and that a node without a majority does not busy-loop.
 
 use std::{
     hint,
@@ -24,7 +24,7 @@ fn terms(cluster: &Cluster) -> [u64; 2] {
     })
 }
 
-/// Every core computes, for as long as this lives.
+/// Keeps every core busy until it is dropped.
 struct Load {
     stop: Arc<AtomicBool>,
     threads: Vec<thread::JoinHandle<()>>,
@@ -62,7 +62,7 @@ fn a_busy_machine_causes_no_election() {
     let before = terms(&cluster);
     let load = Load::start();
     let end = Instant::now() + BUSY;
-    // Looked at all along: a term that rises shows when.
+    // Poll the terms throughout, to show when an election happened.
     let mut seen = before;
     while Instant::now() < end {
         traffic.await_more(50);
@@ -93,7 +93,7 @@ fn a_node_without_a_majority_waits_in_peace() {
             assert_eq!(client.get("/vs?key=k").status, 503);
         }
         let (waited, worked) = (begun.elapsed(), cluster.cpu_time(stays) - before);
-        // How things stand it tells all the same.
+        // The status route still works without a majority.
         assert_eq!(cluster.status(stays)["nodes"].as_array().unwrap().len(), 3);
         assert!(waited >= Duration::from_secs(1), "it was refused within {waited:?}");
         assert!(worked < waited / 4, "{worked:?} of work in {waited:?}; the node led: {leads}");

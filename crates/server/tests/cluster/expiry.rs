@@ -8,8 +8,8 @@ use crate::harness::{cluster::Cluster, wait_for};
 
 const STORES: [&str; 2] = ["/vs", "/cache"];
 
-/// No key ends early or comes back, whichever node is asked, and a change of leader delays the end by a second at most
-/// beyond its own length.
+/// On any node, no key expires early or reappears. A leader change delays an expiry by at most its own duration plus a
+/// second.
 #[test]
 fn a_key_ends_once_and_in_time_while_its_leader_is_killed() {
     const TTL: Duration = Duration::from_secs(4);
@@ -63,7 +63,7 @@ fn a_key_ends_once_and_in_time_while_its_leader_is_killed() {
     }
 }
 
-/// Compares what a key has left with the time that has passed. The bounds hold however slow the machine is.
+/// Compares a key's remaining time to live with the elapsed time. The bounds hold however slow the machine is.
 #[test]
 fn the_time_goes_on_while_a_majority_and_then_all_nodes_are_down() {
     const TTL: Duration = Duration::from_secs(3_600);

@@ -1,4 +1,5 @@
-//! Three real nodes, of which some die, sleep or lose their disks: nothing acknowledged is lost, and the others answer.
+//! Tests three real nodes through kills, pauses and disk losses: no acknowledged write is lost, and the other nodes
+//! keep serving.
 
 use std::{
     thread,
@@ -66,7 +67,7 @@ fn a_dead_leader_costs_no_acknowledged_write_no_cache_and_less_than_a_second() {
             assert_eq!(cached.header("x-insidb-cache-generation").unwrap(), generation);
         }
     }
-    // From its first answer on, a node that comes back serves nothing acknowledged as absent.
+    // A restarted node must never report an acknowledged key as missing, even in its first response.
     cluster.restart(leader);
     let mut client = cluster.client(leader, &key);
     for name in (0..200).map(|n| format!("k{n}")).chain(["after".to_owned()]) {
@@ -87,7 +88,7 @@ fn a_lost_majority_keeps_the_values_and_empties_the_cache_visibly() {
     let generation: u64 = generation(&mut client);
     cluster.kill(1);
     cluster.kill(2);
-    // Alone, a node serves nothing: neither writes nor reads, and says so honestly.
+    // Without a majority, the node refuses both reads and writes with 503.
     wait_for("the remaining node to refuse", || {
         let mut client = cluster.connect(0, &key)?;
         let answer = client.try_request("GET", "/vs?key=k", "").ok()?;
@@ -135,7 +136,7 @@ fn a_leader_that_sleeps_serves_nothing_stale_when_it_wakes() {
     let asleep_since = Instant::now();
     cluster.set_until_done(other, &key, "/vs", "k", "new");
     cluster.set_until_done(other, &key, "/cache", "k", "new");
-    // The sleep itself is what is tested: as long as the issue's, past every lease.
+    // The length of the pause is under test: it must outlast every lease.
     thread::park_timeout(Duration::from_secs(5).saturating_sub(asleep_since.elapsed()));
     let mut waiting = Client::connect(cluster.nodes[leader].public).key(&key);
     waiting
@@ -165,7 +166,7 @@ fn a_node_that_lost_its_disk_comes_back_as_another_in_the_old_ones_place() {
     for n in 0..50 {
         assert_eq!(client.request("DELETE", &format!("/vs?key=k{n}"), "").status, 200);
     }
-    // The founder, which must not found a second cluster either.
+    // Wipe the founder, which must rejoin instead of founding a second cluster.
     let old = cluster.id(0);
     cluster.kill(0);
     cluster.wipe(0);
@@ -193,7 +194,7 @@ fn a_node_with_the_smallest_segments_catches_up_from_the_log() {
     for n in 0..200 {
         assert_eq!(client.post("/vs", json!({"key": format!("k{n}"), "value": value})).status, 200);
     }
-    // Many commands in one entry, as many bytes as one may have: it must fit a segment as well.
+    // Fill one entry with many commands up to its size limit. It must still fit in a segment.
     let writers: Vec<_> = (0..48)
         .map(|writer| {
             let (mut client, value) = (cluster.client(0, &key), value.clone());
@@ -225,8 +226,8 @@ fn a_node_that_lost_its_log_and_store_alone_does_not_come_back_as_itself() {
     for part in ["log", "store"] {
         std::fs::remove_dir_all(cluster.nodes[2].dir.join(part)).unwrap();
     }
-    // However often somebody, or a supervisor, tries: it must not answer the others in its old name meanwhile, which a
-    // leader would not survive.
+    // The node must refuse every restart. It must never answer its peers under its old id, which would be fatal to the
+    // leader.
     for _ in 0..6 {
         let said = cluster.refusal(2);
         assert!(said.contains("its log is empty: it was lost"), "{said}");

@@ -1,4 +1,5 @@
-//! A node is where its last start says, has one data directory, and that one is not an old copy.
+//! Tests node identity: a node may change its address, has exactly one data directory, and cannot start from an old
+//! copy.
 
 use serde_json::json;
 
@@ -9,7 +10,7 @@ fn a_node_that_comes_back_at_another_address_is_reached_there() {
     let mut cluster = Cluster::start(3);
     let (key, _) = cluster.create_key(0, "tenant");
     let leader = cluster.leader();
-    // A follower, under the leader that knew it elsewhere; then that leader.
+    // Move a follower first, while the leader still has its old address. Then move the leader.
     for moves in [(leader + 1) % 3, leader] {
         cluster.kill(moves);
         let others = [(moves + 1) % 3, (moves + 2) % 3];
@@ -24,7 +25,7 @@ fn a_node_that_comes_back_at_another_address_is_reached_there() {
     }
 }
 
-/// The second loss comes while the first one's successor is in the cache's node set and does not vote there yet.
+/// The disk is lost again while the replacement node is in the cache's node set but is not yet a voter.
 #[test]
 fn a_disk_that_is_lost_again_at_once_holds_nothing_up() {
     let mut cluster = Cluster::start(3);
@@ -100,7 +101,7 @@ fn an_old_copy_of_a_directory_is_found_out_by_the_leader() {
     let said = cluster.log_text(node);
     assert!(said.contains("this data directory is a copy that stayed behind"), "{said}");
     write(&cluster, 20);
-    // With its own directory it is itself again.
+    // With its current directory restored, the node rejoins normally.
     std::fs::remove_dir_all(&cluster.nodes[node].dir).unwrap();
     std::fs::rename(&present, &cluster.nodes[node].dir).unwrap();
     cluster.restart(node);
@@ -119,7 +120,7 @@ fn copies_that_are_tried_elsewhere_end_and_the_cluster_does_not_notice() {
     for (node, copy) in copies.iter().enumerate() {
         cluster.copy_data(node, &cluster.nodes[*copy].dir);
     }
-    // One copy is there before its original has come back.
+    // Start one copy before its original.
     cluster.configure(copies[0]);
     cluster.spawn(copies[0]);
     (0..3).for_each(|node| cluster.spawn(node));
@@ -149,7 +150,7 @@ fn a_cluster_whose_nodes_have_all_moved_serves_again() {
     let mut cluster = Cluster::start(3);
     let (key, _) = cluster.create_key(0, "tenant");
     assert_eq!(cluster.client(0, &key).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
-    // Killed, since a leader that hands over would leave another order of their logs.
+    // Kill the nodes, because a leadership transfer at shutdown would change which log is the most recent.
     (0..3).for_each(|node| cluster.kill(node));
     (0..3).for_each(|node| cluster.move_peer(node));
     (0..3).for_each(|node| cluster.configure(node));

@@ -1,4 +1,4 @@
-//! Who may serve: leases, what is in force when it is acknowledged, nodes that leave, states that differ.
+//! Tests node leases: changes are in force once acknowledged, and removed or diverged nodes stop serving.
 
 use std::{
     sync::{
@@ -19,8 +19,8 @@ fn change(cluster: &Cluster, at: usize, what: &str, body: &Value) -> (u16, Strin
     (answer.status, answer.text().to_owned())
 }
 
-/// Changes a stored value of a node that does not run, as a failing disk or a bug would: `old` becomes `new` behind the
-/// back of everything that counts and hashes.
+/// Replaces `old` with `new` in a stopped node's store, as a failing disk or a bug would, without updating the usage or
+/// the state hash.
 fn alter(cluster: &Cluster, number: usize, old: &[u8], new: &[u8]) {
     assert!(!cluster.is_running(number) && old.len() == new.len());
     let options = disk::Options { cache_bytes: 1 << 20 };
@@ -75,7 +75,7 @@ fn a_node_whose_state_differs_goes_out_of_service_and_the_others_go_on() {
     let right = cluster.others(wrong);
     restart_altered(&mut cluster, wrong);
     hand_leadership_to(&cluster, right[0]);
-    // Its own state decides differently from here on.
+    // This bump gives a different result on the altered node, so its state hash diverges.
     assert_eq!(bump(&cluster, right[0], &key, 1), Some(200));
     assert_ne!(cluster.await_end(wrong), Some(0));
     assert!(cluster.log_text(wrong).contains("differs from the other nodes'"), "{}", cluster.log_text(wrong));
@@ -83,7 +83,7 @@ fn a_node_whose_state_differs_goes_out_of_service_and_the_others_go_on() {
         assert_eq!(counter(&cluster, *number, &key).as_deref(), Some("1000002"));
         assert!(cluster.is_ready(*number));
     }
-    // Nor does it come back with what it has.
+    // The node also refuses to restart with the diverged state.
     cluster.configure(wrong);
     cluster.spawn(wrong);
     assert_ne!(cluster.await_end(wrong), Some(0));
@@ -117,14 +117,14 @@ fn two_nodes_that_differ_serve_neither() {
     for number in 0..2 {
         wait_for("the node to refuse", || (bump(&cluster, number, &key, 1) == Some(503)).then_some(()));
     }
-    // The groups themselves are well, and would serve: it is the lease that is missing.
+    // Both Raft groups are healthy. The nodes refuse requests only because they have no lease.
     for number in 0..2 {
         assert!(!cluster.is_ready(number));
         assert_eq!(counter(&cluster, number, &key), None);
         let stale = cluster.client(number, &key).get("/vs?key=n&consistency=stale");
         assert_eq!(stale.status, 503, "{}", stale.text());
     }
-    // The lease goes first; the line follows, through the log's own buffer.
+    // The log line is buffered, so it may appear after the lease has ended.
     wait_for("the leader to say so, loudly", || {
         (0..2).any(|number| cluster.log_text(number).contains("it is not known which is right")).then_some(())
     });
@@ -158,7 +158,7 @@ fn a_node_that_is_removed_serves_no_more_when_that_is_acknowledged_and_is_told()
     assert_eq!(change(&cluster, asked, "add", &json!({ "address": peer })).0, 200, "it is a member: nothing to do");
 }
 
-/// The node that is removed may be the one that was asked: it ends, and answers before that.
+/// A node that is asked to remove itself must respond before it exits.
 #[test]
 fn a_removal_is_answered_by_the_node_that_goes() {
     let mut cluster = Cluster::start(3);
@@ -172,8 +172,8 @@ fn a_removal_is_answered_by_the_node_that_goes() {
     }
 }
 
-/// A removal waits for three seconds until its node's lease has run out. Of those who stay one dies meanwhile: the change
-/// would be begun and could not be finished, and nothing would be served until that one is back.
+/// A removal waits three seconds for the node's lease to expire. Meanwhile one of the remaining nodes dies. If the
+/// change began anyway, it could not finish, and the cluster would be unavailable until that node returned.
 #[test]
 fn a_removal_is_refused_when_one_that_stays_dies_while_it_waits() {
     let mut cluster = Cluster::start(3);
@@ -188,7 +188,7 @@ fn a_removal_is_refused_when_one_that_stays_dies_while_it_waits() {
             let answer = Client::connect(asked).key(&root).request("POST", "/admin/cluster/remove", &address);
             (answer.status, answer.text().to_owned())
         });
-        // Late in the wait: it is noticed only when a second and a half have passed since it was last heard.
+        // Kill the node late in the wait. A node counts as down only 1.5 s after it was last heard.
         wait_for("the moment", || (begin.elapsed() > Duration::from_millis(2_300)).then_some(()));
         cluster.kill(stays);
         removing.join().unwrap()
@@ -241,7 +241,7 @@ fn both_groups_leadership_is_handed_over() {
         (cluster.status(after)["cache_leader"] == json!(cluster.id(after))).then_some(())
     });
 
-    // To one that does not answer nothing is handed, and the leader goes on.
+    // A transfer to an unresponsive node is refused, and the leader keeps leading.
     let dead = cluster.others(after)[0];
     let dead_id = cluster.id(dead);
     cluster.kill(dead);
@@ -255,7 +255,7 @@ fn both_groups_leadership_is_handed_over() {
     assert_eq!(cluster.leader(), after);
 }
 
-/// A leader that has just begun has heard from nobody yet.
+/// A newly elected leader has not heard from any follower yet.
 #[test]
 fn leadership_goes_on_to_one_that_the_leader_has_not_heard_from_yet() {
     let cluster = Cluster::start(3);
@@ -279,8 +279,8 @@ fn leadership_goes_on_to_one_that_the_leader_has_not_heard_from_yet() {
     assert_eq!(cluster.status(last)["leader"], json!(last_id));
 }
 
-/// Writers on every node go on under an alias, or under a large limit, while that is taken away: once it is acknowledged
-/// nothing of theirs is applied any more.
+/// Writers on every node use an alias or a large limit while it is revoked. Once the change is acknowledged, none of
+/// their writes may be applied.
 #[test]
 fn what_was_let_in_before_is_not_done_after() {
     let cluster = Cluster::start(3);
@@ -303,7 +303,7 @@ fn what_was_let_in_before_is_not_done_after() {
                         let body = json!({"key": format!("k{n}"), "value": count.to_string()});
                         match client.post(store, body).status {
                             200 => done.fetch_add(1, Ordering::SeqCst),
-                            // Refused where it was applied, or at the door.
+                            // The write was refused either by the state machine or at admission.
                             503 => continue,
                             401 => return,
                             other => panic!("{other}"),
@@ -324,7 +324,7 @@ fn what_was_let_in_before_is_not_done_after() {
             (0..6).map(|n| client.get(&format!("{store}?key=k{n}")).text().to_owned()).collect()
         };
         let acknowledged = values();
-        // Each of them hears of it by its next write, and the one that was on its way is answered by then.
+        // Each writer is refused on its next write, by which time its in-flight write has been answered.
         wait_for("the writers to be refused", || writers.iter().all(thread::JoinHandle::is_finished).then_some(()));
         stop.store(true, Ordering::SeqCst);
         writers.into_iter().for_each(|writer| writer.join().unwrap());

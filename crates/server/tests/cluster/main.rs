@@ -1,4 +1,4 @@
-//! Several nodes: leaders that change, members that come, move and go, leases, and one rate for all.
+//! Tests of clusters: leader changes, membership changes, leases, and cluster-wide rate limits.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]

@@ -1,4 +1,4 @@
-//! What the older InsiDB, in Go, did wrong on the same machine. Each of its four failures has a test here.
+//! Regression tests for four failures that the older InsiDB, written in Go, showed on the same machine.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ use crate::harness::{
     wait_for,
 };
 
-/// Writes `k0` to `k{count-1}`, on several connections through all nodes.
+/// Writes the key `k{n}` for each `n` in `keys`, on several connections through all nodes.
 fn fill(cluster: &Cluster, key: &str, keys: std::ops::Range<usize>, value: &str) {
     const WRITERS: usize = 12;
     thread::scope(|scope| {
@@ -65,7 +65,7 @@ fn a_killed_leader_leaves_no_second_without_a_write() {
     }
 }
 
-/// There: up to 12,236 acknowledged keys were served as absent for 20 to 25 s on a restarted node.
+/// In the older InsiDB, a restarted node reported up to 12,236 acknowledged keys as missing for 20 to 25 s.
 #[test]
 fn a_restarted_node_serves_no_acknowledged_key_as_absent() {
     let mut cluster = Cluster::start_with(3, "checkpoint_bytes = 65536\nlog_tail_bytes = 0");
@@ -76,7 +76,8 @@ fn a_restarted_node_serves_no_acknowledged_key_as_absent() {
     fill(&cluster, &key, 3_000..5_000, "v");
     cluster.configure(node);
     cluster.spawn(node);
-    // From before it listens until it has answered for every key, the newest first: it may refuse, and nothing else.
+    // Poll from before the node listens until it has returned every key, newest first. It may refuse, but must not
+    // report a key as missing.
     let mut missing: Vec<usize> = (0..5_000).collect();
     let mut client = None;
     wait_for("an answer for each key", || {
@@ -115,7 +116,7 @@ fn a_snapshot_brings_no_deleted_key_back() {
     for n in 0..DELETED {
         assert_eq!(client.request("DELETE", &format!("/vs?key=k{n}"), "").status, 200);
     }
-    // So much that the others have purged their logs past what the node has.
+    // Write enough that the other nodes purge their logs past this node's last entry.
     fill(&cluster, &key, 300..2_000, &"x".repeat(8_000));
     cluster.restart(node);
     cluster.await_whole();
@@ -137,7 +138,7 @@ fn a_snapshot_brings_no_deleted_key_back() {
     check_books(&cluster, &key);
 }
 
-/// There: one follower's counter differed for good.
+/// In the older InsiDB, one follower's counter diverged permanently.
 #[test]
 fn no_nodes_counter_differs() {
     let mut cluster = Cluster::start_with(3, "checkpoint_bytes = 65536\nlog_tail_bytes = 0");

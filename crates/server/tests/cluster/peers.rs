@@ -1,4 +1,5 @@
-//! How nodes find each other: a node that was alone, names that fail or are slow, and a peers' listener that strangers crowd.
+//! Tests peer discovery: a node that started alone, failing or slow name resolution, and a peer listener crowded by
+//! unknown clients.
 
 use std::{
     net::{SocketAddr, TcpStream},
@@ -51,7 +52,7 @@ fn connections_that_say_nothing_keep_no_node_out() {
         // More than one address may have.
         crowd.push((0..200).map(|_| TcpStream::connect(peer).unwrap()).collect());
     }
-    // Whoever is shown out comes back: fifty times a second, to each node that runs.
+    // Reopen dropped connections fifty times per second, to each running node.
     let is_over = Arc::new(AtomicBool::new(false));
     let told = is_over.clone();
     let crowding = thread::spawn(move || {

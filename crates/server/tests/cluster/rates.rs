@@ -1,4 +1,4 @@
-//! One rate limit for three real nodes (`docs/api.md`, section 5): the numbers that it gives, measured at the clients.
+//! Measures a cluster-wide rate limit on three real nodes, as clients see it (`docs/api.md`, section 5).
 
 use std::{
     net::SocketAddr,
@@ -32,7 +32,7 @@ fn tenant(cluster: &Cluster, name: &str, per_second: u64) -> Tenant {
     Tenant { key, uuid, nodes: cluster.nodes.iter().map(|node| node.public).collect() }
 }
 
-/// One client at one node with a steady demand; the moments at which its requests were granted.
+/// Sends requests to one node at a steady rate, and returns the times at which they were admitted.
 fn ask(tenant: &Tenant, node: usize, per_second: u32, time: Duration) -> Vec<Instant> {
     let connect = || Client::try_connect(tenant.nodes[node]).ok().map(|client| client.key(&tenant.key));
     let (began, gap) = (Instant::now(), Duration::from_secs(1) / per_second);
@@ -67,7 +67,8 @@ fn ask_all(tenant: &Tenant, per_second: u32, time: Duration) -> Vec<Instant> {
     granted
 }
 
-/// Beyond the burst, no more than 1.2 times the limit and one request a node, over any 10 s and any shorter time.
+/// Asserts that, beyond the burst, no window of up to 10 s admits more than 1.2 times the limit plus one request per
+/// node.
 fn assert_at_most(what: &str, granted: &[Instant], per_second: u64) {
     for seconds in [1, 3, 10] {
         let allowed = per_second + 12 * per_second * seconds / 10 + NODES as u64;
@@ -109,7 +110,7 @@ fn the_limit_is_the_clusters_wherever_its_clients_are() {
     let asking = lowered.clone();
     let asking = thread::spawn(move || ask_all(&asking, 60, s(11)));
 
-    // Under load the limit is lowered: in force on every node when that is acknowledged.
+    // Lower the limit under load. It must be in force on every node once the change is acknowledged.
     thread::park_timeout(s(4)); // so long under the first one
     let low = LIMIT / 5;
     limit(&cluster, 2, &lowered.uuid, low);
@@ -158,7 +159,7 @@ fn a_refusal_names_the_limit_and_a_burst_through_one_node_is_all_of_it() {
     }
 }
 
-/// Each burst is larger than what a node without demand holds, and together they are half of the limit.
+/// Each burst exceeds an idle node's share of the limit, and together the bursts are half of the limit.
 #[test]
 fn a_client_below_its_limit_is_not_refused_at_another_node() {
     let cluster = Cluster::start(NODES);
@@ -187,7 +188,8 @@ fn shares_outlive_the_leader_and_what_a_dead_node_had_comes_back() {
     let killed_at = Instant::now();
     let granted = asking.join().unwrap();
     assert_at_most("over a leader's death", &granted, LIMIT);
-    // The survivors keep their two thirds while nobody knows whether the dead one uses its own: 1 s for the election.
+    // The survivors keep their two thirds of the limit while the dead node's share may still be in use. Allow 1 s for
+    // the election.
     let (from, to) = (killed_at + s(1), killed_at + s(3));
     let count = granted.iter().filter(|at| (from..to).contains(*at)).count() as u64;
     assert!(count >= LIMIT, "{count} in 2 s with a leader's share missing");

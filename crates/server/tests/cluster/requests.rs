@@ -1,10 +1,10 @@
-//! Requests that are sent again, and keys that make room, while leaders change: every node must remember and forget the same.
+//! Tests idempotency records and eviction across leader changes: all nodes must keep and drop the same data.
 
 use serde_json::json;
 
 use crate::harness::{Client, books::check_hashes, cluster::Cluster, wait_for};
 
-/// A client that hears no answer asks another node under the same name. Every bump counts once.
+/// A client that gets no response retries on another node with the same idempotency key. Every bump must count once.
 #[test]
 fn a_request_counts_once_while_its_leader_is_killed() {
     let mut cluster = Cluster::start(3);
@@ -26,7 +26,7 @@ fn a_request_counts_once_while_its_leader_is_killed() {
         }
         let leader = cluster.leader();
         cluster.kill(leader);
-        // Sent again to whoever leads now: the first answer, and nothing is counted.
+        // A retry on the new leader returns the original response, and does not bump again.
         for name in 0..20 {
             assert_eq!(bump(&cluster, round * 100 + name), (round * 20 + name + 1).to_string(), "round {round}");
         }
@@ -60,7 +60,7 @@ fn every_node_answers_a_repeated_rotation_with_the_same_secret() {
     }
 }
 
-/// What nodes read differs, and what they evict must not.
+/// Nodes serve different reads, but must evict the same keys.
 #[test]
 fn replicas_evict_the_same_keys() {
     let mut cluster = Cluster::start(3);

@@ -1,4 +1,4 @@
-//! The SDK while nodes restart and die: no call fails that need not, and nothing is lost or doubled.
+//! Tests the SDK while nodes restart and die: no call fails needlessly, and no write is lost or applied twice.
 
 use std::{
     sync::{
@@ -33,7 +33,8 @@ impl Load {
                 runtime.block_on(async {
                     let client = insidb_client::Client::builder().urls(urls).key(key).build().unwrap();
                     let mut failed = Vec::new();
-                    // What this client knows of the counter, which only grows, and of its key in the cache.
+                    // A lower bound on the counter, which only grows, and whether this client has written its cache
+                    // key.
                     let (mut least, mut cached) = (0, false);
                     while !stop.load(Ordering::SeqCst) {
                         let n = done.fetch_add(1, Ordering::SeqCst);
@@ -107,7 +108,7 @@ fn data(client: &mut Client, path: &str) -> String {
     answer.json()["data"].as_str().unwrap().to_owned()
 }
 
-/// Rounds of kills under load; more by `INSIDB_TEST_KILL_ROUNDS`.
+/// Kills nodes under load. `INSIDB_TEST_KILL_ROUNDS` sets the number of rounds.
 #[test]
 fn kills_under_load_lose_and_double_nothing() {
     let rounds = usize::try_from(setting("INSIDB_TEST_KILL_ROUNDS", 5)).unwrap();
@@ -126,7 +127,7 @@ fn kills_under_load_lose_and_double_nothing() {
     }
     let (bumps, failed) = load.end();
     cluster.await_whole();
-    // Every write that failed must have said that its outcome is unknown. A read may just fail, and is never wrong.
+    // Every failed write must report an unknown outcome. A read may fail, but must never return a wrong value.
     for failure in failed.iter().filter(|failure| !failure.starts_with("get")) {
         assert!(failure.contains("outcome is unknown"), "{failure}");
     }

@@ -1,4 +1,5 @@
-//! What operators do to a whole cluster: found it from one configuration, change its secret, take a node out.
+//! Tests cluster administration: founding from a shared configuration, rotating the cluster secret, and taking a node
+//! out.
 
 use serde_json::json;
 

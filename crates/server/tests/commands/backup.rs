@@ -1,4 +1,4 @@
-//! Backups: taken from a node that serves, checked, and restored beside the cluster that they come from.
+//! Tests taking a backup from a serving node, verifying it, and restoring it while the original cluster runs.
 
 use std::{
     fs,
@@ -80,7 +80,7 @@ fn a_backup_under_load_is_one_moment_and_is_restored_beside_the_cluster() {
     let (code, said) = restore(&file, &dir);
     assert_eq!(code, Some(0), "{said}");
     assert!(said.contains("cluster_id = \""), "{said}");
-    // It has another instance secret, and so another root key. The tenants' keys go on.
+    // The restored node has another instance secret, and so another root key. The tenants' API keys still work.
     let restored = Server::start(&dir);
     assert_ne!(restored.root_key, cluster.root_key);
     assert_eq!(restored.client(&key).get("/vs?key=k").json()["data"], "v");
@@ -93,7 +93,7 @@ fn a_backup_under_load_is_one_moment_and_is_restored_beside_the_cluster() {
     assert!(found.iter().all(|number| *number == found[0]), "{found:?}");
     assert!((before..=after).contains(&found[0]), "{before} <= {found:?} <= {after}");
 
-    // Both go on, and no revision comes twice.
+    // Both clusters accept writes, and their revisions do not overlap.
     assert_eq!(client.post("/vs", json!({"key": "new", "value": "here"})).status, 200);
     let mut original = cluster.client(2, &cluster.root_key);
     assert_eq!(original.post("/vs", json!({"key": "new", "value": "there"})).status, 200);
@@ -176,7 +176,7 @@ fn one_tenant_is_brought_back_out_of_a_backup() {
     assert_eq!((code, said.as_str()), (Some(0), "1501 keys imported\n"), "{errors}");
     assert_eq!(server.client(&new).get("/vs?key=k0001").json()["data"], "of the shop");
     assert_eq!(server.client(&new).get("/vs/raw?key=bytes").body, b"\xff\x00");
-    // An export says the same, but for the time that has passed.
+    // An export has the same records, apart from the expiry times.
     let (_, exported, _) = run(&new, &["export"]);
     let without_times = |text: &str| {
         let line = |line: &str| {
@@ -211,7 +211,7 @@ fn a_backup_whose_reader_stalls_lets_go_of_the_store() {
     fill(&server, 48);
     let mut stalled = begin(&server).unwrap();
     wait_for("its end", || (metric(server.private, CUT_OFF) == 1.0).then_some(()));
-    // The turn is given back after the view.
+    // The node allows the next backup once the stalled one has released its view.
     wait_for("the next backup's turn", || begin(&server));
     assert!(!stalled.read_to_close().ends_with(b"\r\n0\r\n\r\n"), "the part looks whole");
 }

@@ -1,4 +1,4 @@
-//! Backups into a bucket: one that works, played by `moto`, and some that fail.
+//! Tests backups to a bucket: a working one, emulated by `moto`, and failing ones.
 
 use std::{
     fs::{self, File},

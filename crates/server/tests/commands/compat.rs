@@ -1,4 +1,5 @@
-//! What earlier versions offered keeps working. `compat/README.md` says what is stored there, and how a version is added.
+//! Tests backward compatibility with earlier versions. `compat/README.md` describes the fixtures, and how to add a
+//! version.
 
 mod commands;
 mod data;

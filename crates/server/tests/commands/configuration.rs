@@ -1,4 +1,5 @@
-//! The command line: exit codes, the one plain line, and a production node with TLS from `init` to its first answer.
+//! Tests the command line: exit codes, one-line errors, and a production node with TLS from `init` to its first
+//! response.
 
 use std::process::{Child, Command, Output, Stdio};
 
@@ -252,7 +253,7 @@ fn files_read_the_same_however_they_are_saved() {
     for name in ["insid.toml", "instance_secret", "tls.crt", "tls.key", "peer.crt", "peer.key", "peer-ca.crt"] {
         let text = std::fs::read_to_string(node.join(name)).unwrap();
         if text.starts_with("-----BEGIN") {
-            // As openssl and Windows write the names of whom a certificate is for.
+            // OpenSSL and Windows may write the certificate's subject in Latin-1 before the PEM block.
             std::fs::write(node.join(name), [b"subject=O = Soci\xe9t\xe9\n", text.as_bytes()].concat()).unwrap();
             assert_eq!(results(), expected, "{name} behind a line in Latin-1");
         }

@@ -1,4 +1,4 @@
-//! Clusters as people make them: `insid dev --nodes` and `insid init --nodes`, with real processes on loopback.
+//! Tests clusters created with `insid dev --nodes` and `insid init --nodes`, as real processes on loopback.
 
 use std::{
     fs::File,
@@ -27,7 +27,7 @@ fn signal(pid: u32, name: &str) {
     assert!(Command::new("kill").args([&format!("-{name}"), &pid.to_string()]).status().unwrap().success());
 }
 
-/// A process that has ended and was waited for, or one that nobody waits for any more, has no command line.
+/// Whether the process has exited. Both a reaped process and a zombie have no command line.
 fn is_gone(pid: u32) -> bool {
     std::fs::read(format!("/proc/{pid}/cmdline")).map_or(true, |line| line.is_empty())
 }
@@ -53,7 +53,7 @@ fn cluster_id(node_dir: &Path) -> String {
     json["cluster_id"].as_str().unwrap().to_owned()
 }
 
-/// How many nodes the one behind this private listener sees voting in both groups.
+/// The number of voters in both groups, according to the node at this private listener.
 fn voters(private: SocketAddr, root_key: &str) -> usize {
     let Ok(mut client) = Client::try_connect(private) else { return 0 };
     client = client.key(root_key);
@@ -66,7 +66,7 @@ fn voters(private: SocketAddr, root_key: &str) -> usize {
     nodes.iter().filter(|node| node["reachable"] == true && votes(&node["values"]) && votes(&node["cache"])).count()
 }
 
-/// Sets a key, as often as it takes: a set may be done twice.
+/// Retries a set until it is acknowledged, which is safe because a set is idempotent.
 fn set_until_done(public: SocketAddr, root_key: &str, key: &str, value: &str) {
     wait_for("a write to be acknowledged", || {
         let mut client = Client::try_connect(public).ok()?.key(root_key);
@@ -84,7 +84,7 @@ fn get(public: SocketAddr, root_key: &str, key: &str) -> Value {
     })
 }
 
-/// `insid dev --nodes 3`. What is left of it is killed with the value.
+/// A running `insid dev --nodes 3`. Its remaining processes are killed on drop.
 struct Dev {
     child: Child,
     dir: PathBuf,
@@ -118,7 +118,7 @@ impl Dev {
         std::fs::read_to_string(self.dir.join("root.key")).unwrap()
     }
 
-    /// The processes of the nodes, by what was said when each was started last.
+    /// The nodes' process ids, from the log line of each node's latest start.
     fn pids(&self) -> Vec<u32> {
         let log = text(&self.log);
         let pid = |number: usize| {
@@ -175,7 +175,7 @@ fn a_cluster_to_try_survives_a_kill_a_lost_disk_and_a_restart() {
     assert!(said.contains(&format!("export INSIDB_URL={} ", list.join(","))), "{said}");
     set_until_done(public(2), &key, "before", "1");
 
-    // The leader is killed: the others go on, and the one who watches says so and how to start it again.
+    // Kill the leader. The other nodes keep serving, and the supervisor logs the exit and how to restart the node.
     let leader = dev.leader();
     let survivor = leader % 3 + 1;
     let killed = dev.pids()[leader - 1];
@@ -185,7 +185,7 @@ fn a_cluster_to_try_survives_a_kill_a_lost_disk_and_a_restart() {
     let told = format!("insid dev: node {leader} (pid {killed}) has ended (signal: 9 (SIGKILL)); {how}");
     wait_for("the end to be told", || text(&dev.log).contains(&told).then_some(()));
 
-    // It lost its disk besides. Node 1 too is then a new member, and founds nothing.
+    // Wipe its disk too. It must join as a new member, and not found a cluster even if it is node 1.
     let node_dir = dir.join(format!("node{leader}"));
     let id = cluster_id(&dir.join(format!("node{survivor}")));
     std::fs::remove_dir_all(&node_dir).unwrap();
@@ -230,7 +230,7 @@ fn nodes_whose_supervisor_is_killed_end_by_themselves() {
     dev.child.kill().unwrap();
     dev.child.wait().unwrap();
     wait_for("the nodes to end", || pids.iter().all(|pid| is_gone(*pid)).then_some(()));
-    // In order, so nobody is found at addresses that are free.
+    // A graceful stop removes the address files, so that clients do not use stale addresses.
     assert!((1..=3).all(|number| addresses(&dev.dir.join(format!("node{number}"))).is_none()));
 }
 
@@ -249,7 +249,8 @@ fn one_node_and_several_do_not_share_a_directory() {
     refused(&["dev", "--nodes", "8"], "8 is not in 1..=7");
     drop(Server::start(&dir));
     refused(&["dev", "--nodes", "3", "--data-dir", shown], "holds a single node");
-    // And the reverse: what the first start of several leaves is enough.
+    // The reverse case: the plan file from the first start of a multi-node cluster is enough to recognize its
+    // directory.
     let several = home.path().join("several");
     std::fs::create_dir(&several).unwrap();
     let node = json!({"public": "127.0.0.1:1", "private": "127.0.0.1:2", "peer": "127.0.0.1:3"});
@@ -258,7 +259,7 @@ fn one_node_and_several_do_not_share_a_directory() {
     refused(&["dev", "--data-dir", several.to_str().unwrap()], "start it with --nodes 3");
 }
 
-/// `init --nodes 3`, and its nodes by `run`, killed with the value.
+/// A cluster created by `init --nodes 3` and started with `run`. Its nodes are killed on drop.
 struct Made {
     dir: PathBuf,
     children: Vec<Child>,
@@ -276,7 +277,7 @@ impl Made {
         self.dir.join(format!("node{number}/insid.toml")).to_str().unwrap().to_owned()
     }
 
-    /// From a directory of no meaning: the files name one another relative to themselves.
+    /// Runs a node from an unrelated working directory, since paths are relative to the configuration file.
     fn run(&mut self, number: usize) {
         let log = File::options().create(true).append(true).open(self.dir.with_extension("log")).unwrap();
         let mut command = insid(&["run", "--config", &self.config(number)]);
@@ -328,7 +329,8 @@ fn configurations_of_init_form_a_cluster_in_any_order_with_and_without_tls() {
     }
 }
 
-/// Three nodes that run, where the first one's data is, and a copy of it from before it founded.
+/// Returns a running three-node cluster, the first node's data directory, and a copy of it from before it founded the
+/// cluster.
 fn with_copied_permission(home: &Path) -> (Made, PathBuf, PathBuf) {
     let mut made = Made::init(&home.join("made"), &[]);
     let (data, copy) = (made.dir.join("node1/data"), home.join("copy"));
@@ -369,7 +371,7 @@ fn a_copied_permission_founds_no_second_cluster() {
     std::fs::write(made.config(1), configured).unwrap();
     let said = String::from_utf8(second.stderr).unwrap();
     assert!(second.status.code() == Some(1) && said.contains("this data directory is a copy"), "{said}");
-    // Without it, the node is a new member and takes the lost one's place.
+    // Without that directory, the node joins as a new member and replaces the lost one.
     std::fs::remove_dir_all(&data).unwrap();
     made.run(1);
     made.await_voters(3);
@@ -390,7 +392,7 @@ fn a_second_founding_ends_when_the_first_cluster_is_there_again() {
     made.run(2);
     made.run(3);
     let ended = wait_for("the second founder to end", || made.children[0].try_wait().unwrap());
-    // It finds it out by itself, or by the state that it brings into the first cluster.
+    // The node detects the copy itself, or the first cluster detects its diverged state.
     let said = text(&made.dir.with_extension("log"));
     let reasons = ["this data directory is a copy", "this node's state differs from the other nodes'"];
     assert!(ended.code() == Some(1) && reasons.iter().any(|reason| said.contains(reason)), "{said}");

@@ -1,4 +1,4 @@
-//! Starting, stopping, deleting: what survives, what is gone, and what is refused.
+//! Tests starts, stops and deletions: which data survives, and which starts are refused.
 
 use std::{io::Read, path::Path};
 
@@ -42,7 +42,7 @@ fn a_request_in_flight_is_finished_before_the_stop() {
     );
     client.send(head.as_bytes()).unwrap();
     client.send(&body.as_bytes()[..5]).unwrap();
-    // The request is in hand once another connection's answer shows it among those in flight.
+    // Wait until the metrics, read on another connection, count the request as in flight.
     let mut watcher = Client::connect(server.private);
     wait_for("the request to be in flight", || {
         watcher.send(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
@@ -90,7 +90,7 @@ fn a_closed_terminal_ends_no_node() {
     let server = Server::start(dir.path());
     server.signal("HUP");
     assert_eq!(server.client(&server.root_key).get("/ping").status, 200);
-    // Were it deadly, the process would have died of the earlier signal, and not ended in order.
+    // Exit code 0 proves that the earlier signal did not kill the process.
     server.signal("TERM");
     assert_eq!(server.wait(), Some(0));
 }
@@ -212,7 +212,7 @@ fn a_store_larger_than_its_memory_works() {
     }
     let bytes: usize = (0..800).map(|n| format!("k{n}").len() + 64_000).sum();
     assert_eq!(client.get("/limits").json()["usage"]["bytes_on_disk"], json!(bytes));
-    // Of the log of 51 MB of writes there is the segment in use and the next one: the checkpoints hold the rest.
+    // After 51 MB of writes, only the active and the next log segment remain. Checkpoints hold the rest.
     let log_bytes: u64 =
         std::fs::read_dir(dir.path().join("log")).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len()).sum();
     assert!(log_bytes < bytes as u64 * 3 / 4, "the log holds {log_bytes} bytes");
@@ -240,7 +240,7 @@ fn a_deleted_tenant_leaves_nothing_in_either_store() {
     assert_eq!(server.admin("POST", "/admin/api/delete", &json!({"key_uuid": uuid}).to_string()).status, 200);
     assert_eq!(client.get("/vs?key=k0").status, 401, "the key is dead when the delete is acknowledged");
     assert_eq!(client.post("/cache", json!({"key": "k", "value": "v"})).status, 401);
-    // Killed in the middle of the removal, it goes on after the restart.
+    // Kill the node during the removal, which must resume after the restart.
     server.kill();
     let server = Server::start(dir.path());
     wait_for("the scope to be removed", || (totals(&server) == (1, 6)).then_some(()));

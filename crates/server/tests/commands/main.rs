@@ -1,4 +1,5 @@
-//! `insid` as its operator meets it: its commands and their exit codes, its start and stop, a cluster to try, and the tour.
+//! Tests of `insid` as operators use it: commands, exit codes, start and stop, development clusters, and the
+//! documentation's tour.
 
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]

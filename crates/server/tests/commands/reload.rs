@@ -1,4 +1,4 @@
-//! New settings and certificates, while nodes serve.
+//! Tests reloading settings and certificates while nodes serve.
 
 use std::{
     fs,
@@ -26,7 +26,7 @@ fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
 
-/// Writes `crt` and `key` into the folder, and returns when the certificate ends.
+/// Writes `crt` and `key` into `dir`, and returns the certificate's expiry time.
 fn issue(authority: &CertifiedIssuer<'_, KeyPair>, year: i32, dir: &Path) -> f64 {
     issue_with(authority, dir, |params| params.not_after = rcgen::date_time_ymd(year, 1, 1))
 }
@@ -40,7 +40,7 @@ fn issue_with(authority: &CertifiedIssuer<'_, KeyPair>, dir: &Path, change: impl
     params.not_after.unix_timestamp() as f64
 }
 
-/// Repeats `request` until `changes` is done. That gets a function which waits for some more requests.
+/// Repeats `request` until `changes` returns. `changes` gets a function that waits for some more requests.
 fn under_load(mut request: impl FnMut(), changes: impl FnOnce(&dyn Fn()) + Send) {
     let done = AtomicU64::new(0);
     let await_more = || {
@@ -198,7 +198,7 @@ fn a_reload_applies_what_it_can_and_names_the_rest() {
         assert_eq!(Client::connect(cluster.nodes[0].public).get(probe).text(), "ok", "from every address");
     }
 
-    // The operator is locked out now, and has the signal left.
+    // The operator is now locked out of the API, but can still reload with SIGHUP.
     cluster.replace_settings("scans_max = 2");
     cluster.configure(0);
     cluster.signal(0, "HUP");

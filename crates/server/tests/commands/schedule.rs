@@ -1,4 +1,4 @@
-//! Backups that a cluster makes by itself, into a directory; and what can be wrong with `[backup]`.
+//! Tests scheduled backups to a directory, and invalid `[backup]` settings.
 
 use std::{fs, path::Path, process::Command};
 

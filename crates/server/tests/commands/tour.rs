@@ -25,15 +25,15 @@ const PAGES: [(&str, usize, &str); 4] = [
 ];
 const DEV_NODE: &str = "insid dev >insid.out 2>insid.log & \
     until curl -sfo ready http://127.0.0.1:8081/readyz; do sleep 0.1; done\n";
-/// The ports of the pages. Those of the test lie below the range that the system hands out by itself, so that no other
-/// test gets one between the look and the use. They follow one another, as the ports of several nodes do: three pairs,
-/// and one more of each node for the others.
+/// The ports that the pages use. The test replaces them with ports below the ephemeral range, so that no other test
+/// takes one between the check and its use. They are consecutive, as for a multi-node cluster: a pair and a peer port
+/// for each of three nodes.
 const PORTS: [&str; 11] = ["8080", "8081", "8082", "8083", "8084", "8085", "8086", "8087", "8088", "8443", "8444"];
 /// The directory of the tour.
 const DIRECTORY: &str = "/tmp/insidb-tour";
 const END_OF_STEP: &str = "<<end of step>> exit ";
 
-/// One step: what to type, what it prints, and the lines of the page that hold the latter.
+/// One step: its script, its expected output, and the lines of the page that hold that output.
 struct Step {
     script: String,
     printed: String,
@@ -103,7 +103,7 @@ fn run(name: &str, before: &str, steps: &[Step]) -> Vec<String> {
     let mut printed = Vec::new();
     let mut current = String::new();
     for line in text.lines() {
-        // What is printed without a newline at its end stands before the mark.
+        // Output without a final newline precedes the marker on the same line.
         let Some((before, exit)) = line.split_once(END_OF_STEP) else {
             current += line;
             current += "\n";
@@ -169,7 +169,7 @@ fn push_line(text: &mut String, line: &str) {
     text.push('\n');
 }
 
-/// The page with what was printed in place of what it says, where the two differ.
+/// The page with the actual output substituted wherever it differs from the expected output.
 fn rewritten(page: &str, steps: &[Step], printed: &[String]) -> String {
     let lines: Vec<&str> = page.lines().collect();
     let mut new = String::new();
@@ -193,7 +193,7 @@ fn rewritten(page: &str, steps: &[Step], printed: &[String]) -> String {
     new
 }
 
-/// Whether the page and the run say the same, but for what is masked and what `…` leaves out.
+/// Whether the actual output matches the page, ignoring masked values and parts elided with `…`.
 fn agrees(page: &str, run: &str) -> bool {
     let (page, run): (Vec<_>, Vec<_>) = (page.lines().map(masked).collect(), run.lines().map(masked).collect());
     lines_agree(&page, &run)
@@ -209,7 +209,7 @@ fn lines_agree(page: &[String], run: &[String]) -> bool {
     }
 }
 
-/// A line without what differs from run to run, and without its padding.
+/// Masks the values that differ between runs, and removes padding.
 fn masked(line: &str) -> String {
     let line = line.trim_end_matches('\r');
     if line.starts_with("date: ") {

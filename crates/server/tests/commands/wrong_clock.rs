@@ -1,4 +1,5 @@
-//! The store's time is elapsed time. A wall clock that was wrong at the first start loses no key and shifts no time of day.
+//! Tests that the store uses elapsed time: a wall clock that was wrong at the first start neither expires keys early
+//! nor shifts absolute expiry times.
 
 use std::{
     fs,
@@ -53,7 +54,7 @@ fn unix_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis().try_into().unwrap()
 }
 
-/// A span in whole hours: the clock is off by two, and no test takes half of one.
+/// Rounds to whole hours. That is precise enough: the clock is off by two hours, and no test takes half an hour.
 fn hours(ms: i64) -> i64 {
     (ms + HOUR_MS / 2).div_euclid(HOUR_MS)
 }

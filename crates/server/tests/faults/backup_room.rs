@@ -1,4 +1,4 @@
-//! A backup gives way when the store needs the room on its disk.
+//! Tests that a backup yields its disk space when the store needs it.
 
 use std::fs;
 

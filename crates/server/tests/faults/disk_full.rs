@@ -1,7 +1,7 @@
-//! A full disk refuses writes with a clear 503, keeps serving reads, and recovers by itself when space comes back.
+//! Tests that a node with a full disk refuses writes with 503, keeps serving reads, and recovers when space is freed.
 //!
-//! The disk is a small file system in memory that the test mounts; where that is not permitted, the test says so and
-//! the same rules are covered on simulated disks in the crates below.
+//! The test mounts a small in-memory file system. Where that is not permitted, it prints a notice and is skipped. The
+//! lower crates test the same rules on simulated disks.
 
 use std::{
     path::Path,
@@ -48,7 +48,8 @@ fn a_full_disk_refuses_writes_and_serves_reads_until_there_is_room() {
     // A node that starts on a full disk serves what it has.
     let listeners = [server.public, server.private, server.resp.unwrap()];
     server.kill();
-    // Not one byte is free: first what it needs is there from its last run, then its addresses cannot be written down.
+    // Start twice with no free space: first with the address file from the last run, then without it, so that it cannot
+    // be written.
     for is_written_down in [true, false] {
         if !is_written_down {
             std::fs::remove_file(data.join("addresses.json")).unwrap();
@@ -95,9 +96,9 @@ fn move_data(cluster: &mut Cluster, number: usize, to: &Path) {
     cluster.nodes[number].dir = to.to_owned();
 }
 
-/// With the disk of one node of three full, reads go on everywhere, writes are taken by a leader that has room, nothing is
-/// lost, and it mends itself when there is room. First with the leader's disk, which hands over and may refuse as
-/// `disk_full` until it has, then with a follower's.
+/// With one of three disks full, reads keep working, a leader with disk space accepts writes, nothing is lost, and the
+/// node recovers when space is freed. First the leader's disk fills, and it may answer `disk_full` until it has
+/// transferred the leadership. Then a follower's disk fills.
 #[test]
 fn a_full_disk_on_one_of_three_costs_no_acknowledged_write() {
     let dir = tempfile::tempdir().unwrap();
@@ -140,13 +141,13 @@ fn a_full_disk_on_one_of_three_costs_no_acknowledged_write() {
     drop(disk);
 }
 
-/// A node that has no room for what a read needs says so at once, or that it has no lease where another leader has begun
-/// since; with a client that knows another node as well, nobody sees anything of it.
+/// A node that cannot catch up for a read because its disk is full refuses immediately. After a leader change it may
+/// report a missing lease instead. A client that also knows another node sees no error.
 fn assert_a_client_reads_on(cluster: &Cluster, key: &str, full: usize, led: bool) {
     let name = format!("kon{led}");
     let mut client = cluster.client((full + 1) % 3, key).problems();
     let set = json!({"key": name, "value": "x".repeat(500_000)});
-    // What was reserved before the disk was full is used up first.
+    // The node first uses up the space that it preallocated before the disk filled.
     let answer = wait_for("the full node to fall behind", || {
         let set = client.post("/vs", set.clone());
         assert!(matches!(set.status, 200 | 503), "{}", set.text());
@@ -163,8 +164,8 @@ fn assert_a_client_reads_on(cluster: &Cluster, key: &str, full: usize, led: bool
     });
 }
 
-/// With the disks of two of three nodes full, nothing can be written, and everything that was can be read: the leader holds
-/// on to what it has, also one whose own disk is full, since no other could commit anything.
+/// With two of three disks full, writes fail and all data stays readable. The leader keeps leading even if its own disk
+/// is full, since no other node could commit either.
 #[test]
 fn full_disks_on_two_of_three_leave_the_reads_and_the_cache() {
     for leads in [true, false] {
@@ -187,7 +188,8 @@ fn full_disks_on_two_of_three_leave_the_reads_and_the_cache() {
         let mut ballast = vec![disks[1].fill()];
         let mut taken = Vec::new();
         if leads {
-            // Else the leader hands over before it knows that the other one will be full with it.
+            // Wait for this report. Otherwise the leader would transfer the leadership before it knows that the
+            // majority is full.
             let says_so = |cluster: &Cluster| cluster.log_text(2).contains("no room");
             write_until(&cluster, &key, &mut taken, |_| says_so(&cluster));
         }
@@ -201,7 +203,7 @@ fn full_disks_on_two_of_three_leave_the_reads_and_the_cache() {
                 let mut client = cluster.client(number, &key).problems();
                 for name in taken.iter().rev().take(3) {
                     let answer = client.get(&format!("/vs?key={name}"));
-                    // A follower that had a little less room than the other may lack the last ones.
+                    // A follower whose disk filled slightly earlier may lack the last writes.
                     let lacks_it = number != leader && answer.status == 503 && answer.json()["code"] == "disk_full";
                     assert!(answer.status == 200 || lacks_it, "leads: {leads}, node {number}: {}", answer.text());
                 }
@@ -226,7 +228,8 @@ fn full_disks_on_two_of_three_leave_the_reads_and_the_cache() {
     }
 }
 
-/// The leader knows that a majority has no room: it says so at once, and no node with room may leave.
+/// Asserts that a leader which knows that a majority of the disks is full refuses writes immediately, and refuses to
+/// remove a node that has disk space.
 fn assert_refused_at_once(cluster: &Cluster, key: &str) {
     let set = json!({"key": "small", "value": "v"});
     let mut client = cluster.client(0, key).problems();
@@ -244,7 +247,7 @@ fn assert_refused_at_once(cluster: &Cluster, key: &str) {
     refuse_removal(cluster, 0);
 }
 
-/// A node that the others need for its room stays.
+/// Asserts that a node cannot be removed while the cluster needs its disk space for a majority.
 fn refuse_removal(cluster: &Cluster, node: usize) {
     let removal = json!({ "node": cluster.id(node) }).to_string();
     let other = (node + 1) % 3;
@@ -253,7 +256,8 @@ fn refuse_removal(cluster: &Cluster, node: usize) {
     assert_eq!(cluster.status(other)["nodes"].as_array().unwrap().len(), 3);
 }
 
-/// Large writes through the leader until it is enough, as judged by the code of each refusal; adds those taken.
+/// Sends large writes through the leader until `is_enough` accepts a response's error code. Adds the acknowledged keys
+/// to `taken`.
 fn write_until(cluster: &Cluster, key: &str, taken: &mut Vec<String>, is_enough: impl Fn(Option<&str>) -> bool) {
     let value = "x".repeat(500_000);
     wait_for("enough to be written", || {
@@ -278,8 +282,8 @@ fn transfer(cluster: &Cluster, to: usize) {
     wait_for("the node to lead", || (cluster.leader() == to).then_some(()));
 }
 
-/// Writes through another node until more was written than the full disk can take, and until the full node leads no more;
-/// which writes were acknowledged.
+/// Writes through another node until the full disk's capacity is exceeded and the full node is no longer the leader.
+/// Returns the acknowledged keys.
 fn write_on_a_full_disk(cluster: &Cluster, key: &str, full: usize, leads: bool) -> Vec<String> {
     const WRITES: usize = 80;
     let value = "x".repeat(500_000);

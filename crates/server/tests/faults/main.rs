@@ -1,4 +1,5 @@
-//! Faults of one kind at a time, under traffic on all nodes: killed and sleeping processes, cut networks, full disks.
+//! Tests one kind of fault at a time, under traffic on all nodes: killed and paused processes, network partitions, full
+//! disks.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]

@@ -23,7 +23,7 @@ const CUT: &str = "INSIDB_TEST_CUT";
 const NAMES: &str = "INSIDB_TEST_NAMESPACES";
 const NODES: usize = 3;
 
-/// Which messages are swallowed, between one node and the others.
+/// Which messages are dropped between one node and the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cut {
     LeaderAlone,
@@ -86,7 +86,7 @@ impl Drop for Network {
     }
 }
 
-/// Runs [`inside`] where the nodes are to be reached.
+/// Runs [`inside`] in the network namespace from which the nodes are reachable.
 fn run_inside(cut: Cut) {
     let Some(network) = Network::new() else {
         return crate::harness::skip("cannot create network namespaces: that needs `ip` and root");
@@ -153,7 +153,7 @@ fn inside() {
     for (from, to) in &cuts {
         route("add", &namespace, *from, *to);
     }
-    // Nothing that is answered meanwhile may be stale: the histories tell, in the end.
+    // No response during the partition may be stale. The history check at the end verifies that.
     wait_for("the node that is cut off to refuse", || {
         let mut client = Client::try_connect(cluster.nodes[alone].public).ok()?.key(&key);
         let answer = client.try_request("GET", "/vs?key=k", "").ok()?;

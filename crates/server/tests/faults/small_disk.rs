@@ -24,7 +24,7 @@ impl SmallDisk {
         None
     }
 
-    /// Fills all of it; what comes back frees it again.
+    /// Fills the disk with a ballast file, and returns its path. Deleting the file frees the space.
     pub(crate) fn fill(&self) -> PathBuf {
         self.fill_with("ballast")
     }

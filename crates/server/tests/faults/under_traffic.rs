@@ -1,6 +1,6 @@
-//! Faults of every kind under traffic on all nodes. After each: every answer that any client ever had fits one order of
-//! all operations (`insidb-oracle`), the books of every node equal a recount, the states are equal, and the cache is
-//! intact where a minority was lost and empty under a new generation where a majority was.
+//! Tests every kind of fault under traffic on all nodes. After each, the history must be linearizable
+//! (`insidb-oracle`), every node's usage must equal a recount, and the states must be equal. The cache must be intact
+//! if a minority was lost, and empty in a new generation if a majority was.
 
 use std::{
     thread,
@@ -135,7 +135,7 @@ fn a_follower_sleeps() {
     scene.end_with_cache_intact();
 }
 
-/// The sleep itself is what is tested, and that the others go on meanwhile.
+/// Pauses a node, and checks that the others keep serving during the pause.
 fn sleep_through(scene: &Scene, number: usize) {
     scene.cluster.signal(number, "STOP");
     let asleep_since = Instant::now();
@@ -178,7 +178,7 @@ fn members_come_and_go() {
     scene.traffic.use_node(3);
     scene.traffic.await_more(100);
     scene.transfer(3);
-    // The one that has just led goes, while clients use it.
+    // Remove the former leader while clients are using it.
     let gone = json!({ "node": scene.cluster.id(first) }).to_string();
     let removed = scene.cluster.admin(second, "POST", "/admin/cluster/remove", &gone);
     assert_eq!(removed.status, 200, "{}", removed.text());

@@ -1,4 +1,4 @@
-//! Clients that are slow, silent or too many: each is cut off or refused in its time, and the others are served.
+//! Tests slow, silent and excess clients: each is disconnected or refused on time, and the others are served.
 
 use std::{
     net::TcpStream,
@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::harness::{Answer, BASE, Client, Late, Server, https, self_signed, wait_for};
 
-/// Returns once a request of this client is refused as one too many.
+/// Waits until a request of this client is refused as overloaded.
 fn wait_for_overload(client: &mut Client, request: impl Fn(&mut Client) -> Answer) {
     let refused = wait_for("the node to be overloaded", || {
         let answer = request(client);
@@ -47,7 +47,7 @@ fn bytes_of_bodies_in_flight_are_bounded() {
     let server = Server::start_with(dir.path(), &[], &environment);
     let root = server.root_key.clone();
     let mut client = server.client(&root);
-    // A field that nobody knows makes a body large, and not illegal.
+    // An unknown field makes the body large without making it invalid.
     let padded = |bytes: usize| json!({"key": "k", "value": "v", "padding": "x".repeat(bytes)});
     let begin = || Late::begin(&server, &root, "/vs", &padded(20_000));
     let mut late = begin();
@@ -57,7 +57,7 @@ fn bytes_of_bodies_in_flight_are_bounded() {
         if answer.status == 503 {
             return Some(answer);
         }
-        // It may have come before the late one, and that one have been refused.
+        // This request may have arrived first and caused the late one to be refused, so begin that again.
         late = begin();
         None
     });
@@ -98,8 +98,8 @@ fn monitors_are_answered_past_the_bound_of_connections() {
     assert_eq!(first.get("/admin/cluster/status").status, 200);
 }
 
-/// A connection that finds no place before the node has taken in those before it is tried again only after a second: the
-/// standard library would have listened with 128 places.
+/// A connection that overflows the listen backlog is retried only after a second. The standard library's backlog of 128
+/// would be too small.
 #[test]
 fn many_clients_may_come_at_one_moment() {
     let places: usize = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap().trim().parse().unwrap();
@@ -158,7 +158,7 @@ fn answers_that_nobody_takes_are_bounded_and_no_key_has_them_all() {
             assert_eq!(server.client(key).post("/cache", json!({"key": name, "value": value})).status, 200);
         }
     }
-    // More answers on each connection than the buffers of the system hold.
+    // Request more responses on each connection than the socket buffers hold.
     let get = format!("GET {BASE}/cache?key=large HTTP/1.1\r\nHost: x\r\nAuthorization: {greedy}\r\n\r\n");
     let mut slow = Vec::new();
     for _ in 0..16 {
@@ -168,7 +168,7 @@ fn answers_that_nobody_takes_are_bounded_and_no_key_has_them_all() {
     }
     let mut client = server.client(&greedy);
     let refused = wait_for("the node to be overloaded", || {
-        // Those that were refused meanwhile ask again, or whoever asks here would find the place of one of them.
+        // The slow clients repeat their requests. Otherwise this probe could take the slot of one that was refused.
         for client in &mut slow {
             client.send(get.as_bytes()).unwrap();
         }
@@ -182,8 +182,8 @@ fn answers_that_nobody_takes_are_bounded_and_no_key_has_them_all() {
     wait_for("room for answers", || (server.client(&greedy).get("/cache?key=large").status == 200).then_some(()));
 }
 
-/// An answer takes milliseconds to write, each of these connections asks for many at once, and there are few threads. To write them
-/// one behind the other took over five seconds, in which nobody else was served.
+/// Each response takes milliseconds to write, each connection pipelines many, and there are few threads. Writing them
+/// without yielding used to block all other clients for over five seconds.
 #[test]
 fn long_answers_that_nobody_takes_keep_nobody_waiting() {
     let dir = tempfile::tempdir().unwrap();
@@ -223,7 +223,7 @@ fn connections_leave_the_node_its_files() {
     let key = server.create_key("tenant");
     let mut client = server.client(&key);
     assert_eq!(client.get("/ping").status, 200);
-    // More than it may have open. Some are turned away with a word, the others without.
+    // More connections than the node may have open. Some get an error response, and the rest are just closed.
     let _many: Vec<Client> = (0..400).map(|_| Client::connect(server.public)).collect();
     let value = "x".repeat(60_000);
     for n in 0..800 {
@@ -235,7 +235,7 @@ fn connections_leave_the_node_its_files() {
     assert_eq!(client.get("/vs?key=k799").json(), json!({ "data": value }));
 }
 
-/// Returns once the public listener has a place for a new connection.
+/// Waits until the public listener accepts a new connection.
 fn wait_for_service(server: &Server) {
     wait_for("a free place", || {
         let answer = server.client(&server.root_key).try_request("GET", "/ping", "").ok()?;
@@ -265,7 +265,7 @@ fn tls_handshakes_are_bounded_in_number_and_time() {
 #[test]
 fn idle_connections_are_closed() {
     let dir = tempfile::tempdir().unwrap();
-    // The head's time is longer than the test is patient: it is not what ends these connections.
+    // The header timeout exceeds the test's own timeout, so only the idle timeout can close these connections.
     let environment = [("INSIDB_IDLE_TIMEOUT_MS", "100"), ("INSIDB_HEADER_TIMEOUT_MS", "3600000")];
     let server = Server::start_with(dir.path(), &[], &environment);
     let mut silent = Client::connect(server.public);
@@ -283,7 +283,7 @@ fn a_client_that_does_not_read_its_value_is_cut_off() {
     let server = Server::start_with(dir.path(), &[], &environment);
     let root = server.root_key.clone();
     let mut slow = server.client(&root);
-    // A pipeline of answers that no buffer of the system holds.
+    // Pipeline more responses than the socket buffers hold.
     let value = "x".repeat(1 << 20);
     assert_eq!(slow.post("/cache", json!({"key": "k", "value": value})).status, 200);
     let answers = 64;
@@ -298,7 +298,7 @@ fn a_client_that_does_not_read_its_page_gives_the_scan_back() {
     let dir = tempfile::tempdir().unwrap();
     let environment = [
         ("INSIDB_MAX_VALUE_SIZE", "8388608"),
-        // Longer than another request for a page waits, which is a second.
+        // Longer than the one second for which another scan waits for a slot.
         ("INSIDB_WRITE_TIMEOUT_MS", "5000"),
         ("INSIDB_SCANS_MAX", "1"),
     ];
@@ -323,7 +323,7 @@ fn a_second_signal_ends_the_process_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let root = server.root_key.clone();
-    // A request that would hold the orderly stop up.
+    // A request that would delay the graceful shutdown.
     let late = Late::begin(&server, &root, "/vs", &json!({"key": "k", "value": "v"}));
     server.signal("TERM");
     wait_for("the listener to close", || Client::try_connect(server.public).is_err().then_some(()));

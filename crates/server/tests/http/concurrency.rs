@@ -1,5 +1,5 @@
-//! 64 clients on one key: one winner, exact sums, exact books, one revision for each accepted write. And clients of two
-//! tenants, of whom one brings far more bytes.
+//! Tests 64 concurrent clients on one key: one winner, exact sums and usage, and one revision per accepted write. Also
+//! tests fairness between two tenants, one of which writes far more bytes.
 
 use std::{
     collections::BTreeSet,
@@ -16,7 +16,7 @@ use crate::harness::{Answer, Client, Server};
 
 const CLIENTS: usize = 64;
 
-/// Runs `work` on 64 connections that begin together; what each returned, in no order.
+/// Runs `work` on 64 connections that start simultaneously, and returns their results in any order.
 fn together<T: Send>(server: &Server, key: &str, work: impl Fn(usize, &mut Client) -> T + Sync) -> Vec<T> {
     let barrier = Barrier::new(CLIENTS);
     std::thread::scope(|scope| {
@@ -149,7 +149,7 @@ fn usage_is_exact_under_concurrent_writes() {
     }
 }
 
-/// In the order of arrival a small write would wait as long as the large ones before it do.
+/// With a FIFO queue, a small write would wait for all the large writes ahead of it.
 #[test]
 fn one_tenants_large_values_do_not_hold_up_anothers_small_ones() {
     const LARGE_CLIENTS: usize = 32;
@@ -183,7 +183,7 @@ fn one_tenants_large_values_do_not_hold_up_anothers_small_ones() {
             .collect();
         let mut client = server.client(&small_key);
         let mut small = Vec::new();
-        // While all of them write: the last ones have nobody before them.
+        // Measure only while all large writers are active, since the queue is shorter afterwards.
         while busy.load(Ordering::Acquire) == LARGE_CLIENTS {
             small.push(set(&mut client, "small", "v"));
         }

@@ -18,7 +18,7 @@ fn transcript(client: &mut Client, script: &str) -> String {
     transcript
 }
 
-/// Runs the requests of an expected transcript, which stand at the margin; the answers are indented.
+/// Runs a transcript, and compares the responses. Requests are unindented, and responses are indented.
 pub(crate) fn check(client: &mut Client, expected: &str) {
     let expected = expected.trim_start();
     let script: String =
@@ -283,7 +283,7 @@ fn existing_clients_get_pages_as_long_as_they_ask_for() {
     assert_eq!(client.get("/iterate/prefix?prefix=*&offset=0&limit=2048").json(), json!({"data": names}));
     assert_eq!(client.get("/iterate/prefix?limit=1100").json(), json!({"data": names[..1_100]}));
 
-    // More keys than usual hold no more bytes than the usual number of the longest keys.
+    // A page with a raised limit may hold no more bytes than a normal full page of the longest keys.
     for n in 0..60 {
         assert_eq!(client.post("/vs", json!({"key": format!("z{n:04}"), "value": ""})).status, 200);
     }

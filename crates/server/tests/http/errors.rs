@@ -54,7 +54,7 @@ fn quotas_answer_with_their_headers() {
         assert_eq!(refused.header("x-insidb-revision"), Some("1"));
         assert_eq!(refused.header("x-insidb-cache-generation").is_some(), store == "/cache");
     }
-    // Under the usage: shrinking goes on, growing does not.
+    // With the quota below the usage, a write may shrink a value but not grow it.
     set_limits(&server, &uuid, json!({"bytes_on_disk": 1}));
     assert_eq!(client.post("/vs", json!({"key": "k", "value": "1234567"})).status, 200);
     assert_eq!(client.post("/vs", json!({"key": "k", "value": "12345678"})).status, 400);
@@ -94,7 +94,7 @@ fn the_rate_limit_is_shared_by_a_key_and_its_aliases() {
     let mut through_alias = server.client(&alias);
     assert_eq!(client.get("/vs?key=k").status, 404);
     assert_eq!(through_alias.get("/cache?key=k").status, 404);
-    // Two tokens a second come back: more requests than that, in turns, are soon refused.
+    // The bucket refills two tokens per second, so alternating requests by the key and its alias are soon refused.
     let mut turns = (0..1_000).flat_map(|_| [client.get("/vs?key=k"), through_alias.get("/cache?key=k")]);
     let refused = turns.find(|answer| answer.status == 429).expect("the tokens are spent");
     drop(turns);
@@ -128,7 +128,7 @@ fn addresses_are_limited_and_proxies_believed_as_configured() {
     assert_eq!(request("/ping", "10.1.1.1").status, 401);
     let outside = request("/ping", "10.1.1.1, 192.168.0.1");
     assert_eq!((outside.status, outside.text()), (403, "This address may not use this node (see permitted_ips)"));
-    // As real proxies write it, with ports, and when they know no address: then their own does not count.
+    // Real proxies add ports, or write `unknown`. In that case the proxy's own address must not be used instead.
     assert_eq!(request("/ping", "10.1.1.1:51234").status, 401);
     assert_eq!(request("/ping", "192.168.0.1:51234").status, 403);
     let unnamed = request("/ping", "10.1.1.1, unknown");
@@ -239,7 +239,7 @@ fn heads_that_are_no_requests_are_answered_as_every_request_is() {
         };
         answers.iter().all(is_logged).then_some(())
     });
-    // An answer to HEAD has no body, which the client would take for the next answer.
+    // A response to HEAD must have no body, because the client would parse it as the next response.
     let mut client = Client::connect(server.public);
     client.send(format!("HEAD / HTTP/1.1\r\nX: {longer}\r\n\r\n").as_bytes()).unwrap();
     assert_eq!(client.read_answer("HEAD").unwrap().status, 431);
@@ -297,7 +297,7 @@ fn nodes_give_out_ids_of_their_own() {
     let ids = dirs.each_ref().map(|dir| {
         let server = Server::start(dir.path());
         let mut client = Client::connect(server.private);
-        // As many as a start of the other may have asked before.
+        // Collect enough ids to cover those that the other server may have used during its startup.
         (0..20).map(|_| client.get("/livez").header("x-request-id").unwrap().to_owned()).collect::<Vec<_>>()
     });
     assert!(ids[0].iter().all(|id| id.len() == 16 && !ids[1].contains(id)), "{ids:?}");
@@ -337,7 +337,7 @@ fn expect_continue_head_and_pipelines_are_understood() {
     assert_eq!(patient.read_answer("POST").unwrap().status, 100);
     patient.send(body.as_bytes()).unwrap();
     assert_eq!(patient.read_answer("POST").unwrap().status, 200);
-    // One that is refused is not asked for its body.
+    // A request that is refused gets no 100 Continue.
     let refused = expecting.replace(&key, "insi_wrong");
     patient.send(refused.as_bytes()).unwrap();
     let answer = patient.read_answer("POST").unwrap();

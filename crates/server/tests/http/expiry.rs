@@ -1,4 +1,4 @@
-//! Keys that expire, and conditions on writes: what each request is answered, and when.
+//! Tests key expiry and conditional writes.
 
 use std::time::{Duration, Instant};
 
@@ -95,7 +95,7 @@ fn ttl_ms(client: &mut Client, path: &str) -> Option<u64> {
 /// Times count whole milliseconds.
 const LATE_MAX: Duration = Duration::from_millis(1);
 
-/// Not a moment before its time, and not seen after it.
+/// The key must not expire early, and must not be visible after its expiry.
 #[test]
 fn a_key_lives_as_long_as_it_was_given() {
     let dir = tempfile::tempdir().unwrap();
@@ -195,7 +195,7 @@ fn a_write_succeeds_when_more_keys_have_expired_than_one_step_removes() {
     }
 }
 
-/// While the only node is down, the wall clock counts.
+/// The downtime of a single node is measured by the wall clock.
 #[test]
 fn time_goes_on_while_the_node_is_down() {
     let dir = tempfile::tempdir().unwrap();

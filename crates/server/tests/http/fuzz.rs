@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::harness::{Answer, Client, Server, setting};
 
-/// What an answer to a data operation may be here; `docs/api.md` section 2.
+/// The statuses that a data operation may return here (`docs/api.md`, section 2).
 const STATUSES: [u16; 6] = [200, 400, 404, 409, 414, 415];
 
 fn random() -> Random {
@@ -23,7 +23,7 @@ fn requests() -> u64 {
     setting("INSIDB_HTTP_FUZZ_REQUESTS", 1_500)
 }
 
-/// What is put in: the ends and turns of JSON, UTF-8 and percent-encoding.
+/// The fragments to insert: delimiters and edge cases of JSON, UTF-8 and percent-encoding.
 const TELLING: [&[u8]; 24] = [
     b"\"",
     b"\\",
@@ -76,7 +76,7 @@ fn mutated(seeds: &[Vec<u8>], random: &mut Random) -> Vec<u8> {
     input
 }
 
-/// One connection after another: a refusal may end one.
+/// A client that reconnects as needed, since a refusal may close the connection.
 struct Caller {
     server: Server,
     key: String,
@@ -107,7 +107,7 @@ impl Caller {
     }
 }
 
-/// What a body must be: other fields may be anything that JSON allows, and these stand there once.
+/// The reference definition of a valid body. These fields appear exactly once, and other fields may be any JSON.
 #[derive(Deserialize)]
 struct Set {
     key: String,
@@ -192,7 +192,7 @@ fn queries_are_answered_and_mean_what_they_say() {
     let mut found = 0;
     for _ in 0..requests() {
         let mut path = mutated(&seeds, &mut random);
-        // What no URI holds is refused by the HTTP library, whose tests are its own; the path's routes are the router's.
+        // Skip invalid URIs and other routes, which would only test the HTTP library and the router.
         path.retain(|byte| byte.is_ascii_graphic() && *byte != b'#');
         if !path.starts_with(b"/vs") {
             continue;

@@ -1,4 +1,4 @@
-//! Who may do what: a walk of the whole route table with every kind of key, and the life of keys and aliases.
+//! Tests authorization on every route with every kind of key, and the lifecycle of API keys and aliases.
 
 use serde_json::{Value, json};
 
@@ -274,7 +274,7 @@ fn a_key_is_found_by_its_name_where_no_other_has_it() {
     let server = Server::start(dir.path());
     let (shop, shop_id) = server.create_key_with_id("shop");
     let [(_, first), (_, second)] = [(); 2].map(|()| server.create_key_with_id("twin"));
-    // A name that reads as another key's id never stands for this one.
+    // A name that equals another key's id must never resolve to the key with that name.
     let (_, disguised) = server.create_key_with_id(&first);
 
     let entity = |name: &str| admin(&server, "/admin/insight/entity", json!({"key_uuid": name}));

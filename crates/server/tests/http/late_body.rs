@@ -1,4 +1,4 @@
-//! A request whose body comes late: what an admin changed in between is in force when it is there.
+//! Tests that an admin change made between a request's headers and its body applies to that request.
 
 use serde_json::{Value, json};
 
@@ -64,7 +64,7 @@ fn a_key_deleted_while_the_body_is_on_its_way_reads_and_writes_nothing() {
             "{path}"
         );
     }
-    // The others come when the removal of the scope is over, and its marks with it.
+    // The remaining bodies arrive after the scope and its deletion markers have been purged.
     wait_for("the deleted scope's data to be gone", || {
         (stored(&server, "vs") == (0, 0) && stored(&server, "cache") == (0, 0)).then_some(())
     });

@@ -1,4 +1,4 @@
-//! One node over HTTP: what each request is answered, who may make it, and what slow, greedy or many clients cost the others.
+//! Tests of one node over HTTP: responses, authorization, and the effect of slow, greedy or numerous clients on others.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]

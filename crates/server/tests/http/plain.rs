@@ -1,11 +1,11 @@
-//! Values as they are, over plain HTTP: any bytes, entity tags, and what HTTP clients ask with them.
+//! Tests raw values over plain HTTP: binary data, entity tags, and conditional requests.
 
 use crate::{
     data::check_both,
     harness::{Client, Server},
 };
 
-/// No text, and no end where a C string has one.
+/// Invalid as UTF-8, and contains a NUL byte.
 const PICTURE: &[u8] = b"\x89PNG\r\n\x1a\n\0\xff";
 
 fn tag(client: &mut Client, path: &str) -> String {
@@ -31,7 +31,7 @@ fn any_bytes_are_put_and_got_back() {
         assert!(got.header("x-insidb-ttl-ms").is_some());
         let head = client.request("HEAD", &path, "");
         assert_eq!((head.status, head.header("content-length")), (200, Some("10")));
-        // The routes of text say where bytes are to be had.
+        // The text routes refuse a binary value, and point to the raw route.
         let got = client.get(&format!("{store}?key=photo.png"));
         assert_eq!((got.status, got.text().contains("/vs/raw")), (400, true));
         for _ in 0..2 {
@@ -58,7 +58,7 @@ fn any_bytes_are_put_and_got_back() {
     }
 }
 
-/// Two who edit one key cannot overwrite each other, on the older routes neither.
+/// Entity tags keep two editors of one key from overwriting each other, on the older routes too.
 #[test]
 fn entity_tags_hold_wherever_the_url_names_the_key() {
     let dir = tempfile::tempdir().unwrap();
@@ -84,7 +84,7 @@ fn entity_tags_hold_wherever_the_url_names_the_key() {
             let refused = client.request_with(method, path, &if_seen, body);
             assert_eq!(refused.status, 412, "{method} {path}: {}", refused.text());
         }
-        // The body alone names the key: such a header is about the URL.
+        // The header is ignored if only the body names the key, because preconditions apply to the URL.
         assert_eq!(client.request_with("POST", store, &if_seen, set).status, 200);
         let both = br#"{"key":"k","value":"x","if_revision":1}"#;
         assert_eq!(client.request_with("POST", &json, &if_seen, both).status, 400);

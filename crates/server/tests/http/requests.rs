@@ -1,4 +1,4 @@
-//! Requests that are sent again under one name, and carried out once.
+//! Tests that requests which are repeated with the same idempotency key are applied once.
 
 use serde_json::json;
 
@@ -39,7 +39,7 @@ fn a_request_that_comes_again_gets_the_first_answer() {
         let again = post(&mut client, &path, "two", &batch);
         assert_eq!((again.status, again.text()), (200, first.text()), "{store}");
         assert!(is_replay(&again));
-        // What was refused has changed nothing, and is judged anew.
+        // A refused request is not recorded, so its retry is evaluated again.
         let setnx = json!({"key": "lock", "value": "1"});
         client.post(store, setnx.clone());
         assert_eq!(post(&mut client, &format!("{store}/setnx"), "three", &setnx).status, 409);
@@ -54,7 +54,7 @@ fn a_request_that_comes_again_gets_the_first_answer() {
     assert_eq!(post(&mut client, "/vs/bump", &long, &bump).status, 400);
 }
 
-/// Whoever lost the answer in a crash can ask again.
+/// A client that lost its response in a crash can safely retry.
 #[test]
 fn what_was_acknowledged_before_a_crash_is_remembered_after_it() {
     let dir = tempfile::tempdir().unwrap();

@@ -33,7 +33,7 @@ fn old_keys_of_the_same_scope_go_and_those_that_are_read_stay() {
     }
     assert!(client.get("/limits").json()["usage"]["bytes_in_memory"].as_u64().unwrap() <= 100_000);
     assert_eq!(other.get("/cache?key=theirs").status, 200);
-    // What is larger than the quota evicts nothing.
+    // A write that is larger than the quota evicts nothing.
     let before = client.get("/limits").text().to_owned();
     assert_eq!(set(&mut client, "huge", 100_000), 400);
     assert_eq!(client.get("/limits").text(), before);

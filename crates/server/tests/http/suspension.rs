@@ -32,13 +32,14 @@ async fn await_serving(node: &Embedded) {
     tokio::time::timeout(PATIENCE, serving).await.unwrap();
 }
 
-/// The others have counted its lease as over meanwhile, and acknowledged changes that it does not know of.
+/// During the suspension, other nodes may have treated its lease as expired and acknowledged changes that it has not
+/// seen.
 #[tokio::test]
 async fn a_node_that_was_suspended_serves_nobody_until_its_lease_is_renewed() {
     let home = tempfile::tempdir().unwrap();
     let data_dir = home.path().join("data");
     create_data_dir(&data_dir, Uuid::from_u128(7), 1, true).unwrap();
-    // Snapshots on their way in lie on the real disk.
+    // Incoming snapshots are stored on the real disk.
     std::fs::create_dir(data_dir.join("store")).unwrap();
     let (disk, env) = (FaultyDisk::new(), Arc::new(Suspendable::default()));
     disk.create_dir(&data_dir).unwrap();

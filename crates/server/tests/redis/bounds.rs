@@ -1,4 +1,4 @@
-//! Pipelines, slow readers, and bytes that are no commands.
+//! Tests pipelines, slow readers, and malformed input.
 
 use std::{io::Write, thread};
 
@@ -41,7 +41,7 @@ fn a_client_that_reads_nothing_is_not_read_either() {
     assert_eq!(redis.ask(&["SET", "long", &value]), "OK");
     let mut get = Vec::new();
     request::write(&mut get, &["GET", "long"]);
-    // A gigabyte of replies, if the node gathered them.
+    // The replies would take a gigabyte if the node buffered them all.
     let asked = 1_000;
     redis.send(&get.repeat(asked));
     let mut other = Redis::login(&server, &server.create_key("other"));

@@ -1,4 +1,4 @@
-//! A client that does what an error advises must be served, and must not lose a guard by it.
+//! Tests that a client which follows an error's advice is served, and never loses a `WATCH` by doing so.
 
 use tempfile::tempdir;
 
@@ -23,7 +23,7 @@ fn without_a_leader_only_the_rest_of_the_pipeline_is_skipped_and_a_watch_aborts(
     });
     assert_eq!(replies[1], "PONG");
     assert!(replies[2].starts_with(SKIPPED) && replies[5].starts_with(SKIPPED), "{replies:?}");
-    // These follow their errors at once, and are tried all the same. A former leader may still append the write.
+    // These commands directly follow an error, but must not be skipped. A former leader may still append the write.
     for command in [&["SET", "k", "v"][..], &["GET", "k"]] {
         let reply = redis.ask(command);
         assert!(reply.starts_with('-') && !reply.starts_with(SKIPPED), "{reply}");

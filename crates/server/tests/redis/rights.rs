@@ -5,7 +5,7 @@ use tempfile::tempdir;
 
 use crate::{client::Redis, harness::Server};
 
-/// What an operation needs, and what rights give. Each includes those before it.
+/// The access that an operation needs or that rights grant. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 enum Access {
     Nothing,
@@ -84,7 +84,7 @@ fn every_operation_is_refused_unless_the_rights_cover_it_and_then_changes_nothin
     let server = Server::start(dir.path());
     let owner = server.create_key("owner");
     let mut of_owner = server.client(&owner);
-    // Sets all keys, and tells the revisions of both stores.
+    // Sets all keys, and returns the revisions of both stores.
     let mut refill = || {
         ["/vs/batch", "/cache/batch"].map(|batch| {
             let writes = KEYS.map(|key| json!({"op": "set", "key": key, "value": "1"}));
@@ -164,7 +164,7 @@ fn a_prefix_key_learns_nothing_of_other_keys_by_detours() {
     assert_eq!(http.get("/vs/iterate?prefix=config/&after=a").json(), json!(["config/a"]));
     assert!(!redis.ask(&["info", "keyspace"]).contains("keys="));
     assert_eq!(http.post("/alias/grant", json!({"write": [""]})).status, 400);
-    // A refused write leaves the others of its pipeline alone.
+    // A refused write does not affect the other commands of its pipeline.
     redis.send(b"set jobs/b 1\r\nset secret 2\r\nincr jobs/b\r\n");
     let said = [(); 3].map(|()| redis.read().unwrap());
     assert!(said[0] == "OK" && said[1].starts_with("-NOPERM") && said[2] == "2", "{said:?}");

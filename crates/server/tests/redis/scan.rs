@@ -79,7 +79,7 @@ fn a_scan_does_not_search_far_for_the_next_live_key() {
     assert_eq!(scan(&mut redis, cursor, "10"), ("0".to_owned(), vec!["m00010".to_owned()]));
 }
 
-/// After a restart the node knows a cursor as little as another node does.
+/// A restarted node has lost its cursors, so this is the same as continuing a scan on another node.
 #[test]
 fn the_search_for_an_unknown_cursor_takes_several_calls_and_finds_it() {
     let dir = tempdir().unwrap();

@@ -10,7 +10,7 @@ use crate::{
 };
 
 const TOO_LONG: &str = "-ERR the script took too long and was stopped; nothing was done";
-/// Too much memory, or on a slow machine too much time.
+/// The prefix of both the memory error and the timeout error, since a slow machine may time out first.
 const STOPPED: &str = "-ERR the script took too ";
 
 const LONG_NUMERALS: &str = "local function long_numerals()
@@ -234,7 +234,7 @@ fn a_script_takes_and_returns_many_values() {
         [count].into_iter().chain(keys.iter().take(count.parse().unwrap()).map(String::as_str)).collect()
     };
     assert_eq!(redis.eval("return KEYS", &args("100000")), format!("[{}]", keys.join(" ")));
-    // As many as Lua unpacks, and more than mlua can hold.
+    // As many arguments as Lua can unpack, which is more than mlua can hold.
     for (script, expected) in [
         ("return redis.call('DEL', unpack(KEYS))", "0"),
         ("return #redis.pcall('MGET', unpack(KEYS))", "7999"),

@@ -56,7 +56,7 @@ fn a_lock_is_held_by_one() {
                 let token = format!("worker {worker}");
                 for _ in 0..20 {
                     while redis.ask(&["SET", "lock", &token, "NX", "PX", "60000"]) != "OK" {}
-                    // Two commands, between which nobody else may write.
+                    // No other client may write between these two commands while the lock is held.
                     let count: u32 = redis.ask(&["GET", "n"]).parse().unwrap_or(0);
                     assert_eq!(redis.ask(&["SET", "n", &(count + 1).to_string()]), "OK");
                     assert_eq!(redis.ask(&["EVAL", RELEASE, "1", "lock", "somebody else"]), "0");

@@ -1,4 +1,4 @@
-//! The keys are the same keys as over HTTP.
+//! Tests that Redis and HTTP clients see the same keys.
 
 use std::thread;
 

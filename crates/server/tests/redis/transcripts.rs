@@ -6,7 +6,7 @@ use tempfile::tempdir;
 
 use crate::harness::Server;
 
-/// All but the one that says what InsiDB answers otherwise.
+/// All transcripts except the one that lists InsiDB's differences from Redis.
 const TRANSCRIPTS: [&str; 12] = [
     "connection.txt",
     "counters.txt",

@@ -1,5 +1,5 @@
-//! A minute of the black box: real nodes under faults of every kind that can be made here, real clients, and every check of
-//! what they were answered. `just blackbox` runs it for longer.
+//! Runs the black-box test for a minute, with every kind of fault that this machine supports. `just blackbox` runs it
+//! for longer.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -26,7 +26,7 @@ fn a_minute_of_faults_leaves_nothing_that_nothing_explains() {
     if !report.violations.is_empty() {
         panic!("see {}, which stays: {report}", home.keep().display());
     }
-    // Kills and pauses can be made everywhere, and most kinds come in a minute.
+    // Kills and pauses work on every machine, and most kinds of faults occur within a minute.
     let healed = FaultKind::ALL.into_iter().filter(|kind| report.healed(*kind) > 0).count();
     let possible = FaultKind::ALL.into_iter().filter(|kind| report.skipped(*kind).is_none()).count();
     assert!(healed + 3 >= possible && healed >= 3, "{report}");

@@ -1,10 +1,11 @@
-//! The files of a node that does not run are damaged, each kind of file in every way: a bit flipped, a sector zeroed, cut,
-//! removed, put back as it once was. The node then starts and shows all that it ever acknowledged, or it refuses, and says
-//! which file it is and what to do. Nothing else. A node of a cluster is rebuilt from the others by one command.
+//! Damages each kind of file of a stopped node in every way: a flipped bit, a zeroed sector, truncation, deletion, and
+//! rollback to an older copy. The node must then either start with all acknowledged data, or refuse to start, naming
+//! the file and the remedy. One command rebuilds a cluster node from its peers.
 //!
-//! `INSIDB_CORRUPTION_CASES` sets how many random cases there are (default 24 for each way to end), `INSIDB_CORRUPTION_SEED`
-//! their choice. What can be tried exhaustively is tried below: `storage/tests/engine/corruption.rs`,
-//! `consensus/tests/log_corruption.rs`, and the identity's own tests in `server/node/data_dir.rs`.
+//! `INSIDB_CORRUPTION_CASES` sets the number of random cases (default 24 for each kind of shutdown), and
+//! `INSIDB_CORRUPTION_SEED` their seed. The exhaustive tests are in the lower crates:
+//! `storage/tests/engine/corruption.rs`, `consensus/tests/log/corruption.rs`, and the identity's own tests in
+//! `node/src/data_dir`.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +24,7 @@ use crate::harness::{Client, Server, cluster::Cluster, encode, setting, spawn, w
 
 const SECTOR_BYTES: u64 = 512;
 
-/// Small segments and checkpoints: everything is purged and used again.
+/// Small segments and checkpoints, so that the log is purged and its segments are reused.
 const SETTINGS: [(&str, &str); 3] =
     [("INSIDB_MAX_VALUE_SIZE", "2048"), ("INSIDB_LOG_SEGMENT_BYTES", "1048576"), ("INSIDB_CHECKPOINT_BYTES", "65536")];
 
@@ -33,10 +34,10 @@ enum End {
     Kill,
 }
 
-/// A node that does not run, with all that a client must find in it.
+/// A stopped node's directory, and the data that a client must find in it.
 struct Made {
     dir: tempfile::TempDir,
-    /// The same directory as it was some restarts before.
+    /// Copies of the directory from earlier restarts.
     older: Vec<tempfile::TempDir>,
     key: String,
     expected: BTreeMap<String, String>,
@@ -99,7 +100,7 @@ impl Made {
             older.push(copy(dir.path()));
             server = start(dir.path());
         }
-        // What a crash may leave, and nobody reads.
+        // Add the leftovers of a crash, which the node must ignore.
         let store = dir.path().join("store");
         fs::write(store.join("snapshot-7.part"), b"half a snapshot").unwrap();
         fs::write(store.join("manifest-unfinished"), b"half a manifest").unwrap();
@@ -108,7 +109,7 @@ impl Made {
         Self { dir, older, key, expected, bytes }
     }
 
-    /// The node's own files; what is configuration, or written anew at each start, left out.
+    /// The node's data files, excluding configuration and files that each start rewrites.
     fn files(&self) -> Vec<PathBuf> {
         let mut files = vec![PathBuf::from("node.json")];
         for part in ["log", "store"] {
@@ -119,13 +120,13 @@ impl Made {
         files
     }
 
-    /// Starts a copy with this damage, and checks what comes of it; whether it was refused.
+    /// Starts a copy of the node with this damage, and checks the result. Returns whether the node refused to start.
     fn check(&self, damage: &Damage) -> bool {
         let copy = copy(self.dir.path());
         damage.deal(copy.path(), &self.older);
         let Some(server) = start_or_refuse(copy.path(), damage) else { return true };
         self.read_back(&server, damage);
-        // Again, after a write: no damage shows up late.
+        // Write and restart, to check that no damage surfaces later.
         let written = server.client(&self.key).post("/vs", json!({"key": "key 00", "value": "more"}));
         assert_eq!(written.status, 200, "{damage:?}: {}", written.text());
         server.kill();
@@ -171,13 +172,13 @@ enum How {
         to: u64,
     },
     Remove,
-    /// As it was in this one of the older copies.
+    /// Restores the file from the older copy with this index.
     PutBack(usize),
 }
 
 impl Damage {
     fn random(file: &Path, content: &[u8], random: &mut Random) -> Self {
-        // Where something lies: most of a segment or a store are zeros.
+        // Choose among sectors that hold data, since most of a segment or store file is zeros.
         let sectors: Vec<u64> = (0..content.len() as u64)
             .step_by(SECTOR_BYTES as usize)
             .filter(|at| content[*at as usize..].iter().take(SECTOR_BYTES as usize).any(|byte| *byte != 0))
@@ -214,7 +215,7 @@ impl Damage {
     }
 }
 
-/// A server that serves; none when it refused to start, with a line that names the damage and the way out.
+/// Starts a server. Returns `None` if it refuses to start with a message that names the damage and the remedy.
 fn start_or_refuse(dir: &Path, damage: &Damage) -> Option<Server> {
     drop(fs::remove_file(dir.join("addresses.json")));
     let mut child = spawn(dir, &[], &SETTINGS);
@@ -259,7 +260,7 @@ fn damage_a_node(end: End) {
             }
         }
     }
-    // Files that are gone come back: the permission to found, and segments.
+    // Restore files that the node has deleted: the marker that permits founding, and old segments.
     for (which, older) in made.older.iter().enumerate() {
         let mut segments: Vec<_> = fs::read_dir(older.path().join("log")).unwrap().collect();
         segments.sort_by_key(|file| file.as_ref().unwrap().file_name());
@@ -269,7 +270,7 @@ fn damage_a_node(end: End) {
     }
     let mut random = Random::new(seed);
     for case in 0..cases {
-        // The store, the log, and all the rest in turn.
+        // Cycle through the store's files, the log's files, and all files.
         let part = ["store", "log", ""][case as usize % 3];
         let of_part: Vec<&PathBuf> = files.iter().filter(|file| file.starts_with(part)).collect();
         let file = of_part[random.below(of_part.len() as u64) as usize];
@@ -296,7 +297,7 @@ fn a_node_that_was_killed_serves_nothing_wrong_from_damaged_files() {
     damage_a_node(End::Kill);
 }
 
-/// Flips a bit in the middle of what is in use of the node's file, the largest one under `part`.
+/// Flips a bit in the middle of the used part of the largest file under `part`.
 fn damage_middle(dir: &Path, part: &str) {
     let files = fs::read_dir(dir.join(part)).unwrap().map(|file| file.unwrap().path());
     let path = files.max_by_key(|path| used(path)).unwrap();

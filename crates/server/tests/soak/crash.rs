@@ -1,11 +1,11 @@
-//! The server is killed at random moments while many connections write, and must come back with everything that it
-//! acknowledged, nothing doubled, exact books, and an empty cache under a new generation.
+//! Kills the server at random moments while many connections write. It must restart with every acknowledged write, none
+//! applied twice, exact usage, and an empty cache in a new generation.
 //!
-//! Once on the file system of this machine, which keeps what a killed process has written; and once on one that loses
-//! what was not synced (`lossy`), all of it or a part, as a machine does whose power goes.
+//! The test runs on the machine's file system, which keeps a killed process's writes, and on one that loses some or all
+//! unsynced data as in a power failure (`lossy`).
 //!
-//! `INSIDB_CRASH_ROUNDS` and `INSIDB_LOSS_ROUNDS` set the numbers of rounds (default 20 and 5), `INSIDB_CRASH_SEED` repeats
-//! a run's choices.
+//! `INSIDB_CRASH_ROUNDS` and `INSIDB_LOSS_ROUNDS` set the numbers of rounds (default 20 and 5). `INSIDB_CRASH_SEED`
+//! repeats a run's random choices.
 
 use std::{
     collections::BTreeMap,
@@ -22,17 +22,17 @@ use super::lossy::Lossy;
 use crate::harness::{Answer, Client, Server, encode, setting, wait_for};
 
 const WRITERS: usize = 32;
-/// On the lossy file system each write goes through this process: fewer keep it as busy.
+/// The lossy file system runs inside this process, so fewer writers are enough to saturate it.
 const WRITERS_ON_LOSSY: usize = 16;
 const KEYS_PER_WRITER: u64 = 8;
 
-/// What one writer knows: it alone writes its keys, so each key's value is what it last had acknowledged, or what
-/// it asked for and never heard of.
+/// The expected state of one writer's keys. No other client writes them, so each holds the last acknowledged value, or
+/// that of a write with unknown outcome.
 #[derive(Clone, Default)]
 struct Ledger {
     /// The key's possible values; `None` is absent. More than one only while an outcome is unknown.
     keys: BTreeMap<String, Vec<Option<String>>>,
-    /// The counter: acknowledged, and the most that it can be.
+    /// The counter's acknowledged value, and its highest possible value.
     counter: (u64, u64),
     /// How many writes to the Value Store were acknowledged; the Cache promises nothing beyond a restart.
     acknowledged: u64,
@@ -70,20 +70,20 @@ fn nothing_acknowledged_is_lost_with_what_was_not_synced() {
     let Some(lossy) = Lossy::mount(dir.path()) else { return };
     let mut scene = Scene::begin(&dir.path().join("data"), WRITERS_ON_LOSSY, seed);
     for round in 0..rounds {
-        // All of it every third time, else a part.
+        // Lose all unsynced data in every third round, and a random part in the others.
         scene.round(|random| lossy.crash((round % 3 != 0).then(|| random.next())));
     }
     scene.end();
     println!("{} syncs", lossy.syncs());
 }
 
-/// A node that has failed to sync ends, and is started again. What it reads then need not be on the disk.
+/// A node exits after a failed sync and is restarted. The data that it then reads may be only in the page cache.
 #[test]
 fn what_a_node_serves_after_a_failed_sync_outlives_the_power() {
     let dir = tempfile::tempdir().unwrap();
     let Some(lossy) = Lossy::mount(dir.path()) else { return };
     let data = dir.path().join("data");
-    // Longer than a page: what is written later must not take it along.
+    // Values exceed a page, so that a later write to the same page cannot make them durable by accident.
     let write = |client: &mut Client, name: u64| {
         let body = json!({"key": name.to_string(), "value": "x".repeat(20_000)}).to_string();
         client.try_request("POST", "/vs", &body).is_ok_and(|answer| answer.status == 200)
@@ -111,7 +111,7 @@ fn what_a_node_serves_after_a_failed_sync_outlives_the_power() {
     assert_eq!(held(&mut server.client(&key), failed + 2), served);
 }
 
-/// The tests above would find a missing sync: without any they do.
+/// Checks that the tests above can detect a missing sync: with syncs disabled, they must find lost data.
 #[test]
 fn a_disk_that_does_not_sync_is_found_out() {
     let dir = tempfile::tempdir().unwrap();
@@ -153,7 +153,7 @@ impl Scene {
         self.generation = check(server, &self.key, &mut self.ledgers, self.generation, self.rounds);
     }
 
-    /// Checks everything, writes, kills, lets `lose` do what it does to the disk, and starts again.
+    /// Checks all data, writes, kills the server, applies `lose` to the disk, and restarts.
     fn round(&mut self, lose: impl FnOnce(&mut Random)) {
         self.check();
         let before = self.acknowledged();
@@ -195,15 +195,15 @@ fn write_until_killed(server: Server, key: &str, ledgers: &mut [Ledger], random:
         wait_for("enough acknowledged writes to the Value Store", || {
             (acknowledged.load(Ordering::Relaxed) >= enough).then_some(())
         });
-        // A moment that no acknowledgement marks.
+        // Add a random delay, so that the kill is not aligned with an acknowledgement.
         std::thread::park_timeout(Duration::from_micros(random.below(3_000)));
         killed.store(true, Ordering::SeqCst);
         server.kill();
     });
 }
 
-/// One write; whether it was acknowledged. Anything but an acknowledgement is allowed only once the server is
-/// being killed, and leaves the outcome open.
+/// Sends one write, and returns whether it was acknowledged. A failure is allowed only once the server is being killed,
+/// and leaves the outcome unknown.
 fn write_once(
     client: &mut Client,
     writer: usize,

@@ -1,7 +1,7 @@
-//! Nodes of three are killed at random moments under traffic, one at a time and now and then two at once, and started
-//! again; at the end everything that any client ever heard is checked (`harness/history.rs`).
+//! Kills and restarts nodes of a three-node cluster at random moments under traffic, sometimes two at once. Then checks
+//! the history of all clients (`testing/harness/src/history.rs`).
 //!
-//! `INSIDB_CRASH_ROUNDS` sets the number of rounds (default 5), `INSIDB_CRASH_SEED` repeats a run's choices.
+//! `INSIDB_CRASH_ROUNDS` sets the number of rounds (default 5). `INSIDB_CRASH_SEED` repeats a run's random choices.
 
 use std::{thread, time::Duration};
 
@@ -24,7 +24,7 @@ fn random_kills_lose_and_double_nothing() {
         // A moment that no answer marks.
         thread::park_timeout(Duration::from_micros(random.below(20_000)));
         let first = usize::try_from(random.below(3)).unwrap();
-        // The third round has two in any case, so that a short run has seen it.
+        // The third round always kills two nodes, so that even a short run covers a lost majority.
         let loses_majority = round == 2 || random.below(5) == 0;
         let mut victims = vec![first];
         victims.extend(loses_majority.then_some((first + 1) % 3));

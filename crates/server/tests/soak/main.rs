@@ -1,5 +1,5 @@
-//! Faults and load in rounds, as many as the environment says: kills, power cuts, damaged files, all kinds of faults at once,
-//! more clients than a node can serve, and weeks of mixed load.
+//! Soak tests, whose length is set by environment variables: kills, power failures, damaged files, combined faults,
+//! overload, and weeks of mixed load.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]

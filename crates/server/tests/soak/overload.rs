@@ -1,11 +1,11 @@
-//! A short load past the limit: what is promised of it holds on a busy machine too. `just overload` asks for more.
+//! A short overload test, with bounds that hold on a busy machine too. `just overload` runs the full test.
 
 use std::time::Duration;
 
 use insidb_blackbox::overload::{self, Bounds, Options};
 
-/// The machine has other things to do, and the nodes' program is no release build: times are looser than by hand. What a
-/// neighbour costs is measured by hand alone; here it must not cost a multiple.
+/// These bounds are looser than in a manual run, because the machine is shared and the nodes are not release builds.
+/// Only a manual run measures a noisy neighbour's cost; here it just must not multiply the latency.
 const BOUNDS: Bounds = Bounds {
     accepted_p99_max: Duration::from_secs(8),
     refused_p99_max: Duration::from_secs(4),
@@ -22,7 +22,7 @@ fn a_node_keeps_to_its_bounds_under_five_times_its_load() {
         insid: env!("CARGO_BIN_EXE_insid").into(),
         dir: home.path().join("run"),
         nodes: 1,
-        // No more than a system allows that lets a process have 4,096 files.
+        // Few enough for a limit of 4,096 open files per process.
         connections: 1_500,
         factor: 5.0,
         time: Duration::from_secs(3),

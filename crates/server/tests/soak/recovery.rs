@@ -1,4 +1,4 @@
-//! `insid recover`: one node's data directory becomes the first node's of a new cluster.
+//! Tests `insid recover`, which turns one node's data directory into the first node of a new cluster.
 
 use std::{
     path::Path,
@@ -26,7 +26,7 @@ fn output(arguments: &[&str], dir: &Path) -> (Option<i32>, String, String) {
     (output.status.code(), String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
 }
 
-/// Recovers the directory, and answers the line that further nodes need.
+/// Recovers the directory, and returns the configuration line that further nodes need.
 fn recover(dir: &Path) -> String {
     let (code, said, errors) = output(&["recover", "--yes"], dir);
     assert_eq!(code, Some(0), "{errors}");
@@ -52,7 +52,7 @@ fn what_one_of_three_nodes_has_left_goes_on_as_a_new_cluster() {
     cluster.await_whole();
     (0..3).for_each(|number| cluster.kill(number));
 
-    // The disks of 0 and 1 are gone, as far as anybody knows.
+    // Recover node 2 as if the disks of nodes 0 and 1 were lost.
     let line = recover(&cluster.nodes[2].dir);
     cluster.restart(2);
     all_is_there(&cluster, 2, &key);
@@ -69,13 +69,13 @@ fn what_one_of_three_nodes_has_left_goes_on_as_a_new_cluster() {
     all_is_there(&cluster, 3, &alias);
     cluster.set_until_done(4, &key, "/vs", "together", "v");
 
-    // They turn up again, and are a majority of their own cluster.
+    // Nodes 0 and 1 return, and form a majority of the old cluster.
     cluster.spawn(0);
     cluster.spawn(1);
     cluster.await_ready(0);
     cluster.set_until_done(1, &key, "/vs", "former", "v");
     assert_eq!(cluster.client(0, &key).get("/vs?key=together").status, 404);
-    // A node that looks for the new cluster asks them first.
+    // A node that is joining the new cluster contacts the old cluster's nodes first.
     cluster.kill(3);
     cluster.wipe(3);
     cluster.spawn(3);
@@ -141,7 +141,7 @@ fn wrong_directories_are_refused_and_nothing_is_changed() {
 /// How many times it is killed.
 const ROUNDS: u64 = 8;
 
-/// And the machine with it, at moments spread over all that the command syncs.
+/// The machine crashes too, at moments spread over all the syncs of the command.
 #[test]
 fn a_recovery_that_is_killed_is_ended_by_the_next_one() {
     let dir = tempfile::tempdir().unwrap();
@@ -182,7 +182,7 @@ fn a_recovery_that_is_killed_is_ended_by_the_next_one() {
         if is_between {
             assert_eq!(code, Some(0), "round {round}: {errors}");
         } else {
-            // It is the former node's or the new one's.
+            // The directory is intact, as either the old node's or the new node's.
             assert!(errors.contains("there is no terminal to ask on"), "round {round}: {errors}");
         }
     }

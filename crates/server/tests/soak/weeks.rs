@@ -63,7 +63,8 @@ impl Footprint {
         self.store_files <= 25 && self.store_bytes <= 2 * data_bytes
     }
 
-    /// Whether it is level with the end of the first week. The margins do not grow with the length of the run.
+    /// Whether the footprint has not grown since the end of the first week. The margins do not depend on the length of
+    /// the run.
     fn is_level_with(&self, first: &Self) -> bool {
         self.store_bytes <= first.store_bytes + 2 * MIB
             && self.log_files <= first.log_files + 3
@@ -113,7 +114,7 @@ impl Load<'_> {
         self.batch("vs", writes);
         self.batch("cache", (0..5).map(session).chain([set(format!("page/{}", hour % 20), 2_000)]));
 
-        // Clients connect, and some leave without a word.
+        // Clients connect, and some disconnect without sending anything.
         let mut redis = Redis::login(self.server, &self.key);
         assert_eq!(redis.ask(&["EVAL", "return #redis.call('GET', KEYS[1])", "1", "user/00000"]), "200");
         assert!(redis.ask(&["SCAN", "0", "MATCH", "document/*"]).contains("document/"));

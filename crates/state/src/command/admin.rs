@@ -10,25 +10,26 @@ use crate::{
     rights::Rights,
 };
 
-/// Which API key an admin command means. Where an entity key is meant, an alias is not found.
+/// Identifies an API key in an admin command. Commands that expect an entity key do not match aliases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyRef {
-    /// The one whose secret hashes to this.
+    /// By the hash of its secret.
     Hash(ApiKeyHash),
-    /// The one with this public id.
+    /// By its public id.
     Id(ApiKeyId),
 }
 
-/// A change of keys, aliases or limits. All randomness in it (ids, secrets' hashes) is the proposer's.
+/// A change of API keys, aliases or limits. The proposer generates all random values (ids, hashes of secrets), so
+/// applying it is deterministic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Admin {
-    /// Makes an API key with a scope of its own.
+    /// Creates an API key with its own scope.
     CreateKey {
         /// Its public id, never used before.
         id: ApiKeyId,
         /// Its scope, never used before.
         scope: ScopeId,
-        /// What its secret hashes to.
+        /// The hash of its secret.
         hash: ApiKeyHash,
         /// Its name; need not be unique.
         name: String,
@@ -37,55 +38,57 @@ pub enum Admin {
         /// When it stops being valid, in milliseconds since the Unix epoch.
         expires_at_unix_ms: Option<u64>,
     },
-    /// Ends an API key with all its aliases at once, and marks its scope for removal.
+    /// Deletes an API key and all its aliases, and marks its scope for removal.
     DeleteKey(KeyRef),
     /// Changes the limits that the patch names.
     SetLimits(KeyRef, LimitsPatch),
-    /// Makes an alias of an entity key.
+    /// Creates an alias of an entity key.
     CreateAlias {
         /// The entity key.
         owner: ApiKeyId,
         /// The alias's public id, never used before.
         id: ApiKeyId,
-        /// What its secret hashes to.
+        /// The hash of the alias's secret.
         hash: ApiKeyHash,
     },
-    /// Ends an alias, when it is one of the owner's.
+    /// Deletes an alias, if it belongs to `owner`.
     DeleteAlias {
-        /// The entity key that asks.
+        /// The entity key that requests the deletion.
         owner: ApiKeyId,
         /// The alias.
         alias: KeyRef,
     },
-    /// As [`Admin::SetLimits`], and says what becomes of writes to the Cache that find the key's quota used up.
+    /// As [`Admin::SetLimits`], and sets whether the Cache evicts or refuses writes when the key's quota is reached.
     SetCachePolicy(KeyRef, LimitsPatch, WhenFull),
-    /// Makes an alias that may have fewer rights than its owner.
+    /// Creates an alias that may have fewer rights than its owner.
     GrantAlias {
-        /// The secret that asks, which must be the owner's present one. So a leaked secret makes no alias after a rotation.
+        /// The hash of the requester's secret. It must be the owner's current secret, so that a leaked secret cannot
+        /// create an alias after a rotation.
         asked_by: ApiKeyHash,
         /// The alias's public id, never used before.
         id: ApiKeyId,
-        /// What its secret hashes to.
+        /// The hash of the alias's secret.
         hash: ApiKeyHash,
-        /// What it may do, as far as its owner may.
+        /// The alias's rights. The owner's rights also apply to it.
         rights: Rights,
     },
-    /// Says what an entity key may do. Its aliases may do no more.
+    /// Sets the rights of an entity key. They also restrict its aliases.
     SetRights(KeyRef, Rights),
-    /// Gives an entity key a new secret. A secret that an earlier rotation left valid ends.
+    /// Gives an entity key a new secret. Revokes any secret that is still in the grace period of an earlier rotation.
     RotateKey {
         /// The entity key.
         key: KeyRef,
-        /// What the new secret hashes to.
+        /// The hash of the new secret.
         hash: ApiKeyHash,
-        /// Until when the present secret stays valid, in milliseconds since the Unix epoch; none ends it at once.
+        /// The end of the current secret's grace period, in milliseconds since the Unix epoch. `None` revokes it
+        /// immediately.
         grace_until_unix_ms: Option<u64>,
-        /// Whether all aliases end too.
+        /// Whether all aliases are deleted too.
         deletes_aliases: bool,
     },
-    /// Makes an operator whose secret hashes to this.
+    /// Creates an operator, given the hash of its secret.
     CreateOperator(ApiKeyHash, Operator),
-    /// Ends the operator of this name.
+    /// Deletes the operator with this name.
     DeleteOperator(String),
     /// Sets when an entity key expires, in wall-clock milliseconds since the Unix epoch. `None` means never.
     SetExpiry(KeyRef, Option<u64>),
@@ -95,9 +98,9 @@ pub enum Admin {
         asked_by: ApiKeyHash,
         /// The alias's public id, never used before.
         id: ApiKeyId,
-        /// What its secret hashes to.
+        /// The hash of the alias's secret.
         hash: ApiKeyHash,
-        /// What it may do, as far as its owner may.
+        /// The alias's rights. The owner's rights also apply to it.
         rights: Rights,
         /// Its name. The command is refused if another alias of the owner has it.
         name: String,
@@ -127,7 +130,7 @@ pub struct Seed {
 }
 
 impl Admin {
-    /// The feature level that the cluster must have for it.
+    /// The minimum feature level that the cluster needs for this change.
     pub fn feature_level(&self) -> u32 {
         match self {
             Self::CreateKey { .. }

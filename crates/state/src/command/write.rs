@@ -78,7 +78,7 @@ pub enum Counter {
 pub enum Expiry {
     /// This many milliseconds after the write.
     After(u64),
-    /// When it would have expired without the write, if ever.
+    /// The key keeps its current expiry, if it has one.
     Kept,
 }
 

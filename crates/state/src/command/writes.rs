@@ -62,14 +62,14 @@ pub struct Atomic {
 /// write in this position. The others need feature level 6.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Eviction {
-    /// Only expired keys.
+    /// Only expired keys are removed.
     #[default]
     Off,
-    /// Keys that were not used lately, however new they are.
+    /// Evicts keys that were not used recently, even newly created ones.
     ByUse,
     /// Only expired keys. Unlike [`Eviction::Off`], it [keeps the order](Eviction::keeps_order) of independent writes.
     ExpiredOnly,
-    /// Keys that were neither used nor created lately.
+    /// Evicts keys that were neither used nor created recently.
     ByUseAndAge,
 }
 
@@ -128,7 +128,7 @@ impl Mode {
 }
 
 impl Eviction {
-    /// Whether keys are removed that have not expired.
+    /// Whether this policy removes keys that have not expired.
     pub fn evicts(self) -> bool {
         match self {
             Self::Off | Self::ExpiredOnly => false,

@@ -23,7 +23,7 @@ use crate::{
     rights::Rights,
 };
 
-/// See the module.
+/// The fuzz target for decoding and applying commands.
 pub const COMMAND: Target = Target { name: "command", check, seeds };
 
 fn check(input: &[u8]) {
@@ -38,7 +38,7 @@ fn check(input: &[u8]) {
     }
 }
 
-/// Twice, so that the second time finds what the first has left.
+/// Applies the batch twice, so that the second run meets the state that the first left.
 fn apply(keyspace: Keyspace, batch: &Batch) {
     let mut machine = StateMachine::open(Arc::new(MemoryEngine::new()), keyspace).expect("an empty engine is taken");
     for index in 0..2 {
@@ -194,7 +194,7 @@ fn seeds() -> Vec<Vec<u8>> {
         vec![bulk, execute(b"one", Eviction::Off), Command::Flush(flush)],
     ];
     let mut seeds: Vec<_> = batches.into_iter().map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();
-    // 2^60 commands, none of which is there; and a write with as long a key.
+    // A batch that claims 2^60 commands but holds none, and a write that claims a key of that length.
     let long = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10];
     seeds.push([&[5][..], &long].concat());
     let written =

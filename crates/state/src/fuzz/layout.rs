@@ -1,7 +1,7 @@
-//! The rows' keys and values.
+//! Fuzzes the encoding of row keys and values.
 //!
-//! Two rows' keys are in the order of what they are made of, and give it back. Any bytes as a row are refused, or are a
-//! record whose encoding is the same record again.
+//! Encoded keys must sort like their components, and decode back to them. Arbitrary bytes must either fail to decode as
+//! a row, or give a record that survives an encoding round trip.
 
 use uuid::Uuid;
 
@@ -18,7 +18,7 @@ use crate::{
     usage::Account,
 };
 
-/// See the module.
+/// The fuzz target for the row encoding.
 pub const LAYOUT: Target = Target { name: "layout", check, seeds };
 
 fn check(input: &[u8]) {
@@ -55,7 +55,7 @@ fn keys(taker: &mut Taker<'_>) {
         (one.1, &one.2).cmp(&(other.1, &other.2)),
         "order of keys and of bytes"
     );
-    // Nothing of one scope, and nothing of one store, lies among what is another's.
+    // A scope's key prefix must not match the rows of another scope or another store.
     let prefix = layout::scope_prefix(one.0, one.1);
     assert_eq!(built(&other).starts_with(&prefix), one.1 == other.1);
     assert!(!built(&(Keyspace::Cache, one.1, one.2.clone())).starts_with(&prefix));

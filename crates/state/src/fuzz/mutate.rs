@@ -1,8 +1,8 @@
-//! Mutations of a corpus, the same ones for the same name.
+//! Deterministic mutations of a corpus, seeded by the target's name.
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// What numbers look like at their ends, as one byte and as the lengths of postcard.
+/// Boundary values, as single bytes and as postcard varints.
 const TELLING: [&[u8]; 8] = [
     &[0],
     &[1],
@@ -16,7 +16,7 @@ const TELLING: [&[u8]; 8] = [
 ];
 const INPUT_BYTES_MAX: usize = 4_096;
 
-/// An endless row of inputs.
+/// Generates an endless sequence of mutated inputs.
 pub(super) struct Mutator {
     corpus: Vec<Vec<u8>>,
     state: u64,

@@ -25,7 +25,7 @@ fn apply<E: Engine>(machine: &mut StateMachine<E>, command: Command) -> Outcome 
     outcomes.into_iter().next().unwrap()
 }
 
-/// Keys that differ only behind the bytes that a step's cursor keeps.
+/// Writes keys that differ only after the prefix that a step's cursor keeps, and closes the scope.
 fn write_and_close<E: Engine>(machine: &mut StateMachine<E>, keys: u32, value_bytes: usize) {
     for n in 0..keys {
         let key = Key::new([[7; 1_000].as_slice(), &n.to_be_bytes()].concat(), MIB).unwrap();
@@ -44,7 +44,7 @@ fn write_and_close<E: Engine>(machine: &mut StateMachine<E>, keys: u32, value_by
     apply(machine, Command::Cleanup(Cleanup::CloseScope(SCOPE)));
 }
 
-/// Removes the scope, checking the books at each step, and answers how many rows each step removed.
+/// Purges the scope, checking the usage accounting after each step. Returns the number of rows that each step removed.
 fn purge<E: Engine>(machine: &mut StateMachine<E>, rows_max: u32) -> Vec<u32> {
     let mut steps = Vec::new();
     loop {

@@ -1,5 +1,5 @@
-//! The plainest engine there can be: a `BTreeMap`, cloned for every transaction. What it does is evidently right, and a
-//! crash loses exactly what came after its last checkpoint.
+//! A reference engine: a `BTreeMap` that is cloned for every transaction. It is obviously correct, and a crash loses
+//! exactly the writes since its last checkpoint.
 
 use std::{
     collections::BTreeMap,

@@ -88,7 +88,7 @@ fn new_keys_outlive_old_ones_in_any_order_of_keys() {
     }
 }
 
-/// The expected values are those of release a0312c3. Its nodes apply the same entries during an upgrade.
+/// The expected values come from release a0312c3, whose nodes apply the same entries during an upgrade.
 #[test]
 fn entries_of_the_release_before_evict_as_they_did_there() {
     assert_eq!(postcard::to_stdvec(&[Eviction::Off, Eviction::ByUse]), postcard::to_stdvec(&[false, true]));

@@ -1,4 +1,4 @@
-//! Determinism: how the entries are grouped into transactions, and on which engine, changes nothing.
+//! Tests determinism: the result does not depend on the engine, or on how entries are grouped into transactions.
 
 use proptest::{collection::vec, prelude::*};
 use state::{
@@ -51,7 +51,7 @@ proptest! {
         }
     }
 
-    /// A scope's commands that stand together in an entry share its account: that must not show.
+    /// Adjacent commands of one scope in an entry share its loaded account. That must not change their results.
     #[test]
     fn an_entry_of_many_commands_does_what_many_entries_do(commands in vec(batch(), 0..12), cache in any::<bool>()) {
         let keyspace = if cache { Keyspace::Cache } else { Keyspace::Values };
@@ -71,7 +71,7 @@ proptest! {
 }
 
 fn run<H: Host>(keyspace: Keyspace, entries: &[Vec<Command>], group_entries: usize) -> (Applied, Vec<Outcome>) {
-    // Clocks of changing leaders: not in order.
+    // Timestamps are out of order, as from the clocks of different leaders.
     run_at::<H>(keyspace, entries, group_entries, |index| (index as u64 * 7) % 5)
 }
 

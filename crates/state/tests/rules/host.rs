@@ -1,4 +1,4 @@
-//! What an engine runs on: something that can crash, and come back with what the engine had made durable.
+//! A host for an engine under test. It can crash, and reopen with the data that the engine made durable.
 
 use std::{path::Path, sync::Arc};
 
@@ -20,7 +20,7 @@ pub(crate) trait Host {
 
     fn engine(&self) -> Arc<Self::Engine>;
 
-    /// Loses all that was not durable. Nobody may hold the engine any more.
+    /// Loses all data that was not durable. All handles to the engine must have been dropped.
     fn crash(&mut self);
 
     fn open(&self, keyspace: Keyspace) -> StateMachine<Self::Engine> {

@@ -1,4 +1,5 @@
-//! The rules from outside: transcripts, a plain model, and snapshots, over every engine and both keyspaces.
+//! Tests of the state machine's public interface: transcripts, a reference model, and snapshots, on every engine and
+//! both keyspaces.
 
 #![allow(clippy::unwrap_used)]
 

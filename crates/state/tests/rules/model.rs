@@ -1,5 +1,4 @@
-//! The rules again, as plainly as they can be put: maps of vectors, no rows, no deltas. Usage is counted anew whenever
-//! it is asked for.
+//! A reference model of the state machine, using plain maps without rows or deltas. Usage is recounted on every query.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,11 +46,11 @@ pub(crate) struct Tenant {
     quota_bytes: Option<u64>,
     revision: u64,
     pub(crate) live: BTreeMap<Vec<u8>, Entry>,
-    /// How often keys were read or written since the eviction last came by.
+    /// How often each key was read or written since the eviction sweep last passed it.
     access_counts: BTreeMap<Vec<u8>, u8>,
-    /// The key that the eviction came by last.
+    /// The key that the eviction sweep passed last.
     passed: Vec<u8>,
-    /// The answers to requests: what they asked for, when, and what they got.
+    /// The idempotency records: each request's fingerprint, time and outcome.
     requests: BTreeMap<RequestId, ([u8; 16], u64, WritesOutcome)>,
 }
 
@@ -73,7 +72,7 @@ impl Tenant {
         Usage { bytes, keys: self.live.len() as u64, revision: self.revision }
     }
 
-    /// Ends the keys that are named and whose time has passed.
+    /// Removes those of `keys` that have expired.
     fn end_past<'a>(&mut self, keys: impl Iterator<Item = &'a [u8]>, now_ms: u64) {
         for key in keys {
             if self.live.get(key).is_some_and(|entry| entry.is_past(now_ms)) {
@@ -82,7 +81,7 @@ impl Tenant {
         }
     }
 
-    /// Ends every key whose time has passed. Answers how many.
+    /// Removes all expired keys, and returns their number.
     fn end_all_past(&mut self, now_ms: u64) -> u32 {
         let past = self.live.iter().filter(|(_, entry)| entry.is_past(now_ms)).map(|(key, _)| key.clone());
         let past: Vec<_> = past.collect();
@@ -102,7 +101,7 @@ impl Tenant {
         self.live.iter().filter(|(key, _)| !spared.contains(&***key)).map(size).sum()
     }
 
-    /// Removes keys of at least so many bytes, or none.
+    /// Evicts at least `bytes` of keys, or nothing.
     fn evict(&mut self, bytes: u64, spared: &BTreeSet<&[u8]>, eviction: Eviction) -> bool {
         let (others, before) = (self.evictable_bytes(spared), self.usage().bytes);
         while others >= bytes && before - self.usage().bytes < bytes {
@@ -255,13 +254,14 @@ impl Model {
         Self { keyspace, tenants: BTreeMap::new(), entities: BTreeMap::new(), fences: BTreeMap::new(), now_ms: 0 }
     }
 
-    /// Whether the command's first write is to a key whose time has passed.
+    /// Whether the command's first write is to an expired key.
     pub(crate) fn is_past(&self, data: &Writes) -> bool {
         let entry = || self.tenants.get(&data.scope)?.live.get(data.writes.first()?.key().as_bytes());
         entry().is_some_and(|entry| entry.is_past(self.now_ms))
     }
 
-    /// What comes of a command. How soon answers to requests go with their scope is left to `found`.
+    /// Applies a command, and returns the expected outcome. The model does not predict when an expiry or a purge of
+    /// idempotency records is done, and takes that from the real outcome `found`.
     pub(crate) fn apply(&mut self, command: &Command, found: &Outcome) -> Outcome {
         let decided = match (command, self.keyspace) {
             (Command::Writes(Writes { mode: Mode::Plain, control_index: 1.., .. }), Keyspace::Values) => {
@@ -406,7 +406,7 @@ impl Model {
         self.tenants.get(&scope).map_or(0, |tenant| tenant.revision)
     }
 
-    /// Does the writes to a copy of the tenant, which takes its place unless one was refused.
+    /// Applies the writes to a copy of the tenant, and keeps the copy unless a write was refused.
     fn write<A>(
         &mut self,
         data: &Writes,
@@ -452,7 +452,7 @@ impl Model {
         answer
     }
 
-    /// The tenant whose writes these are, unless they may not be done.
+    /// The tenant that the writes belong to, or the reason to reject them.
     fn admit(&self, data: &Writes) -> Result<Tenant, Rejection> {
         let tenant = match (self.tenants.get(&data.scope), self.keyspace) {
             (Some(tenant), _) if tenant.standing != Standing::Open => return Err(Rejection::ScopeGone),

@@ -1,4 +1,4 @@
-//! What an engine may hold when a state machine takes it over, and what is said of the rest.
+//! Tests which engine contents a state machine accepts when it opens, and its errors for the others.
 
 use state::{
     apply::{Payload, Shared, StateMachine},

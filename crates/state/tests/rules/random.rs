@@ -1,5 +1,5 @@
-//! Random histories against the model, with checkpoints, crashes and snapshots between them. After every step the
-//! books must equal a recount, and everything that can be read must equal the model.
+//! Checks random histories against the model, with checkpoints, crashes and snapshots in between. After every step,
+//! usage must equal a recount, and all readable state must equal the model.
 
 use std::ops::Range;
 
@@ -73,7 +73,7 @@ fn follow_batches<H: Host>(keyspace: Keyspace, cases: u32, batch: impl Strategy<
     TestRunner::new(config).run(&vec(step(batch), 1..40), |steps| follow::<H>(keyspace, &steps)).unwrap();
 }
 
-/// The time from one entry to the next: three to a slot of deadlines, about.
+/// The time between entries. About three entries fall in one expiry slot.
 const ENTRY_MS: u64 = 5_000;
 
 /// What happens next to a node.
@@ -81,7 +81,7 @@ const ENTRY_MS: u64 = 5_000;
 enum Step {
     Apply(Vec<Command>),
     Checkpoint,
-    /// All that is not durable is lost; the log brings it back.
+    /// Loses all data that is not durable. Replaying the log restores it.
     Crash,
     /// A new node takes over by a snapshot.
     Snapshot,
@@ -95,7 +95,7 @@ fn follow<H: Host>(keyspace: Keyspace, steps: &[Step]) -> Result<(), TestCaseErr
     for step in steps {
         match step {
             Step::Apply(commands) => {
-                // Now and then so much time goes by that answers to requests are forgotten.
+                // Periodically jump far enough ahead that idempotency records expire.
                 let now_ms = log.len() as u64 * ENTRY_MS + log.len() as u64 / 12 * 650_000;
                 let first = commands.first().and_then(Command::writes);
                 let foretold = first.and_then(|command| machine.reader().refusal(command, || now_ms).unwrap());
@@ -109,7 +109,7 @@ fn follow<H: Host>(keyspace: Keyspace, steps: &[Step]) -> Result<(), TestCaseErr
                 let refused = first.filter(|command| command.is_conditional()).and(expected.first());
                 match (foretold, refused) {
                     (Some(foretold), refused) => prop_assert_eq!(Some(&Outcome::Writes(foretold)), refused),
-                    // Of a scope without an account the log decides.
+                    // No refusal is predicted for a scope without an account: only applying the entry decides.
                     (None, Some(Outcome::Writes(WritesOutcome { revision: 1.., result: Err(refusal) }))) => {
                         let is_for_condition = matches!(
                             refusal.rejection,
@@ -146,7 +146,7 @@ fn follow<H: Host>(keyspace: Keyspace, steps: &[Step]) -> Result<(), TestCaseErr
     Ok(())
 }
 
-/// Applies what the machine has not applied of the log, as Raft would, and answers the last entry's outcomes.
+/// Applies the rest of the log, as Raft would, and returns the outcomes of the last entry.
 fn apply_rest<E: Engine>(machine: &mut StateMachine<E>, log: &[Batch]) -> Vec<Outcome> {
     let applied = machine.applied().position.map_or(0, |position| position.index as usize);
     let mut applying = machine.begin();
@@ -291,7 +291,7 @@ fn expiry() -> impl Strategy<Value = Expiry> {
 }
 
 fn ttl_ms() -> impl Strategy<Value = u64> {
-    // Gone by the next entry, after a few, and not in this history.
+    // Times to live that end by the next entry, after a few entries, or never within this history.
     prop_oneof![Just(1), 1..6 * ENTRY_MS, Just(1_000_000_000)]
 }
 
@@ -309,7 +309,7 @@ fn condition() -> impl Strategy<Value = Condition> {
 }
 
 fn key() -> impl Strategy<Value = Key> {
-    // Few, so that they meet; some contain each other; one is made of the bytes that ids end with.
+    // Few keys, so that commands collide. Some are prefixes of others, and one equals the last bytes of an id.
     let keys: [&[u8]; 6] = [b"a", b"ab", b"b", b"\0", b"\xff\xff", b"\0\0\0\x01"];
     proptest::sample::select(keys.to_vec()).prop_map(|key| Key::new(key, 64).unwrap())
 }

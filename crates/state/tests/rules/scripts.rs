@@ -1,8 +1,8 @@
-//! Transcripts: `tests/scripts/both` hold for both keyspaces, the others for one. Every command is a log entry and a
-//! transaction of its own; after each, the books are checked against a walk over all rows.
+//! Runs the transcripts. Those in `tests/scripts/both` apply to both keyspaces, and the others to one. Each command is
+//! its own log entry and transaction. After each, the usage accounting is checked against a scan of all rows.
 //!
-//! Names stand for ids: a scope, an API key's id and its secret's hash are all made of the name's letters. `scope`,
-//! `quota` and `end` do what each keyspace needs for the same effect, so that the transcripts can be the same.
+//! Scope ids, API key ids and secret hashes are derived from names. `scope`, `quota` and `end` issue the commands that
+//! each keyspace needs for the same effect, so that transcripts can be shared.
 
 use std::{collections::BTreeMap, error::Error, fmt::Write as _, fs, path::Path};
 
@@ -213,7 +213,7 @@ impl<H: Host> Runner<H> {
         self.apply(Command::Writes(Writes { scope, api_key, control_index, quota_bytes, writes: writes.into(), mode }))
     }
 
-    /// Sets so many keys: numbers with leading zeros, of `digits` bytes.
+    /// Sets a number of keys, named by zero-padded numbers of `digits` bytes.
     fn fill(&mut self, args: &mut ArgumentConsumer<'_>) -> Answer {
         let (scope, count): (_, usize) = (scope(positional(args)?), positional(args)?.parse()?);
         let digits: usize = args.take_key("digits").unwrap_or("6").parse()?;
@@ -256,7 +256,7 @@ impl<H: Host> Runner<H> {
         })
     }
 
-    /// What the leader does when keys are due.
+    /// Removes expired keys, as the leader does when they are due.
     fn expire(&mut self, args: &mut ArgumentConsumer<'_>) -> Answer {
         let keys_max = args.take_key("keys").unwrap_or("100").parse()?;
         let due = self.machine.reader().expiries_due(Slot::FIRST, self.time_unix_ms)?;

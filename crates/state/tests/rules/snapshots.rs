@@ -1,4 +1,4 @@
-//! Snapshots: whole ones arrive however they are cut, and damaged ones change nothing.
+//! Tests that a snapshot installs however it is split into pieces, and that a damaged one changes nothing.
 
 use proptest::prelude::*;
 use state::{
@@ -158,7 +158,7 @@ fn a_page_is_the_same_however_far_it_reads_ahead() {
     let after = Page::new("", PageStart::After(999_u32.to_be_bytes().to_vec()), 300).unwrap();
     assert_eq!(numbers(&after), (1_000..1_300).collect::<Vec<_>>());
 
-    // One page is one view: what happens meanwhile does not show in it.
+    // A page is read from one view, so concurrent changes do not affect it.
     let mut keys = reader.keys(ScopeId::ROOT, &page(0, 1_000));
     let first = keys.next().unwrap().unwrap();
     install(&mut machine, &export(&filled(Keyspace::Cache, 1, 1)).concat(), 100).unwrap();

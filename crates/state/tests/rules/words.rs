@@ -1,4 +1,4 @@
-//! The words of the transcripts: names for ids, arguments for commands, lines for outcomes.
+//! The syntax of transcripts: derives ids from names, parses arguments, and formats outcomes.
 
 use std::error::Error;
 

@@ -1,4 +1,4 @@
-//! The faulty disk itself: what a crash keeps, and what is refused.
+//! Tests of the faulty disk itself: which data survives a crash, and which operations fail.
 
 use std::{collections::BTreeSet, io::ErrorKind, path::Path};
 

@@ -1,4 +1,4 @@
-//! The engines, over a disk in memory that crashes, fails and fills up; and that disk itself.
+//! Tests of the engines on an in-memory disk that crashes, fails and fills up, and of that disk itself.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 

@@ -1,5 +1,5 @@
-//! Random histories of an engine beside a plain map. The disk engine's are interrupted by crashes: what is found
-//! afterwards is exactly what the last checkpoint left, or the one that the crash interrupted.
+//! Compares an engine with a plain map over random histories. The disk engine also crashes, and must then hold exactly
+//! the last completed checkpoint or the interrupted one.
 
 use std::{collections::BTreeMap, io::ErrorKind, path::Path, sync::Arc};
 
@@ -136,7 +136,7 @@ fn rows(model: &Model) -> impl Iterator<Item = Result<(Bytes, Bytes), Error>> + 
     model.iter().map(|(key, value)| Ok((key.clone(), value.clone())))
 }
 
-/// An engine, what it should hold, and what it has shown before.
+/// An engine, its expected contents, and the views taken earlier.
 struct History<E: Engine> {
     engine: E,
     committed: Model,
@@ -306,7 +306,7 @@ impl Mortal {
         self
     }
 
-    /// Ends, by a crash or in order, and starts again. What was not checkpointed is gone.
+    /// Crashes or closes the engine, and reopens it. Writes since the last checkpoint are lost.
     fn reopen(mut self, crash_seed: Option<Option<u64>>) -> Self {
         if let Some(seed) = crash_seed {
             crash(&self.disk, seed);

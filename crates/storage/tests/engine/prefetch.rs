@@ -1,4 +1,4 @@
-//! Rows that are read together, from a disk on which some reads have to wait.
+//! Tests prefetching of rows from a disk on which some reads block.
 
 use std::{path::Path, sync::Arc, task::Poll};
 

@@ -20,7 +20,7 @@ struct Store {
 }
 
 impl Store {
-    /// A store with so many short rows that a few further writes do not make a pass due.
+    /// A store with enough short rows that a few more writes do not trigger a compaction pass.
     fn with_short_rows(count: u32) -> Self {
         let mut store = Self::open(FaultyDisk::new(), BTreeMap::new());
         store.put("short", 0..count, 100);
@@ -98,7 +98,7 @@ fn key(prefix: &str, number: u32) -> Bytes {
 
 #[test]
 fn a_trickle_of_long_values_leaves_few_files_and_does_not_rewrite_the_store() {
-    // Compaction leaves 128 MiB to the log. It must bound the files with less free space too.
+    // Compaction reserves 128 MiB for the log. It must bound the number of files even when less is free.
     for (free_bytes, files_max) in [(1 << 40, 15), (16 * MIB, 40)] {
         let mut store = Store::with_short_rows(80_000);
         store.disk.set_capacity(Some(store.disk.used_bytes() + free_bytes));

@@ -297,7 +297,7 @@ fn a_copy_that_the_disk_has_not_taken_is_not_served_from_memory() {
     }
 }
 
-/// Writes a file anew, and does not sync it.
+/// Rewrites a file with the same content, without syncing it.
 fn copy_over_itself(disk: &FaultyDisk, path: &Path) {
     let file = disk.open(path).unwrap();
     let mut whole = vec![0; file.len().unwrap() as usize];

@@ -1,4 +1,4 @@
-//! `insidb-overload`: asks real nodes for far more than they can serve, and says what became of it.
+//! `insidb-overload`: sends real nodes far more load than they can serve, and reports the results.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program that tells what it does")]
 

@@ -1,10 +1,10 @@
-//! A run without a flaw, and each flaw that the judge is there for.
+//! Tests that the judge accepts a correct run, and detects each kind of violation.
 
 use super::*;
 use crate::schedule::FaultKind;
 
 const MS: u64 = 1_000_000;
-/// The least value that somebody writes.
+/// The smallest value that a client writes.
 const STEP: i64 = 1_000_000;
 
 fn operation(store: Store, key: &str, request: Request, called_ms: u64, answer: Option<Answer>) -> Operation {
@@ -149,7 +149,7 @@ fn each_flaw_of_the_end_is_found() {
 
 #[test]
 fn quotas_that_are_passed_are_found() {
-    // Above the quota, it may fall and stay, and not grow.
+    // Usage above the quota may fall or stay the same, but must not grow.
     is_found("quotas", &with(None, Some(usage_event(12, 151)), Some(usage_event(12, 150))));
     let raised = [
         quotas_event(20, true, 100),

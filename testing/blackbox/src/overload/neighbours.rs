@@ -1,8 +1,9 @@
 //! Measures how a tenant that sends a hundred times its rate limit affects another tenant.
 //!
-//! The noise of a shared machine is larger than what is looked for, so three kinds of rounds take turns: the *quiet* tenant
-//! alone; with the *noisy* one on the same nodes; and with the same noise on a node *beside*, which takes as much of the
-//! machine and shares nothing else. The quiet tenant's load is open: it does not ask less when it is answered late.
+//! The noise of a shared machine exceeds the effect to be measured, so three kinds of rounds alternate: the *quiet*
+//! tenant alone, with the *noisy* tenant on the same nodes, and with the noisy tenant on a separate node *beside* them.
+//! The last kind loads the machine equally but shares nothing else. The quiet tenant runs an open loop, so late
+//! responses do not reduce its load.
 
 use std::{fmt, thread, time::Duration};
 
@@ -15,13 +16,13 @@ use super::{
     wire::request,
 };
 
-/// Connections of each of the two.
+/// The number of connections per tenant.
 const CONNECTIONS: usize = 16;
-/// Keys that each of them uses.
+/// The number of keys per tenant.
 const KEYS: usize = 1_000;
 /// The limit of the noisy tenant, in requests per second.
 const NOISY_RATE: u32 = 50;
-/// How many times as much it asks for.
+/// The noisy tenant's load, as a multiple of its rate limit.
 const NOISY_FACTOR: u32 = 100;
 
 /// The quiet tenant's operation.
@@ -46,7 +47,8 @@ enum Noise {
 pub struct Neighbours {
     /// The quiet tenant's operation.
     pub verb: Verb,
-    /// Its p99 when it was alone, with the noise on the same nodes, and beside them; one a round.
+    /// The quiet tenant's p99 latency in each round: alone, with the noisy tenant on the same nodes, and with it on a
+    /// separate node.
     pub p99: [Vec<Duration>; 3],
     /// The quiet tenant's answers in all rounds.
     pub quiet: Tally,
@@ -75,7 +77,7 @@ impl Neighbours {
         same.as_secs_f64() / alone.as_secs_f64().max(1e-6)
     }
 
-    /// As above, but against the same noise on a node beside.
+    /// As [`Self::factor`], but relative to the same noise on a separate node.
     #[must_use]
     pub fn factor_of_sharing(&self) -> f64 {
         let [_, same, beside] = self.medians();
@@ -120,7 +122,7 @@ pub(super) fn requests(verb: Verb, key: &str) -> Vec<Vec<u8>> {
     (0..KEYS).map(request).collect()
 }
 
-/// Has the two share nodes, in so many rounds of each kind; `beside` is a node that has nothing to do with them.
+/// Runs the rounds with the two tenants. `beside` is a separate node for the control rounds.
 pub(super) fn measure(
     verb: Verb,
     nodes: &Nodes,
@@ -135,7 +137,7 @@ pub(super) fn measure(
     let quiet = here.block_on(nodes.tenant(&format!("quiet-{name}"), 1_000_000))?;
     let noisy = here.block_on(nodes.tenant(&format!("noisy-{name}"), NOISY_RATE.into()))?;
     let noisy_beside = here.block_on(beside.tenant(&format!("noisy-{name}"), NOISY_RATE.into()))?;
-    // What gets find, and connections of the past, are not measured.
+    // Write the keys that gets will read. This warm-up is not measured.
     let filled = Target::new(&nodes.public(), requests(Verb::Set, &quiet));
     here.block_on(pace::closed(&filled, CONNECTIONS, Duration::from_secs(1)));
     let mut found = Neighbours { verb, p99: Default::default(), quiet: Tally::default(), noisy: Tally::default() };

@@ -1,4 +1,4 @@
-//! The nodes: real processes, started by `insid dev` as anybody would, and what the system says of them.
+//! Starts real nodes with `insid dev`, and reads their resource usage from the operating system.
 
 use std::{
     fs,
@@ -49,7 +49,7 @@ impl Nodes {
         if count > 1 {
             command.args(["--nodes", &count.to_string()]);
         }
-        // A line for each request would be the most that a busy node does.
+        // Logging every request would dominate the work of a busy node.
         command.env_remove("RUST_LOG").env("INSIDB_LOG_LEVEL", "warn");
         for (name, value) in settings {
             command.env(format!("INSIDB_{}", name.to_uppercase()), value.to_string());
@@ -67,7 +67,7 @@ impl Nodes {
         Ok(started)
     }
 
-    /// The node writes them when it is ready.
+    /// Waits for the addresses that the node writes once it is ready.
     fn await_addresses(&mut self, home: &Path) -> anyhow::Result<Addresses> {
         let deadline = Instant::now() + WAIT_MAX;
         let path = home.join("addresses.json");
@@ -113,7 +113,7 @@ impl Nodes {
         Ok(made.key)
     }
 
-    /// Ends the nodes in order.
+    /// Stops the nodes gracefully.
     pub(super) fn stop(mut self) -> anyhow::Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("a process has no id")?;
         kill_process(pid, Signal::TERM).context("cannot end the nodes")?;
@@ -131,7 +131,7 @@ impl Nodes {
 
 impl Drop for Nodes {
     fn drop(&mut self) {
-        // Nodes of a cluster end with the process that started them.
+        // The nodes of a cluster exit with their parent process.
         drop(self.child.kill());
         drop(self.child.wait());
     }
@@ -143,7 +143,7 @@ fn find_process(config: &Path) -> anyhow::Result<u32> {
     for entry in fs::read_dir("/proc").context("cannot read /proc")? {
         let entry = entry.context("cannot read /proc")?;
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
-        // A process that has ended meanwhile is not the one.
+        // Skip a process that has exited meanwhile.
         let arguments = fs::read(entry.path().join("cmdline")).unwrap_or_default();
         if arguments.split(|byte| *byte == 0).any(|argument| argument == config.as_bytes()) {
             return Ok(pid);
@@ -157,7 +157,7 @@ impl Node {
         Path::new("/proc").join(self.pid.to_string())
     }
 
-    /// A line of the process's status, in bytes.
+    /// Reads a memory field of `/proc/<pid>/status`, in bytes.
     fn memory(&self, name: &str) -> anyhow::Result<u64> {
         let status = fs::read_to_string(self.proc().join("status")).context("a node is gone")?;
         let line = status.lines().find_map(|line| line.strip_prefix(name)).context("the system tells no memory")?;
@@ -170,7 +170,7 @@ impl Node {
         self.memory("VmRSS")
     }
 
-    /// The most that it held since [`Node::forget_peak`], in bytes.
+    /// The peak resident memory since [`Node::forget_peak`], in bytes.
     pub(super) fn peak_bytes(&self) -> anyhow::Result<u64> {
         self.memory("VmHWM")
     }
@@ -185,7 +185,7 @@ impl Node {
     }
 }
 
-/// Has this process, and those that it starts, open as many files as the system allows; answers how many.
+/// Raises the open file limit of this process and its children to the maximum, and returns it.
 pub(super) fn raise_file_limit() -> anyhow::Result<u64> {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })

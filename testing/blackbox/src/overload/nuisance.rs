@@ -1,5 +1,4 @@
-//! Clients that cost more than they ask: they say nothing, or one byte now and then, or read as slowly, or send as much as
-//! they may, and more.
+//! Misbehaving clients that tie up resources: they stay silent, send or read very slowly, or send oversized bodies.
 
 use std::{cell::RefCell, collections::BTreeMap, fmt, io, net::SocketAddr, rc::Rc, time::Duration};
 
@@ -15,9 +14,9 @@ use super::wire::{self, Connection};
 
 /// The pause between two bytes of a slow client.
 const BYTE_PAUSE: Duration = Duration::from_millis(500);
-/// The pause before a connection is made anew.
+/// The pause before reconnecting.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
-/// How many large answers a slow reader asks for at once: more than the system's own buffers take.
+/// How many large responses a slow reader requests at once: enough to overflow the socket buffers.
 const PIPELINED: usize = 12;
 /// The receive buffer of a slow reader's socket.
 const RECEIVE_BYTES: u32 = 4 * 1024;
@@ -25,15 +24,15 @@ const RECEIVE_BYTES: u32 = 4 * 1024;
 /// A kind of misbehaving client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Nuisance {
-    /// Connects, and says nothing.
+    /// Connects, and sends nothing.
     Silent,
     /// Sends the head of a request, a byte at a time.
     SlowHead,
     /// Sends a body, a byte at a time.
     SlowBody,
-    /// Asks for large values and takes a byte at a time.
+    /// Requests large values, and reads them a byte at a time.
     SlowReader,
-    /// Sends bodies as large as they may be, and larger, as fast as they are answered.
+    /// Sends bodies at and above the size limit, as fast as they are answered.
     HugeBody,
 }
 
@@ -54,11 +53,11 @@ impl fmt::Display for Nuisance {
 pub struct Fate {
     /// Connections made.
     pub connections: u64,
-    /// Connections that a node ended.
+    /// Connections that a node closed.
     pub ended: u64,
     /// Connections that could not be made.
     pub refused: u64,
-    /// Answers, by status: of huge bodies alone.
+    /// The number of responses by status, counted only for huge bodies.
     pub statuses: BTreeMap<u16, u64>,
 }
 
@@ -68,15 +67,15 @@ pub(super) type Fates = BTreeMap<Nuisance, Fate>;
 /// The requests and targets of the misbehaving clients.
 pub(super) struct Means {
     pub(super) addresses: Vec<SocketAddr>,
-    /// A tenant's key with no rate worth the name.
+    /// A tenant's API key with a practically unlimited rate.
     pub(super) key: String,
     /// The key of a large value in the Cache.
     pub(super) large: String,
-    /// A body as large as a legal one is, one that the bound on values refuses, and one that is refused unread.
+    /// Three requests: the largest legal body, one with an oversized value, and one that is refused without being read.
     pub(super) huge: Vec<Vec<u8>>,
 }
 
-/// Is a nuisance until it is told to stop, with so many connections of each kind; tells of each one that it makes.
+/// Runs misbehaving clients of each kind until stopped, and reports each connection that it opens.
 pub(super) async fn annoy(
     means: Means,
     counts: &[(Nuisance, usize)],
@@ -116,7 +115,7 @@ impl Annoyer {
     async fn run(mut self) {
         loop {
             let address = self.means.addresses[self.number % self.means.addresses.len()];
-            // It ends by the node's doing alone: the program's own end drops it where it stands.
+            // This returns only through the node's action. At shutdown the future is dropped instead.
             let done = self.annoy(address).await;
             let fate =
                 |count: fn(&mut Fate) -> &mut u64| *count(self.fates.borrow_mut().entry(self.kind).or_default()) += 1;
@@ -185,7 +184,7 @@ impl Annoyer {
     }
 }
 
-/// Sends a byte at a time, and nothing at the end, until the other side ends the connection.
+/// Sends `bytes` one at a time and then stays silent, until the peer closes the connection.
 async fn drip(stream: &mut TcpStream, bytes: &[u8]) {
     let (mut reader, mut writer) = stream.split();
     let send = async {

@@ -1,10 +1,9 @@
-//! Requests at a given pace, and as fast as they are answered.
+//! Open-loop and closed-loop load generation.
 //!
-//! In the *open loop* a request is due at its time, whether or not earlier ones were answered, and its latency counts from
-//! when it was due: a node that stands still for a second is not asked less meanwhile. Whichever connection is free takes
-//! the next request. One that no connection could send for [`LATE_MAX`] is counted as unsent: the load could not be
-//! made, and the report says so. In the *closed loop* each connection asks again when it was answered: what comes of it is
-//! what the node can serve.
+//! In the *open loop*, each request is due at a fixed time regardless of earlier responses, and its latency counts from
+//! that time. So a stalled node does not reduce the load. Any free connection sends the next request. A request that no
+//! connection could send within [`LATE_MAX`] is reported as unsent. In the *closed loop*, each connection sends its
+//! next request when the previous one is answered, which measures the node's capacity.
 
 use std::{
     cell::{Cell, RefCell},
@@ -30,7 +29,7 @@ const FIRST_ANSWER_WAIT_MAX: Duration = Duration::from_secs(30);
 /// How long requests that are in flight at the end of a load may still take.
 const LAST_ANSWER_WAIT_MAX: Duration = Duration::from_secs(15);
 
-/// Times, in microseconds.
+/// Latency samples, in microseconds.
 #[derive(Clone, Debug, Default)]
 pub struct Times {
     micros: Vec<u32>,
@@ -47,7 +46,7 @@ impl Times {
         self.micros.len()
     }
 
-    /// The time that so many of a thousand stay below; nothing of nothing is zero.
+    /// The quantile at `permille` thousandths. Zero if there are no samples.
     #[must_use]
     pub fn permille(&self, permille: usize) -> Duration {
         let mut sorted = self.micros.clone();
@@ -64,11 +63,11 @@ impl Times {
 /// The results of many requests.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
-    /// How long those took that were served, from when they were due.
+    /// The latencies of served requests, measured from their due times.
     pub accepted: Times,
-    /// How long those took that were refused with 429 or 503, from when they were sent.
+    /// The latencies of requests that were refused with 429 or 503, measured from when they were sent.
     pub refused: Times,
-    /// How many there were of each status.
+    /// The number of responses by status.
     pub statuses: BTreeMap<u16, u64>,
     /// Requests that no connection was free to send in time.
     pub unsent: u64,
@@ -89,7 +88,7 @@ impl Tally {
         }
     }
 
-    /// Adds what another has.
+    /// Merges `other` into this tally.
     pub(super) fn append(&mut self, mut other: Self) {
         self.accepted.append(&mut other.accepted);
         self.refused.append(&mut other.refused);
@@ -119,7 +118,7 @@ impl Tally {
 pub(super) struct Target {
     /// Connections are spread over these.
     pub(super) addresses: Rc<[SocketAddr]>,
-    /// Asked one after another, again and again.
+    /// The requests, which are sent in a cycle.
     pub(super) requests: Rc<[Vec<u8>]>,
 }
 
@@ -142,7 +141,7 @@ impl Target {
 struct Pace {
     start: Instant,
     until: Instant,
-    /// None: the next is due when somebody can send it.
+    /// The request rate. `None` for a closed loop.
     per_second: Option<f64>,
     next: Cell<u64>,
     unsent: Cell<u64>,
@@ -170,12 +169,12 @@ impl Pace {
     }
 }
 
-/// Asks for a time, each connection as fast as it is answered.
+/// Runs a closed loop for `time`.
 pub(super) async fn closed(target: &Target, connections: usize, time: Duration) -> Tally {
     run(target, connections, None, time).await
 }
 
-/// Asks for a time, so many a second. The time begins when all connections are made, and answered once.
+/// Runs an open loop at `per_second` for `time`. The clock starts once every connection has had a first response.
 pub(super) async fn open(target: &Target, connections: usize, per_second: f64, time: Duration) -> Tally {
     run(target, connections, Some(per_second), time).await
 }
@@ -207,8 +206,8 @@ async fn run(target: &Target, connections: usize, per_second: Option<f64>, time:
     tally
 }
 
-/// A connection that a node has answered on. Made is not enough: a system makes connections that its node has not taken in
-/// yet, and where many come at once it may be seconds until it does.
+/// Opens a connection and waits for a first response. Connecting is not enough: the kernel completes handshakes before
+/// the node accepts them, which can take seconds in a burst.
 async fn first_exchange(target: &Target, number: usize) -> Option<Connection> {
     let exchange = async {
         let mut connection = Connection::open(target.address(number)).await.ok()?;

@@ -23,7 +23,7 @@ pub struct Round {
     pub fates: std::collections::BTreeMap<Nuisance, Fate>,
     /// The operator's observations during the overload.
     pub sight: Sight,
-    /// Bytes of memory of each node: before, at most, and the bound.
+    /// Each node's memory in bytes: before the load, at its peak, and its bound.
     pub memory: Vec<(u64, u64, u64)>,
 }
 

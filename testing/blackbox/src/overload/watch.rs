@@ -17,7 +17,7 @@ use super::{
     wire::{Connection, request},
 };
 
-/// The pause between two looks.
+/// The pause between two probes.
 const PACE: Duration = Duration::from_millis(200);
 /// A probe that is not answered within this time has failed.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -27,19 +27,19 @@ const PROBE_WAIT_MAX: Duration = Duration::from_secs(5);
 pub struct Sight {
     /// Answers to `/livez` and to `cluster status`.
     pub answered: u64,
-    /// Probes that failed, and why the last did.
+    /// The number of failed probes.
     pub failed: u64,
     /// Why the last one failed.
     pub last_failure: String,
     /// How long the slowest answer took.
     pub slowest: Duration,
-    /// The leaders of both groups and their terms: one, where nothing moved.
+    /// Each distinct combination of leaders and terms of both groups. There is only one if no election happened.
     pub leaderships: BTreeSet<String>,
     /// The most files and connections that the nodes had open together.
     pub files: usize,
 }
 
-/// Looks until it is told to stop, and once at least.
+/// Probes the nodes until `stop` is set, and at least once.
 pub(super) fn watch(nodes: &Nodes, stop: &AtomicBool) -> anyhow::Result<Sight> {
     let runtime = Builder::new_current_thread().enable_all().build().context("cannot start a runtime")?;
     runtime.block_on(async {
@@ -65,7 +65,7 @@ pub(super) fn watch(nodes: &Nodes, stop: &AtomicBool) -> anyhow::Result<Sight> {
                     node.and_then(|node| if of_cache { node.cache.as_ref()?.term } else { node.values.term })
                 };
                 let (values, cache) = (term(&cluster.leader, false), term(&cluster.cache_leader, true));
-                // A look that met a busy leader tells nothing about it.
+                // Skip a probe whose status lacks a term because the leader was busy.
                 if let (Some(values), Some(cache_term)) = (values, cache) {
                     let (leader, cache_leader) =
                         (cluster.leader.unwrap_or_default(), cluster.cache_leader.unwrap_or_default());

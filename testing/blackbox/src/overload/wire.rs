@@ -33,7 +33,7 @@ pub(super) fn head(path: &str, key: &str, body_bytes: usize) -> Vec<u8> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) status: u16,
-    /// The connection ends with it.
+    /// Whether the server closes the connection after this response.
     pub(super) is_last: bool,
 }
 

@@ -1,8 +1,8 @@
-//! The operations without an outcome, and which of them, one after another, make the register hold what an answer needs.
+//! Finds chains of operations with unknown outcome that give the register the value that an answer needs.
 //!
-//! They are looked for backwards: from what is needed to what makes it, and from what that needs on, up to a write that needs
-//! nothing, or to what the register holds. A chain holds none that changes nothing, and nothing before a blind write: both
-//! would only use up what may be needed later.
+//! The search runs backwards: from the needed value to an operation that produces it, then to the value which that
+//! operation needs, until it reaches a blind write or the register's current value. A chain contains no no-ops and
+//! nothing before a blind write, since both would only consume operations that may be needed later.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,20 +12,20 @@ use crate::register::{Answer, Content, Request};
 /// The value that an answer requires the register to hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Goal {
-    /// This.
+    /// Exactly this content.
     Exactly(Content),
-    /// A number up to this, where absent counts as 0: what a sum that was cut off at 0 needs.
+    /// A number up to this one, with absent counting as 0. A bump whose sum was clamped at 0 needs this.
     AtMost(i64),
-    /// Anything but this.
+    /// Any content except this.
     Not(Content),
 }
 
 impl Goal {
-    /// What this answer to this request needs: one of these. Nothing is needed, or nothing helps, where there is none.
+    /// The alternative goals under which `request` gives `answer`. Empty if the answer needs nothing, or is impossible.
     pub(super) fn of(request: Request, answer: Answer) -> Vec<Self> {
         match (request, answer) {
             (Request::Get, Answer::Content(content)) => vec![Self::Exactly(content)],
-            // It fits everywhere, and may be what makes the key absent.
+            // An expiry matches in any state, but it can make the key absent only if the key holds its value.
             (Request::Expire(value), _) => vec![Self::Exactly(Some(value))],
             (Request::SetNx(_), Answer::Met(true)) => vec![Self::Exactly(None)],
             (Request::SetNx(_), Answer::Met(false)) => vec![Self::Not(None)],
@@ -56,7 +56,7 @@ fn before_bump(by: i64, sum: i64) -> Vec<Goal> {
     }
 }
 
-/// How many operations of each kind have taken effect: the first called of each.
+/// How many operations of each [`Kind`] have taken effect. They are used in call order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Used(Vec<u32>);
 
@@ -66,34 +66,34 @@ impl Used {
     }
 }
 
-/// Of what was used, what can still be missed.
+/// The counts of consumed unknown operations that the rest of the history could still need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Missed(Vec<u32>);
 
 impl Missed {
-    /// Whether the other misses all of this too.
+    /// Whether `other` has consumed at least as many of every kind.
     pub(super) fn is_within(&self, other: &Self) -> bool {
         self.0.iter().zip(&other.0).all(|(own, other)| own <= other)
     }
 }
 
-/// What a kind is when nobody asks for its value any more.
+/// The remaining use of a [`Kind`] once no operation depends on its particular value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Spent {
-    /// As good as any other write.
+    /// It is interchangeable with any other blind write.
     Write,
-    /// As good as any other write where there is nothing.
+    /// It is interchangeable with any other write to an absent key.
     WriteWhereAbsent,
-    /// Of no use.
+    /// It can no longer explain any answer.
     Nothing,
 }
 
-/// Operations without an outcome that are equal.
+/// A group of identical operations with unknown outcome.
 struct Kind {
     request: Request,
-    /// In their order.
+    /// The call times, in ascending order.
     calls: Vec<u64>,
-    /// Up to where anybody asks for just this one.
+    /// The index from which no answered operation depends on this particular kind.
     last: usize,
     spent: Spent,
 }
@@ -101,20 +101,20 @@ struct Kind {
 /// Operations that take effect one after another.
 pub(super) struct Chain {
     pub(super) requests: Vec<Request>,
-    /// With what was used before.
+    /// The unknown operations consumed so far, including this chain's.
     pub(super) used: Used,
 }
 
-/// All operations without an outcome, equal ones together.
+/// All operations with unknown outcome, grouped by request.
 pub(super) struct Unknowns {
     kinds: Vec<Kind>,
-    /// Up to where a condition failed.
+    /// The index from which no answered operation has a failed condition.
     last_refuted: usize,
-    /// Which kinds write a value.
+    /// For each value, the kinds that write it.
     writers: HashMap<Content, Vec<usize>>,
-    /// Which kinds add.
+    /// The kinds that are bumps, with their amounts.
     bumps: Vec<(usize, i64)>,
-    /// Every number from which additions may begin.
+    /// Every number from which a chain of bumps may start.
     sources: BTreeSet<i64>,
 }
 
@@ -146,7 +146,7 @@ impl Unknowns {
             }
             Request::Delete => (Some(None), usize::MAX, Spent::Nothing),
             Request::Bump(_) => (None, usize::MAX, Spent::Nothing),
-            // An expiry comes about: it is always answered.
+            // Never unknown: such reads are dropped, and expiries are always recorded as answered.
             Request::Get | Request::Expire(_) => (None, 0, Spent::Nothing),
         };
         if let Some(written) = written {
@@ -160,9 +160,9 @@ impl Unknowns {
         number
     }
 
-    /// What of `used` can be missed where the answered operations before `first` are explained. Where all that is left of
-    /// some kinds is as good, it counts how many of them all were used: each was called before, so that the others of them that
-    /// were called are there.
+    /// Reduces `used` to the counts that still matter once the answered operations before `first` are explained. Kinds
+    /// that have become interchangeable are summed. That is sound because each used operation was already called, so
+    /// the unused ones that were called remain available.
     pub(super) fn missed(&self, used: &Used, first: usize) -> Missed {
         let (mut writes, mut writes_where_absent) = (0, 0);
         let mut missed = Vec::with_capacity(used.0.len() + 2);
@@ -184,8 +184,8 @@ impl Unknowns {
         Used(vec![0; self.kinds.len()])
     }
 
-    /// All chains that lead from a place to where `goal` is met, of what was called up to the horizon, and how many steps it
-    /// took to find them. None is missing unless the steps are more than the budget.
+    /// Returns all chains of operations called by `horizon` that lead from `place` to `goal`, and the number of steps
+    /// taken. The list is complete unless the steps exceed `budget`.
     pub(super) fn chains(&self, goal: Goal, place: &Place, horizon: u64, budget: usize) -> (Vec<Chain>, usize) {
         let Place { first, content, .. } = *place;
         let mut looking = Looking { unknowns: self, first, content, horizon, budget, steps: 0, found: Vec::new() };
@@ -208,7 +208,7 @@ struct Looking<'a> {
 }
 
 impl Looking<'_> {
-    /// Finds what comes before `later`, which holds the chain's end, last first.
+    /// Extends a chain backwards until `goal` is met. `later` holds the end of the chain, in reverse order.
     fn look(&mut self, goal: Goal, used: &mut Used, later: &mut Vec<Request>) {
         self.steps += 1;
         if self.steps > self.budget {
@@ -236,12 +236,13 @@ impl Looking<'_> {
                 }
                 self.bumps(goal, used, later);
             }
-            // It holds just what it must not: whatever changes it will do, and a chain's rest can follow the answer.
+            // The register holds the one excluded value, so any change is enough. The rest of a longer chain can follow
+            // the answer.
             Goal::Not(_) => self.any_change(used, later),
         }
     }
 
-    /// Uses each operation that changes what the register holds, but of those that are as good as one another only one.
+    /// Tries each operation that changes the register's value, but only one of those that are interchangeable.
     fn any_change(&mut self, used: &mut Used, later: &mut Vec<Request>) {
         let mut spent: Vec<Spent> = Vec::new();
         for (number, kind) in self.unknowns.kinds.iter().enumerate() {
@@ -258,7 +259,7 @@ impl Looking<'_> {
         }
     }
 
-    /// Uses a write that leaves what is needed, and looks for what it needs itself.
+    /// Uses a write that produces the needed value, and then searches for that write's own precondition.
     fn write(&mut self, kind: usize, used: &mut Used, later: &mut Vec<Request>) {
         let needs = match self.unknowns.kinds[kind].request {
             Request::SetNx(_) => Some(Goal::Exactly(None)),
@@ -272,7 +273,7 @@ impl Looking<'_> {
         });
     }
 
-    /// Uses each addition after which `goal` is met, where that can still be reached.
+    /// Tries each bump that would meet `goal`, if the value that it needs is reachable.
     fn bumps(&mut self, goal: Goal, used: &mut Used, later: &mut Vec<Request>) {
         let unknowns = self.unknowns;
         for (kind, by) in &unknowns.bumps {
@@ -289,7 +290,7 @@ impl Looking<'_> {
         }
     }
 
-    /// Whether the additions that are left lead from anywhere to the number that is needed.
+    /// Whether the remaining bumps could reach the needed number from any possible starting value.
     fn is_in_reach(&self, goal: Goal, used: &Used) -> bool {
         let Goal::Exactly(Some(wanted)) = goal else { return true };
         let (mut up, mut down) = (0_i64, 0_i64);
@@ -299,7 +300,7 @@ impl Looking<'_> {
             (up, down) = (up.saturating_add(sum.max(0)), down.saturating_add(sum.min(0)));
         }
         let range = wanted.saturating_sub(up)..=wanted.saturating_sub(down);
-        // A sum that was cut off at 0 begins anew from there.
+        // `sources` includes 0, because a sum that is clamped at 0 restarts from there.
         self.content.is_some_and(|content| range.contains(&content))
             || self.unknowns.sources.range(range).next().is_some()
     }
@@ -321,7 +322,7 @@ impl Looking<'_> {
         }
     }
 
-    /// A chain that begins with what needs nothing.
+    /// Records a complete chain, whose first operation has no precondition.
     fn end(&mut self, used: &Used, later: &[Request]) {
         self.steps += 1;
         self.found.push(Chain { requests: later.iter().rev().copied().collect(), used: used.clone() });

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Answer, Clients, Pending, TWINS};
 
-/// How often a write is sent at most.
+/// The maximum number of attempts per write.
 const TRIES_MAX: u32 = 12;
 
 /// A write with an idempotency key.
@@ -19,7 +19,7 @@ pub(super) struct Again {
     below: String,
     body: Value,
     tries: u32,
-    /// An earlier try may have been done, or may still be.
+    /// Whether an earlier attempt may have been applied, or may still be.
     may_be_done: bool,
 }
 
@@ -48,7 +48,7 @@ impl Again {
         let problem: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let is_unknown = [Code::OutcomeUnknown, Code::Internal].iter().any(|code| problem["code"] == code.as_str());
         self.may_be_done |= is_unknown;
-        // Refused now, it may be done all the same: an earlier try may still be on its way.
+        // A refusal is not final if an earlier attempt may still be in flight.
         if answer.status == 200 || !self.may_be_done || problem["code"] == Reason::UpgradeUnfinished.as_str() {
             Meaning::Final
         } else {
@@ -58,7 +58,7 @@ impl Again {
 }
 
 impl Clients {
-    /// Sends a write again if it is not known what became of it. Gives it back with its last answer once it is not sent any more.
+    /// Retries a write whose outcome is unknown. Returns the write with its last response once it is no longer retried.
     pub(super) fn send_again(
         &mut self,
         now: u64,
@@ -93,7 +93,7 @@ impl Clients {
         operation.store == Store::Values || !self.tenants[tenant].evicts
     }
 
-    /// Writes two keys together, or reads both: they never differ.
+    /// Writes both twin keys in one batch, or reads both. Their values must never differ.
     pub(super) fn ask_twins(&mut self, now: u64, tenant: usize) {
         let (to, key) = (self.any_node(), self.tenants[tenant].key.clone());
         // A Cache that evicts may remove one of the two keys.
@@ -109,7 +109,7 @@ impl Clients {
         let set = |name: &str| json!({"op": "set", "key": name, "value": self.next_value.to_string()});
         let mut writes = vec![set(TWINS[0]), set(TWINS[1])];
         if self.twins.chance(300) {
-            // Refused, with all before it.
+            // This write always fails, so the whole batch must be refused.
             writes.push(json!({"op": "cas", "key": TWINS[0], "old_value": "no", "new_value": "never"}));
         }
         let below = format!("{root}{}", path::BATCH);

@@ -1,8 +1,8 @@
 //! Tells the oracle when values expire.
 //!
-//! A value with a time to live ends between two moments: that long after its write was called, and that long and a second
-//! after the write was answered, give or take the drift of the clocks. There is one excuse. When a majority was down and a
-//! machine whose wall clock was set wrong has rebooted, the value may end at any time from then on.
+//! A value expires no earlier than its time to live after the write was called, and no later than its time to live plus
+//! one second after the write was answered, allowing for clock drift. There is one exception: if a majority was down
+//! and a machine rebooted with a wrong wall clock, the value may expire at any time from then on.
 
 use insidb_oracle::{Answer, Operation, Outcome, Request};
 
@@ -14,13 +14,14 @@ pub(super) struct Expiring {
     pub(super) ttl_ms: u64,
 }
 
-/// How much of a time to live a clock may gain, in parts of a thousand, and then some.
+/// The allowance for clock drift, in thousandths of a time to live, with a margin.
 const GAIN_PER_MILLE: u64 = 3;
-/// How late a value may end. `docs/api.md` allows this much for each change of leader; the simulator allows it once.
+/// How late a value may expire. `docs/api.md` allows this much per leader change; the simulator allows it once.
 const LATE_MAX_NS: u64 = 1_000 * MS_NS;
 
 impl Clients {
-    /// Tells the judge when values end. `clocks_asked_ns`: when a wrong wall clock may have been asked.
+    /// Adds the expiries of values to the history. `clocks_asked_ns` holds the times at which a wrong wall clock may
+    /// have been used.
     pub(crate) fn note_expiries(&mut self, clocks_asked_ns: &[u64]) {
         for Expiring { write, ttl_ms } in std::mem::take(&mut self.expiring) {
             let (Request::Set(value) | Request::SetNx(value) | Request::Cas { new: value, .. }) = write.request else {
@@ -37,13 +38,13 @@ impl Clients {
             let asked_ns = clocks_asked_ns.iter().copied().find(|at| *at >= write.called_ns);
             let called_ns = asked_ns.map_or(due_ns, |at| at.min(due_ns));
             let latest_ns = written_ns.map(|at| at + ttl_ns + drift_ns + LATE_MAX_NS);
-            // A clock that was set back counts no downtime, and the leader may ask it long after the value's time.
+            // A clock that was set back hides the downtime, so the value may then expire arbitrarily late.
             let returned_ns = latest_ns.filter(|_| asked_ns.is_none()).unwrap_or(u64::MAX);
             if self.is_replaced(&write, called_ns) {
                 continue;
             }
             for generation in self.generations_of(&write, generation) {
-                // The value has ended with its generation.
+                // The value was lost with its Cache generation.
                 if generation < self.newest_generation_before(called_ns).filter(|_| generation.is_some()) {
                     continue;
                 }
@@ -53,7 +54,7 @@ impl Clients {
         }
     }
 
-    /// Whether something else was surely written to the key between the write and its expiry, which is then none.
+    /// Whether the key was certainly overwritten before the value's expiry, which cancels the expiry.
     fn is_replaced(&self, write: &Operation, expiry_ns: u64) -> bool {
         let Outcome::Known { returned_ns: written_ns, .. } = write.outcome else { return false };
         self.history.operations().iter().any(|it| {
@@ -70,7 +71,7 @@ impl Clients {
         })
     }
 
-    /// The newest generation of the Cache of which an answer had come before this moment.
+    /// The newest Cache generation that had answered before `moment_ns`.
     fn newest_generation_before(&self, moment_ns: u64) -> Option<u64> {
         let answered = self.history.operations().iter().filter_map(|it| match it.outcome {
             Outcome::Known { returned_ns, generation, .. } if returned_ns < moment_ns => generation,
@@ -79,7 +80,7 @@ impl Clients {
         answered.max()
     }
 
-    /// Which generations of the Cache a write may have been made in; none where it is the Value Store's.
+    /// The Cache generations in which a write may have been applied. `None` stands for the Value Store.
     fn generations_of(&self, write: &Operation, known: Option<u64>) -> Vec<Option<u64>> {
         if write.outcome != Outcome::Unknown || write.store == insidb_oracle::Store::Values {
             return vec![known];

@@ -1,4 +1,5 @@
-//! A key is made and rotated. Once that is acknowledged, no node takes the former secret, and none refuses the new one.
+//! Creates and rotates an API key. Once the rotation is acknowledged, every node must reject the old secret and accept
+//! the new one.
 
 use api::path;
 use axum::http::Method;
@@ -13,7 +14,7 @@ pub(super) enum Step {
     Rotate {
         former: String,
     },
-    /// Presents a secret, which must not be answered with this status.
+    /// Sends a request with a secret. The response must not have the status `never`.
     Present {
         never: u16,
     },

@@ -1,4 +1,4 @@
-//! A term has one leader: as Raft has it, a node that has won an election is the only one that ever does in its term.
+//! Checks Raft's election safety: at most one node leads in each term.
 
 use std::collections::BTreeMap;
 

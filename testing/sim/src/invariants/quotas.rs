@@ -1,8 +1,9 @@
-//! No accepted write raises a tenant's usage above the quota that it was admitted under.
+//! Checks that no accepted write raises a tenant's usage above the quota that it was admitted under.
 //!
-//! A quota counts once its change is acknowledged: from there on nothing that was admitted under another one is applied. So
-//! from a state that holds all that was acknowledged, a leader's, and in every later one, whoever shows it, usage is at most
-//! the quota, or at most what it was before in the same quiet time: a quota below what is in use takes nothing away.
+//! Once a quota change is acknowledged, no write that was admitted under another quota is applied. The check starts
+//! from a leader's state, which includes everything acknowledged. In every later state, on any node and until the next
+//! quota change, usage must be at most the quota or at most its earlier value. The second case exists because lowering
+//! a quota deletes nothing.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +18,14 @@ type Book = (usize, Store, u64);
 /// One node's view of one tenant's usage in one store.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shown {
-    /// Of the Cache; 0 for the Value Store.
+    /// The Cache generation; 0 for the Value Store.
     pub(crate) generation: u64,
-    /// Up to where the node has applied the store's log.
+    /// The node's applied index in the store's log.
     pub(crate) index: u64,
-    /// The bytes in use there.
+    /// The tenant's usage at that index.
     pub(crate) usage_bytes: u64,
-    /// Whether the node leads the newest term and has applied an entry of it: then it has applied all that was acknowledged.
+    /// Whether the node leads the newest term and has applied an entry of it, so that it has applied every acknowledged
+    /// write.
     pub(crate) leads: bool,
 }
 
@@ -43,7 +45,8 @@ pub(crate) struct Quotas {
 }
 
 impl Quotas {
-    /// A tenant's quotas have been changed so often: with another number than before, nothing is known.
+    /// Notes the number of quota changes of a tenant. If it differs from the last one, earlier observations are
+    /// discarded.
     pub(crate) fn begin(&mut self, tenant: usize, epoch: u64) {
         if self.epochs.insert(tenant, epoch) != Some(epoch) {
             self.known.retain(|(of, _, _), _| *of != tenant);
@@ -63,7 +66,7 @@ impl Quotas {
         let mut in_order: Vec<_> = shown.iter().filter(|(_, shown)| shown.generation == generation).collect();
         in_order.sort_by_key(|(place, shown)| (shown.index, *place));
         let book = (tenant, store, generation);
-        // A generation that began in this quiet time began empty.
+        // A generation that began since the last quota change started empty.
         let has_begun_since =
             self.known.keys().any(|(of, in_store, before)| (*of, *in_store) == (tenant, store) && *before < generation);
         let leader = in_order.iter().rfind(|(_, shown)| shown.leads);

@@ -8,7 +8,7 @@ use state::hash::StateHash;
 use super::{Invariant, Violation, holds};
 use crate::network::Place;
 
-/// The states that were seen, by generation and index, and whose they were.
+/// The observed state hashes by generation and index, each with the node that reported it.
 #[derive(Debug, Default)]
 pub(crate) struct States(BTreeMap<(u64, u64), (StateHash, Place)>);
 

@@ -1,4 +1,4 @@
-//! The name server of a simulation. Each machine has a socket address of its own, to which its name leads.
+//! The simulated name server. Each machine's name resolves to its own socket address.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ use super::{Net, Place};
 pub(crate) enum NameService {
     #[default]
     Works,
-    /// It takes seconds for each name.
+    /// Each lookup takes seconds.
     IsSlow,
     Fails,
 }
@@ -86,7 +86,7 @@ impl Lookup for NameServer {
 }
 
 impl Net {
-    /// Gives a machine another socket address, to which `name` leads. Nobody has its former one then.
+    /// Gives a machine a new socket address, and points `name` to it. The old address becomes unreachable.
     pub(crate) fn name(&self, name: &str, place: Place) {
         let directory = &mut self.state().directory;
         directory.machines.retain(|_, at| *at != place);
@@ -96,7 +96,7 @@ impl Net {
         directory.machines.insert(address, place);
     }
 
-    /// Leaves a name, and where it led, to nobody.
+    /// Removes a name and the address that it resolved to.
     pub(crate) fn unname(&self, name: &str) {
         let directory = &mut self.state().directory;
         if let Some(address) = directory.names.remove(name) {

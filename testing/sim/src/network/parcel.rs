@@ -90,7 +90,7 @@ impl Parcel {
         }
     }
 
-    /// The store in whose group it asks for a transfer's vote, if it does.
+    /// If the parcel is a vote request of a leadership transfer, returns the store of its group.
     pub(super) fn transfer_vote_in(&self) -> Option<Store> {
         let Self::Call { asked: Asked::Group(route, question), .. } = self else { return None };
         is_transfer_vote(question).then_some(match route.group {
@@ -99,7 +99,7 @@ impl Parcel {
         })
     }
 
-    /// The stream whose order it keeps, and in which direction.
+    /// The stream and direction within which the parcel must stay in order, if any.
     pub(super) fn lane(&self) -> Option<(u64, bool)> {
         match self {
             Self::Open { id, .. } | Self::Abandoned { id } => Some((*id, false)),

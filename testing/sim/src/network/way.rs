@@ -25,7 +25,7 @@ pub(crate) struct SimNetwork {
     pub(crate) place: Place,
 }
 
-/// A process's way to the others.
+/// A process's simulated connection to its peers.
 #[derive(Clone, Debug)]
 struct SimWay {
     net: Net,

@@ -18,7 +18,7 @@ use crate::{
 /// How long an operator waits for an answer before it asks again.
 const ANSWER_WAIT_MS: u64 = 2_000;
 
-/// How long the last keys may take to expire, and to leave the usage.
+/// How long the last keys may take to expire and stop counting as usage.
 const EXPIRY_NS: u64 = 20_000 * MS_NS;
 /// How long to wait before the contents are read again.
 const LOOK_AGAIN_TICKS: u64 = 250;
@@ -64,7 +64,7 @@ impl World {
         Ok(all)
     }
 
-    /// An operator's request and its answer; none when the connection broke.
+    /// Sends an admin request and waits for the response. `None` if the connection broke.
     fn administer(
         &mut self,
         place: Place,
@@ -76,7 +76,8 @@ impl World {
         self.answer(id, until)
     }
 
-    /// The answer to a request, for which nobody waits longer than an HTTP client would: either may have been lost.
+    /// Waits for a response, with a timeout like an HTTP client's, since the request or the response may have been
+    /// lost.
     fn answer(&mut self, id: u64, until: u64) -> Result<Option<Answer>, Violation> {
         let until = until.min(self.now_ns + ANSWER_WAIT_MS * MS_NS);
         loop {
@@ -90,7 +91,7 @@ impl World {
         }
     }
 
-    /// An answer of 200, however often it must be asked for.
+    /// Retries a request until it is answered with 200.
     fn insist(
         &mut self,
         place: Place,
@@ -155,7 +156,7 @@ impl World {
                     match contents::check(&self.clients.tenants[tenant].name, store, &shown) {
                         Ok(()) => break,
                         Err(violation) if self.now_ns >= until => return Err(violation),
-                        // Keys that expire between two questions, and what they use until they are removed.
+                        // Retry: keys may expire between two requests, and they count as usage until they are removed.
                         Err(_) => self.pass(LOOK_AGAIN_TICKS)?,
                     }
                 }

@@ -1,5 +1,5 @@
-//! Copies of the nodes' directories, started on machines of their own while the nodes go on: a backup that somebody tries
-//! out. Every machine reaches every other one.
+//! Starts copies of the nodes' directories on separate machines while the original nodes keep running, as when someone
+//! tests a backup. All machines can reach each other.
 
 use insidb_testkit::Random;
 
@@ -66,7 +66,7 @@ impl World {
 
     pub(super) fn remove_copies(&mut self) {
         self.trial = None;
-        // They would start the next trial's copies before their originals are back.
+        // Cancel pending starts, which would start the next trial's copies before their originals are back.
         self.ends.retain(|_, end| !matches!(end, End::StartCopy(_)));
         for mut host in self.copies.hosts.drain(..) {
             host.end(&self.net, None);
@@ -74,7 +74,7 @@ impl World {
         }
     }
 
-    /// A copy serves nobody, and ends as one. Whoever looks after the machine starts it again.
+    /// Checks that no copy serves clients and that each exits as a copy, and restarts it as a supervisor would.
     pub(super) fn mind_copies(&mut self) -> Result<(), Violation> {
         for copy in 0..self.copies.hosts.len() {
             let host = &mut self.copies.hosts[copy];
@@ -83,7 +83,7 @@ impl World {
             let Some(reason) = host.ended() else { continue };
             host.end(&self.net, None);
             self.trace.note(self.now_ns, &format!("a copy of node {node} has ended: {}", redacted(&reason)));
-            // A copy of a node that has left is one of nobody.
+            // The original node may have left the cluster. Its copy then exits as a removed node.
             let has_left = reason.contains(REMOVED) && !self.hosts.iter().any(|host| host.node() == node);
             // A copy from the node's first moments may have an empty log.
             let is_empty = reason.contains(EMPTY_LOG);

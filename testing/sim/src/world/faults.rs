@@ -41,7 +41,7 @@ pub(super) enum Trial {
     Names,
 }
 
-/// Whether all nodes go on and hear each other during a fault.
+/// Whether this fault leaves all nodes running and connected.
 fn spares_nodes(fault: Fault) -> bool {
     matches!(
         fault,
@@ -98,7 +98,7 @@ impl World {
                 self.later(50, 5_000, End::Wake(place));
             }
             Fault::Suspend => {
-                // The leader has the most to forget.
+                // Prefer the leader, because a suspension makes more of its state stale.
                 let place = self.leader().filter(|_| random.chance(500)).unwrap_or(place);
                 self.hosts[place].is_suspended = self.hosts[place].is_up() && !self.hosts[place].is_paused;
                 self.later(50, 5_000, End::Wake(place));
@@ -156,7 +156,7 @@ impl World {
                 self.later(20, 500, End::Start(place));
             }
             Fault::RemoveNode if nodes > 2 && may_lose && self.removed.is_none() => {
-                // No disk may be lost then: of three nodes two are left.
+                // Only two of three nodes remain, so no disk may be lost after this.
                 self.has_lost_disk = true;
                 self.removed = Some(place);
                 let (now, node) = (self.now_ns, json!({ "node": format!("{:016x}", self.hosts[place].node()) }));
@@ -209,11 +209,11 @@ impl World {
         self.later(1_300, 2_000, End::Heal);
     }
 
-    /// All nodes, or some, stop and come back at other addresses, which all that start from then on are told.
+    /// Restarts some or all nodes at new addresses. Nodes that start later are configured with the new addresses.
     fn move_nodes(&mut self, random: &mut Random) {
         let (all, keep_names) = (random.chance(600), random.chance(300));
         if self.hosts.len() == 1 && !keep_names {
-            // Nobody can tell a copy where a node lives now that was alone when it was copied.
+            // A copy that was made of a single-node cluster has no peer from which to learn the node's new address.
             self.remove_copies();
         }
         for place in 0..self.hosts.len() {
@@ -226,7 +226,7 @@ impl World {
         }
     }
 
-    /// Begins a trial as soon as it can be; until then no new fault keeps it waiting.
+    /// Begins a trial as soon as possible. Until then, no new fault is injected that would delay it.
     fn begin_trial(&mut self, trial: Trial) {
         let is_next = self.trial.is_none_or(|other| other == trial);
         if is_next {
@@ -242,7 +242,7 @@ impl World {
         }
     }
 
-    /// Whether all nodes are up and have served since.
+    /// Whether all nodes are up and have served since their last start.
     pub(super) fn all_serve(&self) -> bool {
         self.hosts.iter().all(|host| host.is_up() && host.has_served() && host.ended().is_none())
     }
@@ -290,7 +290,7 @@ impl World {
         self.hosts.iter().for_each(Host::disarm);
         self.restore_names();
         for end in std::mem::take(&mut self.ends).into_values() {
-            // A trial that has not begun does not: nodes are still down that it takes to be up.
+            // Skip trials that have not begun: they assume that nodes are up which are still down.
             if !matches!(end, End::Begin(_)) {
                 self.end(end);
             }

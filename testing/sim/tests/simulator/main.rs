@@ -1,4 +1,4 @@
-//! Runs of the simulator that every change must pass, and the deliberate bugs that it is there to find.
+//! Simulator runs that every change must pass, and deliberate bugs that the simulator must detect.
 
 #![allow(clippy::unwrap_used)]
 

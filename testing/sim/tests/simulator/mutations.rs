@@ -25,7 +25,7 @@ fn name(patch: &Path) -> String {
 #[test]
 fn every_patch_applies() {
     for patch in patches() {
-        // As outside of a repository, so that paths are those below the present directory, wherever that lies.
+        // Run git as if outside a repository, so that the patch's paths are relative to the current directory.
         let mut git = Command::new("git");
         git.args(["apply", "--check"]).arg(&patch).current_dir(root()).env("GIT_DIR", "/nonexistent");
         let output = git.output().unwrap();

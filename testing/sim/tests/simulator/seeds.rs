@@ -1,8 +1,8 @@
-//! Seeds that every change must pass, and that a seed is a run.
+//! Seeds that every change must pass, and a check that a seed reproduces its run.
 
 use std::process::Command;
 
-/// Runs the simulator; what it says when all holds.
+/// Runs the simulator, and returns its output. Panics if an invariant is violated.
 fn sim(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_insidb-sim")).args(arguments).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();

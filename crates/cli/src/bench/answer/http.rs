@@ -1,4 +1,5 @@
-//! Answers of HTTP/1.1: heads by `httparse`, bodies counted and let go, since nobody reads them but for the code of a refusal.
+//! Parses HTTP/1.1 responses, using `httparse` for the headers. Bodies are counted and discarded, except that an error
+//! body is kept for its code.
 
 use std::mem;
 
@@ -8,14 +9,14 @@ use serde::Deserialize;
 
 use super::Answer;
 
-/// The longest head, in bytes; a server's are a few hundred.
+/// The size limit of the status line and headers, in bytes. The server sends a few hundred.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// The most headers of one answer.
 const HEADERS_MAX: usize = 64;
-/// The most that is kept of a refusal's body, in bytes.
+/// How many bytes of an error body are kept.
 const KEPT_BYTES_MAX: usize = 4096;
 
-/// Why the bytes are no answer.
+/// Why the bytes are not a valid response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
     #[error("an answer whose head is no HTTP/1.1: {0}")]
@@ -30,17 +31,17 @@ pub(crate) enum Malformed {
     Reply(#[from] resp::answer::Invalid),
 }
 
-/// Reads answers in whatever pieces they arrive.
+/// An incremental parser of HTTP responses.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
-    /// The answer whose body is being read, and where in it.
+    /// The response whose body is being read, and the position in that body.
     open: Option<(Answer, Body)>,
     kept: Vec<u8>,
-    /// What was read of the next answer.
+    /// The bytes consumed so far for the current response.
     bytes: u64,
 }
 
-/// What is still to come of a body.
+/// The part of the body that the parser expects next.
 #[derive(Clone, Copy, Debug)]
 enum Body {
     Sized { left: u64 },
@@ -51,10 +52,10 @@ enum Body {
 }
 
 impl Reader {
-    /// Takes the next answer out of `bytes`; `None` when it has not arrived to its end.
+    /// Removes the next response from `bytes`. Returns `None` if it is still incomplete.
     ///
     /// # Errors
-    /// When the bytes are no answer. The connection is then of no use any more.
+    /// If the bytes are not a valid response. The connection is then unusable.
     pub(crate) fn take(&mut self, bytes: &mut BytesMut) -> Result<Option<Answer>, Malformed> {
         let before = bytes.len();
         let answer = self.read(bytes)?;
@@ -67,7 +68,7 @@ impl Reader {
             let (answer, body) = match self.open.take() {
                 Some(open) => open,
                 None => match head(bytes)? {
-                    // 100 Continue and its like announce the answer.
+                    // Skip interim responses such as 100 Continue.
                     Some((answer, _)) if answer.status < 200 => continue,
                     Some(open) => open,
                     None => return Ok(None),
@@ -87,7 +88,7 @@ impl Reader {
         }
     }
 
-    /// Reads as much of a body as there is; `None` when that is all of it.
+    /// Consumes the available bytes of a body. Returns `None` once the body is complete.
     fn body(&mut self, is_kept: bool, mut body: Body, bytes: &mut BytesMut) -> Result<Option<Body>, Malformed> {
         loop {
             body = match body {
@@ -121,7 +122,7 @@ impl Reader {
         }
     }
 
-    /// Lets up to `left` bytes go, and says how many are still to come.
+    /// Consumes up to `left` bytes, and returns how many are still missing.
     fn pass(&mut self, is_kept: bool, left: u64, bytes: &mut BytesMut) -> u64 {
         let here = usize::try_from(left).unwrap_or(usize::MAX).min(bytes.len());
         if is_kept {
@@ -133,7 +134,7 @@ impl Reader {
     }
 }
 
-/// Takes a line, and answers its length without its end.
+/// Consumes a line, and returns its length without the line ending.
 fn line(bytes: &mut BytesMut) -> Result<Option<usize>, Malformed> {
     match bytes.iter().position(|byte| *byte == b'\n') {
         Some(0) => Err(Malformed::Chunk),
@@ -201,8 +202,8 @@ mod tests {
         Answer { status: 200, code: None, retry_after_seconds: None, is_last: false, bytes: 0 }
     }
 
-    /// All answers of `text`, which arrives in pieces of these lengths and then the rest. Their bytes are those of the text; they
-    /// are told without.
+    /// Parses `text`, delivered in pieces of these lengths and then the rest. Checks that the responses' sizes add up
+    /// to the text, and returns the responses without their sizes.
     fn read(text: &[u8], pieces: &[usize]) -> Result<Vec<Answer>, Malformed> {
         let (mut reader, mut bytes, mut answers) = (Reader::default(), BytesMut::new(), Vec::new());
         let (mut left, mut counted) = (text, 0);
@@ -283,7 +284,7 @@ mod tests {
 
         #[test]
         fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), at in 0..60usize) {
-            // Mutilated answers get further than noise does.
+            // Corrupted responses reach deeper into the parser than random bytes do.
             let mut text = CHUNKED.as_bytes()[..at].to_vec();
             text.extend_from_slice(&bytes);
             let (mut reader, mut bytes) = (Reader::default(), BytesMut::from(text.as_slice()));

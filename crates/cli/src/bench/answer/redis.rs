@@ -7,7 +7,7 @@ use resp::answer::Parser;
 use super::{Answer, Malformed};
 use crate::bench::workload::Store;
 
-/// Reads replies in whatever pieces they arrive.
+/// An incremental parser of Redis replies.
 #[derive(Debug)]
 pub(crate) struct Replies {
     store: Store,
@@ -30,7 +30,7 @@ impl Replies {
 
     fn read(&self, reply: &[u8]) -> (u16, Option<Code>) {
         let code = match reply {
-            // No such key, or a condition that does not hold: no counter of a benchmark is 0.
+            // Nil or 0 means a missing key or a failed condition. A benchmark's counters are never 0.
             b"$-1\r\n" | b":0\r\n" => Code::KeyNotFound,
             [b'-', error @ ..] => match code(error, self.store) {
                 Some(code) => code,
@@ -42,7 +42,7 @@ impl Replies {
     }
 }
 
-/// The code that HTTP has for this error.
+/// Maps a Redis error to the equivalent error code of the HTTP API.
 fn code(error: &[u8], store: Store) -> Option<Code> {
     let quota = match store {
         Store::Values => Code::DiskQuotaExceeded,

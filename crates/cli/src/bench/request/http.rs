@@ -8,7 +8,7 @@ use crate::bench::{
     workload::{Operation, Store},
 };
 
-/// A request of `operation` to the node that is called `host`, whose paths begin with `base`.
+/// Builds the template of `operation`, with `host` as the `Host` header and `base` as the path prefix.
 pub(super) fn template(operation: Operation, shape: &Shape, host: &str, base: &str) -> Template {
     let store = match shape.store {
         Store::Values => path::VS,
@@ -37,7 +37,7 @@ pub(super) fn template(operation: Operation, shape: &Shape, host: &str, base: &s
         Operation::Setnx => {
             request.post(&route(path::SETNX), host, VALUE_PREFIX, &format!(r#""value":"{value}""#));
         }
-        // Every value is the same, so that the condition holds wherever the key is there.
+        // All values are identical, so the condition holds whenever the key exists.
         Operation::Cas => {
             let fields = format!(r#""old_value":"{value}","new_value":"{value}""#);
             request.post(&route(path::CAS), host, VALUE_PREFIX, &fields);
@@ -48,7 +48,7 @@ pub(super) fn template(operation: Operation, shape: &Shape, host: &str, base: &s
 }
 
 impl Template {
-    /// A write of a key with further fields.
+    /// Appends a POST request whose JSON body has the key and `fields`.
     fn post(&mut self, route: &str, host: &str, prefix: &str, fields: &str) {
         let before = format!(r#"{{"key":"{prefix}"#);
         let after = format!(r#"",{fields}}}"#);
@@ -56,7 +56,7 @@ impl Template {
         self.text(format!("POST {route}")).head(host, Some(body_bytes)).text(before).key().text(after);
     }
 
-    /// The rest of the request line, and the headers. Refusals come as JSON with a code, since it is asked for.
+    /// Appends the rest of the request line and the headers. `Accept` asks for errors as JSON with a code.
     fn head(&mut self, host: &str, body_bytes: Option<usize>) -> &mut Self {
         let accept = "application/json, application/problem+json";
         self.text(format!(" HTTP/1.1\r\nhost: {host}\r\naccept: {accept}\r\nauthorization: Bearer "));

@@ -1,4 +1,4 @@
-//! Requests as Redis clients send them. The connection says the API key and the store when it begins.
+//! Request templates for the Redis protocol. The API key and the store are set once per connection, at login.
 
 use super::{Shape, Template, value};
 use crate::bench::{
@@ -14,7 +14,7 @@ pub(super) fn template(operation: Operation, shape: &Shape) -> Template {
         Operation::Get => ("GET", VALUE_PREFIX, &[]),
         Operation::Set => ("SET", VALUE_PREFIX, &[&value]),
         Operation::Setnx => ("SETNX", VALUE_PREFIX, &[&value]),
-        // Every value is the same, so that the condition holds wherever the key is there.
+        // All values are identical, so the condition holds whenever the key exists.
         Operation::Cas => ("SET", VALUE_PREFIX, &[&value, "IFEQ", &value]),
         Operation::Delete => ("DEL", VALUE_PREFIX, &[]),
         Operation::Bump => ("INCR", COUNTER_PREFIX, &[]),

@@ -1,4 +1,5 @@
-//! The command lines of `insic` and `insid`, as `commands.txt` has them: all are taken, and print and exit as they did.
+//! Replays the `insic` and `insid` command lines in `commands.txt`, and checks that their output and exit codes are
+//! unchanged.
 
 use std::process::{Command, Stdio};
 
@@ -7,7 +8,7 @@ use serde_json::json;
 use super::requests::fits;
 use crate::{harness::Server, tour::programs};
 
-/// One line behind a `$`, and what follows it.
+/// A command line that begins with `$`, and its expected output.
 struct Step<'a> {
     script: &'a str,
     printed: String,
@@ -30,7 +31,7 @@ fn steps(text: &str) -> Vec<Step<'_>> {
     steps
 }
 
-/// Whether a program prints what it printed. JSON may have more fields.
+/// Whether the output matches the recorded output. JSON may have additional fields.
 fn is_same(expected: &str, found: &str) -> bool {
     match (serde_json::from_str(expected), serde_json::from_str(found)) {
         (Ok(expected), Ok(found)) => fits(&expected, &found),

@@ -1,4 +1,4 @@
-//! Data directories that earlier versions wrote open whole, with everything in them.
+//! Tests that data directories from earlier versions open with all their data.
 
 use std::{
     collections::BTreeMap,
@@ -39,13 +39,13 @@ struct ApiKey {
     values: BTreeMap<String, String>,
     /// Keys and values, each as a text and how often it is repeated.
     long: Vec<[(String, usize); 2]>,
-    /// How many numbered keys there are behind each prefix.
+    /// The number of numbered keys under each prefix.
     numbered: BTreeMap<String, usize>,
     /// The answer of `/admin/insight/entity`, before the interrupted writes.
     entity: Value,
 }
 
-/// Writes of the first API key that were under way when the nodes were killed. Each client has one that may have been done.
+/// The first API key's writes that were in flight when the nodes were killed. Each client has one with unknown outcome.
 #[derive(Deserialize)]
 struct Interrupted {
     bumps: u64,
@@ -70,7 +70,7 @@ fn row(prefix: &str, number: usize) -> (String, String) {
     (format!("{prefix}{number:05}"), number.to_string().repeat(50))
 }
 
-/// How the test asks a node, public and private.
+/// Access to a node's public and private listeners.
 trait Node {
     fn public(&self, key: &str) -> Client;
     fn entity(&self, uuid: &str) -> Answer;
@@ -97,7 +97,8 @@ impl Node for (&Cluster, usize) {
     }
 }
 
-/// Asks until a node serves the request. One that has just started has little of the API key's rate limit at first.
+/// Retries until a node serves the request. A node that has just started has only a small share of the API key's rate
+/// limit.
 pub(super) fn until_served(mut ask: impl FnMut() -> Answer) -> Answer {
     wait_for("an answer other than 429 and 503", || Some(ask()).filter(|answer| ![429, 503].contains(&answer.status)))
 }
@@ -137,7 +138,8 @@ fn read_rows(client: &mut Client) -> Rows {
     }
 }
 
-/// Takes the interrupted writes out of `rows`: all acknowledged ones are there, and at most one more of each client.
+/// Removes the interrupted writes from `rows`. Checks that all acknowledged ones exist, and at most one more per
+/// client.
 fn take_interrupted(rows: &mut Rows, interrupted: &Interrupted) {
     let bumps: u64 = rows.remove("interrupted").unwrap().parse().unwrap();
     assert!((interrupted.bumps..=interrupted.bumps + 1).contains(&bumps), "{bumps} of {} bumps", interrupted.bumps);
@@ -179,7 +181,7 @@ fn check(node: &impl Node, directory: &Directory) {
     }
 }
 
-/// Writes on, and takes it back, so that usage is what it was.
+/// Makes a write and undoes it, so that usage is unchanged.
 fn write(node: &impl Node, directory: &Directory) {
     let mut client = node.public(&directory.api_keys[0].key);
     for path in ["/vs", "/cache"] {
@@ -193,7 +195,7 @@ fn write(node: &impl Node, directory: &Directory) {
     }
 }
 
-/// Opens a single node's directory, and once more after it was written to.
+/// Opens a single node's directory, writes to it, and opens it again.
 fn open(version: &Path, name: &str, directory: &Directory) {
     let dir = unpack(version, name);
     let server = Server::start(dir.path());
@@ -233,7 +235,7 @@ fn a_stored_node_that_was_killed_opens_whole() {
 fn a_stored_cluster_opens_whole_at_other_addresses() {
     for (version, Contents { cluster_secret, cluster: directory, .. }) in stored() {
         let mut cluster = Cluster::open(unpack(&version, "cluster.tar.gz"), 3, &cluster_secret);
-        // Equal hashes mean that what one node has, all have.
+        // Checking one node is enough, since equal hashes show that all nodes have the same data.
         check(&(&cluster, 0), &directory);
         (0..3).for_each(|number| write(&(&cluster, number), &directory));
         check_hashes(&cluster);

@@ -1,4 +1,4 @@
-//! The requests of `requests.txt`, which has every route with its fields, are answered as they were.
+//! Replays `requests.txt`, which covers every route and field, and checks that the responses are unchanged.
 
 use serde_json::{Value, json};
 

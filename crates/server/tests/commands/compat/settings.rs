@@ -1,4 +1,4 @@
-//! Every setting of `settings.toml` is taken, in a file and in the environment.
+//! Checks that every setting in `settings.toml` is still accepted, in a file and in the environment.
 
 use std::{
     path::Path,

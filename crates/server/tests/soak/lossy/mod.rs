@@ -1,14 +1,13 @@
-//! A file system that forgets what was not synced: the faulty disk of the lower crates' tests ([`FaultyDisk`]), mounted
-//! through FUSE, so that the real binary runs on it.
+//! A file system that loses unsynced data: [`FaultyDisk`] mounted through FUSE, so that the real binary can run on it.
 //!
-//! 1. What is written is seen at once. After [`Lossy::crash`] the files hold what was synced, the directories the names that
-//!    were synced, and, with a seed, a part of all that was not: any of its 512-byte sectors, any change of length, the first
-//!    few of the renames. A directory itself is there from when it is made.
-//! 2. Files are opened for direct input and output, and attributes and names are never cached: every write reaches the
-//!    disk before it returns, and nothing that a crash has taken is read from the kernel's memory. Locks are the kernel's.
-//! 3. [`Lossy::fail_next_sync`] loses what was not synced, as Linux does: it is read until the next crash, and no sync
-//!    writes it again.
-//! 4. [`Lossy::ignore_syncs`] acknowledges a sync and does nothing: a test that finds no loss then would find none ever.
+//! 1. Writes are visible immediately. After [`Lossy::crash`], files and directories keep only what was synced. With a
+//!    seed, part of the rest survives: any 512-byte sectors, any changes of length, and a prefix of the renames. A
+//!    directory itself is durable from its creation.
+//! 2. Files use direct I/O, and attributes and names are never cached. So every write reaches the disk before it
+//!    returns, and the kernel's cache cannot serve data that a crash has lost. The kernel handles locks.
+//! 3. [`Lossy::fail_next_sync`] loses the unsynced data as Linux does: it stays readable until the next crash, but no
+//!    later sync writes it.
+//! 4. [`Lossy::ignore_syncs`] makes syncs succeed without effect, to prove that a test can detect data loss.
 
 mod tree;
 
@@ -68,7 +67,7 @@ impl Lossy {
         }
     }
 
-    /// Loses what was not synced: all of it, or what the seed says. Every file that is open is dead from then on.
+    /// Loses all unsynced data, or a part chosen by `seed`. Every open file becomes unusable.
     pub(crate) fn crash(&self, seed: Option<u64>) {
         match seed {
             None => self.disk.crash(),
@@ -92,7 +91,7 @@ impl Lossy {
     }
 }
 
-/// What the kernel asks, as calls of the disk.
+/// Translates FUSE requests into calls to the disk.
 struct Bridge {
     disk: FaultyDisk,
     switches: Arc<Switches>,
@@ -379,7 +378,7 @@ impl Filesystem for Bridge {
     }
 
     fn flush(&self, _: &Request, _ino: INodeNo, _handle: FileHandle, _lock_owner: LockOwner, reply: ReplyEmpty) {
-        // Nothing is held back; a close is no sync.
+        // Nothing is buffered, and closing a file does not sync it.
         reply.ok();
     }
 

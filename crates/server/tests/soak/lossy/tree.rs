@@ -1,4 +1,4 @@
-//! Which number the kernel knows a path by.
+//! Maps FUSE inode numbers to paths.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,10 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The number of the root, as FUSE has it.
+/// The inode number of the root in FUSE.
 const ROOT: u64 = 1;
 
-/// Numbers for paths. A path keeps its number when its file goes and another comes: nothing is cached under it.
+/// Inode numbers for paths. A path keeps its number when its file is replaced, which is safe because nothing is cached.
 pub(super) struct Tree {
     paths: BTreeMap<u64, PathBuf>,
     numbers: BTreeMap<PathBuf, u64>,
@@ -29,12 +29,12 @@ impl Tree {
         }
     }
 
-    /// The path of a number that was given out.
+    /// The path of an assigned inode number.
     pub(super) fn path(&self, number: u64) -> io::Result<PathBuf> {
         self.paths.get(&number).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// A name in a directory, whether there is anything by it or not.
+    /// The inode number and path of a name in a directory, whether or not the file exists.
     pub(super) fn child(&mut self, parent: u64, name: &OsStr) -> io::Result<(u64, PathBuf)> {
         let path = self.path(parent)?.join(name);
         let number = *self.numbers.entry(path.clone()).or_insert(self.next);

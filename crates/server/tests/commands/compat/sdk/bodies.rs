@@ -9,7 +9,7 @@ fn text(text: &str) -> String {
     text.to_owned()
 }
 
-/// Has what every body has, and is the same after a way through JSON.
+/// Checks that a body type has the common traits, and survives a JSON round trip.
 fn body<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static>(body: T) {
     let json = serde_json::to_string(&body.clone()).unwrap();
     assert_eq!(serde_json::from_str::<T>(&json).unwrap(), body, "{json}");

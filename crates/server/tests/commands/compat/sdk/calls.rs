@@ -110,7 +110,7 @@ async fn node(admin: &Admin) -> Result {
     let _: response::Ops = admin.ops().await?;
     let cluster: response::Cluster = admin.cluster().await?;
     assert_eq!(cluster.nodes.len(), 1);
-    // What a single node refuses, or has done already.
+    // On a single node these calls are refused or have no effect.
     assert!(admin.add_node("").await.unwrap_err().refusal().is_some());
     assert!(admin.remove_node("none").await.unwrap_err().refusal().is_some());
     let transferred = admin.transfer_leadership(Some(cluster.node)).await;

@@ -1,4 +1,4 @@
-//! The error codes: their texts and statuses are promises too.
+//! Checks that the texts and statuses of the error codes stay stable.
 
 use insidb_client::Code;
 
