@@ -50,7 +50,7 @@ impl Renewals {
         }
         let now = cluster.now();
         let seen = is_member.then(|| self.health.record(process, renewal.is_disk_full, now));
-        let log_regression_age = cluster.values.gone_back_age(MemberId { node: renewal.node, incarnation: 0 });
+        let log_regression_age = cluster.values.log_regression_age(MemberId { node: renewal.node, incarnation: 0 });
         let (granted, condemned, is_doubted) = {
             let mut leases = self.leadership.leases();
             if !leases.enter(confirmed.term, confirmed.applied, now) {
