@@ -46,7 +46,7 @@ pub struct SetLimits {
     /// The API key's secret.
     #[serde(default, deserialize_with = "present", alias = "key", skip_serializing_if = "Option::is_none")]
     pub api_key: Option<String>,
-    /// The key's public id.
+    /// The key's public id, or its name if no other key has that name.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub key_uuid: Option<String>,
     /// The new limits.
@@ -112,14 +112,14 @@ answer! {
         /// The fields of the first release.
         #[serde(flatten)]
         ping: response::Ping,
-        /// The cluster's feature level. At 1, only the API of the first release is available. From 2 on, expiry,
-        /// conditions, batches and idempotency keys are too.
+        /// The cluster's feature level. It is reported as 1 until the cluster supports all of expiry, conditions,
+        /// batches and idempotency keys, which is at level 3.
         #[serde(default = "first_level")]
         feature_level: u32,
     }
 }
 
-/// The lowest feature level at which a cluster supports expiry, conditions, batches and idempotency keys.
+/// A cluster whose ping reports at least this feature level supports expiry, conditions, batches and idempotency keys.
 pub const FEATURES_LEVEL: u32 = 2;
 
 fn first_level() -> u32 {

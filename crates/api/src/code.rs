@@ -90,7 +90,7 @@ codes! {
     NoLeader = "no_leader", 503;
     /// The leader cannot reach a majority; nothing was done.
     NoQuorum = "no_quorum", 503;
-    /// The node is overloaded; nothing was done.
+    /// The node is overloaded or shutting down, or the API key or its limits are being changed; nothing was done.
     Overloaded = "overloaded", 503;
     /// The node's disk is full, so it cannot accept a write or catch up for a read. Nothing was done, and another node
     /// may be able to serve the request.

@@ -1,4 +1,5 @@
-//! The paths of the routes, relative to [`BASE`].
+//! The paths of the routes, relative to [`BASE`]. The health checks and the metrics are also served without that
+//! prefix.
 
 /// The prefix of every route.
 pub const BASE: &str = "/db/api/v1";

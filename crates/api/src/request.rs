@@ -1,4 +1,5 @@
-//! Request bodies. Unknown fields are ignored; a known one that is missing, null or of another type is refused.
+//! Request bodies. Unknown fields are ignored; a required field that is missing, and a known field that is null or of
+//! another type, are refused.
 
 use std::{fmt, marker::PhantomData};
 
@@ -85,7 +86,7 @@ body! {
 body! {
     /// Identifies an alias.
     Alias {
-        /// The alias's secret or its public id.
+        /// The alias's secret or its public id. To delete an alias, its name works too.
         alias: String,
     }
 }
@@ -130,7 +131,7 @@ pub struct WhichKey {
         skip_serializing_if = "Option::is_none"
     )]
     pub key: Option<String>,
-    /// The key's public id.
+    /// The key's public id, or its name if no other key has that name.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub key_uuid: Option<String>,
 }
@@ -156,7 +157,7 @@ pub struct SetLimits {
     /// The API key's secret.
     #[serde(default, deserialize_with = "present", alias = "key", skip_serializing_if = "Option::is_none")]
     pub api_key: Option<String>,
-    /// The key's public id.
+    /// The key's public id, or its name if no other key has that name.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub key_uuid: Option<String>,
     /// The new limits.
@@ -192,7 +193,8 @@ pub struct ClusterRemove {
 /// `POST /admin/cluster/transfer`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterTransfer {
-    /// The id of the new leader. The default is the voter with the most up-to-date log.
+    /// The id of the new leader. The default is the responsive voter, other than the leader, with the most up-to-date
+    /// log.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     pub node: Option<String>,
 }

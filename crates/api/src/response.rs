@@ -203,7 +203,8 @@ body! {
         state_hash: Option<String>,
         /// How many entries its log is behind the leader's. Absent if the leader has not reported it.
         lag: Option<u64>,
-        /// How long ago it last answered the leader, in milliseconds; absent for the leader itself.
+        /// How long ago it last answered the leader, in milliseconds; absent for the leader itself, and if the leader
+        /// has not reported it.
         last_contact_ms: Option<u64>,
     }
 }

@@ -48,7 +48,7 @@ body! {
         if_revision: u64,
         /// Write only if the key has this value.
         if_value: String,
-        /// The previous field in base64, for a value that is not UTF-8.
+        /// `if_value` in base64, for a value that is not UTF-8.
         if_value_base64: String,
     }
 }
@@ -59,11 +59,11 @@ body! {
         key: String,
         /// The value that the key must currently have.
         old_value: String,
-        /// The previous field in base64, for a value that is not UTF-8.
+        /// `old_value` in base64, for a value that is not UTF-8.
         old_value_base64: String,
         /// The value to store.
         new_value: String,
-        /// The previous field in base64, for a value that is not UTF-8.
+        /// `new_value` in base64, for a value that is not UTF-8.
         new_value_base64: String,
         /// As in [`Set`].
         ttl_ms: u64,

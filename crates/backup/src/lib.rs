@@ -6,8 +6,8 @@
 //! 2. the [`Head`], as one line of JSON;
 //! 3. the whole state as a snapshot (`state::snapshot`): keys, values, API keys, limits and aliases.
 //!
-//! [`Writer`] writes a backup from a view of the store, and [`Backup`] reads one. Both hold only a few frames in
-//! memory.
+//! [`Writer`] writes a backup from a view of the store, and [`Backup`] reads one. Both hold only a few of the
+//! snapshot's frames in memory.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

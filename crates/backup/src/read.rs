@@ -48,7 +48,7 @@ impl<R: Read> Backup<R> {
     /// Reads the title line and the head.
     ///
     /// # Errors
-    /// If the source is not a backup, or has an unknown format version.
+    /// If the source cannot be read, is not a backup, has an unknown format version, or is damaged at its start.
     pub fn open(source: R) -> Result<Self, Error> {
         let counted = Counted { source, bytes: 0, error: None };
         let decoder = Decoder::new(counted).map_err(Error::Source)?;
@@ -132,7 +132,8 @@ impl<R: Read> Read for Counted<R> {
 }
 
 /// Visits one API key's entries in a backup, like [`snapshot::visit_entries`]. `wanted` is the API key's name or public
-/// id, or `root` for the root key. Deadlines are converted to milliseconds since the Unix epoch.
+/// id, or `root` for the root key. Deadlines are converted to milliseconds since the Unix epoch. Returns the ids of all
+/// API keys that match. Entries are visited only if exactly one matches.
 ///
 /// # Errors
 /// Those of [`check`], possibly after some entries were visited. An error of `visit` becomes an [`Error::Source`].

@@ -25,7 +25,7 @@ fn empty() -> Machine {
     StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap()
 }
 
-/// More than a frame holds.
+/// Returns a state that is larger than one snapshot frame.
 fn filled() -> Machine {
     let mut machine = empty();
     let put = |number: u32| {

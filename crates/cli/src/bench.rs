@@ -51,7 +51,8 @@ struct Service {
     /// The nodes that are measured. Connections are assigned to them in turn.
     measured: Vec<Arc<Target>>,
     api_keys: Arc<[String]>,
-    /// The first API key's rate limit, in data operations per second. `None` for the root key.
+    /// The first API key's rate limit, in data operations per second. `None` for the root key, or if the limits could
+    /// not be read.
     rate_limit: Option<u64>,
 }
 
@@ -132,8 +133,8 @@ async fn reach(command: &Command, session: &mut Session) -> Result<Service, Fail
     Ok(Service { targets, measured, api_keys: api_keys.into(), rate_limit })
 }
 
-/// Resolves the Redis listeners. A Redis connection keeps one API key for its lifetime, so connections get separate
-/// targets until every pair of API key and node is covered.
+/// Resolves the Redis listeners. A Redis connection keeps one API key for its lifetime, so each target pairs a node
+/// with an API key. Nodes and API keys are each taken in turn.
 async fn find_redis(
     command: &Command,
     profile: &Profile,

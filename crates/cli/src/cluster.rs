@@ -127,7 +127,7 @@ fn outages(cluster: &Cluster) -> Vec<String> {
     groups.into_iter().flatten().collect()
 }
 
-/// `None` if the cluster has never had a backup schedule.
+/// The line about the newest scheduled backup. `None` if there is none, and the responding node has no schedule.
 fn last_backup(status: &ClusterStatus) -> Option<String> {
     let Some(last) = &status.last_backup else {
         return status.backup_every_ms.map(|_| "last backup: none yet".to_owned());

@@ -40,7 +40,8 @@ pub(crate) enum Failure {
     /// The SDK's error.
     #[error(transparent)]
     Client(#[from] Error),
-    /// A benchmark in which nothing was served.
+    /// A failure with its own exit code, such as a lost lock, a damaged backup, or a benchmark in which nothing was
+    /// served.
     #[error("{message}")]
     Unserved { message: String, hint: Option<String>, exit: Exit },
     /// Writing to standard output failed.

@@ -1,7 +1,7 @@
 //! `insic login`: saves a URL and an API key as a profile.
 //!
-//! 1. The URL comes from the arguments, or else from the existing profile.
-//! 2. The API key comes from the arguments, or else from a prompt that does not echo it.
+//! 1. The URL comes from the arguments or the environment, or else from the existing profile.
+//! 2. The API key comes from the arguments or the environment, or else from a prompt that does not echo it.
 //! 3. A ping tests both, so that a typo is caught immediately. Then the profile is saved.
 
 use clap::Args;

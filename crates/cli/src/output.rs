@@ -1,9 +1,9 @@
 //! The output of commands.
 //!
 //! 1. Human-readable text is escaped, so that no key or name can control the terminal or forge a line (`escape`).
-//! 2. `get` and `ls` escape only on a terminal. A script gets the raw bytes.
-//! 3. Standard output is flushed before each write to standard error, so that the two stay in order when they share a
-//!    destination.
+//! 2. `get`, and `ls` without `--long`, escape only on a terminal. A script gets the raw bytes.
+//! 3. Standard output is flushed before a remark or notice goes to standard error, so that the two stay in order when
+//!    they share a destination.
 
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
@@ -108,7 +108,7 @@ impl<W: Write> Output<W> {
         if self.is_terminal { self.remark(text) } else { Ok(()) }
     }
 
-    /// Flushes standard output. Output that is still buffered when the program exits is lost.
+    /// Flushes standard output. Call it before the end: the flush on drop ignores write errors.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         self.stdout.flush()
     }

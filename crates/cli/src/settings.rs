@@ -1,7 +1,7 @@
 //! Resolves the URL and the API key.
 //!
 //! Each setting comes from the first source that has it: the flags, the profile named by `--profile`, the environment,
-//! and the profile `default`.
+//! and the profile `default`. The last is used only without `--profile`.
 
 use std::path::Path;
 use std::time::Duration;

@@ -8,7 +8,7 @@ pub(crate) fn parse(text: &str) -> Result<i64, String> {
     bytes.ok_or_else(|| format!("it must be {}, and less than 8388608TiB", text::size::EXPECTED))
 }
 
-/// The shortest text that [`parse`] reads as `bytes`.
+/// Formats `bytes` in the largest binary unit that divides it, so that [`parse`] reads it back exactly.
 pub(crate) fn show(bytes: u64) -> String {
     match UNITS.iter().find(|(_, unit)| bytes != 0 && bytes.is_multiple_of(*unit)) {
         Some((name, unit)) => format!("{}{name}", bytes / unit),

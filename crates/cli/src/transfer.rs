@@ -167,7 +167,8 @@ fn prepare(record: &Record) -> Result<Option<(Value, WriteOptions)>, String> {
     Ok(Some((value, ttl.map_or_else(WriteOptions::new, |ttl| WriteOptions::new().ttl(ttl.min(TTL_MAX))))))
 }
 
-/// Adds the number of keys that were imported to a failure's message.
+/// Adds the number of keys that were imported to a failure's message. Errors of the SDK and of the output stay
+/// unchanged.
 fn so_far(failure: Failure, imported: &Imported) -> Failure {
     let message = format!("{failure}; {} keys were imported before", imported.keys);
     match failure {

@@ -46,8 +46,8 @@ impl Admin {
     }
 
     /// Sets the idempotency key of [`Admin::create_key`], [`Admin::rotate_key`] and [`Admin::create_operator`]: 1 to 64
-    /// printable characters, such as a random UUID. A call that is repeated with the same key within ten minutes returns
-    /// the first secret and changes nothing.
+    /// printable characters, such as a random UUID. A call that is repeated with the same key within ten minutes
+    /// returns the first secret and changes nothing. A cluster below feature level 6 ignores the key.
     ///
     /// Without this, each call has a key of its own, which covers the retries within that call.
     #[must_use]
@@ -108,7 +108,8 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::CLUSTER_REMOVE).json(&body)).await.map(drop)
     }
 
-    /// Hands the leadership of the Value Store's group to a node, or to the most up-to-date voter.
+    /// Transfers the leadership of both Raft groups to a node. The default is the responsive voter, other than the
+    /// leader, with the most up-to-date log.
     ///
     /// # Errors
     /// `cluster_change_refused`; see [`Error`].

@@ -97,7 +97,8 @@ impl Builder {
         self
     }
 
-    /// The timeout of one try, including the response body. Default: 15 s, which is longer than a node's own timeout.
+    /// The timeout of one try, including the response body. Default: 15 s, which is longer than a node takes by default
+    /// to report that an outcome is unknown.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;

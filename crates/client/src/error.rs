@@ -41,7 +41,8 @@ pub enum Error {
         /// The node's answer, when there was one.
         refusal: Option<Box<Refusal>>,
     },
-    /// The response does not come from InsiDB, which usually means a wrong URL. No write was applied.
+    /// The response is not one that InsiDB gives, which usually means a wrong URL, or a redirect could not be followed.
+    /// A write with an unreadable success response is `OutcomeUnknown` instead.
     #[error("{node} answered {status}, {reason}")]
     UnexpectedAnswer {
         /// The node that was asked.

@@ -17,8 +17,9 @@ const POLL_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// A lock that is held. It renews itself until it is released or dropped. A dropped lock expires after its time to live.
 ///
-/// A holder can lose the lock unnoticed, for example while its process is paused. To be safe from that, give each write under
-/// the lock a condition of its own, such as the revision of the lock's key.
+/// A holder can lose the lock unnoticed, for example while its process is paused. So give a write that must not arrive
+/// late a condition of its own, such as a batch's check of the revision of the lock's key. The lock cannot guarantee
+/// that it is still held when a request reaches another system.
 #[derive(Debug)]
 pub struct Lock {
     store: Store<Values>,
@@ -39,7 +40,8 @@ impl Store<Values> {
         let begun = Instant::now();
         let taken = match self.setnx_with(key, token.as_str(), WriteOptions::new().ttl(ttl)).await {
             Ok(answer) => answer.value,
-            // The token is unique, so the key's value shows whether the write was applied.
+            // The token is unique, so the key's value shows whether the write has been applied. If it is applied later,
+            // nobody renews the key, and it expires.
             Err(Error::OutcomeUnknown { .. }) => self.get(key).await?.value.as_deref() == Some(&token),
             Err(error) => return Err(error),
         };

@@ -17,8 +17,8 @@ use crate::answer::{Answer, number};
 use crate::call::Effect;
 use crate::error::Error;
 
-/// How many bytes of an error message are kept. InsiDB's messages are one sentence, so longer text comes from
-/// elsewhere.
+/// The longest plain-text error message that is used, in bytes. InsiDB's messages are one sentence, so longer text
+/// comes from elsewhere and is discarded.
 const DETAIL_BYTES_MAX: usize = 512;
 
 /// The plain-text answer of an older node that has too many connections. It reads no request from it.

@@ -15,7 +15,7 @@ use crate::once::Once;
 use crate::refusal::Refusal;
 use crate::retry::{Policy, RateLimitWait};
 
-/// The maximum number of redirects to the leader per write. One is not enough, because the leader may change meanwhile.
+/// The maximum number of redirects to the leader per try. One is not enough, because the leader may change meanwhile.
 const REDIRECTS_MAX: usize = 3;
 
 /// The longest that a stream may take.

@@ -177,16 +177,19 @@ impl<S: Keyspace> Store<S> {
         Ok(Answer::new(Ok(written.results.into_iter().map(outcome).collect()), &success.headers))
     }
 
-    /// Deletes all keys that begin with `prefix`, except those that are written meanwhile. Returns how many were deleted.
+    /// Deletes all keys that begin with `prefix`, except those that are written meanwhile. It works in steps, and is
+    /// not atomic. Returns how many keys were deleted; the count omits a step whose answer was lost.
     ///
     /// # Errors
-    /// `invalid_parameter` for an empty prefix; see [`Error`]. What was deleted until then stays deleted.
+    /// `invalid_parameter` for an empty prefix; see [`Error`]. After any error, including a refusal or an interruption,
+    /// some keys may have been deleted.
     pub async fn clear(&self, prefix: &str) -> Result<u64, Error> {
         let mut body = Clear::default();
         body.prefix = Some(prefix.to_owned());
         let mut deleted = 0;
         loop {
-            // A step is safe to retry, because it would delete the same keys.
+            // A step is sent as a read, so it is retried without an idempotency key. A repeat deletes only keys that
+            // the clear covers.
             let step: Answer<Cleared> = self.ask(Method::POST, path::CLEAR, &body).await?;
             deleted += step.value.deleted;
             if step.value.done {

@@ -4,7 +4,7 @@
 //!    installation fails, and retries that operation until it succeeds.
 //! 2. Until then, writes are refused. They are also refused while a majority of the members lacks disk space, since
 //!    nothing could be committed.
-//! 3. A few small commands are [vital](is_vital), and are always accepted.
+//! 3. A few small commands are [vital](is_vital), and are not refused for a full disk.
 
 use std::{
     future::Future,
@@ -26,7 +26,8 @@ const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Whether a command is accepted even when the disk is full. A node needs these few small entries to start and serve
-/// reads. They always fit: the log preallocates its next segment, so most of a segment is free when the disk fills up.
+/// reads. They normally fit: the log preallocates its next segment, so most of a segment is free when the disk fills
+/// up. On a copy-on-write file system, they may have to wait for disk space.
 pub(crate) fn is_vital(command: &Command) -> bool {
     match command {
         Command::Registry(_) | Command::RaiseLevel(_) => true,

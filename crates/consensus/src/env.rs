@@ -1,8 +1,9 @@
-//! Clocks, threads and randomness. A group gets all of them through [`Env`], so that a simulator can replace
-//! [`System`].
+//! Threads, the operating system's clocks, and randomness. A group gets these through [`Env`], so that a simulator can
+//! replace [`System`]. Async tasks, timers and their clock come directly from Tokio, so a simulator must also control
+//! the runtime.
 //!
-//! Blocking code runs only on threads that [`Env`] provides, and waits only on its signals. This lets a simulator
-//! control the scheduling.
+//! The log's threads, checkpoints and snapshot transfers block on threads that [`Env`] provides, and wait on its
+//! signals. This lets a simulator schedule them. Applying entries reads the store on the runtime's own thread.
 
 use std::{
     fmt, io,

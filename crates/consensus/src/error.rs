@@ -18,10 +18,12 @@ pub enum Error {
     /// The leader has not heard from a majority. Nothing was proposed.
     #[error("the leader cannot reach a majority; try again shortly")]
     NoQuorum,
-    /// The node is overloaded: a queue is full. Nothing was proposed.
+    /// A queue is full, the member has not applied a read's index by the deadline, or a membership change cannot be
+    /// made now. Nothing was proposed.
     #[error("too much is waiting; try again shortly")]
     Overloaded,
-    /// The disk has no space for the log or the store to grow. Nothing was proposed.
+    /// The log or the store has no disk space to grow, on this member, on the leader or on a majority. Nothing was
+    /// proposed.
     #[error("the disk is full; make room, writes then go on by themselves")]
     DiskFull,
     /// The group is stopping or has stopped on a fault. Nothing was proposed.

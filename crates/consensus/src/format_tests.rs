@@ -1,6 +1,6 @@
 //! Pins the bytes of the peers' messages, and of the membership in a state.
 //!
-//! These bytes lie in every store and snapshot, and travel between nodes of different releases. If a test here fails,
+//! These bytes are in every store and snapshot, and travel between nodes of different releases. If a test here fails,
 //! running nodes and existing data would be misread: change the code, never the expected bytes.
 
 use std::{
@@ -87,7 +87,7 @@ fn membership(voters: &[&[u64]], nodes: &[u64]) -> Membership {
     Membership::new(voters, nodes).expect("every voter is a node")
 }
 
-/// What [`command`] makes: two ids of nothing but zeros, and the key.
+/// The encoding of [`command`]. The ids of its scope and its API key are all zeros.
 const COMMAND: &str =
     r#"00 10 00000000000000000000000000000000 10 00000000000000000000000000000000 00 00 01 01 03 "key" 00"#;
 
@@ -194,7 +194,7 @@ fn an_invalid_vote_or_membership_is_refused() {
     assert!(opening("01 00 00").is_err(), "an empty set of voters");
 }
 
-/// Each kind of entry travels in one.
+/// One append carries every kind of entry.
 #[test]
 fn the_stream_of_entries() {
     assert_message(&Opening::Append, "01 00");
@@ -223,7 +223,7 @@ fn the_stream_of_a_snapshot() {
     for (membership, written) in memberships() {
         let last_membership = StoredMembership::new(Some(log_id()), membership);
         let meta = SnapshotMeta { last_log_id: Some(log_id()), last_membership };
-        // After the membership follows an empty text, where openraft once had a name for the snapshot.
+        // An empty string follows the membership. It once held openraft's snapshot id.
         let written = format!("01 01 03 01 0100 01 01 03 ac02 01 03 ac02 {written} 00");
         assert_message(&Opening::Snapshot(SnapshotOpening { vote: vote(true), meta }), &written);
     }
@@ -234,7 +234,8 @@ fn the_stream_of_a_snapshot() {
     assert_message(&SnapshotAnswer::Failed("why".to_owned()), r#"01 02 03 "why""#);
 }
 
-/// The messages that a cluster of release a0312c3 exchanged during every kind of write. `record.py` beside them made the file.
+/// The messages that a cluster of release a0312c3 exchanged during every kind of write. They were recorded with
+/// `record.py`.
 #[test]
 fn recorded_messages_keep_their_bytes() {
     fn check<M: Serialize + DeserializeOwned + Debug>(recorded: &str, prefix: &str) {

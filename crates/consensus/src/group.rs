@@ -1,7 +1,7 @@
 //! A running member of one Raft group: its log, its state machine, and the tasks between them. A node runs two groups.
 //!
-//! [`Group`] is the handle. Its operations are implemented in the modules `propose`, `read`, `membership` and
-//! `checkpoint`, and `start` assembles the parts.
+//! [`Group`] is the handle. Its operations are implemented in the modules `propose`, `read`, `membership`, `election`
+//! and `transport`, and `start` assembles the parts.
 
 mod fault;
 // The unit tests use `Group::start` directly, and compile faster without this module.
@@ -160,8 +160,8 @@ impl<E: Engine> Group<E> {
         self.inner.time.now_ms()
     }
 
-    /// Like [`Group::now_ms`], but `None` until this member has received the time from a leader, in this process or
-    /// before a restart.
+    /// Like [`Group::now_ms`], but `None` until this member has received the time from a leader or started it as the
+    /// leader. A time saved before a restart counts, unless the machine has rebooted since.
     pub fn measured_time_ms(&self) -> Option<u64> {
         self.inner.time.measured_ms()
     }
@@ -187,8 +187,9 @@ impl<E: Engine> Group<E> {
         self.inner.shared.control_version()
     }
 
-    /// Returns how long ago this member was last known to be up to date with the leader, or `None` if it never was.
-    /// Stale reads report this value. On the leader it is the age of its last quorum.
+    /// Returns how long ago this member last received an append or a heartbeat from the leader, or `None` if it never
+    /// did. Stale reads report this value. It does not include any lag in replicating or applying entries. On the
+    /// leader it is the age of its last quorum.
     pub fn staleness(&self) -> Option<Duration> {
         self.inner.contact.staleness()
     }
@@ -206,7 +207,7 @@ impl<E: Engine> Group<E> {
         self.inner.contact.log_regression_age(member)
     }
 
-    /// Whether writes are refused because the disk is full.
+    /// Whether the disk of this member's log or store is full, in which case it refuses to propose writes.
     pub fn is_disk_full(&self) -> bool {
         self.disk_space().is_full()
     }
@@ -254,8 +255,8 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// Makes a final checkpoint for a graceful shutdown, and purges the log up to it. The checkpoint is cancelled if it
-    /// takes longer than a second.
+    /// Makes a final checkpoint for a graceful shutdown, and purges the log up to it. Compaction stops permanently. The
+    /// checkpoint is cancelled if it takes longer than a second.
     ///
     /// # Errors
     /// The engine's errors. [`storage::Error::DiskFull`] and [`storage::Error::Cancelled`] lose nothing, because the

@@ -2,15 +2,16 @@
 //!
 //! It is elapsed time, not the time of day. Each leader advances it with its own boot clock, from a starting point that
 //! is fixed for its term, and stamps every entry with it. Keys would expire early if a leader started ahead of its
-//! predecessor. So a member's knowledge of the time is always a lower bound, labelled with the term for which it holds.
+//! predecessor. So a member's knowledge of the time is a lower bound, apart from clock drift and steps of a wall clock,
+//! and is labelled with the term for which it holds.
 //!
 //! 1. Followers measure the leader's time every second, and with each linearizable read (`keeper.rs`).
 //! 2. A durable member saves its measurement together with its own clocks' readings (`file.rs`). After a restart it
 //!    adds the downtime, by the boot clock or, if the machine has rebooted, by the wall clock.
 //! 3. A new leader collects the readings of a quorum, and starts from the best one (`reading.rs`). It serves no read
 //!    before that.
-//! 4. It stamps entries only after a quorum has measured and saved the new term's time, so that the next leader finds
-//!    it.
+//! 4. Before it stamps entries, it waits for a quorum to measure and save the new term's time, so that the next leader
+//!    finds it. This is best effort: the leader proceeds after a timeout or a failed save.
 //!
 //! A change of leader therefore sets the time back by the transit time of one or two messages.
 
@@ -38,8 +39,8 @@ use crate::env::Env;
 
 /// The clocks of two members differ in speed by at most one part in this many.
 const DRIFT_DIVISOR: i64 = 500;
-/// A measurement is kept only if its response took at most this long. This also bounds each wait for a new leader's
-/// time.
+/// The first measurement of a term is kept only if its response took at most this long. This also bounds each wait for
+/// a new leader's time.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// One member's knowledge of its group's time.
@@ -166,8 +167,7 @@ impl GroupTime {
         self.leading_term() == term
     }
 
-    /// Waits until a quorum has saved the term's time (step 4), and returns whether this member may stamp entries of
-    /// `term`.
+    /// Waits, with a timeout, until step 4 has ended, and returns whether this member may stamp entries of `term`.
     pub(crate) async fn await_stamping(&self, term: u64) -> bool {
         let is_announced = |progress: &Progress| progress.announced >= term;
         let is_done = is_announced(&self.progress.borrow());

@@ -1,4 +1,4 @@
-//! The replicated log: one generic Raft group, built twice. The only crate that names openraft.
+//! The replicated log: one generic Raft group, instantiated on disk and in memory. The only crate that names openraft.
 //!
 //! A command comes in through `propose`, is replicated by `log` and `transport`, and takes effect in `apply`; `read`
 //! serves the applied state. Each module's documentation describes its steps:

@@ -5,7 +5,8 @@
 //! 2. The node decides on a change from such a view, and keeps its [`Basis`]: the term and the membership that the view
 //!    showed.
 //! 3. `change` proposes the change with that basis. openraft checks the basis when it appends the entry, and refuses
-//!    the change if the term or the membership differs. So a change is a compare-and-set.
+//!    the change if the term or the membership differs. So `change_members` is a compare-and-set. `add_learner`,
+//!    `set_voters` and `remove_learner` check no basis.
 //! 4. Voters change through joint consensus. A learner catches up before it becomes a voter.
 //!
 //! Leadership transfer is in `election/transfer.rs`.

@@ -12,8 +12,8 @@
 //! 6. If the leader has changed and the command was certainly not appended, it returns to `submit`, which finds the new
 //!    leader.
 //!
-//! Commands are batched because each entry costs one fsync, however many commands it holds. Commands wait only while
-//! earlier entries are in flight, so an idle group adds no delay.
+//! Commands are batched because an entry needs one fsync, however many commands it holds. A batch forms while earlier
+//! entries are in flight, and no timer waits for it to fill, so an idle group adds no delay.
 
 pub(crate) mod backpressure;
 mod batcher;

@@ -3,7 +3,8 @@
 //!
 //! 1. [`Survivor::open`] applies the whole log to the state, including entries not known to be committed. No other
 //!    member can say which were committed, and a client requested each of them. This happens in memory, and leaves the
-//!    disk unchanged.
+//!    store unchanged. The log changes only if a crash had interrupted a snapshot installation
+//!    (`group/startup_check.rs`).
 //! 2. [`Survivor::hand_to`] atomically and durably turns the state into that of a one-member group. The old log is then
 //!    no longer needed.
 //! 3. [`begin_log`] starts the new member's log where the state ends.

@@ -12,7 +12,7 @@ use anyhow::{Context, bail};
 /// The file that [`lock`] creates.
 pub const LOCK: &str = "lock";
 
-/// Locks a directory against other processes until the returned file is dropped.
+/// Locks a directory against other processes until the returned file is dropped. Fails at once if it is already locked.
 pub fn lock(path: &Path) -> anyhow::Result<File> {
     let file = path.join(LOCK);
     let lock = OpenOptions::new()
@@ -31,7 +31,7 @@ pub fn lock(path: &Path) -> anyhow::Result<File> {
     }
 }
 
-/// Creates a directory and its missing parents with mode 0700.
+/// Creates a directory and its missing parents with mode 0700. An existing directory keeps its mode.
 pub fn create_private_dir(path: &Path) -> anyhow::Result<()> {
     std::fs::DirBuilder::new()
         .recursive(true)

@@ -100,7 +100,8 @@ impl Threads {
     }
 }
 
-/// Serves connections until `shutdown` becomes true, then waits for the requests in flight.
+/// Serves connections until `shutdown` becomes true, then waits up to `shutdown_time_max` for the connections to close.
+/// Those still open are aborted.
 pub async fn serve(
     listener: TcpListener,
     protocol: impl Protocol,
@@ -204,7 +205,8 @@ async fn handshake(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Opt
 }
 
 /// Closes the write side, then discards input until the client closes too. Closing a socket with unread input sends a
-/// reset, which can make the client's kernel discard the last reply.
+/// reset, which can make the client's kernel discard the last reply. This function has no timeout, so the caller must
+/// apply one.
 pub async fn close(mut stream: impl Stream) -> io::Result<()> {
     stream.shutdown().await?;
     // Allocate on the heap. An array would enlarge the connection's future for its whole lifetime.

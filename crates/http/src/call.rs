@@ -161,7 +161,7 @@ impl KnownCall<'_> {
     /// changed.
     ///
     /// # Errors
-    /// 401 when the API key is not valid any more.
+    /// 401 when the API key is not valid any more. 503 when the node has no lease.
     pub(crate) fn renew_caller(&mut self) -> Result<(), Error> {
         Ok(self.call.app.service.callers.renew(&mut self.known)?)
     }

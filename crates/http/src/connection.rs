@@ -1,6 +1,7 @@
 //! Serves one HTTP connection.
 //!
-//! 1. A connection over `connections_max` is surplus. Its first request gets 503, and the connection is closed.
+//! 1. A connection over `connections_max` is surplus. Its first request gets 503, unless it is a health check or a
+//!    metrics scrape, and the connection is closed.
 //! 2. hyper reads requests from a [`stream::Watched`], which enforces the timeouts for headers, idle connections and
 //!    slow readers.
 //! 3. hyper rejects a request head that is too large, malformed or too slow without an explanation. [`unread`] sends a
@@ -50,8 +51,8 @@ impl Protocol for Router {
         let answers = Answers { router: self, peer: peer.ip(), is_surplus, activity: activity.clone(), stopping };
         let service = service_fn(|request: Request<Incoming>| answers.answer(request));
         let mut builder = http1::Builder::new();
-        // A client that shuts down its sending side after the request still gets the response.
         let mut was_silent = false;
+        // A client that shuts down its sending side after the request still gets the response.
         builder
             .half_close(true)
             .keep_alive(!is_surplus)

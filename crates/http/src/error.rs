@@ -67,7 +67,7 @@ pub(crate) enum Error {
     MethodUnknown,
     /// The body did not arrive in time.
     BodyTimeout,
-    /// The body has a `Content-Encoding`.
+    /// The body has a `Content-Encoding`, or a transfer coding other than `chunked`.
     EncodedBody,
     /// The readiness check fails because the node is shutting down.
     Draining,
@@ -214,8 +214,8 @@ impl Error {
     }
 }
 
-/// Whether the error is temporary and the request certainly had no effect. Only such responses get `Retry-After`,
-/// because many HTTP libraries retry automatically when they see it, even writes.
+/// Whether the error is temporary and the request certainly had no effect. Only such responses and those of a rate
+/// limit get `Retry-After`, because many HTTP libraries retry automatically when they see it, even writes.
 fn proves_nothing_done(code: Reason) -> bool {
     match code {
         Reason::Code(code) => {

@@ -5,10 +5,10 @@
 //! 2. The client's address must be permitted (403) and within its rate limit (429). Health checks on the public
 //!    listener skip this step.
 //! 3. The routing table must have the path (404) and the method (405, or 501 for a method that HTTP does not define).
-//! 4. The API key must be valid and authorized (401, 403). Its tenant must be within its share of the slots (503) and
-//!    its rate limit (429). Up to here, the body is not read and no Raft group is contacted.
+//! 4. The API key must be valid and authorized (401, 403). Its tenant must be within its share of the slots (503) and,
+//!    on a data route, its rate limit (429). Up to here, the body is not read and no Raft group is contacted.
 //! 5. The names of the URL parameters are checked (400), and the handler runs. A panic in it becomes a 500.
-//! 6. The rest of the body is read, the common headers are added, and the request is logged and counted.
+//! 6. A small unread rest of the body is drained, the common headers are added, and the request is logged and counted.
 //!
 //! A request that the connection has refused gets only its id and step 6, so its response has the usual headers and log
 //! event.

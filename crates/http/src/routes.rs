@@ -35,7 +35,8 @@ pub(crate) enum Permission {
 /// The variants of iterate, which differ in their parameters and the shape of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IterateForm {
-    /// Returns a bare array. A prefix is required, except for the root key.
+    /// Returns a bare array of keys, or a page of entries with `entries=true`. A tenant that lists only keys must give
+    /// a prefix.
     Plain,
     /// The Cache's legacy route. Returns a bare array. The prefix is optional, a trailing `*` is dropped, and any limit
     /// is allowed.

@@ -1,6 +1,7 @@
 //! Runs untrusted Lua scripts in a sandbox, with the semantics of Redis 7.0.
 //!
-//! 1. [`Interpreters`] keeps an interpreter for each tenant. `sandbox.lua` builds its read-only globals.
+//! 1. [`Interpreters`] caches a bounded number of interpreters, and never shares one between tenants. `sandbox.lua`
+//!    builds its read-only globals.
 //! 2. `limits` bounds a script's instructions, memory and time.
 //! 3. A script reaches data only through [`Commands`], which the caller implements.
 //! 4. The script's result, or its error, becomes a reply in the Redis protocol.
@@ -35,7 +36,8 @@ pub trait Commands {
     /// When the command fails.
     fn call(&mut self, words: &[&[u8]], version: Version) -> Result<Vec<u8>, CallError>;
 
-    /// Whether the caller's rights cover the command. None if there is no such command.
+    /// Whether the caller's rights cover the command. `None` if the command is unknown or has the wrong number of
+    /// arguments.
     fn is_permitted(&self, words: &[&[u8]]) -> Option<bool>;
 
     /// The extra running time that the script is granted for the commands that it has called so far, such as bulk
@@ -72,7 +74,7 @@ pub struct Script<'a> {
 /// The bounds of one script execution.
 #[derive(Clone, Copy)]
 pub struct Bounds {
-    /// The script is stopped at this time at the latest.
+    /// The script is stopped at this time at the latest, plus the time that `Commands::extra_time` grants.
     pub deadline: Instant,
     /// The size of the largest value in the store. A script's memory limit grows with it.
     pub value_bytes_max: usize,

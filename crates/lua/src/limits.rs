@@ -59,7 +59,7 @@ impl Limits {
         *self.budget() = Budget::new(deadline);
     }
 
-    /// Lets the run take `extra` longer than usual.
+    /// Lets the run exceed its time limit and its deadline by `extra`. This replaces an earlier extension.
     pub(super) fn extend(&self, extra: Duration) {
         self.budget().extra = extra;
     }

@@ -69,7 +69,8 @@ impl Cluster {
         self.values.members().members.iter().map(|member| member.id.node).collect()
     }
 
-    /// Whether the node's removal is complete in both groups, so that its process may exit.
+    /// Whether the node's removal is complete in both groups, so that its process may exit. Always false for a node
+    /// that never reached the cache group's node set, such as a learner.
     pub(crate) fn has_removed(&self, node: NodeId) -> bool {
         let registry = self.values.local().registry().unwrap_or_default();
         registry.removed.contains(&node) && registry.unsettled.is_none()

@@ -11,6 +11,8 @@
 //! DIR/log/         the log of the `values` group
 //! DIR/store/       its checkpoints
 //! ```
+//!
+//! The `peer` crate also caches the peers' resolved addresses here, in `peer_addresses.json`.
 
 pub(crate) mod damage;
 pub(crate) mod format;
@@ -111,7 +113,8 @@ impl DataDir {
         Identity { format: FORMAT, cluster_id, node_id }.write(path)
     }
 
-    /// Opens and locks a data directory.
+    /// Opens and locks a data directory. A directory with a format older than `FORMAT_DURING_UPGRADE` is raised to that
+    /// format.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
         ensure!(
             Self::exists(path),

@@ -19,8 +19,8 @@
 //! 6. Only members hold leases. So a node leaves the membership only after all its leases have expired, and the leader
 //!    must establish that in the term in which it proposes the change. It stops granting leases to the node, waits for
 //!    the last grant to expire, and proposes the change in the same term or not at all (`members/change.rs`).
-//! 7. A process whose state has diverged is never granted a lease again. A process that has given up its lease accepts
-//!    no new one.
+//! 7. A process whose state has diverged is never granted a lease again by the node that detected it, and is told to
+//!    shut down. A process that has given up its lease accepts no new one.
 //!
 //! # Why it holds
 //!

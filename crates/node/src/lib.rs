@@ -7,7 +7,7 @@
 //! 4. [`Node::hand_over`] and [`Node::shutdown`] stop the node. A final checkpoint saves the next start from replaying
 //!    the log.
 //!
-//! Modules import only from the layers below them. From the bottom:
+//! Modules import only from their own layer and the layers below it, without cycles. From the bottom:
 //!
 //! | layer | modules |
 //! | --- | --- |
@@ -80,7 +80,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts the node. It refuses client requests until [`Node::await_serving`] returns.
+    /// Starts the node. It cannot serve clients yet: [`Node::await_serving`] waits until it can.
     ///
     /// # Errors
     /// When the data directory is in use or damaged, has lost its log, or would found its cluster a second time.
@@ -114,7 +114,7 @@ impl Node {
     /// logs what it is waiting for.
     ///
     /// # Errors
-    /// When a group has stopped on a fault.
+    /// When the `values` group has stopped on a fault.
     pub async fn await_serving(&self) -> anyhow::Result<()> {
         let mut next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
         loop {
@@ -190,7 +190,7 @@ impl Node {
         self.rates.clone()
     }
 
-    /// The leader's public URL, as reported in the latest lease renewal.
+    /// The leader's public URL, from the latest reply to a lease renewal. Empty before the first reply.
     pub fn leader_url(&self) -> Arc<ArcSwap<String>> {
         self.shared.leader_url.clone()
     }
@@ -212,7 +212,8 @@ impl Node {
         }
     }
 
-    /// Transfers any leadership that this node holds, so that its shutdown causes no election timeout.
+    /// Tries to transfer any leadership that this node holds, so that its shutdown causes no election timeout. It also
+    /// stops the cache group's driver for good, so call it only before a shutdown.
     pub async fn hand_over(&self) {
         self.tasks.stop_driver();
         let cache = self.cluster.cache.load_full();
@@ -224,7 +225,8 @@ impl Node {
         tokio::join!(self.cluster.values.hand_over(timing::HAND_OVER_WAIT_MAX), cache);
     }
 
-    /// Stops the node: ends its tasks, makes a last checkpoint, closes the log.
+    /// Stops the node: ends its tasks, writes a last checkpoint, and closes the log. The checkpoint is skipped if the
+    /// disk is full or if it would take long.
     pub async fn shutdown(self) -> anyhow::Result<()> {
         let runtime = self.runtime.clone();
         runtime.spawn(self.shutdown_on_its_runtime()).await.context("the node's stop was cut off")?

@@ -8,7 +8,8 @@
 //!    (`removal`) and transfers its leadership (`transfer`).
 //! 5. `reconcile`: the leader promotes learners that have caught up, and keeps the cache group's node set equal to the
 //!    voters.
-//! 6. `change`: every membership change goes through this module, so that no node leaves while it holds a lease.
+//! 6. `change`: every membership change of the `values` group goes through this module, so that no node leaves while it
+//!    holds a lease.
 
 pub(crate) mod admin;
 pub(crate) mod admission;

@@ -1,8 +1,10 @@
 //! Dispatches the messages that arrive from other nodes.
 //!
 //! 1. A Raft message goes to the group and generation that it names.
-//! 2. Any other request goes to the module that handles it. The dispatcher itself decides nothing about it.
-//! 3. Some requests are for the leader of the `values` group. Any other node replies with the leader's address.
+//! 2. Any other request goes to the module that handles it. Raft messages and most requests must first pass the fence,
+//!    which refuses processes that this node has not accepted.
+//! 3. Some requests are for the leader of the `values` group. Any other node replies `NotLeader`, with the leader's
+//!    address if it knows it.
 //!
 //! The crates above also use [`PeerService`] to ask the leader, and to read the cluster's status and feature level.
 

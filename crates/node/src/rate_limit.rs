@@ -15,10 +15,10 @@
 //!
 //! # How a limit is divided
 //!
-//! - A lightly used scope causes no messages. Each node has an equal share of its limit, the *default*. The leader
-//!   starts tracking a scope, and dividing its limit by demand, only when one of its buckets runs low. A node's demand
-//!   is the number of requests in the last second, granted or refused. Nodes that need less than an even share get
-//!   their demand, and the others split the rest evenly. If the total demand is below the limit, the whole limit is
+//! - A lightly used scope causes no extra messages. Each node has an equal share of its limit, the *default*. The
+//!   leader starts tracking a scope, and dividing its limit by demand, only when one of its buckets runs low. A node's
+//!   demand is the number of requests in the last second, granted or refused. Nodes that need less than an even share
+//!   get their demand, and the others split the rest evenly. If the total demand is below the limit, the whole limit is
 //!   divided in proportion to demand.
 //! - A node without demand keeps a *reserve*. All reserves together are at most 0.06 of the limit, in addition to the
 //!   limit. So the shares of a scope add up to at most 1.06.
@@ -64,7 +64,7 @@
 //!   first.
 //! - If the leader dies, every node keeps its shares until its lease expires. The dead node's shares are reused one
 //!   lease after the new leader took over.
-//! - If a message is lost, so are the tokens in it. Any bucket refills within a second.
+//! - If a message is lost, so are the tokens in it. That costs at most about one second's worth of the limit.
 //! - Shares are fractions of the limit, so a changed limit applies at once. A request is counted when it is admitted,
 //!   so it may be counted under the old limit and take effect under the new one.
 //!

@@ -59,11 +59,12 @@ pub(crate) async fn open(options: &Options, data_dir: &DataDir) -> anyhow::Resul
     Ok((Arc::new(cluster), log, starts))
 }
 
-/// Founds the cluster if the directory has the bootstrap marker and an empty log. Returns whether it did.
+/// Founds the cluster if the directory has the bootstrap marker and an empty log. Returns whether it did. On success
+/// the bootstrap and joining markers are removed.
 ///
 /// # Errors
-/// When a peer in `join` shows that the cluster exists already. Also when the log is empty and the node may neither
-/// found a cluster nor join one, which means that the log was lost.
+/// When a peer in `join` shows that the cluster exists already. Also when the log is empty and the directory has no
+/// marker, which means that the log was lost. A joining marker counts only if `join` names a peer.
 pub(crate) async fn found_or_join(cluster: &Cluster, data_dir: &DataDir, join: &[String]) -> anyhow::Result<bool> {
     let values = &cluster.values;
     let is_founded = values.is_founded().await?;

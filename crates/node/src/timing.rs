@@ -42,10 +42,10 @@ pub(crate) const HAND_OVER_WAIT_MAX: Duration = Duration::from_secs(2);
 pub(crate) const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);
 /// The interval at which a waiting node logs what it is waiting for.
 pub(crate) const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(30);
-/// The pause between two requests to join the cluster.
+/// The pause between two requests to join the cluster, and between two handshakes to one address.
 pub(crate) const JOIN_PAUSE: Duration = Duration::from_millis(200);
-/// The interval at which a member without a leader asks its peers to join again. It is longer than an election, which
-/// is the usual reason for having no leader.
+/// The interval at which a member without a leader repeats its request to join. It is longer than an election, which is
+/// the usual reason for having no leader.
 pub(crate) const REJOIN_PAUSE: Duration = Duration::from_secs(3);
 /// The interval at which a starting node checks whether it is ready to serve.
 pub(crate) const READY_POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -53,7 +53,7 @@ pub(crate) const READY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) const SHARES_HOLD: Duration = Duration::from_millis(100);
 /// The minimum time between two share reports of a node.
 pub(crate) const SHARES_PAUSE: Duration = Duration::from_millis(2);
-/// The time that each scope in a report adds to [`SHARES_PAUSE`].
+/// The time that each scope that the node tracks adds to [`SHARES_PAUSE`].
 pub(crate) const SHARES_PAUSE_PER_SCOPE: Duration = Duration::from_micros(25);
 /// The interval at which a founder that is still alone checks whether its cluster existed before.
 pub(crate) const FOUNDING_CHECK_INTERVAL: Duration = Duration::from_secs(1);

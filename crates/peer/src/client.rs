@@ -1,13 +1,14 @@
 //! Connections to the other nodes.
 //!
-//! 1. Each address has three connections, so that nothing delays a heartbeat: one for small requests such as
-//!    heartbeats, one for large requests, and one for streams. They connect on first use and reconnect after a failure.
-//! 2. Connections use the addresses that [`Names`] has cached. A request waits for DNS only if the name has never
-//!    resolved. A request that fails at that stage is known not to have been sent.
+//! 1. Each address has three connections, so that bulk replication does not delay heartbeats: one for large Raft
+//!    messages, one for streams, and one for everything else. They connect on first use and reconnect after a failure.
+//! 2. Connections use the addresses that [`Names`] has cached. A request waits for DNS only if this process has no
+//!    address for the name yet. A request that fails at that stage is known not to have been sent.
 //! 3. If all requests to a peer time out for [`SILENCE_MAX`], its connections are replaced, because a network that
 //!    drops all packets looks the same as a slow peer. If a peer refuses requests or turns out to be a different node,
 //!    its connections are replaced as soon as its name resolves to a new address.
-//! 4. Connections that stay unused for [`IDLE_MAX`] are closed, since their node was removed or has moved.
+//! 4. Connections that stay unused for [`IDLE_MAX`] are closed the next time that connections to any address are
+//!    created. Their node was removed or has moved.
 //! 5. When the caller drops the response side of a stream, the request side ends too.
 
 use std::{
@@ -59,7 +60,7 @@ const REFUSED_MIN: Duration = Duration::from_secs(3);
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 /// The minimum interval between two log messages about one peer's refusals.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
-/// A request larger than this uses the connection for large requests.
+/// A Raft message larger than this uses the connection for large messages. An `Ask` never does, whatever its size.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
 
 /// The gRPC client for all other nodes.

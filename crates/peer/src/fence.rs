@@ -4,8 +4,9 @@
 //! one Raft member, since that member could then vote twice. So:
 //!
 //! 1. A process introduces itself to its peers, and each peer accepts or refuses it (`members/handshake.rs` in `node`).
-//! 2. Messages from a process that was not accepted are refused. Messages without a process id come from releases
-//!    without handshakes, and are accepted.
+//! 2. Messages from a process that was not accepted are refused, except handshakes, queries for identity, status or
+//!    release, and the join request of a non-member. Messages without a process id come from releases without
+//!    handshakes, and are accepted.
 //! 3. Raft messages from a peer that has not accepted this process are refused too, since this process may be the copy.
 //! 4. An accepted process announces its address, which takes precedence over the address in the Raft membership. Only a
 //!    leader can update the membership, and there is no leader after all nodes have moved.
@@ -98,7 +99,8 @@ impl Fence {
         self.state().accepted.insert(node, process);
     }
 
-    /// Forgets a node's accepted process and address, because a release without handshakes now runs that node.
+    /// Forgets a node's accepted process and address. The leader calls this when the node was admitted at an address
+    /// that differs from the announced one, as happens when a release without handshakes now runs that node.
     pub fn forget(&self, node: NodeId) {
         self.state().accepted.remove(&node);
     }
@@ -141,7 +143,8 @@ impl Fence {
         self.state().heard_of.values().cloned().collect()
     }
 
-    /// Stops sending handshakes to an address that does not answer. A live peer will introduce itself again.
+    /// Forgets a heard-of address that does not answer. A live peer will introduce itself again, and members' addresses
+    /// are still tried.
     pub fn note_silence(&self, address: &str) {
         self.state().heard_of.retain(|_, known| known != address);
     }

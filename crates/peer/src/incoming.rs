@@ -44,7 +44,7 @@ const UNAUTHENTICATED_PER_NETWORK_MAX: usize = 128;
 /// How long a connection may take to authenticate. It allows for a TLS handshake and one call on a busy machine.
 const AUTHENTICATION_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Called with the client's address and the reason when an unauthenticated connection is closed.
+/// Called with the client's address and the reason when an unauthenticated connection is evicted or times out.
 pub(super) type OnRefusal = Arc<dyn Fn(IpAddr, &str) + Send + Sync>;
 
 /// A TCP stream that occupies a slot until it is dropped.

@@ -165,7 +165,7 @@ pub enum Verdict {
     Accepted,
     /// The peer cannot decide yet, for this reason. The process should try again.
     NotYet(String),
-    /// The process is refused and must shut down.
+    /// The process is refused. It shuts down if the peer is known to be at that address, and so is not itself a copy.
     Condemned(Condemned),
 }
 
@@ -206,7 +206,7 @@ pub enum Change {
         /// `host:port`.
         address: String,
     },
-    /// Remove a node permanently, whether or not it is running.
+    /// Remove a node, whether or not it is running. A removed voter cannot join again.
     Remove {
         /// The node.
         node: NodeId,
@@ -300,7 +300,8 @@ pub struct Renewed {
     pub floor: u64,
     /// The base URL at which clients reach the leader.
     pub leader_public_url: String,
-    /// The cache generation whose members must shut down, because enough nodes suspect it.
+    /// The cache generation to drop, because the nodes that suspect it or are outside it are a majority. The receiver
+    /// shuts its member down only if it suspects that generation too.
     pub drop_generation: Option<u64>,
     /// Why the process must shut down, if it must.
     pub condemned: Option<Condemned>,
@@ -391,7 +392,7 @@ pub struct ScopeReport {
     pub scope: ScopeId,
     /// The node's share of the scope's limit, or `None` if it uses the default.
     pub share: Option<Share>,
-    /// The requests in the last second, granted or refused, as a fraction of the limit.
+    /// The requests in the last second, granted or refused, as a fraction of the limit, capped at 1.
     pub demand: Share,
     /// Whether the scope's token bucket has run low since the previous report.
     pub is_short: bool,

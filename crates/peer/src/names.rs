@@ -1,10 +1,10 @@
 //! A DNS cache for the peers' addresses (`host:port`), so that connections do not wait for a name server.
 //!
-//! 1. A name that has resolved before is answered from the cache. Each use also starts a lookup in the background, so
-//!    that the next connection finds a node that has moved.
+//! 1. A name that has resolved before is answered from the cache. A use also starts a lookup in the background, unless
+//!    one is running or has just finished, so that the next connection finds a node that has moved.
 //! 2. A failed lookup changes nothing: the last good addresses stay in use.
-//! 3. Callers wait only for the first lookup of a name. If it fails or is slow, the cache uses the addresses that an
-//!    earlier process saved in the data directory (`names/saved.rs`).
+//! 3. Callers wait for a lookup only while the name has no addresses yet. If the lookup fails or is slow, the cache
+//!    uses the addresses that an earlier process saved in the data directory (`names/saved.rs`).
 
 mod name;
 mod resolver;
@@ -108,7 +108,8 @@ impl Names {
         Self(Arc::new(Shared { lookup, timing, names, news: watch::Sender::default(), slots, saved }))
     }
 
-    /// The socket addresses of `address`, which is `host:port`. Waits only if none has ever been found.
+    /// The socket addresses of `address`, which is `host:port`. Waits for a lookup only if this process has no
+    /// addresses for the name yet.
     ///
     /// # Errors
     /// When the name does not resolve and never did.

@@ -24,7 +24,7 @@ use tokio::{
 
 use super::{Redis, commands::Command, errors::Error, pipeline::Pipeline, session::Session, time_budget::PIPELINE_GAP};
 
-/// The initial and the maximum size of one read, in bytes.
+/// The initial and the maximum size of one read, in bytes. A large command with a reservation is read in larger pieces.
 const READ_BYTES_MIN: usize = 1_024;
 const READ_BYTES_MAX: usize = 64 * 1024;
 /// Replies are sent once the buffer holds this many bytes.

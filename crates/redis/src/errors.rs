@@ -11,15 +11,16 @@ use state::{kv, outcome::Rejection};
 /// Why a command failed.
 #[derive(Debug)]
 pub(super) enum Error {
-    /// The command is invalid as sent. Holds the error prefix and the message.
+    /// The command is invalid as sent, for the data that it found, or for the caller's rights. Inside `EXEC` or a
+    /// script only this command fails. Holds the error prefix and the message.
     Invalid(&'static str, Cow<'static, str>),
     /// A script or command was aborted. Neither it nor its enclosing transaction took effect.
     Stopped(&'static str),
     /// The client has not authenticated, or its API key is not valid any more.
     NoAuth,
-    /// `AUTH` or `HELLO` was given an invalid API key.
+    /// `AUTH` or `HELLO` was given an invalid API key, or an operator's key.
     WrongPass,
-    /// The scope's rate limit is exceeded.
+    /// The rate limit of the scope or of the client's address is exceeded.
     RateLimited,
     /// Not applied: every attempt conflicted with concurrent writes to the same keys.
     Contended,

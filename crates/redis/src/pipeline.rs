@@ -45,7 +45,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 const TURN_TIME_MIN: Duration = Duration::from_millis(100);
 /// How long `INFO` waits for this node's replicas to catch up.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_millis(100);
-/// A transaction that deletes more keys takes too long to run on the thread of its connection.
+/// An `EXEC` that deletes more keys than this runs like a scan, so that it does not block other connections.
 const LIGHT_DELETES_MAX: usize = 1_000;
 /// The capacity that the reply buffer keeps between pipelines.
 const REPLIES_BYTES_KEPT: usize = 64 * 1024;
@@ -65,7 +65,7 @@ pub(super) struct Pipeline<'a> {
     gathered: gather::Gathered,
     pub(super) budget: TimeBudget,
     slot: Option<Reservation>,
-    /// Whether the client has sent `QUIT`.
+    /// Whether the connection is closed after the buffered replies: after `QUIT`, or after a fatal error.
     pub(super) is_over: bool,
     pub(super) commands: u64,
     pub(super) errors: u64,
@@ -302,7 +302,7 @@ impl<'a> Pipeline<'a> {
             return Err(Error::Skipped);
         }
         if self.slot.is_none() {
-            // Once for the commands that came together: a reload may have changed the permitted networks.
+            // Check the address once per batch of received commands: a reload may have changed the permitted networks.
             self.check_address()?;
         }
         let mut admitted = self.try_admit();
@@ -335,7 +335,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// The client has taken the replies.
+    /// Records that the buffered replies were written to the socket, and releases their memory.
     pub(super) fn sent(&mut self) {
         self.session.meter.pending.output_bytes += self.out.len() as u64;
         self.session.meter.publish();

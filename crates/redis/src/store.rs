@@ -7,7 +7,8 @@ use state::{
     query::Stored,
 };
 
-/// The version of a key when it was read. Any change of the key changes it.
+/// The version of a key when it was read. Any write or new expiry changes it. An absent key that is created and deleted
+/// again has the same version as before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
     /// The revision at which it was last written; 0 if it did not exist.

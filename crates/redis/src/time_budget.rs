@@ -29,7 +29,7 @@ pub(super) fn delete_time(keys: usize) -> Duration {
 /// The time that is left for the commands of a pipeline.
 #[derive(Debug)]
 pub(super) struct TimeBudget {
-    /// When the first command came whose reply has not been sent.
+    /// The start of the budget: when input last arrived or replies were last sent.
     since: Instant,
     /// The time budget of the current command, counted from `since`.
     time_max: Duration,
@@ -54,7 +54,7 @@ impl TimeBudget {
         self.since = Instant::now();
     }
 
-    /// Whether replies have waited long enough.
+    /// Whether the buffered replies are so old that they must be sent now.
     pub(super) fn is_reply_old(&self) -> bool {
         self.since.elapsed() > REPLY_AGE_MAX
     }

@@ -1,7 +1,8 @@
 //! Buffers the reads and writes of commands until they are committed as one batch.
 //!
-//! A command's function reads from one [view](super::views) and from the earlier writes of its transaction. Every read becomes
-//! a condition of the batch, so accepted transactions are serializable.
+//! A command's function reads from one [view](super::views) and from the earlier writes of its transaction. Every read
+//! of the store that it writes becomes a condition of the batch, so the transactions of one store are serializable.
+//! Reads of the other store are not checked again. Neither are listings and counts below `FEATURE_LEVEL_ACCESS`.
 
 use std::{
     collections::{BTreeMap, btree_map},
@@ -42,7 +43,7 @@ pub(super) struct Entry {
 
 #[derive(Clone, Debug)]
 enum Content {
-    /// The value in the view; none in a row, which does not keep it.
+    /// The value is the one in the view. A `Row` holds `None` to save memory, and reads the view again.
     Stored(Option<Stored>),
     New(Value),
 }
@@ -261,7 +262,8 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    /// Deletes the key, and returns whether it existed. The batch then depends on that, but not on the key's value.
+    /// Deletes the key, and returns whether it existed. The batch then depends on the key's existence, and on its value
+    /// only if an earlier command has read it.
     pub(super) fn delete(&mut self, key: &Key) -> Result<bool, Abort> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
@@ -313,7 +315,7 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// How many keys there are.
+    /// The number of keys, including this transaction's changes. Expired keys count until they are removed.
     pub(super) fn count(&mut self) -> Result<u64, Abort> {
         self.permit_read(b"")?;
         self.check_order(None)?;

@@ -61,7 +61,7 @@ impl From<Invalid> for Abort {
 /// A view of one store.
 struct View {
     reader: AnyReader,
-    /// The time by which its keys expire.
+    /// The store's time for this view, in milliseconds. Expiries are compared with it.
     now_ms: u64,
 }
 
@@ -75,12 +75,12 @@ pub(super) struct Views {
     cache: Option<View>,
     /// Which view was taken first, while there are two.
     older: Option<Keyspace>,
-    /// Of aligned views: the newer view's store, as it was before the older view was taken.
+    /// Set while the views are aligned: an earlier reader of the newer view's store, taken before the older view.
     witness: Option<AnyReader>,
 }
 
 impl Views {
-    /// Takes a view that holds everything acknowledged before.
+    /// Takes a linearizable view of a store: it includes all writes that were acknowledged before.
     pub(super) async fn take(&mut self, service: &Service, keyspace: Keyspace, deadline: Instant) -> Result<(), Error> {
         let reader = service.reader(keyspace, Consistency::Linearizable, deadline).await?;
         let now_ms = service.now_ms(keyspace)?;
@@ -116,7 +116,7 @@ impl Views {
             Some(key) => Seen::of(witness.get(scope, key)?.as_ref()) == Seen::of(reader.get(scope, key)?.as_ref()),
             None => witness.usage(scope)? == reader.usage(scope)?,
         };
-        // The other store may be the quieter one.
+        // Align on the other store in the next try, since it may be written less often.
         if is_unchanged { Ok(()) } else { Err(Abort::NeedsAlignment(other(keyspace))) }
     }
 
@@ -180,7 +180,9 @@ impl Views {
         Ok(self.view(keyspace)?.now_ms)
     }
 
-    /// The key's value, unless it has expired.
+    /// The key's entry. Returns `None` if the key is absent, or has expired by the time in the log. If it has expired
+    /// only by the leader's clock, this aborts with `Abort::HasExpired`. The current time is then committed and the
+    /// command runs again, so that the key cannot reappear under a leader with a slower clock.
     pub(super) fn get(&self, keyspace: Keyspace, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Abort> {
         let View { reader, now_ms } = self.view(keyspace)?;
         let Some(stored) = reader.get(scope, key)? else { return Ok(None) };
@@ -216,7 +218,8 @@ impl Views {
         })
     }
 
-    /// The keys of a page that have not expired, and the last key that was scanned if there may be more.
+    /// The keys of a page that have not expired, and the last key that was scanned if there may be more. Unlike `get`,
+    /// this hides a key as soon as it has expired by the view's clock, without committing that time to the log.
     pub(super) fn keys(&self, keyspace: Keyspace, scope: ScopeId, page: &Page) -> Result<KeyPage, Abort> {
         let View { reader, now_ms } = self.view(keyspace)?;
         let (mut keys, mut count, mut bytes, mut last) = (Vec::new(), 0, 0, None);

@@ -36,7 +36,7 @@ pub enum Answer<'a> {
     Integer(i64),
     /// Bytes or text of any kind.
     Bytes(&'a [u8]),
-    /// An array, a set, a map or a message.
+    /// An array, a set, a map or a push message.
     Aggregate(Vec<Answer<'a>>),
 }
 

@@ -4,7 +4,8 @@
 //! 2. It writes each reply into its send buffer with a [`reply::Writer`].
 //! 3. A client, such as the load generator or a test, uses [`request::write`] and [`answer::Parser`].
 //!
-//! Requests are parsed as Redis 7 parses them, with the same error messages.
+//! Requests are parsed as Redis 7 parses them, with the same error messages. One difference is that a request over the
+//! size limit is skipped, and the connection stays open.
 
 pub mod answer;
 #[cfg(any(test, feature = "testing"))]

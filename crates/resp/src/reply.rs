@@ -1,7 +1,7 @@
 //! Replies, as a server writes them.
 //!
-//! A [`Writer`] appends to the buffer that the connection sends. Version 3 has more types than version 2, and each of them
-//! is sent to a client of version 2 as Redis does it: a map as an array of keys and values, a boolean as 0 or 1.
+//! A [`Writer`] appends to the buffer that the connection sends. RESP3 has more types than RESP2, and a RESP2 client
+//! receives them as Redis sends them: a map as an array of keys and values, a boolean as 0 or 1.
 //!
 //! An aggregate is begun with the count of what it holds, and then the elements are written like any other reply:
 //!

@@ -28,15 +28,15 @@ use crate::line::{LineSearch, TooLong};
 /// How many arguments the parser keeps memory for between requests.
 const ARGS_KEPT: usize = 1024;
 
-/// The limits on a request's size. They may change between two calls of the parser.
+/// The limits on a request in array form. An inline command is limited only to 64 KiB. The limits may change between
+/// two calls of the parser.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// The most arguments of a request, including the command's name. Exceeding it closes the connection.
     pub args_max: usize,
     /// The maximum length of one argument. Exceeding it closes the connection.
     pub arg_bytes_max: usize,
-    /// The maximum encoded size of a request. A larger one is skipped, and the connection continues. An inline command
-    /// is limited to 64 KiB instead.
+    /// The maximum encoded size of a request. A larger one is skipped, and the connection continues.
     pub request_bytes_max: usize,
     /// Whether the client has authenticated. Until then a request may have only 10 arguments of 16 KiB each, as in
     /// Redis.
@@ -150,7 +150,7 @@ impl Parser {
         })
     }
 
-    /// Frees the parser's buffers while the connection is idle.
+    /// Frees the parser's buffers while the connection is idle. Does nothing if an array request is partly parsed.
     pub fn rest(&mut self) {
         if !self.array.has_begun() {
             self.args = Vec::new();

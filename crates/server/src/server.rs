@@ -1,12 +1,12 @@
 //! Runs a server until a signal or a fault stops it.
 //!
-//! 1. Tenants' requests, operators' requests, each Raft group and peer messages have separate runtimes. So neither Raft
-//!    nor an operator ever waits for tenants.
-//! 2. The listeners are bound before the node starts, so that a port in use is reported at once. Requests get 503 until
-//!    the node can serve them. Then `addresses.json` is written, and the banner is printed.
-//! 3. After a signal, `/readyz` fails for `drain_ms`. Then the listeners close, requests in flight finish, and the node
-//!    writes a last checkpoint. A second signal exits at once. A fault in the node ends the process with an error that
-//!    names the cause.
+//! 1. Tenants' requests, operators' requests, each Raft group and peer messages have separate runtimes. So the tasks of
+//!    Raft and of operators never queue behind those of tenants.
+//! 2. The listeners are bound before the node starts, so that a port in use is reported at once. Once the node has
+//!    started, requests get 503 until it can serve them. Then `addresses.json` is written, and the banner is printed.
+//! 3. After a signal, `/readyz` fails for `drain_ms`. Then the node transfers its leaderships, the listeners close,
+//!    requests in flight finish, and the node writes a last checkpoint. A second signal exits at once. A fault in the
+//!    node ends the process with an error that names the cause.
 
 pub(crate) mod addresses;
 pub(crate) mod attention;

@@ -32,7 +32,7 @@ const FENCE_WAIT_MAX: Duration = Duration::from_secs(1);
 enum Takes {
     /// The change revokes nothing, and needs no fence.
     Nothing,
-    /// Quota, rights or a secret, in the scope of this API key.
+    /// The quota, eviction policy, rights, expiry or secret of this API key changes.
     Part(KeyRef),
     /// An alias is deleted.
     Alias,

@@ -3,7 +3,8 @@
 //! 1. A protocol passes a request through [`admission`]. It then calls an operation with parsed types and a deadline.
 //! 2. A write becomes one [`Command`](state::command::Command) for the Raft group of its keyspace, and the
 //!    [`Outcome`](state::outcome::Outcome) becomes the response.
-//! 3. A read waits until the group's state includes all previously acknowledged writes, and reads one view of it.
+//! 3. A read uses one view of the group's state. A linearizable read first waits until that state includes all
+//!    previously acknowledged writes.
 //! 4. A failure becomes one [`Error`], which says whether the request may have taken effect.
 
 use std::{sync::Arc, time::Duration};
@@ -80,7 +81,7 @@ pub struct Options {
     pub on_follower: OnFollower,
 }
 
-/// Both Raft groups, the verbs over them, and the state of admission.
+/// Both Raft groups, the operations on them, and the state of admission control.
 pub struct Service {
     /// Time and randomness.
     pub env: Arc<dyn Env>,

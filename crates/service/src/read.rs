@@ -35,7 +35,7 @@ pub enum AnyReader {
 }
 
 impl AnyReader {
-    /// The value at the key.
+    /// The key's entry. It may have expired: the caller must check that.
     pub fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Error> {
         match self {
             Self::Values(reader) => Ok(reader.get(scope, key)?),
@@ -51,7 +51,7 @@ impl AnyReader {
         }
     }
 
-    /// The group's time as of this view, in milliseconds.
+    /// The last time that was committed to the log as of this view, in milliseconds. It lags the group's current time.
     pub fn time_ms(&self) -> Result<u64, Error> {
         let applied = match self {
             Self::Values(reader) => reader.applied()?,
@@ -60,7 +60,8 @@ impl AnyReader {
         Ok(applied.time_unix_ms)
     }
 
-    /// Calls `visit` with each key of the page, in order, until it returns false. Blocks while the disk reads.
+    /// Calls `visit` with each key of the page, in order, until it returns false. Expired keys that have not been
+    /// removed yet are included. Blocks while the disk reads.
     pub fn visit_keys(&self, scope: ScopeId, page: &Page, visit: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
         match self {
             Self::Values(reader) => visit_keys(reader, scope, page, visit),
@@ -134,7 +135,7 @@ impl Service {
         }
     }
 
-    /// The scope's usage in this node's replica.
+    /// The scope's usage in this node's replica. It is zero for the Cache while no generation is running.
     pub fn local_usage(&self, keyspace: Keyspace, scope: ScopeId) -> Result<Usage, Error> {
         self.local_reader(keyspace).map_or(Ok(Usage::default()), |reader| reader.usage(scope))
     }

@@ -101,7 +101,7 @@ impl Service {
         };
         match done {
             Ok(_) => Ok(()),
-            // The client's request is a read, so it is safe to retry: do not report an unknown outcome.
+            // No write of the client has been submitted, so a retry is safe: do not report an unknown outcome.
             Err(consensus::Error::OutcomeUnknown) => Err(Error::NoQuorum),
             Err(error) => Err(error.into()),
         }

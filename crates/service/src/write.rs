@@ -1,7 +1,7 @@
-//! The one way from a tenant's request to the log, for both stores and both protocols.
+//! The write path from a tenant's request to the Raft log. Both stores and both protocols use it.
 //!
-//! 1. The request is admitted: the store is taken, and the caller and its rights are checked.
-//! 2. The writes become one [`Writes`] command, with the quota and the eviction of the caller's scope.
+//! 1. The request is admitted: it is bound to its store's Raft group, and the caller and its rights are checked.
+//! 2. The writes become one [`Writes`] command, with the quota and the eviction policy of the caller's scope.
 //! 3. The command is submitted, and submitted again while keys must be removed for it to fit.
 //! 4. Its outcome becomes a [`Written`] or a [`WriteError`].
 
@@ -109,15 +109,17 @@ impl Service {
         }
     }
 
-    /// Takes the store, reads the control index, and checks the caller again. The order matters for the Cache, whose state has no
-    /// API keys. The Value Store looks the API key up when it applies the write.
+    /// Binds the request to its store's Raft group, reads the control index, and checks the caller again. The order
+    /// matters for the Cache, whose state has no API keys. The Value Store looks the API key up when it applies the
+    /// write.
     ///
-    /// The store comes first, because a new generation of the Cache does not know which scopes were deleted before it began. If
-    /// the API key's deletion is acknowledged before the check, the check fails. If it is acknowledged later, it closes the scope
-    /// in the generation that was taken here, unless that generation has ended. In each case nothing of the write remains.
+    /// The store comes first, because a new generation of the Cache does not know which scopes were deleted before it
+    /// began. If the API key's deletion is acknowledged before the check, the check fails. If it is acknowledged later,
+    /// it closes the scope in the generation that was bound here, unless that generation has ended. In each case
+    /// nothing of the write remains.
     ///
-    /// The index comes second, so that the check sees all changes up to that index. A later change of API keys or limits commits
-    /// a fence with a higher index before it is acknowledged, and the fence refuses the write.
+    /// The index comes second, so that the check sees all changes up to that index. A later change that revokes
+    /// anything commits a fence with a higher index before it is acknowledged, and the fence refuses the write.
     fn admit<'a>(&'a self, request: WriteRequest<'a>) -> Result<Admitted<'a>, Error> {
         let WriteRequest { caller, keyspace, deadline, follows_redirects } = request;
         let (cache, control_index) = match keyspace {
@@ -166,7 +168,8 @@ impl Admitted<'_> {
     /// takes several. A try that is refused has applied none of the command's writes.
     ///
     /// # Errors
-    /// [`Error::MemoryFull`] if the node is full and no keys may be evicted. [`Error::Overloaded`] if the deadline comes first.
+    /// [`Error::MemoryFull`] if the node is full and eviction cannot free enough memory. [`Error::Overloaded`] if the
+    /// deadline comes first.
     async fn submit_until_it_fits(&self, command: &Writes) -> Result<WritesOutcome, Error> {
         loop {
             let began = Instant::now();
@@ -189,8 +192,8 @@ impl Admitted<'_> {
         }
     }
 
-    /// Submits the first of some independent writes that together exceed the node's memory. A delete or a small write must not be
-    /// refused because of its neighbours.
+    /// Submits ever shorter prefixes of independent writes that together exceed the node's memory, until one fits. A
+    /// delete or a small write must not be refused because of its neighbours.
     async fn write_those_that_fit(&self, all: &Writes) -> Result<Written, WriteError> {
         let (Some(cache), [first, rest @ ..]) = (&self.cache, &*all.writes) else {
             return Err(Error::MemoryFull.into());

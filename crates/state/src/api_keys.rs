@@ -76,7 +76,8 @@ pub struct Entity {
     pub cache_when_full: WhenFull,
     /// When the API key expires, in milliseconds since the Unix epoch.
     pub expires_at_unix_ms: Option<u64>,
-    /// When the API key was created, by the leader's clock, in milliseconds since the Unix epoch.
+    /// When the API key was created, in milliseconds of the group's time. That time starts at the Unix time of the
+    /// group's first leader, and can differ from the wall clock.
     pub created_at_unix_ms: u64,
     /// The public ids of its aliases, oldest first; at most [`crate::bounds::ALIASES_MAX`].
     pub aliases: Vec<ApiKeyId>,

@@ -62,9 +62,9 @@ fn at_once<S: Serializer>(bytes: &storage::Bytes, serializer: S) -> Result<S::Ok
 /// Sums over all scopes of one keyspace. They are updated with every change, so reading them costs one row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
-    /// The sum of the sizes of the live keys and values, in bytes.
+    /// The sum of the sizes of the stored keys and values, in bytes. Expired keys count until they are removed.
     pub bytes: u64,
-    /// The number of live keys.
+    /// The number of stored keys, including expired ones that are not removed yet.
     pub keys: u64,
     /// The number of entity keys (`values` keyspace; 0 in `cache`).
     pub entities: u64,

@@ -1,8 +1,9 @@
 //! Applies committed log entries to the engine, with the same result on every node.
 //!
 //! 1. The caller [begins](StateMachine::begin) one engine transaction for all committed entries that it has.
-//! 2. It passes each entry with its position. The entry's commands are applied in order, and each returns one [`Outcome`].
-//!    A refusal changes nothing. After a [`Fault`] the state may be wrong, so the caller drops the transaction and stops the node.
+//! 2. It passes each entry with its position. The entry's commands are applied in order, and each returns one
+//!    [`Outcome`]. A refused command has no effect, except that a refused write may have removed expired or evicted
+//!    keys. After a [`Fault`] the state may be wrong, so the caller drops the transaction and stops the node.
 //! 3. [Commit](Applying::commit) writes the applied row into the same transaction and makes it all visible at once. So
 //!    an engine never holds an entry's change without its position, whatever it loses in a crash.
 
@@ -64,8 +65,8 @@ pub struct Shared<E: Engine> {
 }
 
 impl<E: Engine> StateMachine<E> {
-    /// Takes over an engine. An empty one becomes a new state of `keyspace`, of which the engine holds nothing before
-    /// the first commit. Fails when the engine holds something else, or a format of a later version.
+    /// Opens the state in `engine`. An empty engine starts a new state of `keyspace`, and stays empty until the first
+    /// commit. Fails if the engine holds anything but a state of `keyspace`, or a format of a later version.
     pub fn open(engine: Arc<E>, keyspace: Keyspace) -> Result<Self, Fault> {
         let view = engine.view();
         let applied = match layout::load::<Applied>(&view, &layout::APPLIED_KEY)? {
@@ -80,8 +81,8 @@ impl<E: Engine> StateMachine<E> {
         Ok(Self { shared, applied, first_revision: 0 })
     }
 
-    /// Sets the revision at which a scope begins when its first write creates its account. All members of a generation of the
-    /// Cache must use the same value: see [`Reader::first_revision`].
+    /// Sets the revision at which a scope begins when its first write creates its account. All members of a generation
+    /// of the Cache must use the same value: see [`Reader::first_revision`].
     #[must_use]
     pub fn with_first_revision(self, first_revision: u64) -> Self {
         Self { first_revision, ..self }
@@ -149,8 +150,8 @@ impl<E: Engine> Shared<E> {
         Reader::new(view, self.keyspace)
     }
 
-    /// Prefetches up to `bytes_max` of the rows that `batches` write, from the last checkpoint. It can run on another thread while
-    /// earlier entries are applied.
+    /// Prefetches up to `bytes_max` of the rows that `batches` write, from the last checkpoint. It can run on another
+    /// thread while earlier entries are applied.
     pub fn prefetch_durable<'a>(
         &self,
         batches: impl Iterator<Item = &'a Batch>,
@@ -159,8 +160,8 @@ impl<E: Engine> Shared<E> {
         Ok(Prefetched::look_up(self.engine.checkpointed(), written_rows(self.keyspace, batches), bytes_max)?)
     }
 
-    /// The part of [`StateMachine::install`] that takes long, for a thread that may block: the engine's content is
-    /// replaced when it returns, and the state machine must [adopt](StateMachine::adopt) it before anything else.
+    /// Runs the slow part of [`StateMachine::install`], on a thread that may block. It replaces the engine's content.
+    /// The state machine must then [adopt](StateMachine::adopt) the result before it applies another entry.
     pub fn install(
         &self,
         pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
@@ -168,8 +169,9 @@ impl<E: Engine> Shared<E> {
         snapshot::install(self.engine.as_ref(), self.keyspace, pieces).map(Installed)
     }
 
-    /// A counter for caches of API keys, aliases and limits. It is raised before the commit of a change to them returns, and when
-    /// a snapshot is adopted. Read the counter before the state, so that a cached entry is never older than its version.
+    /// A counter for caches of API keys, aliases and limits. It is raised before the commit of a change to them
+    /// returns, and when a snapshot is adopted. Read the counter before the state, so that a cached entry is never
+    /// older than its version.
     pub fn control_version(&self) -> u64 {
         self.control_version.load(Ordering::Acquire)
     }
@@ -229,7 +231,8 @@ impl<'a, E: Engine> Applying<'a, E> {
         self.rows.prefetch(written_rows(self.next.keyspace, batches), bytes_max)
     }
 
-    /// Applies one entry, and returns the outcomes of its commands in order. After a fault, drop this and stop the node.
+    /// Applies one entry, and returns the outcomes of its commands in order. After a fault, drop this and stop the
+    /// node.
     pub fn apply(&mut self, position: Position, payload: Payload<'_>) -> Result<Vec<Outcome>, Fault> {
         if let Some(applied) = self.next.position
             && (position.index <= applied.index || position.term < applied.term)
@@ -313,7 +316,8 @@ impl<'a, E: Engine> Applying<'a, E> {
         self.rows.hash()
     }
 
-    /// Makes everything visible at once, with the position of the last entry. The engine makes it durable at its next checkpoint.
+    /// Makes everything visible at once, with the position of the last entry. The engine makes it durable at its next
+    /// checkpoint.
     pub fn commit(mut self) -> Result<(), Fault> {
         self.next.state_hash = self.rows.hash();
         self.next.totals = self.rows.totals();

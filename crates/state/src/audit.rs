@@ -1,4 +1,4 @@
-//! Checks the stored usage, totals and indexes against the rows. Used by tests and by operators who suspect corruption.
+//! Checks the stored usage, totals and indexes against the rows. Used by tests and fuzz targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 

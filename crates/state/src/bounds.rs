@@ -12,7 +12,7 @@ pub const OPERATORS_MAX: usize = 256;
 pub const RIGHTS_PREFIXES_MAX: usize = 32;
 /// The maximum length of a prefix in an API key's rights.
 pub const RIGHTS_PREFIX_BYTES_MAX: usize = 256;
-/// The most keys in one page of iterate.
+/// The most keys in one page of iterate. Pages from `Page::unbounded` are exempt.
 pub const PAGE_KEYS_MAX: u32 = 1_000;
 /// The number of keys in one page of iterate if the request sets no limit.
 pub const PAGE_KEYS_DEFAULT: u32 = 100;
@@ -54,7 +54,7 @@ pub const BULK_LISTING_ROWS_MAX: usize = DELETE_KEYS_MAX + LISTING_ROWS_MAX;
 pub const BULK_LISTING_BYTES_MAX: usize = 64 * 1_048_576;
 /// How long an idempotency record is kept.
 pub const REQUEST_KEPT_MS: u64 = 600_000;
-/// An idempotency record is dropped early once its scope has accepted this many later writes.
+/// An idempotency record is dropped early once its scope's revision has grown by more than this.
 pub const REQUEST_KEPT_WRITES: u64 = 1_000_000;
 /// The most scopes that one scan for expired keys returns.
 pub const EXPIRIES_PAGE_MAX: usize = 256;

@@ -1,8 +1,8 @@
 //! The commands of the log: every change of state, as one closed enum.
 //!
-//! [`encoding`](crate::encoding) defines the bytes of [`Command`]. For the types here that derive `Serialize`, the order of
-//! variants and fields **is the format** of the log and of the peers' messages. New variants go to the end and need a new feature
-//! level. Nothing is removed.
+//! [`encoding`](crate::encoding) defines the bytes of [`Command`]. For the types here that derive `Serialize`, the
+//! order of variants and fields **is the format** of the log and of the peers' messages. New variants go to the end and
+//! need a new feature level. Nothing is removed.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,8 +23,8 @@ mod writes;
 /// One log entry's payload: the commands that were proposed together, applied one after another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
-    /// The group's time when the leader proposed the batch, in milliseconds. The state machine has no other clock. A stamp that
-    /// is earlier than a previous one counts as the previous one.
+    /// The group's time when the leader proposed the batch, in milliseconds. The state machine has no other clock. A
+    /// stamp that is earlier than a previous one counts as the previous one.
     pub time_unix_ms: u64,
     /// The commands, in the order in which they take effect.
     pub commands: Vec<Command>,
@@ -66,7 +66,8 @@ pub enum Command {
 pub struct RaiseLevel {
     /// The level.
     pub level: u32,
-    /// The log entry of the membership that was asked. The command is refused if the membership has changed since.
+    /// The log position of the membership whose members reported their feature levels. The command is refused if the
+    /// membership has changed since.
     pub membership: Position,
 }
 
@@ -75,7 +76,8 @@ pub struct RaiseLevel {
 pub struct Expire {
     /// The scope.
     pub scope: ScopeId,
-    /// The time slot that was due. It is removed once it has no deadlines left.
+    /// The time slot that was due. Its index row is removed once the slot has passed, and the scope has no key or
+    /// idempotency record left that expires by its end.
     pub slot: Slot,
     /// The most keys to remove in this step.
     pub keys_max: u32,
@@ -84,7 +86,8 @@ pub struct Expire {
 /// Deletes all keys of a scope, or none. Needs [`FEATURE_LEVEL_BULK`](crate::applied::FEATURE_LEVEL_BULK).
 ///
 /// It is refused with [`NotReady`](crate::outcome::Rejection::NotReady) if the scope's keys exceed
-/// [`DELETE_KEYS_MAX`](crate::bounds::DELETE_KEYS_MAX) or [`DELETE_KEY_BYTES_MAX`](crate::bounds::DELETE_KEY_BYTES_MAX).
+/// [`DELETE_KEYS_MAX`](crate::bounds::DELETE_KEYS_MAX) or
+/// [`DELETE_KEY_BYTES_MAX`](crate::bounds::DELETE_KEY_BYTES_MAX).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Flush {
     /// The scope.
@@ -106,7 +109,8 @@ pub struct LastBackup {
     pub node: NodeId,
 }
 
-/// Keys of the Cache that were read lately. Reads are reported through the log so that all replicas evict the same keys.
+/// Keys of the Cache that were read lately. Reads are reported through the log so that all replicas evict the same
+/// keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accessed {
     /// The scope.
@@ -120,7 +124,8 @@ pub struct Accessed {
 pub struct Evict {
     /// The scope.
     pub scope: ScopeId,
-    /// How many bytes of keys and values to remove.
+    /// How many bytes of keys and values to remove. `Command::Evict` removes nothing if the keys that are not spared
+    /// hold fewer.
     pub bytes: u64,
     /// Keys that must not be evicted.
     pub spared: Vec<Key>,
@@ -129,14 +134,16 @@ pub struct Evict {
 /// One step of [`Eviction::ByUseAndAge`] in a scope of the Cache, possibly for another scope's write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reclaim {
-    /// The scope, the bytes to remove and the keys that stay. A scope that holds fewer bytes loses all other keys.
+    /// The scope, the bytes to remove and the spared keys. If the other keys hold fewer bytes, the step evicts as many
+    /// of them as its bounds allow.
     pub step: Evict,
-    /// The index of the `values` group's log at which the scope allowed eviction. A later [`Fence`] refuses the command.
+    /// The index of the `values` group's log at which the scope allowed eviction. A later [`Fence`] refuses the
+    /// command.
     pub control_index: u64,
 }
 
-/// Refuses all later writes to a scope that have a lower [`Writes::control_index`]. It is committed before a change of the
-/// scope's API keys or limits is acknowledged.
+/// Refuses all later writes to a scope that have a lower [`Writes::control_index`]. It is committed before a change of
+/// the scope's API keys or limits is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
     /// The scope.

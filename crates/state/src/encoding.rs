@@ -1,11 +1,12 @@
 //! The bytes of commands and outcomes, in the log and between nodes.
 //!
-//! The order of variants and fields in this file **is the format**: postcard numbers variants in order. A new variant goes to
-//! the end and needs a new feature level. Nothing is removed.
+//! The order of variants and fields in this file **is the format**: postcard numbers variants in order. A new variant
+//! goes to the end and needs a new feature level. Nothing is removed.
 //!
-//! In memory a tenant's writes are one command, [`Writes`], with one outcome. The format has one form for each feature level that
-//! added an option. A command is encoded in the oldest form that has all of its options, and [`Writes::feature_level`] tells
-//! the proposer which level the cluster needs for that form.
+//! In memory a tenant's writes are one command, [`Writes`], with one outcome. The format has several forms, because
+//! feature levels added options over time. A command is encoded in the oldest form that has all of its options, and
+//! [`Writes::feature_level`] tells the proposer which level the cluster needs. That can be higher than the form's level
+//! in the table, because some writes, conditions, eviction policies and listings came later.
 //!
 //! | mode and options | command | outcome | level |
 //! | --- | --- | --- | --- |
@@ -16,8 +17,8 @@
 //! | independent | `Pipeline` | `Pipeline` | 4 |
 //! | atomic, with a listing | `Guarded` | `Executed` | 5 |
 //!
-//! The leader applies a command as it was proposed, and the followers apply it as it was decoded. So the encoding must keep every
-//! option that affects the state.
+//! The leader applies a command as it was proposed, and the followers apply it as it was decoded. So the encoding must
+//! keep every option that affects the state.
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
@@ -316,8 +317,8 @@ impl<'de> Deserialize<'de> for Write {
 pub struct EncodedOutcome(OutcomeForm);
 
 impl Command {
-    /// Returns the function that encodes this command's outcome. A node of an earlier release accepts only the form that belongs
-    /// to the command it sent.
+    /// Returns the function that encodes this command's outcome. A node of an earlier release accepts only the form
+    /// that belongs to the command it sent.
     pub fn outcome_encoder(&self) -> impl FnOnce(Outcome) -> EncodedOutcome + use<> {
         let form = self.writes().map_or(Form::Execute, |writes| Form::of(&writes.mode));
         move |outcome| {

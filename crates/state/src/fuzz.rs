@@ -107,7 +107,7 @@ impl<'a> Taker<'a> {
 mod tests {
     use super::*;
 
-    /// Enough mutations to reach every branch, while finishing in a second or two.
+    /// Few enough mutations to finish in a second or two.
     const MUTATIONS: u64 = 10_000;
 
     fn run(target: Target) {

@@ -68,8 +68,8 @@ pub enum Keyspace {
     Cache,
 }
 
-/// A numbered interval of time. A scope has an index row for every slot in which one of its keys expires, so that
-/// expired keys can be found without scanning all scopes.
+/// A numbered interval of time. A scope has an index row for every slot in which one of its keys or idempotency records
+/// expires, so that expired keys can be found without scanning all scopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Slot(pub(crate) u64);
 

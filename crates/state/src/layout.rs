@@ -13,7 +13,7 @@
 //! | `06` | | [`RegistryState`](crate::registry::RegistryState) |
 //! | `07` | scope | [`FenceRow`] |
 //! | `08` | scope, time (8 bytes, big-endian), client's key | empty; the key expires at that time |
-//! | `09` | [`Slot`] (8 bytes, big-endian), scope | empty; a key of the scope expires in that slot |
+//! | `09` | [`Slot`] (8 bytes, big-endian), scope | empty; a key or idempotency record of the scope may expire then |
 //! | `0a` | | [`CacheStart`] |
 //! | `0b` | scope | [`ExpiryCursor`] |
 //! | `0c` | scope, client's key | the key's access count, for eviction (1 byte) |
@@ -31,8 +31,8 @@
 //! | `20` | period (8 bytes, big-endian), request's id (16 bytes) | [`AdminRecord`] |
 //! | `21` | alias's id | [`AliasName`], if it has one |
 //!
-//! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The value
-//! of a record is a version byte, then postcard. [`encode_value`] describes the encoding of a client's value.
+//! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
+//! value of a record is a version byte, then postcard. [`encode_value`] describes the encoding of a client's value.
 
 use storage::{Bytes, KeyRange, Read};
 
@@ -240,7 +240,7 @@ pub(crate) fn deadline_of(row_key: &[u8]) -> Result<Deadline<'_>, Fault> {
     Ok(Deadline { scope, at_ms: u64::from_be_bytes(*at_ms), key })
 }
 
-/// The key of the index row that records that `scope` has keys which expire in `slot`.
+/// The key of the index row that records that keys or idempotency records of `scope` may expire in `slot`.
 pub(crate) fn slot_key(slot: Slot, scope: ScopeId) -> Vec<u8> {
     [&SLOT_PREFIX, &slot.0.to_be_bytes()[..], scope.0.as_bytes()].concat()
 }

@@ -141,7 +141,9 @@ impl Listing {
 }
 
 impl<V: View> Reader<V> {
-    /// Builds a condition that holds as long as `listed` would return the same keys as in this view at `now_ms`.
+    /// Builds a condition that holds as long as `listed` would return the same keys as in this view at `now_ms`. If the
+    /// listing is too large to verify, the condition is stricter: the scope's revision must be unchanged, or an empty
+    /// scope must still be empty.
     pub fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault> {
         let Listed { ranges, has_counted, is_too_much } = listed;
         let usage = self.usage(scope)?;

@@ -1,7 +1,8 @@
 //! The results of commands. A refusal is a result, the same on every node. A [`Fault`] stops the node.
 //!
-//! [`encoding`](crate::encoding) defines the bytes of [`Outcome`]. For the types here that derive `Serialize`, the order of
-//! variants and fields is the format of the peers' messages. [`WriteOutcome`] is also stored in idempotency records.
+//! [`encoding`](crate::encoding) defines the bytes of [`Outcome`]. For the types here that derive `Serialize`, the
+//! order of variants and fields is the format of the peers' messages. [`WriteOutcome`] is also stored in idempotency
+//! records.
 
 use serde::{Deserialize, Serialize};
 
@@ -33,8 +34,8 @@ pub struct WritesOutcome {
 /// The results of writes that were not refused as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Accepted {
-    /// The result of each write, in order. It is empty for [`Mode::Plain`](crate::command::Mode::Plain), and has errors only for
-    /// [`Mode::Independent`](crate::command::Mode::Independent).
+    /// The result of each write, in order. It is empty for [`Mode::Plain`](crate::command::Mode::Plain), and has errors
+    /// only for [`Mode::Independent`](crate::command::Mode::Independent).
     pub results: Vec<Result<WriteOutcome, Rejection>>,
     /// The counter's new value, if the last write is an addition.
     pub sum: Option<i64>,
@@ -92,7 +93,7 @@ impl From<Rejection> for Refusal {
 /// The result of an applied command other than a tenant's writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
-    /// The API key or alias was created, the limits were set, or the scope was flushed.
+    /// The command was applied and has no further result.
     Accepted,
     /// The API key or alias was deleted. For an API key, the removal of its scope has begun.
     KeyDeleted {
@@ -129,7 +130,7 @@ pub enum Done {
     Expired {
         /// How many keys it removed.
         keys: u32,
-        /// Whether no such key of the scope is left.
+        /// Whether the scope has no expired key and no expired idempotency record left.
         done: bool,
     },
     /// One step of eviction in a scope of the Cache.
@@ -141,7 +142,8 @@ pub enum Done {
     Repeated(Seed),
 }
 
-/// A deterministic refusal: the command was applied and changed nothing.
+/// A deterministic refusal. The refused command or write has no effect, but a refused write may have removed expired or
+/// evicted keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Rejection {
     /// `setnx` found that the key exists.
@@ -158,16 +160,16 @@ pub enum Rejection {
         /// Its quota, in bytes.
         quota_bytes: u64,
     },
-    /// `bump` found a stored value that is not an integer.
+    /// An addition found a stored value that is not an integer.
     #[error("the stored value is not an integer")]
     NotAnInteger,
-    /// `bump` would exceed `i64::MAX`.
+    /// The sum would exceed `i64::MAX`, or a signed counter would fall below `i64::MIN`.
     #[error("the sum is out of range")]
     SumOutOfRange,
     /// The scope is deleted, or was never made.
     #[error("the scope does not exist")]
     ScopeGone,
-    /// The API key or alias does not exist.
+    /// The API key, alias or operator does not exist.
     #[error("no such key")]
     NoSuchKey,
     /// The alias exists but belongs to another key.
@@ -179,28 +181,31 @@ pub enum Rejection {
     /// The random id or hash of a new API key is already in use.
     #[error("the id is in use")]
     IdInUse,
-    /// A cleanup step for a scope that is not being removed, or is not empty yet; or a flush of too many keys.
+    /// A cleanup step found that its scope is not being removed or is not empty yet, a flush found too many keys, or a
+    /// change of the node set found the previous change unsettled.
     #[error("the scope is not ready for this step")]
     NotReady,
-    /// The registry has changed since the command was proposed.
+    /// The change conflicts with the registry's current state.
     #[error("the registry has moved on")]
     RegistryConflict,
     /// The command was sent to the wrong Raft group.
     #[error("not a command for this group")]
     WrongGroup,
-    /// The caller's API key or alias was deleted after the request was admitted.
+    /// The caller's API key or alias was deleted after the request was admitted, or the secret that requests an alias
+    /// is not its owner's current one.
     #[error("the key has been deleted")]
     KeyGone,
     /// The scope's API keys or limits have changed since the caller was checked.
     #[error("keys or limits have changed")]
     Fenced,
-    /// The key was last written at another revision.
+    /// A condition on the key's revision or expiry does not hold, or the listing that guards the writes has changed.
     #[error("the revision differs")]
     RevisionDiffers,
     /// `touch` found no such key.
     #[error("the key does not exist")]
     KeyAbsent,
-    /// The write exceeds the quota until more keys are expired or evicted than one step removes. A retry continues the removal.
+    /// The write exceeds the quota until more keys are expired or evicted than one step removes. A retry continues the
+    /// removal.
     #[error("room is being made")]
     EvictionUnfinished,
     /// The members have changed since they were asked for their feature levels.
@@ -209,7 +214,7 @@ pub enum Rejection {
     /// The idempotency key was used for a different request.
     #[error("another request has the same name")]
     RequestReused,
-    /// Another operator has the name.
+    /// Another operator, or another alias of the same entity key, has the name.
     #[error("the name is in use")]
     NameInUse,
     /// The cluster already has the maximum number of operators.

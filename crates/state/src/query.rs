@@ -57,7 +57,8 @@ impl Stored {
         self.parts().expires_at_ms.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms))
     }
 
-    /// The key's remaining time to live at `now_ms`, or `None` if it never expires.
+    /// The key's remaining time to live at `now_ms`, or `None` if it never expires. It is at least 1, even if the key
+    /// has expired.
     pub fn ttl_ms(&self, now_ms: u64) -> Option<u64> {
         self.parts().expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms).max(1))
     }
@@ -66,7 +67,8 @@ impl Stored {
 /// The result of [`Reader::expiries_due`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiriesDue {
-    /// The scopes that have expired keys, each with the slot of those keys. At most [`EXPIRIES_PAGE_MAX`].
+    /// The scopes that have expired keys or an index row for a slot that has passed, each with that slot. A scope can
+    /// appear once for each of its slots. At most [`EXPIRIES_PAGE_MAX`].
     pub scopes: Vec<(ScopeId, Slot)>,
     /// The earliest slot in the index, or `None` if there is none.
     pub from: Option<Slot>,
@@ -108,7 +110,7 @@ impl<V: View> Reader<V> {
         self.keyspace
     }
 
-    /// The value at `key`, if there is one.
+    /// The value at `key`, if there is one. It may have expired.
     pub fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
         let Some(row) = self.view.get(&layout::value_key(self.keyspace, scope, key.as_bytes()))? else {
             return Ok(None);
@@ -194,14 +196,15 @@ impl<V: View> Reader<V> {
         Ok(row_keys.map(|row_key| Ok(layout::deadline_of(&row_key?)?.at_ms)))
     }
 
-    /// Returns the outcome of a command if this view shows that the condition of each of its writes fails. Such a command changes
-    /// nothing and need not be logged. `now_ms` is called only for keys that have an expiry.
+    /// Returns the outcome of a command if this view shows that the condition of each of its writes fails. Such a
+    /// command changes nothing and need not be logged. `now_ms` is called only for keys that have an expiry.
     pub fn refusal(&self, command: &Writes, now_ms: impl Fn() -> u64) -> Result<Option<WritesOutcome>, Fault> {
         apply::refusal(&self.view, self.keyspace, command, now_ms)
     }
 
-    /// Returns the keys of one page in byte order. The iterator reads lazily, so a page of large keys is never in
-    /// memory at once. It owns its view, so it can be moved into a response body. It ends after an error.
+    /// Returns the keys of one page in byte order. Expired keys may be included. The iterator reads lazily, so a page
+    /// of large keys is never in memory at once. It owns its view, so it can be moved into a response body. It ends
+    /// after an error.
     pub fn keys(&self, scope: ScopeId, page: &Page) -> Keys<V> {
         let (range, skip) = self.range_of(scope, page);
         Keys { view: self.view.clone(), range, skip, left: page.limit() as usize, read: VecDeque::new() }

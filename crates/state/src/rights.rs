@@ -43,7 +43,8 @@ impl Rights {
         }
     }
 
-    /// Whether the write is allowed. A check needs only the right to read its key, but a read-only API key may not add to the log.
+    /// Whether the write is allowed. A `Write::Check` needs the right to read its key, and the right to write some
+    /// prefix, because a read-only API key must not append to the log.
     pub fn allows(&self, asked: &Write) -> bool {
         match (self, asked) {
             (Self::All, _) => true,
@@ -59,7 +60,8 @@ impl Rights {
         match (self, outer) {
             (Self::All, rights) | (rights, Self::All) => rights.clone(),
             (Self::Prefixes { read, write }, Self::Prefixes { read: outer_read, write: outer_write }) => {
-                // Two prefixes share keys only if one begins with the other, and then they share those of the longer one.
+                // Two prefixes share keys only if one begins with the other, and then they share those of the longer
+                // one.
                 let shared = |may: fn(&Self, &[u8]) -> bool| {
                     let named = [read, write, outer_read, outer_write].into_iter().flatten();
                     named

@@ -16,7 +16,7 @@ use crate::{
 
 /// The reason why a command was aborted.
 pub(crate) enum Abort {
-    /// The command was refused and changed nothing.
+    /// The command was refused. Only its removals of expired or evicted keys remain.
     Refused(Rejection),
     /// A fault prevented a decision, and the node must stop.
     Failed(Fault),

@@ -14,11 +14,12 @@ use crate::{
 /// A scope's usage in one keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// The sum of the sizes of the live keys and values, in bytes.
+    /// The sum of the sizes of the stored keys and values, in bytes. Expired keys count until they are removed.
     pub bytes: u64,
-    /// The number of live keys.
+    /// The number of stored keys, including expired ones that are not removed yet.
     pub keys: u64,
-    /// The scope's revision, which counts its accepted writes.
+    /// The scope's revision. It grows by one with each change of a key, including the removal of an expired or evicted
+    /// key.
     pub revision: u64,
 }
 

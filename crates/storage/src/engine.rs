@@ -113,7 +113,8 @@ pub trait Read {
 /// A consistent snapshot of the whole map, as of the last commit before the view was taken.
 pub trait View: Read + Clone + Send + Sync + 'static {
     /// A non-blocking [`Read::get`]. If the value is not in memory, this starts the disk read and returns `Pending`, so
-    /// that the disk can work on many keys at once. A later [`Read::get`] returns the value.
+    /// that the disk can work on many keys at once. A later [`Read::get`] returns the value. Reads of long values and
+    /// of the legacy redb file still block.
     fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
         self.get(key).map(Poll::Ready)
     }
@@ -172,7 +173,8 @@ pub enum Urgency {
 }
 
 /// A callback that checkpoints and compaction call between steps, at points where neither the writer nor a reader waits
-/// for them. It may block to throttle the work. If it returns false, the work is cancelled and changes nothing.
+/// for them. It may block to throttle the work. If it returns false, the work is cancelled and changes nothing, unless
+/// it has already processed its last row. In that case it completes.
 pub type Pause<'a> = &'a mut dyn FnMut(Urgency) -> bool;
 
 /// An ordered map with one writer and any number of readers.
@@ -198,7 +200,8 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// Replaces the whole map atomically with `rows`, which must be in ascending key order. After an error the map is
-    /// unchanged. A durable engine returns once the new content is durable.
+    /// unchanged, but if the final sync failed, a restart may find the new content. A durable engine returns once the
+    /// new content is durable.
     fn replace<E: From<Error>>(
         &self,
         rows: impl Iterator<Item = std::result::Result<Row, E>>,
@@ -217,18 +220,19 @@ pub trait Engine: Send + Sync + 'static {
     /// the state that is about to become durable. If `ready` fails, nothing is written and the engine keeps working.
     fn checkpoint_when(&self, ready: impl FnOnce(&Self::View) -> Result<()>, pause: Pause<'_>) -> Result<Self::View>;
 
-    /// Returns a view of the last checkpoint, which is the state that a restart would find. Does not block.
+    /// Returns a view of the last checkpoint, which is the state that a restart would find. Does not block. An engine
+    /// without a disk returns its newest view.
     fn checkpointed(&self) -> Self::View;
 
-    /// Runs one compaction step if any is due, and returns whether it did. Readers, the writer and checkpoints continue
-    /// meanwhile. The call may be retried after [`Error::DiskFull`].
+    /// Runs one compaction step if any is due, and returns whether it did. A cancelled step returns false. Readers, the
+    /// writer and checkpoints continue meanwhile. The call may be retried after [`Error::DiskFull`].
     fn compact(&self, pause: Pause<'_>) -> Result<bool> {
         let _ = pause;
         Ok(false)
     }
 
-    /// Whether files that compaction has replaced still use disk space. [`Engine::compact`] frees them once no view
-    /// needs them.
+    /// Whether files that compaction has replaced still use disk space, or a compaction step is running.
+    /// [`Engine::compact`] frees them once no view needs them.
     fn has_replaced_files(&self) -> bool {
         false
     }

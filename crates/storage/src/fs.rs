@@ -18,12 +18,12 @@ pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Syncs a file that an earlier process wrote. If the sync fails, drops the file's cached pages, so that reads return
-/// what is really on the disk.
+/// Syncs a file that an earlier process wrote. If the sync fails, syncs again and drops the file's cached pages, so
+/// that reads return what is really on the disk. The first failure is not returned as an error.
 ///
 /// After a failed writeback the kernel marks the pages as clean. A later process can read them and sync without an
 /// error, and still lose them when the power fails ("Can Applications Recover from fsync Failures?", USENIX ATC 2020).
-/// An unreported failure is reported only to the next sync of the file.
+/// If no process has seen the failure yet, only the next sync of the file reports it.
 pub fn sync_found(file: &dyn File) -> io::Result<()> {
     if file.sync_data().is_err() {
         file.sync_data()?;
@@ -70,8 +70,8 @@ pub trait File: Send + Sync + std::fmt::Debug + 'static {
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()>;
     /// Truncates or extends the file. New bytes read as zero, and have no disk space allocated.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Allocates disk space so that writes below `len` cannot fail with `StorageFull`. Keeps the content, and extends
-    /// the file to at least `len`.
+    /// Allocates disk space so that writes below `len` cannot fail with `StorageFull`, except on copy-on-write file
+    /// systems. Keeps the content, and extends the file to at least `len`.
     fn allocate(&self, len: u64) -> io::Result<()>;
     /// Makes all written data durable (fdatasync). After an error, the data written since the last sync may still be
     /// readable and a later sync may succeed, although the data is not on the disk. It must be written again.

@@ -20,7 +20,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     if text.is_empty() { Err(refused()) } else { Ok(Duration::from_millis(total_ms)) }
 }
 
-/// Formats a duration with its two largest units, such as `1h30m`.
+/// Formats a duration with its largest unit and the next smaller one, such as `1h30m`. The remainder is dropped.
 pub fn show(time: Duration) -> String {
     let mut left = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let mut parts = Vec::new();

@@ -1,7 +1,7 @@
 //! The test clients. Each sends one operation at a time to its node, through the SDK without retries or as a [Redis
 //! client](redis). If the node refuses connections, the client briefly uses the next one.
 //!
-//! Every key of a tenant begins with [`PREFIX`], so that it can be listed:
+//! Every key in the history begins with [`PREFIX`], so that it can be listed:
 //! - `k/N`: registers that a few clients concurrently read, write, swap, bump and delete. The set in use changes
 //!   periodically.
 //! - `k/sum`: a counter in the Value Store that is only bumped and read.

@@ -37,7 +37,7 @@ pub(crate) struct Addresses {
 #[derive(Default)]
 pub(crate) struct Means {
     pub(crate) network: Option<Network>,
-    /// Which node has it.
+    /// The small disk, with the number of the node that uses it.
     pub(crate) disk: Option<(usize, SmallDisk)>,
     pub(crate) clock: Option<FakeClock>,
 }
@@ -170,7 +170,7 @@ impl Cluster {
         kill_process(pid, signal).with_context(|| format!("cannot send a signal to node {number}"))
     }
 
-    /// Stops a node gracefully, and returns its exit status. `None` if it had to be killed.
+    /// Stops a node gracefully, and returns its exit status. `None` if it was not running or had to be killed.
     pub(crate) fn stop(&mut self, number: usize) -> anyhow::Result<Option<ExitStatus>> {
         self.signal(number, Signal::TERM)?;
         let Some(child) = &mut self.children[number] else { return Ok(None) };

@@ -2,15 +2,15 @@
 //!
 //! | check | what must hold |
 //! | --- | --- |
-//! | `wrong` | nothing was seen to be wrong as it happened, and the run came to its end |
-//! | `linearizable` | one order of all operations on each key explains every answer, of the Cache in each generation (`insidb-oracle`) |
-//! | `once` | a write to the Value Store that was acknowledged, and that nothing overwrites, is there ever after |
-//! | `sums` | a number that is only bumped is what was acknowledged, and at most what is unknown on top |
-//! | `books` | in the end, each node lists just the keys that are there, in order, and tells as usage what they weigh |
-//! | `stored` | in the end, no node stores anything besides: what deleted tenants had is gone |
+//! | `wrong` | no violation was recorded during the run, and the run finished |
+//! | `linearizable` | each key's history is linearizable, per generation in the Cache (`insidb-oracle`) |
+//! | `once` | every read of a write-once key after its acknowledged write returns that value |
+//! | `sums` | a counter ends at the sum of its acknowledged bumps, plus at most those with unknown outcome |
+//! | `books` | at the end, each node lists exactly the live keys, in order, and its usage matches a recount |
+//! | `stored` | at the end, each node stores only the live tenants' bytes, so deleted tenants' data is gone |
 //! | `quotas` | usage never grows above the quotas in force |
-//! | `deleted` | no node answers a tenant's key after its deletion was acknowledged |
-//! | `cache` | the Cache survives what it must survive, and is empty under a new generation where a majority of it was lost |
+//! | `deleted` | no node serves a tenant's API key after the tenant's deletion was acknowledged |
+//! | `cache` | after each fault, the Cache's generation is unchanged or newer, as that fault requires |
 //! | `states` | in the end, all nodes have applied the same, and their states are equal |
 
 use std::collections::{BTreeMap, BTreeSet};

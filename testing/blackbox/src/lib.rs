@@ -5,13 +5,13 @@
 //!    (`disk.rs`), and all have an adjustable clock (`clock.rs`).
 //! 2. `clients.rs` sends operations continuously, one request each. `tenants.rs` creates and deletes tenants and
 //!    changes limits. Each operation is recorded with its call and return times (`record.rs`).
-//! 3. `nemesis.rs` injects the faults that `schedule.rs` draws from the seed, one at a time. After each, it waits a
-//!    bounded time for the cluster to recover.
+//! 3. `nemesis.rs` injects the faults that `schedule.rs` draws from the seed, one or two at a time. After each step, it
+//!    waits a bounded time for the cluster to recover.
 //! 4. `closing.rs` reads all data through every node after the last fault.
 //! 5. `judge.rs` checks the records. It uses nothing else, so a run can be checked again later.
 //!
-//! The seed decides the schedule of faults and the clients' requests. It does not decide the results, because real
-//! processes are not deterministic.
+//! The seed decides the schedule of faults and the clients' random choices. It does not reproduce a run: real processes
+//! are not deterministic, and requests depend on timing and on earlier answers.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,5 +1,5 @@
-//! Makes the faults, one after another and at times two together, and looks after each whether the cluster is whole again and
-//! the Cache is as it must be.
+//! Injects the scheduled faults one after another, sometimes two together. After each step it waits for the cluster to
+//! recover, and records the Cache's generation for the judge.
 //!
 //! It has its own thread and runtime, because its actions on processes, disks and networks block, and clients must not
 //! wait.

@@ -48,7 +48,7 @@ const CLOSED_CONNECTIONS: usize = 64;
 const CONNECT_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A rate limit that is too high to be reached.
 const NO_RATE: i64 = 100_000_000;
-/// The quiet tenant's greatest rate: less than half of the nodes' capacity.
+/// The cap on the quiet tenant's rate, which is otherwise a quarter of the nodes' measured capacity.
 const QUIET_PER_SECOND_MAX: u32 = 1_000;
 
 /// The nodes' resource limits in a run. They are small, so that a violation is visible. Other settings keep their

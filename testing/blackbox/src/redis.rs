@@ -3,8 +3,8 @@
 //! Compare-and-swap is done in three ways, which must be equivalent: with an option of `SET`, with a script, and with a
 //! `WATCH` transaction.
 //!
-//! A Redis reply does not name the Cache's generation. So the client reads it over HTTP before and after the operation,
-//! and discards the reply if the two differ.
+//! A Redis reply does not name the Cache's generation. So the client reads it over HTTP before and after an operation
+//! on the Cache, and records the outcome as unknown if the two differ or cannot be read.
 
 use std::{collections::HashMap, io};
 

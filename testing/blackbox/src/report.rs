@@ -1,4 +1,4 @@
-//! A short table of what was done, and what is wrong.
+//! The report of a run: counts of operations and faults, and the violations.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -187,7 +187,7 @@ impl<'a> Operator<'a> {
             Err(error) => {
                 self.check(&error)?;
                 match error {
-                    // Surely not done.
+                    // The change was certainly not applied, so there is nothing to record.
                     Error::Refused(_) | Error::Unreachable { .. } => return Ok(()),
                     _ => None,
                 }

@@ -404,7 +404,8 @@ impl Cluster {
         Client::connect(self.nodes[number].private).key(&self.root_key).request(method, path, body)
     }
 
-    /// A tenant's key with ample limits, and its public id.
+    /// Creates a tenant with the default quotas and a rate limit that tests never reach. Returns its API key and the
+    /// key's public id.
     pub fn create_key(&self, number: usize, name: &str) -> (String, String) {
         let made = self.admin(number, "POST", "/admin/api/create", &json!({ "key_name": name }).to_string());
         assert_eq!(made.status, 200, "{}", made.text());

@@ -3,8 +3,8 @@
 //! 1. [`Traffic`] starts two clients for each node. A client uses its own node, and another one while its own refuses
 //!    connections. Few keys are in use at a time, so that clients conflict. The keys change regularly, so that each
 //!    key's history stays short.
-//! 2. A request that surely had no effect is not recorded. A request with an unknown outcome is recorded without an
-//!    answer.
+//! 2. A request that surely had no effect is recorded as refused, and the oracle ignores it. A request with an unknown
+//!    outcome is recorded without an answer.
 //! 3. At the end every key is read through every node, `insidb-oracle` checks the history, and each node's usage is
 //!    compared with a recount.
 
@@ -174,7 +174,7 @@ impl Worker {
         self.operations
     }
 
-    /// Returns a node and a connection to it: the client's own node, if that accepts connections.
+    /// Connects if necessary, and returns the node to use: the client's own, or the next one that accepts connections.
     fn connect(&mut self) -> Option<usize> {
         let count = self.connections.len();
         (0..count).map(|n| (self.home + n) % count).find(|node| {

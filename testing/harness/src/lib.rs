@@ -7,7 +7,7 @@
 //! - [`scripted::Server`] stands in for a node in the tests of the SDK and of `insic`.
 //! - [`skip()`] reports a test that cannot run on this machine.
 //!
-//! Functions panic on any failure, unless their name begins with `try_`.
+//! Functions panic on any failure, unless they return it as a `Result` or an `Option`.
 
 #![allow(clippy::unwrap_used)]
 #![allow(missing_docs, reason = "only tests use it, and most names say enough")]
@@ -187,7 +187,7 @@ impl Server {
         wait_for("the server to end", || self.child.try_wait().unwrap()).code()
     }
 
-    /// A tenant's key with ample limits.
+    /// Creates a tenant with the default quotas and a rate limit that tests never reach. Returns its API key.
     pub fn create_key(&self, name: &str) -> String {
         let (key, uuid) = self.create_key_with_id(name);
         let limits = serde_json::json!({"key_uuid": uuid, "limits": {"rate_per_second_data_limit": 10_000_000}});
@@ -438,7 +438,7 @@ impl Client {
     }
 }
 
-/// A request over TLS that trusts the certificates of this file alone.
+/// Sends a ping over TLS, trusting only the certificates in this file. Returns the raw response.
 pub fn https(address: SocketAddr, certificate: &Path) -> String {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_file_iter(certificate).unwrap().map(Result::unwrap));

@@ -76,7 +76,8 @@ pub trait Connection: Read + Write + Send {}
 impl<T: Read + Write + Send> Connection for T {}
 
 struct Script {
-    /// The level that a client learns from its own ping. Such a ping is not recorded, and uses up no reply.
+    /// The feature level in automatic replies to pings. Unless the next scripted reply is one to a ping, a ping is
+    /// answered automatically, is not recorded, and uses up no reply.
     feature_level: u32,
     replies: Mutex<VecDeque<Reply>>,
     requests: Mutex<Vec<Request>>,

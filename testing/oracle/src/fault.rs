@@ -31,7 +31,7 @@ pub enum Finding {
         explained: usize,
         /// The register's content at the furthest point that any order reached, at most one step before that operation.
         holds: Content,
-        /// The operations around it in call order, and the last writes before it.
+        /// The last few operations that returned before it was called, and some concurrent ones, in call order.
         excerpt: Vec<Operation>,
     },
     /// An older Cache generation answered an operation that was called after a newer generation had already answered.

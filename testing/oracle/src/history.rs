@@ -51,7 +51,8 @@ impl History {
     /// answered after a newer one.
     ///
     /// # Errors
-    /// The first fault, in the order of stores, keys and generations.
+    /// The first answer with a stale, missing or stray generation. Otherwise the first register that is not
+    /// linearizable or that the search cannot decide, in the order of stores, keys and generations.
     pub fn check(&self) -> Result<(), Fault> {
         self.check_generations()?;
         for ((store, key, generation), operations) in self.registers() {
@@ -102,7 +103,8 @@ impl History {
     }
 }
 
-/// The times at which each newer generation first answered.
+/// The return times of the Cache's answers in ascending order, each with the newest generation that had answered by
+/// then.
 struct Replaced(Vec<(u64, u64)>);
 
 impl Replaced {

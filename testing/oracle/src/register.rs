@@ -14,7 +14,7 @@ pub type Content = Option<i64>;
 pub enum Request {
     /// Reads the value.
     Get,
-    /// Let it hold this.
+    /// Stores this value.
     Set(i64),
     /// Stores this value if the key is absent.
     SetNx(i64),
@@ -25,7 +25,7 @@ pub enum Request {
         /// The new value.
         new: i64,
     },
-    /// Let it be absent.
+    /// Removes the key.
     Delete,
     /// Adds this amount. An absent key counts as 0, and a sum below 0 is stored as 0.
     Bump(i64),
@@ -41,7 +41,7 @@ pub enum Request {
 pub enum Answer {
     /// The value that [`Request::Get`] read.
     Content(Content),
-    /// The answer to [`Request::Set`] and [`Request::Delete`].
+    /// The answer to [`Request::Set`], [`Request::Delete`] and `Request::Expire`.
     Done,
     /// The answer to [`Request::SetNx`] and [`Request::Cas`]: whether the condition held.
     Met(bool),

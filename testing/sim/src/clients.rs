@@ -25,7 +25,8 @@ mod expiries;
 mod rotation;
 
 const MS_NS: u64 = 1_000_000;
-/// A client's timeout. It exceeds a node's own, so only a broken link causes it.
+/// A client's timeout. It exceeds a node's own, so it fires only if a message is lost or delayed, or the node is
+/// paused.
 const TIMEOUT_NS: u64 = 6_000 * MS_NS;
 /// A change with unknown outcome is assumed to apply within this time or never. A partition can delay it, but nodes
 /// eventually give up.
@@ -111,11 +112,11 @@ enum Pending {
     Usage { tenant: usize, called_ns: u64 },
     /// A page of a tenant's keys.
     Page { tenant: usize, called_ns: u64 },
-    /// A stale read of a node's local state, for a tenant that has not been deleted.
+    /// A stale read of a node's local state. The only check is that it is not served after the tenant's deletion.
     Stale { tenant: usize, called_ns: u64 },
     /// A change of a tenant's quotas to these.
     Limits { tenant: usize, quota: (u64, u64) },
-    /// A tenant's end.
+    /// A tenant's deletion.
     Deletion { tenant: usize },
     /// A step of a key's rotation.
     Rotation(rotation::Step),
@@ -246,7 +247,8 @@ impl Clients {
         self.send(now, to, &key, call, Pending::Waited)
     }
 
-    /// Takes the response to request `id`. `None` if it is still pending, and `Some(None)` if the connection broke.
+    /// Takes the response to request `id`. `None` if it is still pending, and `Some(None)` if the connection broke or
+    /// the request timed out.
     pub(crate) fn take_answer(&mut self, id: u64) -> Option<Option<Answer>> {
         self.waited.remove(&id)
     }

@@ -201,7 +201,8 @@ impl File for LifeFile {
     }
 }
 
-/// Flips one bit in a file of a stopped node. Returns the file, or `None` if no file has content.
+/// Flips one bit in a random file of a stopped node. Returns that file, or `None` if there are no files or the chosen
+/// one is empty.
 pub(crate) fn rot(disk: &FaultyDisk, dirs: &[PathBuf], random: &mut Random) -> io::Result<Option<PathBuf>> {
     let mut files = Vec::new();
     for dir in dirs {

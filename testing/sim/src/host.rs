@@ -252,7 +252,8 @@ impl Host {
         self.app().map(|app| look(&app))
     }
 
-    /// The reason why the process exited by itself, if it has. Empty after a graceful shutdown.
+    /// The reason why the process exited by itself, if it has. Empty after a graceful shutdown, and after a scheduled
+    /// crash of the machine.
     pub(crate) fn ended(&self) -> Option<String> {
         let process = self.process.as_ref()?;
         if process.life.is_dead() {
@@ -317,7 +318,7 @@ impl Host {
         self.disk.fail_sync_at(self.disk.syncs() + syncs, io::ErrorKind::Other);
     }
 
-    /// Cancels the scheduled faults of the disk.
+    /// Cancels the faults that `crash_after` and `fail_after` scheduled. One from `fail_sync_after` stays scheduled.
     pub(crate) fn disarm(&self) {
         if let Some(process) = &self.process {
             process.life.disarm();

@@ -1,4 +1,5 @@
-//! The invariants of every run, under any faults. Each has its own file.
+//! The invariants of every run, under any faults. The submodules check contents, leaders, quotas and states. The world
+//! and the clients check the rest.
 
 use std::fmt;
 
@@ -38,7 +39,8 @@ pub enum Invariant {
     /// A copy of a running node's directory that is started elsewhere serves no client, and reports that it is a copy
     /// when it exits.
     CopiesStayOut,
-    /// No thread panics, and a node ends by itself only when its disk has failed.
+    /// No thread panics, and a node exits by itself only if it was removed, its disk has failed or is corrupt, or its
+    /// first start left it with an empty log or found no disk space.
     NoPanic,
 }
 

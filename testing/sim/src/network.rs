@@ -3,8 +3,8 @@
 //!
 //! 1. It replaces gRPC, whose streams never lose, duplicate or reorder frames. So a bad network delays messages, breaks
 //!    connections with the data in flight, and leaves it unknown whether a request arrived. Requests are independent,
-//!    and may overtake each other and streams. Requests are also duplicated where that must be harmless: all except
-//!    those that carry commands, which nothing below the transport ever resends.
+//!    and may overtake each other and streams. Requests between nodes are also duplicated where that must be harmless:
+//!    all except those that carry commands, which nothing below the transport ever resends.
 //! 2. A message on a cut link is lost, or held until the cut heals, however late that is.
 //! 3. Each message is received on the destination host's runtime, during that host's time slice.
 
@@ -42,7 +42,8 @@ use parcel::{Asked, Parcel, Replied, Reply};
 pub(crate) use names::NameService;
 pub(crate) use way::SimNetwork;
 
-/// The index of a node on the network. All clients share the last one.
+/// The index of a machine on the network. The nodes come first, then one index for all clients, then the copies of
+/// nodes.
 pub(crate) type Place = usize;
 
 /// The flow control window: how many frames may be in flight or unread in one direction of a stream.
@@ -56,9 +57,9 @@ const RETRY_MAX_US: u64 = 1_000_000;
 pub(crate) struct Weather {
     /// The least and the greatest delay, in microseconds.
     pub(crate) delay_us: (u64, u64),
-    /// How many of a thousand messages are lost.
+    /// How many of a thousand requests and responses are lost. Messages of streams are exempt.
     pub(crate) loss_per_mille: u64,
-    /// How many of a thousand requests are delivered twice.
+    /// How many of a thousand idempotent requests between nodes are delivered twice.
     pub(crate) doubled_per_mille: u64,
 }
 
@@ -236,7 +237,7 @@ impl Net {
         }
     }
 
-    /// Makes the machine unresponsive to clients, which soon try another one.
+    /// Fails the client requests that are due at an unresponsive machine, as if their connections had broken.
     pub(crate) fn lose_requests(&self, place: Place) {
         let mut state = self.state();
         let due = state.due.range((place, 0, 0)..=(place, state.now_ns, u64::MAX));

@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    /// The leader of the Value Store, as of the last poll.
+    /// The node that now leads the Value Store, in the newest term that a poll has seen a leader in.
     fn leader(&self) -> Option<Place> {
         let leads =
             |host: &&Host| host.look(Embedded::group_states).is_some_and(|(values, _)| self.leaders.is_newest(values));
@@ -281,7 +281,8 @@ impl World {
     fn look_at_quotas(&mut self) -> Result<(), Violation> {
         for (index, tenant) in self.clients.tenants.iter().enumerate() {
             let Some(quota) = tenant.quota.filter(|_| tenant.deletion_called_ns.is_none()) else { continue };
-            // The leader may change and change back between two polls.
+            // The quota may change and change back between two polls, so compare the number of changes instead of the
+            // quota.
             self.quotas.begin(index, tenant.quota_epoch);
             let (mut of_values, mut of_cache) = (Vec::new(), Vec::new());
             for host in &self.hosts {

@@ -15,7 +15,8 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// The reply for an error code; `None` for a code that no correct node answers.
+    /// The reply for an error code; `None` for a code that the suites do not expect for this request, such as
+    /// `internal`.
     #[must_use]
     pub fn from_code(request: Request, code: Code) -> Option<Self> {
         Some(match (request, code) {

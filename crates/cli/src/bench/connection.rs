@@ -21,8 +21,8 @@ use super::answer::{Answer, Reader};
 use super::schedule::Turn;
 use super::target::{Stream, Target};
 
-/// How long the oldest request may wait for a response. As in other commands, this is longer than a server takes to
-/// report an unknown outcome.
+/// How long a connection with requests in flight may receive nothing. As in other commands, this is longer than a
+/// server takes to report an unknown outcome.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How much is read at once, in bytes.
 const READ_BYTES: usize = 16 * 1024;
@@ -77,7 +77,7 @@ pub(crate) struct Connection<W: Work> {
     pub(crate) pipeline: usize,
 }
 
-/// Why a connection ended without an error.
+/// Why a connection ended.
 enum Left {
     /// There is no more to send.
     Done,

@@ -123,7 +123,7 @@ impl Target {
     /// A connection, with its TLS handshake done.
     ///
     /// # Errors
-    /// When the connection is not established within three seconds.
+    /// When the connection, the TLS handshake or the Redis login fails, or all take more than three seconds together.
     pub(crate) async fn connect(&self) -> io::Result<Box<dyn Stream>> {
         let opened = async {
             let stream = TcpStream::connect(self.addresses.as_slice()).await?;

@@ -102,7 +102,7 @@ fn a_profile_that_is_not_there_or_not_legible() {
     fs::write(insic.profiles(), b"[default]\nkey = \"\xe9\"\n").unwrap();
     insic.run(&["ping"]).is(2, "").says("line 2 is not UTF-8 text: save the file as UTF-8");
 
-    // The mistake begins with its line.
+    // The error is at the very start of line 2, and must not be attributed to line 1.
     fs::write(insic.profiles(), "[default]\nsecret = 1\n").unwrap();
     insic.run(&["ping"]).is(2, "").says("is not a valid file of profiles: see line 2");
 }

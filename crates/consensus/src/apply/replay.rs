@@ -1,8 +1,8 @@
 //! Replays the log at startup: applies the committed entries that the state does not hold yet.
 //!
-//! After a crash these can be all entries since the start of the last checkpoint but one, and the node serves no
-//! requests meanwhile. openraft would replay them in batches of 64 entries on a single thread. This module does it
-//! faster, before openraft starts:
+//! After a crash these can be all entries since the last completed checkpoint began, and the node serves no requests
+//! meanwhile. openraft would replay them in batches of 64 entries on a single thread. This module does it faster,
+//! before openraft starts:
 //!
 //! 1. It reads larger pieces of the log.
 //! 2. While one piece is applied, another thread reads the next and prefetches its rows, which is half of the work.
@@ -199,7 +199,7 @@ mod tests {
         assert_eq!(machine_at_start.applied(), one_by_one.applied());
     }
 
-    /// A log that has these.
+    /// A log that holds blank entries at these indexes.
     struct Holding(Vec<u64>);
 
     impl RaftLogReader<TypeConfig> for Holding {

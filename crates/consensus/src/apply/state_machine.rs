@@ -39,7 +39,8 @@ use crate::{
     types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, position},
 };
 
-/// The most commands in one transaction. Their proposers get no outcome until it commits.
+/// A transaction takes no further entry once it has this many commands. Their proposers get no outcome until it
+/// commits.
 const COMMANDS_PER_TRANSACTION_MAX: usize = 4_096;
 
 /// The most bytes of rows prefetched for one transaction. The rows can be much larger than the commands.
@@ -178,7 +179,8 @@ impl<E: Engine> Machine<E> {
     }
 }
 
-/// Takes the entries for one transaction from the stream, up to [`COMMANDS_PER_TRANSACTION_MAX`] commands.
+/// Takes the entries for one transaction from the stream, until they hold at least [`COMMANDS_PER_TRANSACTION_MAX`]
+/// commands or the stream ends.
 async fn next_chunk<S>(entries: &mut S) -> io::Result<Vec<EntryResponder<TypeConfig>>>
 where
     S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin,

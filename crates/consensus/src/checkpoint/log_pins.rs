@@ -1,6 +1,7 @@
 //! Keeps the log entries after a snapshot from being purged while the snapshot is sent to another member.
 //!
-//! Otherwise the member would need another snapshot as soon as it had installed the first, and would never catch up.
+//! Otherwise the member would need another snapshot as soon as it had installed the first, and would never catch up. A
+//! pin is not absolute: `purge.rs` bounds the bytes that it keeps, and overrides it on a full disk.
 
 use std::{
     collections::BTreeMap,

@@ -7,11 +7,12 @@ use storage::Backlog;
 /// The thresholds for checkpoints and for backpressure.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointPolicy {
-    /// A checkpoint is due after this many bytes of applied commands.
+    /// A checkpoint is due after this many bytes of applied commands, or when the engine holds this many dirty bytes.
     pub applied_bytes: u64,
     /// A checkpoint is due after this time, if anything was applied.
     pub interval: Duration,
-    /// The most bytes that the engine may hold without a checkpoint. Beyond that, proposals wait.
+    /// The limit on the engine's dirty bytes, which no completed checkpoint covers. Proposals start to wait before it
+    /// is reached, so that memory remains for the writes that arrive during a checkpoint.
     pub dirty_bytes_max: u64,
 }
 

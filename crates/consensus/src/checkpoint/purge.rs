@@ -31,7 +31,7 @@ const REGISTER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl<E: Engine> CheckpointSource<E> {
     /// Purges the log up to the newest checkpoint, except for its tail. On a full disk the tail is purged too. Returns
-    /// the last purged index, or `None` if nothing can be purged.
+    /// the index up to which the purge was requested, or `None` if none was. openraft purges asynchronously.
     pub(crate) async fn purge(
         &self,
         raft: &Raft<TypeConfig, Machine<E>>,
@@ -47,7 +47,7 @@ impl<E: Engine> CheckpointSource<E> {
 }
 
 /// Registers the checkpoint at index `checkpointed` with openraft, and purges the log up to it, except for a tail of
-/// `tail_bytes`.
+/// `tail_bytes` and the pinned entries. Then cuts the replication streams of members that lag too far.
 async fn purge<E: Engine>(
     raft: &Raft<TypeConfig, Machine<E>>,
     source: &CheckpointSource<E>,

@@ -77,7 +77,7 @@ impl<E: Engine> DiskWatchdog<E> {
             let held = self.vote_hold.until().filter(|until| *until > Instant::now());
             tokio::time::sleep_until(held.map_or(next, |until| next.min(until))).await;
             if next.elapsed() > STALL_MAX / 2 {
-                // The process was paused, by SIGSTOP for example. Let an interrupted write finish before judging the disk.
+                // The process was paused, by SIGSTOP for example. Let an interrupted write finish before checking.
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }

@@ -24,8 +24,8 @@ impl<E: Engine> Group<E> {
     /// Transfers leadership to the voter `to`, and waits until it leads.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] if this member does not lead, and [`Error::NoQuorum`] if `to` has not taken over within
-    /// `wait_max`.
+    /// [`Error::NotLeader`] if this member does not lead, [`Error::NoQuorum`] if `to` has not taken over within
+    /// `wait_max`, and [`Error::Stopped`].
     pub async fn transfer(&self, to: MemberId, wait_max: Duration) -> Result<(), Error> {
         let status = self.status();
         if !status.is_leader {

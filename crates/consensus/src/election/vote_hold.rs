@@ -53,8 +53,8 @@ impl VoteHold {
     /// Checks that the member may answer a vote request.
     ///
     /// # Errors
-    /// A refusal while votes are held. A negative vote response cannot be used instead, because it would have to report
-    /// this member's own vote to openraft.
+    /// A refusal while votes are held. The request is refused as a message, because a negative vote response must carry
+    /// this member's own vote, and openraft is not consulted during the hold.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         match self.until {
             Some(until) if Instant::now() < until => {

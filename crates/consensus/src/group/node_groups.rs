@@ -1,7 +1,7 @@
 //! The two groups of a node: one on disk, one in memory.
 //!
-//! openraft is generic, and large. The functions below that return a [`BoxFuture`] have no type parameters, so openraft is
-//! compiled for both groups here, and not again in each crate that starts one.
+//! openraft is generic and large. The functions below that return a [`BoxFuture`] have no type parameters, so openraft
+//! is compiled for both groups here, and not again in each crate that starts one.
 
 use std::sync::Arc;
 

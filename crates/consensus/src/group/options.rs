@@ -20,7 +20,7 @@ pub struct Options {
     pub election_timeout: Duration,
     /// When checkpoints are made.
     pub checkpoints: CheckpointPolicy,
-    /// A shared flag that is set while the log has no disk space to grow.
+    /// Returns true while the log has no disk space to grow.
     pub log_disk_full: DiskFull,
     /// How long after startup this member serves nothing as the leader, because a member of an older generation may
     /// still be serving (`ARCHITECTURE.md`, "The volatile group", rule 4).
@@ -35,7 +35,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Options for a test: a member of the `values` group with short timeouts, no bounds, and no checkpoint due for an hour.
+    /// Options for a test: a member of the `values` group with short timeouts, no limits, and no checkpoint due for an
+    /// hour.
     #[cfg(any(test, feature = "testing"))]
     pub fn for_tests(member: u64) -> Self {
         Self {

@@ -21,7 +21,7 @@ impl<E: Engine> Group<E> {
         let mut changes = self.raft().server_metrics();
         // A new receiver reports the current value as a change, so consume that first.
         let _ = changes.changed().now_or_never();
-        // The group has stopped. Sleep anyway, and let the caller's next request report it.
+        // If the group has stopped, sleep anyway, and let the caller's next request report it.
         if let Ok(Err(_)) = timeout_at(until, changes.changed()).await {
             tokio::time::sleep_until(until).await;
         }

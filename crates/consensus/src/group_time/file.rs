@@ -1,7 +1,8 @@
 //! The file in which a member saves the group's time together with the readings of its own clocks.
 //!
-//! The file is smaller than a sector and is overwritten in place, so a crash cannot tear it and a full disk has space
-//! for it. It holds a CRC-32C of the rest, then a [`Record`] in postcard's encoding, padded with zeros.
+//! The file is smaller than a sector and is overwritten in place, so a crash does not tear it, and it needs no new disk
+//! space except on a copy-on-write file system. It holds a CRC-32C of the rest, then a [`Record`] in postcard's
+//! encoding, padded with zeros.
 
 use std::{
     io,

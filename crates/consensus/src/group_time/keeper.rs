@@ -180,8 +180,9 @@ impl<E: Engine> Keeper<E> {
         self.time.lead(term, reading::best(&readings, last).map_or(otherwise_ms, |best| best.time_ms));
     }
 
-    /// Asks each voter for its reading, which it sends once it has saved the time of `saved_term`. Returns early once a
-    /// quorum has responded and `is_enough` accepts the readings. Returns `None` without a quorum.
+    /// Asks each voter for its reading, which it sends once it has saved the time of `saved_term` or has timed out
+    /// waiting for that. Returns early once a quorum has responded and `is_enough` accepts the readings. Returns `None`
+    /// without a quorum.
     async fn poll_voters(&self, saved_term: u64, is_enough: impl Fn(&[Reading]) -> bool) -> Option<Poll> {
         let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let (membership, own) = (stored.membership(), *self.raft.node_id());

@@ -36,9 +36,9 @@ pub(super) struct Stamp {
 /// Chooses the reading that a new leader starts from.
 ///
 /// A reading from the last timestamp's term or later is a lower bound on the time by which all stored keys expire. A
-/// reading from an older term may be ahead of that time, and is used only if no member has a newer one. Among
-/// boot-clock readings the greatest is the most accurate. Wall-clock readings are used only if there is no boot-clock
-/// reading, and the smallest is the safest.
+/// reading from an older term may be ahead of that time, and is used only if no member has a newer one. Stale readings
+/// are ignored (`STALE_MS`). Among the remaining boot-clock readings the greatest is the most accurate. Wall-clock
+/// readings are used only if there is no boot-clock reading, and the smallest is the safest.
 pub(super) fn best(readings: &[Reading], last: Stamp) -> Option<Reading> {
     let term = readings.iter().map(|reading| reading.term).max()?.min(last.term);
     let current = || readings.iter().filter(|reading| reading.term >= term);

@@ -65,7 +65,7 @@ impl MemoryLog {
     }
 }
 
-/// A log that keeps nothing that a checkpoint holds.
+/// An empty log that keeps no tail for lagging members.
 impl Default for MemoryLog {
     fn default() -> Self {
         Self::new(0)

@@ -1,12 +1,12 @@
 //! Delays proposals while writes arrive faster than checkpoints flush them to disk.
 //!
-//! 1. After each entry is applied, its size and the engine's memory use are reported. Past a threshold, a checkpoint is
-//!    due.
+//! 1. After each transaction of applied entries, their size and the engine's memory use are reported. Past a threshold,
+//!    a checkpoint is due.
 //! 2. Before the engine exceeds its memory limit, proposals are made to wait. None is dropped. Capacity is checked for
 //!    each log entry, so scopes still take turns (`fair_queue.rs`).
-//! 3. Proposals resume as the checkpoint frees memory.
+//! 3. Proposals resume gradually as the checkpoint progresses (`checkpoint/policy.rs`).
 //! 4. On a full disk no checkpoint can finish, so waiting does not help. Waiting proposals then get
-//!    [`EngineCapacity::DiskFull`]: those that need disk space are refused, and the others proceed.
+//!    [`EngineCapacity::DiskFull`]: vital commands (`disk_space.rs`) proceed, and all others are refused.
 
 use std::{
     future::Future,
@@ -37,7 +37,7 @@ pub(crate) struct Backpressure {
     applied_bytes: AtomicU64,
     policy: CheckpointPolicy,
     due: Notify,
-    /// Whether the engine is below its memory limit.
+    /// Whether the checkpoint policy lets the engine take more writes.
     open: watch::Sender<bool>,
     disk_space: DiskSpace,
 }
@@ -76,13 +76,13 @@ impl Backpressure {
         self.disk_space.retry_while_full(what, log, || self.open.send_modify(|_| ()), attempt).await
     }
 
-    /// Waits until the engine is below its memory limit. Returns early if the store's disk is full.
+    /// Waits until the engine may take more writes. Returns early if the store's disk is full.
     pub(crate) async fn await_capacity(&self) -> EngineCapacity {
         let free = self.until(|open| open || self.disk_space.is_store_full()).await;
         if free { EngineCapacity::Free } else { EngineCapacity::DiskFull }
     }
 
-    /// Waits until the engine reaches its memory limit.
+    /// Waits until the engine may take no more writes.
     pub(crate) async fn closed(&self) {
         self.until(|open| !open).await;
     }

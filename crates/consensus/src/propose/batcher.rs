@@ -90,7 +90,7 @@ impl<E: Engine> Batcher<E> {
     }
 }
 
-/// Refuses the commands that need disk space, none of which was proposed, and returns the others.
+/// Returns the vital commands, and refuses all others with `Error::DiskFull` without proposing them.
 fn refuse_unless_vital(entry: Vec<PendingCommand>) -> Vec<PendingCommand> {
     let (rest, refused): (Vec<_>, Vec<_>) = entry.into_iter().partition(|pending| is_vital(&pending.command));
     for pending in refused {

@@ -1,4 +1,4 @@
-//! Limits the bytes of queued commands on one member, in total and per tenant.
+//! Limits the bytes of queued commands on one member, in total and, for large commands, per scope.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -33,9 +33,9 @@ pub(crate) struct QueueSlot<'a> {
 
 impl QueueLimit {
     /// Reserves `bytes` in the queue. Returns `None` if the queue is full, or if the scope's large commands would
-    /// occupy more than remains free. So one tenant gets at most half of the queue, two get a third each, and space
-    /// always remains for another. `service::admission::in_flight` applies the same rule per node; this queue also
-    /// receives the commands that other nodes forward.
+    /// occupy more than remains free. So the large commands of one tenant take at most half of the queue, and leave
+    /// space for another tenant. Small commands count only against the total. `service::admission::in_flight` applies
+    /// the same rule per node; this queue also receives the commands that other nodes forward.
     pub(crate) fn take(&self, scope: Option<ScopeId>, bytes: usize) -> Option<QueueSlot<'_>> {
         let scope = scope.filter(|_| CommandSize::of(bytes) == CommandSize::Large);
         let mut queued = self.lock();

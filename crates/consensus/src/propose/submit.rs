@@ -1,9 +1,9 @@
 //! Routes a command to the leader, and retries when that is safe.
 //!
-//! This is the only module that handles "not leader". Only three things prove that an entry was not appended:
-//! openraft's `ForwardToLeader`, a reply from the leader that says so, and a connection that was never established.
-//! Only then is a command retried, so none is applied twice. Any other failure after proposing is
-//! [`Error::OutcomeUnknown`].
+//! This is the only module that retries a command after "not leader". Once a command was proposed or forwarded, only
+//! these prove that it was not appended: openraft's `ForwardToLeader`, a reply that says so, a message that the peer
+//! refused, and a connection that was never established. Only then is a command retried, so none is applied twice. Any
+//! other failure after proposing is [`Error::OutcomeUnknown`].
 
 use std::time::Duration;
 
@@ -120,10 +120,12 @@ impl<E: Engine> Group<E> {
         self.enqueue(self.proposals().local(), command, deadline).await
     }
 
-    /// Refuses conditional writes from a read of the leader's state, so that clients which wait for a lock cause no log entry and
-    /// no sync. Returns `None` if the log must decide, or if a full disk refuses the command first.
+    /// Refuses a conditional write if a lease read shows that its condition fails, so that clients which wait for a
+    /// lock cause no log entry and no sync. Returns `None` if no lease read is possible, if the log must decide, or if
+    /// a full disk refuses the command first.
     ///
-    /// Forwarded commands are not checked. Many arrive at once, and their lookups could block a thread that peers wait for.
+    /// Forwarded commands are not prechecked. Many arrive at once, and their lookups could block a thread that peers
+    /// wait for.
     fn precheck(&self, command: &Command) -> Option<Outcome> {
         let writes = command.writes()?;
         if !(writes.is_conditional() && self.may_read_at_once()) || self.disk_space().lacks_disk_space() {

@@ -42,7 +42,8 @@ impl<E: Engine> Group<E> {
     /// Waits until this member serves linearizable reads, from itself or through its leader.
     ///
     /// # Errors
-    /// [`Error::NoLeader`] when the time is up first.
+    /// [`Error::NoLeader`] if no leader is known within `wait_max`. Otherwise the errors of a linearizable read, which
+    /// has another `wait_max` to complete.
     pub async fn await_serving(&self, wait_max: Duration) -> Result<(), Error> {
         let known = |metrics: &RaftMetrics<TypeConfig>| metrics.current_leader.is_some();
         let found = self.raft().wait(Some(wait_max)).metrics(known, "a leader").await;

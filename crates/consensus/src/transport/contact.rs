@@ -122,8 +122,8 @@ impl Contact {
         has_regressed
     }
 
-    /// Records that a member has the entry `log_id`. Its log no longer counts as regressed if that is the last entry it
-    /// ever acknowledged.
+    /// Records that a member has the entry `log_id`. Its log no longer counts as regressed if it had acknowledged no
+    /// later entry.
     pub(crate) fn has_it(&self, id: MemberId, log_id: LogId) {
         let mut reverted = self.reverted();
         if reverted.contains_key(&id) && self.matched(id).is_some_and(|matched| matched.index <= log_id.index) {

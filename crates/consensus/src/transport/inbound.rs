@@ -68,7 +68,8 @@ impl<E: Engine> Group<E> {
     /// Handles one request of a peer, and returns the response.
     ///
     /// # Errors
-    /// If the message is addressed to another member, or has an unknown version. The request then had no effect.
+    /// If the message is addressed to another member, cannot be decoded, is an invalid append, or requests a vote while
+    /// this member holds its votes after startup. The request then had no effect.
     pub async fn receive(&self, route: &Route, message: Bytes) -> Result<Bytes, Refusal> {
         self.check_route(route)?;
         let answer = match message::decode(&message)? {
@@ -92,7 +93,7 @@ impl<E: Engine> Group<E> {
     /// Handles a peer's stream, and returns the stream of responses.
     ///
     /// # Errors
-    /// Those of [`Group::receive`], for the first frame.
+    /// If the stream is addressed to another member, or its first frame is missing or cannot be decoded.
     pub async fn receive_stream(
         &self,
         route: &Route,

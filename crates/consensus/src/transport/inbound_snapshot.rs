@@ -2,8 +2,8 @@
 //!
 //! 1. Only one stream is received at a time, and it keeps its turn until its snapshot is installed.
 //! 2. A new stream supersedes the current one, unless it comes from an older leader. Either the current stream's leader
-//!    was deposed, or the same leader has reconnected. The bytes received so far are kept for the new stream. So a
-//!    stalled stream blocks nobody.
+//!    was deposed, or the same leader has reconnected. So a stalled stream does not block the next one. The bytes
+//!    received so far are kept if the new stream sends the same snapshot.
 //! 3. An installation is never interrupted. A stream that waits too long for it is told to retry.
 //! 4. A snapshot that this member has already applied is not received again.
 

@@ -91,7 +91,7 @@ impl Cluster {
         &self.groups[&id]
     }
 
-    /// Waits until all members agree on a leader that serves, and returns its id.
+    /// Waits until every member serves, and returns the id of the first member that considers itself the leader.
     pub async fn leader(&self) -> u64 {
         for group in self.groups.values() {
             group.await_serving(WAIT_MAX).await.unwrap();

@@ -153,7 +153,7 @@ async fn all_who_read_on_a_follower_meanwhile_are_told_together() {
     assert!(took < 50, "{took} turns between the middle one and the last");
 }
 
-/// A hub that can drop all requests of one member.
+/// A hub that can drop one member's calls. Its streams keep working.
 #[derive(Clone)]
 struct Mute {
     hub: Hub,
@@ -175,7 +175,7 @@ impl Wire for Mute {
 }
 
 /// Starts a cluster with one value, whose first member leads under a lease that outlasts any test. The returned sender
-/// makes the hub drop that leader's requests.
+/// makes the hub drop that leader's calls.
 async fn led_for_long() -> (Cluster, watch::Sender<bool>, Arc<Suspendable>) {
     let env = Arc::new(Suspendable::default());
     let (muting, is_mute) = watch::channel(false);

@@ -16,7 +16,8 @@ const HTTP_RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     This port requires TLS: use https://\n";
 const REDIS_REPLY: &[u8] = b"-ERR this port requires TLS: use rediss://, or redis-cli --tls\r\n";
 
-/// Returns the socket, unread, unless its first byte begins an HTTP method or a RESP array.
+/// If the first byte begins an HTTP method or a RESP array, sends the matching error, closes the connection and fails.
+/// Otherwise returns the socket with its input unread.
 pub(crate) async fn refuse(mut socket: TcpStream) -> io::Result<TcpStream> {
     let mut first = [0];
     socket.peek(&mut first).await?;

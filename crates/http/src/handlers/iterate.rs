@@ -43,7 +43,8 @@ async fn respond_page(
 ) -> Result<Response, Error> {
     let consistency = consistency(query)?;
     let with_entries = agree("entries", query.truth("entries")?, in_body.entries)?.unwrap_or(false);
-    // A tenant must give a prefix to list keys. With `entries=true` it need not, since an export reads everything.
+    // Except on the legacy routes, a tenant must give a prefix to list keys. With `entries=true` it need not, since an
+    // export reads everything.
     let page = parse_page(query, in_body, form, call.known.is_root() || with_entries)?;
     let staleness = staleness(&call, keyspace, consistency)?;
     let reader = call.call.app.service.reader(keyspace, consistency, call.call.deadline()).await?;

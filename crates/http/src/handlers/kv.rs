@@ -146,7 +146,8 @@ async fn find(
     Ok(Found { stored, ttl_ms, staleness })
 }
 
-/// Returns 304 if the conditional headers show that the client has the current revision.
+/// Returns 304 if the conditional headers show that the client has the current revision. Fails with 412 if `If-Match`
+/// does not hold.
 fn if_not_modified(call: &KnownCall<'_>, found: &Found) -> Result<Option<Response>, Error> {
     match Precondition::parse(call.call.headers)? {
         Some(precondition) if !precondition.allows(found.stored.revision())? => Ok(Some(not_modified(found))),

@@ -42,8 +42,8 @@ pub(crate) async fn list(call: KnownCall<'_>) -> Result<Response, Error> {
     Ok(json(&Operators::new(state.operators()?.into_iter().map(describe).collect())))
 }
 
-/// Checks an operator's name. Names appear in the audit log, so a name must not be `root`, or a secret that was pasted
-/// by mistake.
+/// Checks the name of an operator or an alias. Names appear in the audit log, so a name must not be `root`, or a secret
+/// that was pasted by mistake.
 pub(super) fn check_name(name: &str) -> Result<(), Error> {
     if name == "root" || name.starts_with(API_KEY_PREFIX) {
         return Err(Error::invalid("Field `name` must not be `root` or an API key"));

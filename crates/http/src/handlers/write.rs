@@ -1,4 +1,5 @@
-//! Writes of single keys. Both stores have the same handlers, with the [`Keyspace`] as a parameter.
+//! Handles writes of single keys, and submits the writes of `batch` and `clear`. Both stores have the same handlers,
+//! with the [`Keyspace`] as a parameter.
 
 use std::sync::Arc;
 

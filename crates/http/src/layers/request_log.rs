@@ -23,8 +23,8 @@ const TARGET: &str = "server::http::layers";
 /// taken effect.
 const ABANDONED_STATUS: u16 = 499;
 
-/// The log event of one request. It holds no query, body or headers, except the request and trace ids. If it is dropped
-/// before it is recorded, it logs that the client has disconnected.
+/// The log event of one request. It holds no query, body or headers, except the request and trace ids and the names of
+/// ignored fields. If it is dropped before it is recorded, it logs that the client has disconnected.
 pub(crate) struct RequestEvent<'a> {
     app: &'a App,
     id: &'a RequestId,

@@ -1,6 +1,7 @@
 //! Request bodies. Their size and time are bounded, and only handlers read them.
 //!
-//! 1. A [`Payload`] wraps the unread body. A request that is refused before its handler runs never has it read.
+//! 1. A [`Payload`] wraps the unread body. If the request is refused before its handler runs, the body is never
+//!    buffered.
 //! 2. [`Payload::read`] collects the frames as they arrive. Each counts against the body's size limit and against
 //!    `body_bytes_in_flight_max`, so a large `Content-Length` alone reserves no memory.
 //! 3. [`parse`](super::json::parse) reads the text as JSON, and names the field that is wrong.

@@ -20,7 +20,7 @@ impl RequestIds {
         Self(AtomicU64::new(env.random_u64()))
     }
 
-    /// Takes the request id and trace context from the headers. Generates an id if the client has sent none.
+    /// Takes the request id and trace context from the headers. Generates an id if the client has sent no valid one.
     pub(crate) fn of(&self, headers: &HeaderMap) -> RequestId {
         let mut id = RequestId { own: hex(self.0.fetch_add(1, Ordering::Relaxed)), given: None };
         // Requests have few headers: going through them costs less than hashing two names.

@@ -1,7 +1,7 @@
 //! The URL parameters of each route, and the handling of unknown ones.
 //!
-//! An unknown parameter is ignored and reported in a response header, like an unknown field. A condition or an expiry
-//! is never ignored: a route that does not support it refuses the request.
+//! An unknown parameter is ignored and reported in a response header, like an unknown field. The `raw` routes refuse it
+//! instead. A condition or an expiry is never ignored: a route that does not support it refuses the request.
 
 use percent_encoding::percent_decode_str;
 

@@ -29,11 +29,14 @@ pub(super) struct Observation {
     pub(super) generation: Option<u64>,
     /// Present if this process's member is the cache leader and has a quorum.
     pub(super) leads: Option<LeaderView>,
-    /// The generation that the `values` leader has ordered its members to drop.
+    /// The generation that the `values` leader has ordered to be dropped. A process obeys only if it suspects that
+    /// generation itself.
     pub(super) drop_generation: Option<u64>,
     /// Whether this process suspects the running generation itself.
     pub(super) suspects: bool,
-    /// Whether this node hears from the `values` group, so that its view of the registry is up to date.
+    /// Whether this node hears from the `values` group, so that its view of the registry is recent. Also true for
+    /// `HAND_OVER_PAUSE` after this node tried to transfer the cache leadership, so that the leadership does not
+    /// circulate.
     pub(super) hears_values: bool,
 }
 
@@ -151,7 +154,7 @@ fn lead(registry: &RegistryState, leads: &LeaderView) -> Step {
         return Step::ReadRegistry { generation: registry.generation, term: leads.term };
     }
     if !members.is_settled {
-        // An earlier leader left this change half done. It cannot be ours, since each of our changes is awaited.
+        // Finish a half-done change first. An earlier leader began it, or this leader did and its wait timed out.
         return Step::SetVoters(members.voters.clone());
     }
     let generation = registry.generation;

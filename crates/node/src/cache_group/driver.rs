@@ -172,8 +172,8 @@ impl<W: Wire> Driver<W> {
         }
     }
 
-    /// Whether this node transferred the cache group's leadership recently. Without this check the leadership would
-    /// circulate forever while no node can reach the `values` group.
+    /// Whether this node tried to transfer the cache group's leadership recently. Without this check the leadership
+    /// would circulate forever while no node can reach the `values` group.
     fn has_handed_over(&self) -> bool {
         self.handed_over.is_some_and(|at| self.env.boottime().saturating_sub(at) < HAND_OVER_PAUSE)
     }

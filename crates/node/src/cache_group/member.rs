@@ -15,9 +15,9 @@ use storage::memory::MemoryEngine;
 use super::Cache;
 use crate::timing;
 
-/// The cache's log is truncated after this many bytes of commands. A larger value slows a single node, which frees its
-/// whole log while it is still in the CPU caches (see the log's own cache in `consensus`). A smaller value slows a
-/// cluster, where each truncation walks the retained tail.
+/// The cache's log is truncated after this many bytes of commands. A larger value slows a single node: the entries
+/// would have left the CPU caches by the time they are freed (see the log's own cache in `consensus`). A smaller value
+/// slows a cluster, where each truncation walks the retained tail.
 const LOG_BYTES_MAX: u64 = 2 * 1_048_576;
 /// The bytes of log that a truncation retains. A member that lags further needs a snapshot.
 const LOG_TAIL_BYTES: u64 = 16 * 1_048_576;

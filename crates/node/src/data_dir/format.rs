@@ -17,7 +17,8 @@ pub(crate) struct Format {
 }
 
 impl Format {
-    /// Raises the format so that releases without this feature level refuse the directory. Blocks for two syncs if it changes.
+    /// Raises the format so that releases without this feature level refuse the directory. Blocks for two syncs if the
+    /// format changes.
     pub(crate) fn raise(&self, level: u32) -> anyhow::Result<()> {
         let format = if level <= FEATURE_LEVEL_ACCESS { FORMAT_WITH_RIGHTS } else { FORMAT };
         let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,7 +1,7 @@
 //! The directory that `insid restore` writes to.
 //!
-//! It may be missing, empty, the root of a new volume, or prepared by `insid init`. It never holds data that a restore could
-//! destroy.
+//! It may be missing, empty, the root of a new volume, or prepared by `insid init`. It never holds data that a restore
+//! could destroy.
 
 use std::{
     fs::{self, File},
@@ -40,8 +40,8 @@ pub(crate) struct RestoreTarget {
 }
 
 impl RestoreTarget {
-    /// Creates or checks the directory. An identity from `insid init` is removed first, so that no node can found a cluster
-    /// on a half-restored store.
+    /// Creates or checks the directory. An identity from `insid init` is removed first, so that no node can found a
+    /// cluster on a half-restored store.
     ///
     /// # Errors
     /// When the directory is in use, holds data, or is not meant for data.

@@ -3,8 +3,8 @@
 //! 1. Every node tells the leader with its lease renewals whether its disk is full ([`DiskReports`]).
 //! 2. A leader whose own disk is full transfers its leadership to a voter with free space.
 //! 3. The leader stays if no majority has free space. A new leader could not commit its first entry, and so could not
-//!    serve reads, while the current one still can. It refuses writes at once, and refuses to remove a node whose disk
-//!    space the majority needs.
+//!    serve reads, while the current one still can. It refuses writes that need disk space at once, and refuses to
+//!    remove a node whose disk space the majority needs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -9,7 +9,7 @@ use state::ids::NodeId;
 
 use crate::lease::NodeProcess;
 
-/// How many times renewals must alternate between two processes of a node to prove that both are running.
+/// How many times in a row a node's renewals must switch back to the previous process to prove that both are running.
 const RETURNS_MAX: u32 = 4;
 
 /// For each node, the process that sent the latest renewal.

@@ -10,7 +10,9 @@ use tokio::time::{Instant, sleep};
 use super::{NodeProcess, granted::Barrier, leadership::Leadership};
 use crate::timing::POLL_INTERVAL;
 
-/// Replies once everything that the leader has applied so far is in force on every node that may serve.
+/// Replies once everything that the leader has applied so far is in force on every node that may serve. Replies
+/// `Told::Unknown` if that takes longer than `wait_max`, and `Told::NotLeader` if the leadership is lost or cannot be
+/// confirmed.
 pub(crate) async fn pass(leadership: &Leadership, wait_max: Duration) -> Told {
     let cluster = leadership.cluster();
     let until = Instant::now() + wait_max;
@@ -43,8 +45,8 @@ pub(crate) async fn pass(leadership: &Leadership, wait_max: Duration) -> Told {
     }
 }
 
-/// Asks the lagging processes to report when they have applied `index`. Returns when each has replied or its lease has
-/// expired.
+/// Asks the lagging processes to report when they have applied `index`. Returns when each request has been answered,
+/// has failed or has timed out. A request times out when the process's lease expires, or at `until`.
 async fn await_processes(
     leadership: &Leadership,
     processes: &[(NodeProcess, Duration)],

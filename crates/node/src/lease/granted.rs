@@ -17,8 +17,8 @@ pub(crate) struct GrantedLeases {
     pub(super) term: u64,
     leads_since: Duration,
     floor: u64,
-    /// Every process that has asked for a lease in this term. At least one entry per node is kept, to record that the
-    /// node has asked.
+    /// The members' processes that have asked for a lease in this term, whether or not it was granted. At least one
+    /// entry per node is kept, to record that the node has asked.
     pub(super) grants: BTreeMap<NodeProcess, Grant>,
     /// Nodes that get no lease because they are being removed, with the number of removals in progress. Kept across
     /// terms.
@@ -157,7 +157,7 @@ impl GrantedLeases {
         }
     }
 
-    /// Records that the process must shut down. It never gets a lease again.
+    /// Records that the process must shut down. This node never grants it a lease again, in any term.
     pub(crate) fn condemn(&mut self, process: NodeProcess, why: Condemned) {
         self.condemned.insert(process, why);
     }

@@ -36,7 +36,7 @@ fn a_lease_runs_from_when_it_was_asked_for() {
     assert!(!lease.is_valid(s(0.0)));
     lease.granted(s(10.0));
     assert!(lease.is_valid(s(12.999)) && !lease.is_valid(s(13.0)));
-    lease.granted(s(9.0)); // an answer that was long on its way shortens nothing
+    lease.granted(s(9.0)); // A late grant does not shorten the lease.
     assert!(lease.is_valid(s(12.999)));
     lease.suspend();
     assert!(!lease.is_valid(s(10.0)));

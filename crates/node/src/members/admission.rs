@@ -104,7 +104,8 @@ fn decide(own: MemberId, members: &Members, node: NodeId, address: &str) -> Resu
     if members.members.iter().any(|member| member.id == id && member.peer == peer) {
         return Err(NoChange::Done);
     }
-    // If a node joined that cannot reach the leader, the voters could be left without a connected majority.
+    // A leader that ran without peers has no address in the membership yet. A node that joined now could not reach it,
+    // and the voters could be left without a connected majority.
     let is_unreachable = |member: &Member| member.id == own && member.peer.address.is_empty();
     if id != own && members.members.iter().any(is_unreachable) {
         return Err(NoChange::Refused(format!(

@@ -92,7 +92,7 @@ async fn carry_out(values: &Group<DiskEngine>, leadership: &Leadership, step: St
 
 fn decide(own: MemberId, members: &Members, registry: &RegistryState, last_index: u64) -> Option<Step> {
     if !members.is_settled {
-        // An earlier leader left this change half done. It cannot be ours, since each of our changes is awaited.
+        // Finish a half-done change first. An earlier leader may have begun it, or a removal on this leader.
         return Some(Step::SetVoters(members.voters.clone()));
     }
     next_set(members, registry)

@@ -1,4 +1,5 @@
-//! Removes a node from the cluster permanently, whether or not it is running.
+//! Removes a node from the cluster, whether or not it is running. The registry records the removal, which makes it
+//! permanent, only if the node was in the cache group's node set. A removed learner can join again.
 
 use std::{
     collections::BTreeSet,
@@ -23,7 +24,7 @@ use crate::{
 /// The history of a node that is not in the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum History {
-    /// The node was never a member.
+    /// The registry has no record of the node: it was never a member, or never reached the cache group's node set.
     NeverMember,
     /// This request began the node's removal, or the cache group has not removed the node yet.
     Leaving,
@@ -86,7 +87,8 @@ async fn await_majority_without(admin: &Admin, node: NodeId) {
 }
 
 /// Waits until the cache group has removed the node too. Until then, stopping the node's process counts as a failure in
-/// the cache group's quorum.
+/// the cache group's quorum. After `CACHE_WAIT_MAX` the reply is a refusal, although the node has left the `values`
+/// group.
 async fn await_out_of_cache(cluster: &Cluster, node: NodeId) -> Told {
     let until = Instant::now() + CACHE_WAIT_MAX;
     loop {
@@ -137,7 +139,7 @@ fn decide(
         };
     };
     if !members.is_settled && member.is_voter && !members.voters.contains(&id) {
-        // An earlier leader has begun this same removal.
+        // This same removal is half done. This leader or an earlier one began it.
         return Err(NoChange::HalfDone);
     }
     if !members.is_settled {

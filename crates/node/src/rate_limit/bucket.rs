@@ -159,7 +159,7 @@ impl Bucket {
     /// Takes one token at the moment `now_ns`, under a limit of `per_second`.
     ///
     /// # Errors
-    /// When no token is available. A refused request consumes nothing.
+    /// When no token is available. A refused request consumes no token, but counts as demand unless the limit is 0.
     pub fn take(&self, now_ns: u64, per_second: u64) -> Result<(), Refused> {
         self.asked.fetch_add(u64::from(per_second > 0), Ordering::Relaxed);
         self.take_again(now_ns, per_second)
@@ -203,10 +203,11 @@ impl Bucket {
         }
     }
 
-    /// Notes that a request found no token at `now_ns`. Returns whether it should wait for the exchange with the leader.
+    /// Notes that a request found no token at `now_ns`. Returns whether it should wait for the exchange with the
+    /// leader.
     ///
-    /// At the start of a shortage, this node's share may be out of date while the scope is far below its limit. A shortage that
-    /// lasts means that the limit is reached, and requests are refused at once.
+    /// At the start of a shortage, this node's share may be out of date while the scope is far below its limit. A
+    /// shortage that lasts means that the limit is reached, and requests are refused at once.
     pub fn awaits_exchange(&self, now_ns: u64) -> bool {
         let share = self.slope.load().share;
         let mut shortage = self.shortage.lock().unwrap_or_else(PoisonError::into_inner);

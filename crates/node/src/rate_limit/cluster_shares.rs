@@ -24,7 +24,8 @@ use crate::timing::{NODE_LEASE, NODE_LEASE_MARGIN};
 
 /// How long a scope without demand keeps the shares that it has.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
-/// The smallest change of a target share: 1/32 of the limit. It keeps single requests from moving the shares.
+/// 1/32 of the limit. Demand changes the target shares only if one of them would move by this much, so that single
+/// requests do not move the shares.
 const STEP: Share = Share(Share::WHOLE.0 / 32);
 
 /// The leader's record of all shares, for one term.

@@ -13,7 +13,7 @@ const STEP_NS: u64 = WINDOW_NS / 4;
 /// a client that sends one request a second.
 #[derive(Debug, Default)]
 pub(super) struct Demand {
-    /// Samples of (time, request count), oldest first. All but the first are within the window.
+    /// Samples of (time in ns, cumulative request count), oldest first. All but the first are within the window.
     marks: VecDeque<(u64, u64)>,
 }
 

@@ -2,7 +2,7 @@
 
 use super::Share;
 
-/// The total reserve of all nodes without demand: 0.06 of the limit, in addition to the limit.
+/// The largest total reserve of all nodes without demand: 0.06 of the limit, in addition to the limit.
 const RESERVES: Share = Share(Share::WHOLE.0 / 50 * 3);
 /// The largest reserve of one node: 0.03 of the limit.
 const RESERVE_MAX: Share = Share(Share::WHOLE.0 / 100 * 3);
@@ -25,7 +25,8 @@ pub(super) fn sum_max(nodes: usize) -> Share {
 /// most [`sum_max`].
 ///
 /// If the demands add up to the limit or more, it is divided max-min fairly: no node has more than it asks for, and no
-/// node that asks for more has less than another. If they add up to less, it is divided in proportion.
+/// node that asks for more has less than another. If they add up to less, it is divided in proportion. In both cases a
+/// share below the reserve is then raised to the reserve.
 pub(super) fn divide(demands: &[Share]) -> Vec<Share> {
     let asked: u64 = demands.iter().map(|demand| u64::from(demand.0)).sum();
     let reserve = reserve(demands.len());

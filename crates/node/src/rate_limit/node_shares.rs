@@ -8,7 +8,8 @@ use state::ids::{NodeId, ScopeId};
 use super::{Bucket, Buckets, SCOPES_MAX, Share, demand::Demand};
 use crate::timing::NODE_LEASE;
 
-/// A demand below 0.01 of the limit is not reported: every node can always serve it.
+/// A demand below 0.01 of the limit does not by itself put a scope into a report. With up to seven nodes, a node's
+/// reserve covers it.
 const DEMAND_MIN: Share = Share(Share::WHOLE.0 / 100);
 
 /// This node's shares. Only the share task accesses them.
@@ -53,7 +54,8 @@ impl NodeShares {
         self.scopes.get(scope).and_then(|tracked| tracked.share).unwrap_or(self.default)
     }
 
-    /// Tracks a scope whose bucket has sent a notification. Returns whether the bucket is running low.
+    /// Tracks a scope whose bucket has sent a notification. Returns whether the bucket is running low. If `SCOPES_MAX`
+    /// scopes are tracked already, a new one stays untracked and the result is false.
     pub(crate) fn track(&mut self, scope: ScopeId) -> bool {
         let is_known = self.scopes.contains_key(&scope);
         let bucket = self.buckets.bucket(scope);

@@ -89,7 +89,7 @@ impl Renewer {
 enum NextRenewal {
     /// After the regular interval.
     AfterInterval,
-    /// As soon as the state of the `values` group changes.
+    /// After a short pause, which ends early if the `values` group's leader or membership changes.
     OnChange,
 }
 

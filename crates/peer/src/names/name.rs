@@ -55,7 +55,7 @@ impl Name {
         if self.addresses.is_empty() { &self.saved } else { &self.addresses }
     }
 
-    /// The addresses, or why there are none. None while the first lookup is under way.
+    /// The addresses, or why there are none. `None` while there are no addresses and a lookup is running.
     pub(super) fn answer(&self) -> Option<Result<Vec<SocketAddr>, String>> {
         if !self.addresses.is_empty() {
             return Some(Ok(self.addresses.clone()));

@@ -89,8 +89,8 @@ fn describe(reply: &mut Writer<'_>, command: &Command) {
     for place in [first, last, step] {
         reply.integer(place.into());
     }
-    reply.set(0); // categories of access
-    reply.array(0); // hints for proxies
-    reply.array(0); // more about keys
+    reply.set(0); // ACL categories
+    reply.array(0); // command tips
+    reply.array(0); // key specifications
     reply.array(0); // subcommands
 }

@@ -41,7 +41,8 @@ pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abor
     Ok(())
 }
 
-/// The caller's quotas (0 means unlimited), and its eviction policy under the name that Redis uses.
+/// The caller's quotas, and its eviction policy under the name that Redis uses. The root key has no quotas and reports
+/// 0, which Redis clients read as unlimited.
 struct Quotas {
     memory_bytes: u64,
     disk_bytes: u64,

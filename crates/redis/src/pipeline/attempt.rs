@@ -16,7 +16,7 @@ use tokio::{
 
 use super::{Abort, Call, Error, PAUSE, Pipeline, Transaction, is_failed_condition};
 
-/// A reply below this size, in bytes, counts as part of its connection's own cost.
+/// A reply up to this size, in bytes, needs no reservation. It counts as part of the connection's fixed overhead.
 const SMALL_REPLY_BYTES: usize = 64 * 1024;
 
 /// The body of a transaction. It may run several times.
@@ -109,7 +109,8 @@ impl Pipeline<'_> {
             .recording_accesses(evicts.then_some(service));
         let (session, out, deadline) = (&mut self.session, &mut self.out, self.budget.deadline());
         let mut call = Call { redis: self.redis, session, transaction, out, deadline };
-        // Below the level that guards listings, EXEC goes on without that condition, and a script waits for the level.
+        // A listing can be a condition of the commit only from `FEATURE_LEVEL_ACCESS` on. Below that level, `EXEC`
+        // commits without the condition, and a script waits for the level or fails.
         let level_min = if load == Load::Script { FEATURE_LEVEL_ACCESS } else { FEATURE_LEVEL_FIRST };
         let level = || service.peer_service().level().max(level_min);
         let mut commit = None;
@@ -149,7 +150,7 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    /// Takes the views that an aborted transaction needs for its next try.
+    /// Takes the views that an aborted transaction needs for its next try. If an error aborted it, returns that error.
     async fn resolve(&mut self, abort: Abort, deadline: Instant) -> Result<(), Error> {
         let service = &self.redis.service;
         match abort {

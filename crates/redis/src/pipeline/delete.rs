@@ -1,7 +1,8 @@
 //! `DEL`, `UNLINK` and `FLUSHDB` outside of a transaction.
 //!
-//! They read nothing first, so concurrent writes cannot make them run again. Up to [`DELETE_KEYS_MAX`] keys are deleted by one
-//! log entry. More are deleted in small steps, between which other writes have their turn.
+//! They read nothing first, so concurrent writes cannot make them run again. Up to [`DELETE_KEYS_MAX`] keys are deleted
+//! by one log entry. More keys, or keys whose names exceed `DELETE_KEY_BYTES_MAX`, are deleted in small steps. That is
+//! not atomic: other writes run between the steps, and a failure can leave some of the keys deleted.
 
 use std::time::Duration;
 

@@ -24,7 +24,7 @@ pub(super) struct Gathered {
 }
 
 impl Pipeline<'_> {
-    /// Keeps a write until [`Pipeline::settle`].
+    /// Buffers a write until [`Pipeline::settle`]. A full buffer is submitted at once.
     pub(super) async fn gather(&mut self, Plain { write, answer }: Plain) {
         self.gathered.bytes += write.weight_bytes();
         self.gathered.writes.push(write);

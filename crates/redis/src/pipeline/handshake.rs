@@ -1,4 +1,4 @@
-//! `AUTH` and `HELLO`: who the client is, and which version of the protocol it speaks.
+//! `AUTH` and `HELLO`: authenticate the client and select the protocol version.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::{Args, Error, PAUSE, Pipeline};
 use crate::{commands::client_name, integer};
 
-/// What `HELLO` asks for. Nothing changes before all of it is known to be right.
+/// The options of `HELLO`. All of them are validated before the session changes.
 struct Hello<'a> {
     version: Option<Version>,
     key: Option<&'a [u8]>,
@@ -54,7 +54,7 @@ impl<'a> Hello<'a> {
 }
 
 impl Pipeline<'_> {
-    /// `AUTH KEY` and `AUTH anything KEY`.
+    /// `AUTH [username] key`. The username is ignored.
     pub(super) async fn auth(&mut self, args: Args<'_>) -> Result<(), Error> {
         let ([_, key] | [_, _, key]) = args else { return Err(Error::SYNTAX) };
         self.log_in(key).await?;
@@ -85,7 +85,8 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    /// Whose API key this is. Waits for a moment while the node does not know.
+    /// Finds the owner of an API key, and refuses operators' keys. Retries until the deadline while the node has no
+    /// lease.
     async fn authenticate(&self, key: &[u8]) -> Result<Arc<KnownCaller>, Error> {
         let service = &self.redis.service;
         service.addresses.take(self.client, Class::System)?;

@@ -28,8 +28,9 @@ pub(crate) struct Commit {
 }
 
 impl Transaction<'_> {
-    /// The batch that carries out what was written, under the condition that what was read or listed is unchanged; none if
-    /// nothing was written. A transaction may read both stores, but they are two Raft groups, so it writes to one of them only.
+    /// Builds the batch that applies the writes, on the condition that the keys read or listed in the written store are
+    /// unchanged. Returns `None` if nothing was written. A transaction may read both stores, but they are two Raft
+    /// groups, so it writes to one of them only.
     ///
     /// `level` returns the feature level that the batch may use.
     pub(crate) fn commit(&mut self, bytes_max: usize, level: impl FnOnce() -> u32) -> Result<Option<Commit>, Abort> {

@@ -39,7 +39,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// The keys that match a pattern. For a long key and a long pattern that takes minutes, so it obeys a script's deadline.
+    /// The keys that match a pattern. Matching a long key against a long pattern can take minutes, so this obeys a
+    /// script's deadline. Outside a script it has no time limit.
     pub(crate) fn matching(&self, pattern: &[u8], mut keys: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, Abort> {
         let (mut bytes, mut result) = (0, Ok(()));
         let mut may_continue = || {

@@ -7,7 +7,7 @@ pub enum Error {
     /// The number of arguments is not an integer, or exceeds the limit.
     #[error("Protocol error: invalid multibulk length")]
     InvalidArgCount,
-    /// The length of an argument is not an integer, or exceeds the limit.
+    /// The length of an argument is not an integer, is negative, or exceeds the limit.
     #[error("Protocol error: invalid bulk length")]
     InvalidArgLength,
     /// An argument begins with another byte than `$`.

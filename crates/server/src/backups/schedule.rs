@@ -85,7 +85,7 @@ impl Schedule {
             return Ok(());
         }
         let turn = backups.turn.clone().acquire_owned().await?;
-        // Without a quorum no writes are committed, so a backup would hold nothing new.
+        // A failed read, as without a quorum, is not counted as a failed backup. The next poll tries again.
         let Ok(state) = values.read(Instant::now() + GROUP_WAIT_MAX).await else { return Ok(()) };
         let (applied, created_unix_ms) = (state.applied()?, backups.env.unix_ms());
         if !values.status().is_leader || !self.periods.is_due(state.last_backup()?, created_unix_ms) {
@@ -110,7 +110,7 @@ impl Schedule {
 async fn record(values: &Group<DiskEngine>, unrecorded: &mut Option<LastBackup>) {
     let Some(own) = *unrecorded else { return };
     let (Ok(applied), Ok(recorded)) = (values.local().applied(), values.local().last_backup()) else { return };
-    // A leader's own backup is always the newest, even if a node with a wrong clock has recorded a later time.
+    // The leader always records its own backup, even if a node with a wrong clock has recorded a later time.
     let is_outdated =
         !values.status().is_leader && recorded.is_some_and(|it| it.created_unix_ms >= own.created_unix_ms);
     let submit = || values.submit(Command::NoteBackup(own), Instant::now() + GROUP_WAIT_MAX);

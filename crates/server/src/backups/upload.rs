@@ -2,8 +2,9 @@
 //!
 //! 1. Parts are sent one at a time. A part that fails or stalls is sent again, so an outage does not restart the upload.
 //! 2. The upload is completed, and the object's size is compared with what was sent.
-//! 3. The upload fails only if the object does not exist. After a failure the schedule makes a new backup under a new
-//!    name, so failures that left objects would fill the bucket.
+//! 3. An object of the right size counts as stored even if the completion reported an error, and one of the wrong size
+//!    is deleted. After a failure the schedule makes a new backup under a new name, so failures that left objects would
+//!    fill the bucket.
 
 use std::time::Duration;
 

@@ -70,8 +70,8 @@ fn refuse_left_behind(data_dir: &Path, config: &Path) -> Result<(), Failure> {
     )))
 }
 
-/// Checks the setting `cluster_id`. It must match an existing data directory. A node without one needs `join`, since it
-/// cannot found a cluster that already has an id.
+/// Checks the setting `cluster_id`. It must match an existing data directory. A node without a data directory needs
+/// `join`, since it cannot found a cluster that already has an id.
 fn refuse_other_cluster(config: &Config) -> Result<(), Failure> {
     let Some(named) = config.cluster_id else { return Ok(()) };
     match DataDir::cluster_id(&config.data_dir).map_err(|reason| needs_attention(config, reason))? {

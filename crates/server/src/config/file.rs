@@ -1,4 +1,4 @@
-//! Reads the TOML file. Every error names its line.
+//! Reads the TOML file. An error names its line, if one line is at fault.
 
 use std::{
     ops::Range,
@@ -9,7 +9,8 @@ use toml::de::DeTable;
 
 use super::{Config, ConfigError, Raw};
 
-/// The only table in the file. Its key `keep` sets `backup_keep`, and overrides a top-level `backup_keep`.
+/// The only table in the file. Its keys set the settings that begin with `backup_`. For example, `keep` sets
+/// `backup_keep`, and overrides a top-level `backup_keep`.
 const BACKUP: &str = "backup";
 
 /// Reads and checks a file.

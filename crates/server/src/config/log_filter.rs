@@ -29,7 +29,8 @@ const TARGETS: [(&str, &str); 13] = [
     ("server::tls::certificates", "server::certificates"),
 ];
 
-/// Parses comma-separated levels and directives, such as `warn` or `info,server::http=debug`.
+/// Parses comma-separated levels and directives, such as `warn` or `info,server::http=debug`. The audit log is always
+/// on, whatever the directives say.
 ///
 /// # Errors
 /// A message with the first invalid directive and the valid forms.

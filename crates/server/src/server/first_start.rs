@@ -35,8 +35,8 @@ pub(crate) fn create_data_dir(path: &Path, env: &dyn Env) -> anyhow::Result<()> 
     DataDir::create(path, cluster_id, NodeId(env.random_u64()), Role::Founder)
 }
 
-/// Creates the data directory of a node that joins a cluster. It asks the peers for the cluster's id until one
-/// responds. The node named in `founder` founds a new cluster if no peer belongs to one.
+/// Creates the data directory of a node that joins a cluster. It asks the peers for the cluster's id until one reports
+/// it. The node named in `founder` founds a new cluster only if every other peer responds that it belongs to none.
 pub(crate) async fn create_joining_data_dir(
     config: &Config,
     token: &Token,

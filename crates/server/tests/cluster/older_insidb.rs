@@ -39,7 +39,7 @@ fn fill(cluster: &Cluster, key: &str, keys: std::ops::Range<usize>, value: &str)
     });
 }
 
-/// There: 1.2 to 2.1 s without a write.
+/// In the older InsiDB, no write succeeded for 1.2 to 2.1 s.
 #[test]
 fn a_killed_leader_leaves_no_second_without_a_write() {
     const SILENCE_MAX: Duration = Duration::from_secs(1);
@@ -101,7 +101,7 @@ fn a_restarted_node_serves_no_acknowledged_key_as_absent() {
     check_hashes(&cluster);
 }
 
-/// There: 50 deleted keys came back.
+/// In the older InsiDB, 50 deleted keys came back.
 #[test]
 fn a_snapshot_brings_no_deleted_key_back() {
     const DELETED: usize = 50;
@@ -185,7 +185,7 @@ fn no_nodes_counter_differs() {
     check_books(&cluster, &key);
 }
 
-/// Bumps through one node; how many outcomes are unknown.
+/// Bumps through one node until `stop` is set. Returns the number of unknown outcomes.
 fn bump_until(stop: &AtomicBool, acknowledged: &AtomicU64, address: std::net::SocketAddr, key: &str) -> u64 {
     let mut unknown = 0;
     let mut client: Option<Client> = None;

@@ -28,7 +28,7 @@ fn a_node_that_has_served_alone_gets_an_address_and_company() {
     cluster.await_ready(0);
     assert_eq!(cluster.root(0).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
 
-    // With an address at first, and then with another one.
+    // Restart the node with a peer address, and then again with a different one.
     cluster.stop(0);
     cluster.restart(0);
     cluster.stop(0);
@@ -49,7 +49,7 @@ fn connections_that_say_nothing_keep_no_node_out() {
     let peers: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.peer).collect();
     let mut crowd: Vec<Vec<TcpStream>> = Vec::new();
     for peer in &peers {
-        // More than one address may have.
+        // Open more silent connections than one address may have authenticated ones.
         crowd.push((0..200).map(|_| TcpStream::connect(peer).unwrap()).collect());
     }
     // Reopen dropped connections fifty times per second, to each running node.

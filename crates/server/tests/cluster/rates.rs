@@ -163,7 +163,8 @@ fn a_refusal_names_the_limit_and_a_burst_through_one_node_is_all_of_it() {
 #[test]
 fn a_client_below_its_limit_is_not_refused_at_another_node() {
     let cluster = Cluster::start(NODES);
-    // On a stalled machine an exchange can take longer than requests wait for it. Without the wait, every tenant is refused.
+    // Requests wait briefly for an exchange of rate shares. On a stalled machine that can take too long, so retry with
+    // a new tenant. If requests did not wait at all, every tenant would be refused.
     let mut names = (0..).map(|number| format!("tenant {number}"));
     wait_for("a tenant that is never refused", || {
         let tenant = tenant(&cluster, &names.next()?, 100);

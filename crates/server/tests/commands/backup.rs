@@ -21,7 +21,7 @@ use crate::{
     tour::programs,
 };
 
-/// Runs `insic` against a private listener with the root key.
+/// Runs `insic backup` against a private listener with the root key.
 pub(crate) fn insic(private: impl std::fmt::Display, root_key: &str, arguments: &[&str]) -> Output {
     let mut command = Command::new(programs().join("insic"));
     command.args(["--admin-url", &format!("http://{private}"), "backup"]).args(arguments);

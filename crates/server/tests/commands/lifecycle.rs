@@ -120,7 +120,7 @@ fn a_second_process_on_the_same_directory_is_refused() {
     second.stderr.take().unwrap().read_to_string(&mut said).unwrap();
     assert_eq!(status.code(), Some(1), "{said}");
     assert!(said.contains("in use by another insid process"), "{said}");
-    // The first one is none the worse for it.
+    // The first process keeps serving.
     let root = server.root_key.clone();
     assert_eq!(server.client(&root).get("/ping").status, 200);
 }

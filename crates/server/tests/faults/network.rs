@@ -1,8 +1,8 @@
 //! Cut networks: three real nodes, each in a network namespace of its own, with traffic on all of them.
 //!
-//! A test makes the namespaces, and one for its clients with the bridge between all; then it runs itself again inside of
-//! that one, where the nodes are to be reached. A direction is cut by a route of the sender's that swallows what it sends.
-//! Where namespaces are not permitted, the test says so and does nothing.
+//! A test creates the nodes' namespaces, and a hub namespace that bridges them. It then runs itself again inside the
+//! hub, from which the nodes are reachable. A blackhole route in the sender's namespace cuts one direction. Where
+//! namespaces are not permitted, the test is reported as skipped.
 
 use std::{
     process::{Command, Stdio},

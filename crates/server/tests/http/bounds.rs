@@ -74,7 +74,7 @@ fn connections_are_bounded() {
     let root = server.root_key.clone();
     let mut first = server.client(&root);
     assert_eq!(first.get("/ping").status, 200);
-    // Silent ones take nobody's word away.
+    // Silent excess connections must not keep a further client from getting its 503.
     let silent: Vec<Client> = (0..200).map(|_| Client::connect(server.public)).collect();
     let refused = server.client(&root).problems().post("/vs/bump", json!({"key": "k", "value": "1"}));
     assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")));
@@ -330,7 +330,7 @@ fn a_second_signal_ends_the_process_at_once() {
     server.signal("INT");
     assert_eq!(server.wait(), Some(1));
     drop(late);
-    // Nothing acknowledged is lost by it.
+    // The node restarts after the forced exit, and the unfinished request was not applied.
     let server = Server::start(dir.path());
     assert_eq!(server.client(&root).get("/vs?key=k").status, 404);
 }

@@ -265,7 +265,7 @@ DELETE /cache/delete?key=a/1
   200 r3
 "#,
     );
-    // They send the key bare.
+    // Existing clients send the API key without `Bearer`.
     let mut client = Client::connect(server.public);
     client.send(format!("GET /db/api/v1/ping HTTP/1.1\r\nHost: x\r\nAuthorization: {key}\r\n\r\n").as_bytes()).unwrap();
     assert_eq!(client.read_answer("GET").unwrap().json()["entity"], "tenant");

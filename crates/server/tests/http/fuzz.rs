@@ -1,8 +1,8 @@
-//! Bodies and queries that nobody would write, sent to the real server. Whatever comes, it answers within its contract, never
-//! 500, and it takes exactly what the contract says: a body or query that is accepted says what another parser reads out of
-//! it, and one that is legal is accepted.
+//! Fuzzes a real server with mutated bodies and queries. The server must answer with a documented status, never 500. It
+//! must accept legal input, and read accepted input as an independent parser does.
 //!
-//! `INSIDB_HTTP_FUZZ_REQUESTS` sets how many requests of each kind are sent (default 1,500), `INSIDB_HTTP_FUZZ_SEED` which.
+//! `INSIDB_HTTP_FUZZ_REQUESTS` sets how many requests of each kind are sent (default 1,500), and
+//! `INSIDB_HTTP_FUZZ_SEED` sets their seed.
 
 use insidb_testkit::Random;
 use serde::Deserialize;

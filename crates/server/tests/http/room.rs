@@ -1,4 +1,4 @@
-//! A Cache that makes room (`cache_when_full`).
+//! Tests eviction from a full Cache (`cache_when_full`).
 
 use serde_json::json;
 
@@ -37,9 +37,9 @@ fn old_keys_of_the_same_scope_go_and_those_that_are_read_stay() {
     let before = client.get("/limits").text().to_owned();
     assert_eq!(set(&mut client, "huge", 100_000), 400);
     assert_eq!(client.get("/limits").text(), before);
-    // A large one takes more than a step.
+    // A large write needs more than one step of eviction.
     assert_eq!(set(&mut client, "large", 99_000), 200);
-    // The Value Store refuses as ever.
+    // The full Cache does not affect writes to the Value Store.
     assert_eq!(client.post("/vs", json!({"key": "k", "value": "v"})).status, 200);
 }
 

@@ -21,7 +21,7 @@ fn random_kills_lose_and_double_nothing() {
     for round in 0..rounds {
         let landmarks = Landmarks::plant(&cluster, &key);
         traffic.await_more(50 + random.below(300));
-        // A moment that no answer marks.
+        // Add a random delay, so that the kill is not aligned with an answer.
         thread::park_timeout(Duration::from_micros(random.below(20_000)));
         let first = usize::try_from(random.below(3)).unwrap();
         // The third round always kills two nodes, so that even a short run covers a lost majority.

@@ -133,12 +133,12 @@ fn wrong_directories_are_refused_and_nothing_is_changed() {
     let ended = run.arg("run").arg("--config").arg(&config).env("INSIDB_INSTANCE_SECRET", "s").output().unwrap();
     let said = String::from_utf8(ended.stderr).unwrap();
     assert!(ended.status.code() == Some(2) && said.contains("belongs to cluster"), "{said}");
-    // It is the node that it was.
+    // The refused commands have left the node's data intact.
     let server = Server::start(&data);
     assert_eq!(server.client(&key).get("/vs?key=k").json()["data"], json!("v"));
 }
 
-/// How many times it is killed.
+/// How many times `insid recover` is killed.
 const ROUNDS: u64 = 8;
 
 /// The machine crashes too, at moments spread over all the syncs of the command.

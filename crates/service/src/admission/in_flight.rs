@@ -1,10 +1,10 @@
 //! Bounds the requests in flight on a node: their number, the bytes of their bodies, and the bytes of their responses.
 //!
 //! A tenant that stays within its rate limit can still hold resources for a long time, by sending a body byte by byte
-//! or by not reading a response. So a scope may not hold more of a [`Pool`] than remains free. One busy scope gets half
-//! of the pool, two converge on a third each, and some capacity remains for the next scope. This is the dynamic
-//! threshold that Choudhury and Hahne (1998) designed for switch buffers. The root key and callers that are not yet
-//! authenticated are limited only by the size of the pool.
+//! or by not reading a response. So a scope may not hold more of a [`Pool`] than remains free, or than one request
+//! needs if that is more. One busy scope gets half of the pool, two converge on a third each, and some capacity remains
+//! for the next scope. This is the dynamic threshold that Choudhury and Hahne (1998) designed for switch buffers. The
+//! root key, operators, and callers that are not yet authenticated are limited only by the size of the pool.
 
 use std::sync::{
     Arc,
@@ -187,7 +187,8 @@ impl AsRef<[u8]> for Counted {
     }
 }
 
-/// Counts a response, or a chunk of one, as in flight until the returned bytes are dropped.
+/// Counts a response, or a chunk of one, as in flight until the returned bytes are dropped. One of up to 4 KiB is not
+/// counted.
 ///
 /// # Errors
 /// [`Error::Overloaded`] if too many response bytes are in flight.

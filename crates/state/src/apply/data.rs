@@ -1,10 +1,12 @@
 //! Applies a tenant's writes. Both stores use this code, so that their rules cannot drift apart.
 //!
-//! 1. The scope's account says whether the scope accepts writes and how much it uses. In the Value Store it also has the quota.
+//! 1. The scope's account says whether the scope accepts writes and how much it uses. In the Value Store it also has
+//!    the quota.
 //! 2. The caller must still be valid. The Value Store looks up its API key, and the Cache checks the scope's fence.
 //! 3. Each write reads its row, checks its condition, and charges the difference in size to the account (`writer.rs`).
 //! 4. If an atomic write is refused, the earlier ones are rolled back (`writes.rs`). Expired keys stay removed.
-//! 5. The account is stored in the same transaction, once for all consecutive commands of the scope in an entry.
+//! 5. The account is stored in the same transaction, once for all consecutive commands of the scope in an entry. This
+//!    is safe because nothing else reads the account between those commands.
 
 use std::{mem, slice};
 
@@ -27,8 +29,8 @@ use crate::{
     usage::{Account, Opened, Usage},
 };
 
-/// Whether the group of `keyspace` applies the command. In every release the Value Store refuses plain writes that have a control
-/// index.
+/// Whether the group of `keyspace` applies the command. In every release the Value Store refuses plain writes that have
+/// a control index.
 pub(super) fn is_for_group(command: &Writes, keyspace: Keyspace) -> bool {
     command.control_index == 0 || keyspace == Keyspace::Cache || !matches!(command.mode, Mode::Plain)
 }
@@ -188,7 +190,8 @@ impl OpenScope {
     fn writer<T: Transaction>(&mut self, rows: &Rows<T>, command: &Writes) -> Result<Writer, Abort> {
         let (keyspace, scope) = (self.keyspace, self.scope);
         let account = writable_account(rows, keyspace, scope, self.first_revision, &mut self.opened)?.account;
-        // In the Value Store one lookup is enough, because a command that deletes an API key closes this `OpenScope` first.
+        // In the Value Store one lookup is enough, because a command that deletes an API key closes this `OpenScope`
+        // first.
         if keyspace == Keyspace::Cache || self.checked != Some(command.api_key) {
             check_caller(rows.read(), keyspace, scope, command.api_key, command.control_index)?;
             self.checked = Some(command.api_key);
@@ -205,8 +208,10 @@ impl OpenScope {
         })
     }
 
-    /// Runs `attempt` and updates the account. If the quota refuses the attempt, this removes one bounded step of expired keys and
-    /// tries again. If that is not enough and the scope allows it, this evicts one bounded step of other keys and tries once more.
+    /// Runs `attempt` and updates the account. If the quota refuses the attempt, this removes one bounded step of
+    /// expired keys and tries again. If that is not enough and the scope allows it, this evicts one bounded step of
+    /// other keys and tries once more. If a step reaches its bound before enough is freed, the refusal is
+    /// `EvictionUnfinished` instead of `QuotaExceeded`.
     fn within_quota<T: Transaction, A>(
         &mut self,
         rows: &mut Rows<T>,
@@ -265,7 +270,8 @@ fn writable_account<'a, T: Transaction>(
     }
 }
 
-/// Refuses a caller whose API key or limits have changed since the proposer checked them.
+/// Repeats part of the proposer's check of the caller, which may be outdated. The Value Store only checks that the API
+/// key or alias still exists. The Cache refuses a `control_index` below the scope's fence.
 pub(super) fn check_caller(
     read: &impl Read,
     keyspace: Keyspace,
@@ -286,7 +292,8 @@ pub(super) fn check_caller(
 }
 
 /// Whether a scope without an account gets one by its first write. In the Value Store only the root scope does, because
-/// every other account is created with its API key. The Cache has no API keys, so there every scope does that was not closed.
+/// every other account is created with its API key. The Cache has no API keys, so there any scope gets an account
+/// unless it was closed.
 fn takes_first_write<T: Transaction>(rows: &Rows<T>, keyspace: Keyspace, scope: ScopeId) -> Result<bool, Fault> {
     match keyspace {
         Keyspace::Values => Ok(scope == ScopeId::ROOT),

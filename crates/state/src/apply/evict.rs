@@ -160,7 +160,8 @@ pub(super) fn count_access<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, k
 }
 
 impl Writer {
-    /// Evicts keys until `bytes` are freed or the step's work limit is reached. Keys in `spared` are never evicted.
+    /// Evicts keys until `bytes` are freed or the step's work limit is reached. Keys in `spared` are never evicted. If
+    /// the other keys hold fewer than `bytes`, nothing is evicted.
     pub(super) fn evict<'a, T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
@@ -181,7 +182,7 @@ impl Writer {
             if next.is_empty() {
                 passed.clear();
             }
-            // Wrapping around counts against the scan budget, so that the step always ends.
+            // Each read-ahead counts against the scan budget, including the empty one at which the cursor wraps around.
             scanned += 1;
             for (row_key, row) in next {
                 if removed >= EVICT_KEYS_MAX
@@ -215,7 +216,8 @@ impl Writer {
             }
         }
         if self.eviction == Eviction::ByUseAndAge {
-            // The whole key is stored. With a truncated one, the cursor would never advance among keys with a long common prefix.
+            // The whole key is stored. With a truncated one, the cursor would never advance among keys with a long
+            // common prefix.
             rows.store(&cursor_key, &EvictionCursor { passed })?;
             count_evicted(rows, self.scope, removed)?;
         } else {

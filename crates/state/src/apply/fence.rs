@@ -1,10 +1,10 @@
 //! Fences make changes of API keys and limits take effect in the Cache, which stores neither (`docs/api.md` section 3).
 //!
 //! A node authorizes a caller, and the write is applied a moment later. In between, the caller's alias may be deleted
-//! or its limit lowered, and that change may be acknowledged. The Value Store checks API keys and limits when it
-//! applies a write. The Cache uses a fence instead. Each write carries the `values` log index that the node had applied
-//! when it authorized the caller, and is refused if that index is below the scope's fence. A fence is a small row that
-//! stays until the generation ends.
+//! or its limit lowered, and that change may be acknowledged. When the Value Store applies a write, it checks that the
+//! API key still exists and reads the current quota. The Cache uses a fence instead. Each write carries the `values`
+//! log index that the node had applied when it authorized the caller, and is refused if that index is below the scope's
+//! fence. A fence is a small row that stays until the generation ends.
 
 use storage::{Read, Transaction};
 

@@ -1,6 +1,7 @@
 //! Deletes all keys of a scope in one step.
 //!
-//! The proposer cannot do this with a list of deletes: a key that is created or renamed after the list was made would survive.
+//! The proposer cannot do this with a list of deletes: a key that is created or renamed after the list was made would
+//! survive.
 
 use storage::{KeyRange, Row, Transaction};
 

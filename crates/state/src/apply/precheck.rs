@@ -1,8 +1,8 @@
 //! Refuses conditional writes from a view, without the log.
 //!
-//! A client that waits for a lock repeats a write whose condition does not hold. Such a refusal changes nothing, so any node that
-//! may serve a read may give it. The log decides if any write of the command could be accepted, or could be refused for another
-//! reason.
+//! A client that waits for a lock repeats a write whose condition does not hold. Such a refusal changes nothing, so any
+//! node that may serve a read may give it. The command must go through the log if any of its writes could be accepted,
+//! could be refused for another reason, or addresses an expired key.
 
 use storage::Read;
 
@@ -48,7 +48,8 @@ pub(crate) fn refusal(
         Mode::Plain => rejection(&command.writes[0])?.map(|rejection| Err(rejection.into())),
         Mode::Atomic(_) => rejection(&command.writes[0])?.map(|rejection| Err(Refusal { write: Some(0), rejection })),
         Mode::Independent(_) => {
-            // No write changes anything, so each sees the same view. The lookups stop at the first write that is not refused.
+            // No write changes anything, so each sees the same view. The lookups stop at the first write that is not
+            // refused.
             let results = command.writes.iter().map(|write| Ok(rejection(write)?.map(Err)));
             results.collect::<Result<Option<_>, Fault>>()?.map(|results| Ok(Accepted::of(results)))
         }

@@ -23,7 +23,8 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, change: 
     let mut state: RegistryState = rows.load(&layout::REGISTRY_KEY)?.unwrap_or_default();
     let done = state.apply(change)?;
     rows.store(&layout::REGISTRY_KEY, &state)?;
-    // The first generation has no predecessor, so its revisions start at 1, as in the Value Store.
+    // The first generation has no predecessor, so its revisions start at 1, as in the Value Store. At feature level 1,
+    // the revisions of every generation do.
     if let Done::GenerationBegun { generation, .. } = done
         && generation > 1
         && next.feature_level > FEATURE_LEVEL_FIRST
@@ -35,8 +36,9 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, change: 
 
 /// Starts the generation's revisions above those of all earlier generations, so that no revision is assigned twice.
 ///
-/// The start is the time in microseconds, which grows faster than any scope can write. It stays below 2^53, and so is
-/// exact in every client's numbers, until the year 2255.
+/// The start is the time in microseconds, which grows faster than any scope can write, but at least
+/// `REVISIONS_BETWEEN_STARTS` above the previous start. That time stays below 2^53, and so is exact in every client's
+/// numbers, until the year 2255.
 fn begin_revisions<T: Transaction>(rows: &mut Rows<T>, generation: u64, now_ms: u64) -> Result<(), Fault> {
     let former: Option<CacheStart> = rows.load(&layout::CACHE_START_KEY)?;
     let least = former.map_or(0, |former| former.revision.saturating_add(REVISIONS_BETWEEN_STARTS));

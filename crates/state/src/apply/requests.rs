@@ -1,10 +1,10 @@
 //! Idempotency records: the stored outcomes of requests that a client may repeat (`docs/api.md`).
 //!
 //! 1. An accepted request stores its outcome in a row of its own, in the same transaction as its writes.
-//! 2. One more row lists all records that a log entry has added to a scope. Its key is the entry's index, so the lists are sorted
-//!    by age.
-//! 3. An expired record is ignored, and is deleted later together with its list. Each new list deletes up to twice as many records
-//!    as it adds. The removal of expired keys deletes the rest.
+//! 2. One more row lists all records that a log entry has added to a scope. Its key is the entry's index, so the lists
+//!    are sorted by age.
+//! 3. An expired record is ignored, and is deleted later together with its list. Each new list deletes expired lists
+//!    until about twice as many records are gone as it adds. The removal of expired keys deletes the rest.
 
 use storage::{KeyRange, Transaction};
 

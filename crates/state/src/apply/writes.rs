@@ -29,7 +29,8 @@ impl From<Abort> for WriteAbort {
     }
 }
 
-/// Checks the quota at each write. Returns the new value if the last write is an addition.
+/// Applies all of `writes` or none, and checks the quota at each write. Returns the new value if the last write is an
+/// addition.
 pub(super) fn write_plain<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
@@ -53,7 +54,7 @@ pub(super) fn write_plain<T: Transaction>(
     Ok(sum)
 }
 
-/// Checks the quota once, after the last write. Returns the result of each write.
+/// Applies all of `writes` or none, and checks the quota once, after the last write. Returns the result of each write.
 pub(super) fn write_atomic<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,
@@ -89,7 +90,8 @@ pub(super) fn write_one<T: Transaction>(
     Ok(WriteOutcome { revision, sum, changed: revision != before })
 }
 
-/// Removes those of the written keys that have expired. Returns the savepoint for a rollback, and whether the first key is absent.
+/// Removes those of the written keys that have expired. Returns the savepoint for a rollback, and whether the first key
+/// is absent.
 fn prepare<T: Transaction>(
     rows: &mut Rows<T>,
     writer: &mut Writer,

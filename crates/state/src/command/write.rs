@@ -40,7 +40,7 @@ pub enum Write {
         key: Key,
         /// The write is refused unless this holds.
         condition: Condition,
-        /// The new time to live, in milliseconds.
+        /// The new time to live, in milliseconds. `None` removes the expiry.
         ttl_ms: Option<u64>,
     },
     /// Checks a condition and changes nothing.
@@ -82,8 +82,8 @@ pub enum Expiry {
     Kept,
 }
 
-/// The condition of a write: set, set-if-absent and compare-and-swap differ only in this. The order of variants and fields is the
-/// format of the log.
+/// The condition of a write: set, set-if-absent and compare-and-swap differ only in this. The order of variants and
+/// fields is the format of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Condition {
     /// Always holds.
@@ -92,7 +92,8 @@ pub enum Condition {
     Absent,
     /// The key exists and holds this value.
     ValueIs(Value),
-    /// The key exists and was last written at this revision. No client can ask for it: see [`Condition::RevisionAmong`].
+    /// The key exists and was last written at this revision. No client can ask for it: see
+    /// [`Condition::RevisionAmong`].
     RevisionIs(u64),
     /// The key was last written at one of these revisions. An absent key has revision 0.
     RevisionAmong(Vec<u64>),

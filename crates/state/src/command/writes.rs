@@ -19,9 +19,11 @@ pub struct Writes {
     /// The API key of the caller: the scope's owner or one of its aliases.
     pub api_key: ApiKeyId,
     /// For the Cache: the index of the `values` log that the proposer had applied when it checked the caller. A
-    /// [`Fence`](super::Fence) with a higher index refuses the command. 0 for the Value Store, which looks up the API key itself.
+    /// [`Fence`](super::Fence) with a higher index refuses the command. 0 for the Value Store, which looks up the API
+    /// key itself.
     pub control_index: u64,
-    /// For the Cache: the scope's quota in bytes, if it has one. The Value Store looks up its own quota and ignores this.
+    /// For the Cache: the scope's quota in bytes, if it has one. The Value Store looks up its own quota and ignores
+    /// this.
     pub quota_bytes: Option<u64>,
     /// The writes. They are shared, so that a proposer can keep the command for a retry without copying it.
     pub writes: Arc<[Write]>,
@@ -32,8 +34,8 @@ pub struct Writes {
 /// How the writes of a command depend on each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// All writes are applied or none, and each must fit the quota. The outcome has no result for each write, which saves an
-    /// allocation. This is the mode for a single write without options.
+    /// All writes are applied or none, and each must fit the quota. The outcome has no per-write results, which saves
+    /// an allocation. This is the mode for a single write without options.
     Plain,
     /// All writes are applied or none. Only their combined effect must fit the quota.
     Atomic(Atomic),
@@ -44,22 +46,23 @@ pub enum Mode {
 /// The options of [`Mode::Atomic`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Atomic {
-    /// The request's idempotency key. A repeated request gets the first outcome and writes nothing.
+    /// The request's idempotency key. A repetition of an accepted request gets the first outcome and writes nothing, as
+    /// long as the idempotency record is kept. A refused request leaves no record.
     pub once: Option<Once>,
     /// The keys that the proposer listed. The writes are refused if the same listing would now give other keys.
     pub listing: Option<Box<Listing>>,
     /// Which other keys are removed if the writes exceed the quota.
     pub eviction: Eviction,
-    /// Whether the proposer needs [`Accepted::was_absent`](crate::outcome::Accepted::was_absent). It selects the encoding and has
-    /// no effect on the state.
+    /// Whether the proposer needs [`Accepted::was_absent`](crate::outcome::Accepted::was_absent). It selects the
+    /// encoding and has no effect on the state.
     pub reports_absence: bool,
 }
 
-/// Which keys are removed for a write that exceeds its scope's quota. Expired keys always go first, and the `values` group
-/// removes no others.
+/// Which keys are removed for a write that exceeds its scope's quota. Expired keys always go first, and the `values`
+/// group removes no others.
 ///
-/// The order of the variants is the format of the log. The first two are encoded like `false` and `true`, which earlier releases
-/// write in this position. The others need feature level 6.
+/// The order of the variants is the format of the log. The first two are encoded like `false` and `true`, which earlier
+/// releases write in this position. The others need feature level 6.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Eviction {
     /// Only expired keys are removed.
@@ -69,11 +72,12 @@ pub enum Eviction {
     ByUse,
     /// Only expired keys. Unlike [`Eviction::Off`], it [keeps the order](Eviction::keeps_order) of independent writes.
     ExpiredOnly,
-    /// Evicts keys that were neither used nor created recently.
+    /// Prefers to evict keys that were neither used nor written recently.
     ByUseAndAge,
 }
 
-/// Identifies a request that is applied once, however often it is sent. The order of the fields is the format of the log.
+/// Identifies a request that is not applied again while its idempotency record is kept. The order of the fields is the
+/// format of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Once {
     /// The hash of the idempotency key.
@@ -136,8 +140,9 @@ impl Eviction {
         }
     }
 
-    /// Whether [`Mode::Independent`] stops at a write that needs another step of removal. That write and all later ones are then
-    /// refused with [`EvictionUnfinished`](crate::outcome::Rejection::EvictionUnfinished), and can be proposed again in their order.
+    /// Whether [`Mode::Independent`] stops at a write that needs another step of removal. That write and all later ones
+    /// are then refused with [`EvictionUnfinished`](crate::outcome::Rejection::EvictionUnfinished), and can be proposed
+    /// again in their order.
     pub fn keeps_order(self) -> bool {
         match self {
             Self::Off | Self::ByUse => false,

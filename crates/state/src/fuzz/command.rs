@@ -1,7 +1,7 @@
 //! Fuzzes batches of commands, as they come from the log and from peers.
 //!
-//! Any input is either refused, or decodes to a batch that survives encoding and does not grow by it. Any batch can be applied to
-//! either group without a fault, and the stored usage then equals a recount.
+//! Any input is either refused, or decodes to a batch that survives encoding and does not grow by it. Any batch can be
+//! applied to either group without a fault, and the stored usage then equals a recount.
 
 use std::sync::Arc;
 

@@ -28,7 +28,8 @@ impl Mutator {
         Self { corpus, state: xxh3_64(name.as_bytes()) | 1 }
     }
 
-    /// xorshift64*. It is not the test kit's generator: the fuzzing targets build this crate without the rest of the workspace.
+    /// xorshift64*. It is not the test kit's generator: the fuzzing targets build this crate without the rest of the
+    /// workspace.
     fn below(&mut self, bound: usize) -> usize {
         self.state ^= self.state >> 12;
         self.state ^= self.state << 25;

@@ -20,7 +20,8 @@ pub struct Entry<'a> {
 }
 
 /// Selects API keys by calling `is_wanted` with their id and name, and returns the ids of all matches. If exactly one
-/// matches, calls `visit` with each of its entries in the Value Store.
+/// matches, calls `visit` with each of its entries in the Value Store, including expired ones. Otherwise it stops at
+/// the first value, and does not verify the rest of the snapshot.
 ///
 /// # Errors
 /// Those of [`super::check`], possibly after some entries were visited, and those of `visit`.

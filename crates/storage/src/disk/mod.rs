@@ -10,8 +10,9 @@
 //!    order, and a scan merges them.
 //! 6. Compaction merges runs in the background. A checkpoint waits for it only when it is far behind.
 //!
-//! If the disk is full, the checkpoint fails and the frozen rows are merged back into the active layer. After any other
-//! error the node must stop, because the state of the disk after a failed sync is unknown.
+//! If the disk is full, or the caller cancels or does not approve the checkpoint, it fails and the frozen rows are
+//! merged back into the active layer. After any other error the node must stop, because the state of the disk after a
+//! failed sync is unknown.
 
 mod error;
 mod layers;
@@ -83,9 +84,9 @@ pub struct DiskEngine {
     options: Options,
     published: ArcSwap<Layers>,
     writer: MovableLock,
-    /// ValueRef during a checkpoint or a replacement of the whole content.
+    /// Held during a checkpoint or a replacement of the whole content.
     checkpointer: Arc<MovableLock>,
-    /// ValueRef while new levels are committed and published. Lock it before `writer`.
+    /// Held while new levels are committed and published. Lock it before `writer`.
     installer: Mutex<()>,
     compaction: Compaction,
     progress: Progress,

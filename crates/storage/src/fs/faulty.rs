@@ -3,7 +3,7 @@
 //! 1. A write is visible immediately. It survives a [`crash`](FaultyDisk::crash) only after `sync_data`. A creation,
 //!    rename or removal survives only after `sync_dir`.
 //! 2. [`FaultyDisk::crash_torn`] also keeps some unsynced changes, as a real disk may: any of the 512-byte sectors
-//!    written, any change of length, and the first few renames.
+//!    written, any change of length, and the first few creations, renames and removals.
 //! 3. A failed sync loses the writes since the last sync, as on Linux. Their pages stay readable and are marked clean,
 //!    so the next sync succeeds without writing them. A crash reveals the loss, as do [`FaultyDisk::drop_caches`] and
 //!    [`File::drop_cache`]. Only a new write to such a page makes a sync write it.

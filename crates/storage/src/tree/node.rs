@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    /// The leaf with the least keys.
+    /// The leftmost leaf, which has the smallest keys.
     fn first_leaf(&self) -> &Leaf {
         match self {
             Self::Leaf(leaf) => leaf,
@@ -108,7 +108,7 @@ impl Node {
         }
     }
 
-    /// The leaf with the greatest keys.
+    /// The rightmost leaf, which has the greatest keys.
     fn last_leaf(&self) -> &Leaf {
         match self {
             Self::Leaf(leaf) => leaf,

@@ -61,7 +61,7 @@ pub struct Fate {
     pub statuses: BTreeMap<u16, u64>,
 }
 
-/// All of them.
+/// The results for each kind of misbehaving client.
 pub(super) type Fates = BTreeMap<Nuisance, Fate>;
 
 /// The requests and targets of the misbehaving clients.
@@ -71,7 +71,8 @@ pub(super) struct Means {
     pub(super) key: String,
     /// The key of a large value in the Cache.
     pub(super) large: String,
-    /// Three requests: the largest legal body, one with an oversized value, and one that is refused without being read.
+    /// Four requests: the largest legal value, the same size with every byte escaped, an oversized value, and a body
+    /// that is refused without being read.
     pub(super) huge: Vec<Vec<u8>>,
 }
 
@@ -115,7 +116,7 @@ impl Annoyer {
     async fn run(mut self) {
         loop {
             let address = self.means.addresses[self.number % self.means.addresses.len()];
-            // This returns only through the node's action. At shutdown the future is dropped instead.
+            // This returns only if the connection ends or cannot be made. At shutdown the future is dropped instead.
             let done = self.annoy(address).await;
             let fate =
                 |count: fn(&mut Fate) -> &mut u64| *count(self.fates.borrow_mut().entry(self.kind).or_default()) += 1;

@@ -122,7 +122,7 @@ impl Needs {
         self.from_here_on.range(value..).next().map_or(0, |(_, last)| *last)
     }
 
-    /// The last operation whose condition expected `content` and failed.
+    /// The last operation whose condition expected `content` and failed, or may have failed.
     pub(super) fn last_refuted(&self, content: Content) -> Last {
         match content {
             Some(value) => self.refuted.get(&value).copied().unwrap_or(0),
@@ -130,7 +130,7 @@ impl Needs {
         }
     }
 
-    /// The last operation whose condition failed, whatever it expected.
+    /// The last operation whose condition failed or may have failed, whatever it expected.
     pub(super) fn last_refuted_at_all(&self) -> Last {
         self.refuted.values().copied().max().unwrap_or(0).max(self.refuted_absence)
     }

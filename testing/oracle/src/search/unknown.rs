@@ -300,7 +300,7 @@ impl Looking<'_> {
             (up, down) = (up.saturating_add(sum.max(0)), down.saturating_add(sum.min(0)));
         }
         let range = wanted.saturating_sub(up)..=wanted.saturating_sub(down);
-        // `sources` includes 0, because a sum that is clamped at 0 restarts from there.
+        // 0 is always in `sources`, because a decrement can clamp the sum at 0, from where later bumps continue.
         self.content.is_some_and(|content| range.contains(&content))
             || self.unknowns.sources.range(range).next().is_some()
     }
@@ -322,7 +322,7 @@ impl Looking<'_> {
         }
     }
 
-    /// Records a complete chain, whose first operation has no precondition.
+    /// Records a complete chain, whose first operation needs no other operation before it.
     fn end(&mut self, used: &Used, later: &[Request]) {
         self.steps += 1;
         self.found.push(Chain { requests: later.iter().rev().copied().collect(), used: used.clone() });

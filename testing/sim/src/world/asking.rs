@@ -64,7 +64,7 @@ impl World {
         Ok(all)
     }
 
-    /// Sends an admin request and waits for the response. `None` if the connection broke.
+    /// Sends an admin request and waits for the response. `None` if the connection broke or the wait timed out.
     fn administer(
         &mut self,
         place: Place,
@@ -91,7 +91,7 @@ impl World {
         }
     }
 
-    /// Retries a request until it is answered with 200.
+    /// Retries a request until it is answered with 200 or 404, and returns the body. Fails after `RECOVERY_MS`.
     fn insist(
         &mut self,
         place: Place,

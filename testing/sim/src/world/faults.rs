@@ -13,7 +13,7 @@ use crate::{
     network::{Place, Weather},
 };
 
-/// An action that ends a fault.
+/// A scheduled action. Most end a fault, and the others begin a trial or a later phase of a fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum End {
     Start(Place),

@@ -14,8 +14,8 @@ use crate::{
 /// The number of newest entries that stay cached whatever their size, within the cache's overall limit. The state
 /// machine and up-to-date followers are about to read them.
 ///
-/// Older entries are dropped early. A command's memory was allocated by its connection's thread and returns there.
-/// After seconds in this cache it would be cold in the CPU caches and in the allocator.
+/// Older entries are evicted early, because the allocator returns a command's memory to the connection's thread that
+/// allocated it. After seconds in this cache, that memory would be cold when it is reused.
 const RECENT_ENTRIES: usize = 16;
 /// The newest entries also stay cached up to this size, whatever their number.
 const RECENT_BYTES: usize = 128 << 10;

@@ -28,7 +28,7 @@ pub enum Error {
         /// A description of the damage.
         detail: String,
     },
-    /// A segment in the middle of the log is missing. Treat it like [`Error::Corrupt`].
+    /// A segment is missing in the middle or at the end of the log. Treat it like [`Error::Corrupt`].
     #[error("the log is damaged: {path} is missing")]
     Missing {
         /// The missing segment.

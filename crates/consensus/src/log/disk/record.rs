@@ -1,9 +1,9 @@
 //! The encoding of the log's records.
 //!
 //! A frame is `length: u32 LE`, `CRC-32C: u32 LE`, then `length` bytes: the kind, the format version and the content.
-//! The CRC covers the segment's [`ChecksumSeed`], the frame's offset, its length and its body. So neither a leftover
-//! frame in a recycled segment nor a frame copied to another offset, for example inside a stored value, is ever
-//! accepted as a record.
+//! The CRC covers the segment's [`ChecksumSeed`], the frame's offset, its length and its body. So, barring a CRC
+//! collision, neither a leftover frame in a recycled segment nor a frame copied to another offset, for example inside a
+//! stored value, is accepted as a record.
 //!
 //! The kind numbers, and the order of the variants and fields stored here, **are the disk format**.
 

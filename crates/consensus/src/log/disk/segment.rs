@@ -1,7 +1,8 @@
 //! A segment: one fixed-size file of the log, and its header.
 //!
-//! A segment is filled with zeros under a temporary name, synced, and then renamed. So later writes never change the
-//! file system's metadata, and a sync costs one disk write.
+//! A segment is filled with zeros under a temporary name, synced, and then renamed. So later writes neither grow the
+//! file nor allocate blocks, and a sync need not write the file system's metadata. A copy-on-write file system still
+//! allocates blocks for each write.
 
 use std::{
     io,
@@ -83,7 +84,7 @@ impl Name {
     }
 }
 
-/// Creates the segment `seq`, filled with `bytes` zeros. A failed attempt removes its file.
+/// Creates the segment `seq`, filled with `bytes` zeros. If filling fails, the temporary file is removed.
 pub(super) fn create(disk: &dyn Disk, dir: &Path, identity: &Identity, seq: u64, bytes: u64) -> io::Result<Segment> {
     let unfinished = Name::Unfinished(seq).path(dir);
     let filled = fill(disk, &unfinished, bytes);

@@ -387,7 +387,7 @@ impl Writer {
         for waiting in batch.waiting {
             waiting.tell(Ok(()));
         }
-        drop(old_entries); // not before: it takes a while
+        drop(old_entries); // Freeing is slow, so it comes after the waiters are notified.
     }
 
     /// Removes and returns the fully purged segments, once a durable sync mark covers the purge.

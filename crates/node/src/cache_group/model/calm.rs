@@ -46,8 +46,8 @@ impl Broken {
     }
 }
 
-/// Whether the cache serves again, and everything comes to rest, with all nodes, with any one of them gone for good, and
-/// with any one link gone.
+/// Whether the cache serves again and the cluster becomes stable. With three or more nodes in the set, this must also
+/// hold when any one node or any one link has failed permanently.
 pub(super) fn serves_again(cluster: &Cluster, state: &State) -> bool {
     if state.wrong.is_some() {
         return true;
@@ -76,7 +76,8 @@ pub(super) fn serves_again(cluster: &Cluster, state: &State) -> bool {
     })
 }
 
-/// The faults are over: processes start again, late proposals arrive, every node applies what there is.
+/// The state once transient faults have stopped: crashed processes restart, late proposals arrive, and every node has
+/// the current registry.
 fn calmed(cluster: &Cluster, state: &State, broken: Broken) -> State {
     let mut state = state.clone();
     state.budget = Budget::default();
@@ -107,7 +108,7 @@ struct Calm<'a> {
     broken: Broken,
     own_suspicions: BTreeMap<NodeId, OwnSuspicion>,
     suspicions: SuspicionReports,
-    /// When each node last heard of a leader that counts, and of which generation.
+    /// When each node last heard from a leader with a quorum, and in which generation.
     heard: BTreeMap<NodeId, (u64, Duration)>,
 }
 

@@ -58,7 +58,7 @@ pub(super) enum Wrong {
     TwoGenerations,
     /// An acknowledged write is missing from a later leader of its generation.
     LostWrite,
-    /// A node that `values` calls out, or that never registered, has a living member.
+    /// A node that is `Out` or `Unregistered` in the registry has a running member.
     OutLives,
     /// A generation is ended that has a living quorum.
     QuorumOutvoted,

@@ -59,7 +59,7 @@ pub(super) struct Entry {
 /// A leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Lead {
-    /// Up to where each member has acknowledged the log. Those who are gone since stay in it: their acknowledgements may
+    /// The log length that each member has acknowledged. Dead members stay listed, because their acknowledgements may
     /// arrive late.
     pub(super) acked: Vec<(MemberId, usize)>,
     /// Whether its lease may still be valid.

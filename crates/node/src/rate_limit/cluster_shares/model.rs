@@ -229,7 +229,7 @@ impl World {
         for (_, message) in due {
             match message {
                 Message::Report { term, question, report } if term == self.term => self.record_report(question, report),
-                Message::Report { .. } => {} // its leader leads no more
+                Message::Report { .. } => {} // The report was sent to a deposed leader.
                 Message::Answer { node, question, shares } => self.take(node, question, shares),
             }
         }
@@ -345,8 +345,8 @@ proptest! {
         prop_assert!(world.most_granted(10_000 * MS_NS) as u64 <= allowed);
     }
 
-    /// `docs/api.md` section 5: after 2 s of steady demand a client gets 0.9 of its limit through one node alone, and so
-    /// again when it goes to another node. The burst of 2 s is over by then.
+    /// `docs/api.md` section 5: after 2 s of steady demand a client gets 0.9 of its limit through one node alone, and
+    /// so again when it goes to another node. The burst of 2 s is over by then.
     #[test]
     fn one_node_alone_serves_the_limit(
         seed: u64, nodes in 1_usize..8, limit in prop_oneof![1_u64..5, 1_u64..80], permille in 1_000_u64..4_000,

@@ -10,7 +10,8 @@ use std::{
 /// The inode number of the root in FUSE.
 const ROOT: u64 = 1;
 
-/// Inode numbers for paths. A path keeps its number when its file is replaced, which is safe because nothing is cached.
+/// Inode numbers for paths. A path keeps its number when its file is removed or created again, which is safe because
+/// nothing is cached. A rename moves the source's number to the target path, and discards the target's former number.
 pub(super) struct Tree {
     paths: BTreeMap<u64, PathBuf>,
     numbers: BTreeMap<PathBuf, u64>,

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! The prefix is stored once, and the offsets allow a binary search. Lengths in rows are [varints](varint), and all
-//! other numbers are little-endian. No row starts after [`BLOCK_BYTES`], so 2 bytes are enough for an offset.
+//! other numbers are little-endian. A block accepts no more rows once its suffixes and payloads reach [`BLOCK_BYTES`],
+//! so 2 bytes are enough for an offset.
 
 use std::{ops::Deref, sync::Arc};
 
@@ -25,7 +26,8 @@ const LENGTHS_BYTES: usize = 4 + 2;
 pub(super) enum Payload<'a> {
     /// A tombstone: the key is deleted.
     Removed,
-    /// A range tombstone: this run and all older ones have no live key from this one up to `end`.
+    /// A range tombstone: every key from this one up to `end` is deleted, unless a newer run has it. The deleted keys
+    /// keep their own tombstones, so point lookups need not check ranges.
     Gap {
         /// The first key after the gap.
         end: &'a [u8],

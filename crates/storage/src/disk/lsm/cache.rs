@@ -41,8 +41,8 @@ pub(super) enum Admission {
 }
 
 impl Admission {
-    /// Returns the policy for a block at `height` above the data blocks. Index blocks are always cached, because every
-    /// lookup of a child needs them.
+    /// Returns a scan's policy for a block at `height` above the data blocks. Scans always cache index blocks, because
+    /// every read of a child needs them.
     pub(super) fn at(height: u32) -> Self {
         if height == 0 { Self::WhenReadAgain } else { Self::Always }
     }

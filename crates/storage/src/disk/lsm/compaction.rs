@@ -1,6 +1,7 @@
 //! Compaction merges runs, so that lookups search few of them and overwritten or deleted rows stop using disk space.
 //!
-//! [`policy`] chooses the next step. A step ends with a new manifest, and can be cancelled at any time.
+//! [`policy`] chooses the next step. A step that writes runs ends with a new manifest. Until then it can be cancelled
+//! without effect.
 //!
 //! - **[Upper runs](upper)** of similar size are merged into one.
 //! - A **[pass](pass)** is a major compaction. It starts when the upper runs have grown to a fraction of the bottom
@@ -44,7 +45,7 @@ pub(super) fn bottom_run_bytes(bytes: u64) -> u64 {
 #[derive(Debug)]
 pub(in crate::disk) struct Compaction {
     state: Mutex<State>,
-    /// ValueRef while waiting for `state`, so that a caller that takes step after step cannot starve another.
+    /// Held while waiting for `state`, so that a caller that takes step after step cannot starve another.
     queue: Mutex<()>,
     /// The number of the newest bottom run at startup. A pass that a restart interrupted leaves value files to which
     /// both the bottom level and an upper run refer. No such file has a greater number than this.

@@ -49,7 +49,8 @@ pub(in crate::disk) struct Store {
     /// New files listed by a manifest that may or may not have become durable. They are kept until a later manifest is
     /// known to be durable.
     maybe_listed: Mutex<Vec<PathBuf>>,
-    /// Set by any error other than a full disk. The store then refuses all writes.
+    /// Set when writing a run or the manifest fails for any reason other than a full disk. The store then starts no
+    /// more runs and writes no more manifests.
     has_failed: AtomicBool,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A run's size does not show this, because a tombstone of a few bytes can shadow a value of a megabyte. So compaction
 //! looks up the run's keys in the older runs. A sample of the keys is enough for inline values, which have at most 4
-//! KiB. Every key is looked up in runs that consist largely of long values.
+//! KiB. A key is always looked up if an older run that may contain it has a significant share of long values.
 //!
 //! The estimate is kept in memory only. Merges of older runs do not change it, because they keep the visible rows.
 

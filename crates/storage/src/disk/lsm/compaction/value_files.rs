@@ -84,8 +84,8 @@ mod tests {
         LongValuesInfo { number, bytes, used_bytes }
     }
 
-    /// Adds `count` files of `bytes` each, with a merge after every third. Returns the most files that there were, and how
-    /// often each byte was copied.
+    /// Adds `count` files of `bytes` each, with a merge after every third. Returns the most files that there were, and
+    /// how often each byte was copied.
     fn after_checkpoints(count: u64, bytes: u64) -> (usize, u64) {
         let (mut files, mut files_max, mut copied_bytes) = (Vec::new(), 0, 0);
         for number in 0..count {
