@@ -18,7 +18,9 @@ use tokio::{
 };
 use tokio_rustls::server::TlsStream;
 
-use crate::tls::{acceptor::Acceptor, plaintext};
+use crate::tls::acceptor::Acceptor;
+
+mod plaintext;
 
 /// The most surplus connections at a time. A new one evicts the oldest.
 const SURPLUS_MAX: usize = 64;

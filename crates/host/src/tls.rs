@@ -3,7 +3,6 @@
 pub mod acceptor;
 pub mod identity;
 pub mod pem;
-pub(crate) mod plaintext;
 mod validity;
 
 /// Installs `ring` as the process's default TLS provider, which the HTTP clients use.

@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
-use crate::listen::{LINGER_TIME_MAX, close};
+use super::{LINGER_TIME_MAX, close};
 
 /// The response to an HTTP client. Its body ends when the connection is closed.
 ///
@@ -18,7 +18,7 @@ const REDIS_REPLY: &[u8] = b"-ERR this port requires TLS: use rediss://, or redi
 
 /// If the first byte begins an HTTP method or a RESP array, sends the matching error, closes the connection and fails.
 /// Otherwise returns the socket with its input unread.
-pub(crate) async fn refuse(mut socket: TcpStream) -> io::Result<TcpStream> {
+pub(super) async fn refuse(mut socket: TcpStream) -> io::Result<TcpStream> {
     let mut first = [0];
     socket.peek(&mut first).await?;
     let reply = match first {
