@@ -61,10 +61,14 @@ pub(super) fn copy(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     }
     let Some(entry) = call.transaction.get(&from)? else { return call.integer(0) };
     let value = call.value(entry.value())?;
+    let home_now_ms = call.transaction.now_ms()?;
     call.transaction.database = target;
+    // Each store has its own time, so the copy gets the same time to live instead of the same deadline.
+    let now_ms = call.transaction.now_ms()?;
+    let expires_at_ms = entry.expires_at_ms.map(|at_ms| now_ms + at_ms.saturating_sub(home_now_ms));
     let is_free = replaces || call.transaction.get(&to)?.is_none();
     if is_free {
-        call.transaction.put(to, value, entry.expires_at_ms)?;
+        call.transaction.put(to, value, expires_at_ms)?;
     }
     call.transaction.database = home;
     call.integer(i64::from(is_free))

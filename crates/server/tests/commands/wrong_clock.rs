@@ -104,5 +104,12 @@ fn keys_keep_their_time_after_the_clock_is_corrected() {
     assert_eq!(hours(redis(&Server::start(&restored), 0, "PTTL session")), 1, "after a restore");
 
     server.kill();
-    assert_eq!(hours(redis(&Server::start(&data), 0, "PTTL session")), 1, "after a restart");
+    let server = Server::start(&data);
+    assert_eq!(hours(redis(&server, 0, "PTTL session")), 1, "after a restart");
+
+    // The Cache has begun anew by the corrected clock, so the times of the two stores now differ.
+    redis::<()>(&server, 0, "COPY session copy DB 1");
+    assert_eq!(hours(redis(&server, 1, "PTTL copy")), 1, "in the Cache");
+    redis::<()>(&server, 1, "COPY copy back DB 0");
+    assert_eq!(hours(redis(&server, 0, "PTTL back")), 1, "back in the Value Store");
 }
