@@ -78,10 +78,11 @@ impl Service {
         mode: Mode,
     ) -> Result<Written, WriteError> {
         let admitted = self.admit(request)?;
-        let command = admitted.command(writes, mode)?;
+        let mut command = admitted.command(writes, mode)?;
         let level = command.feature_level();
-        if level > FEATURE_LEVEL_FIRST {
+        if level > FEATURE_LEVEL_FIRST && !self.peer_service().has_level(level) {
             self.await_level(level, admitted.deadline).await?;
+            admitted.choose_eviction(&mut command);
         }
         match admitted.submit_until_it_fits(&command).await {
             Ok(outcome) => return admitted.written(outcome),
@@ -148,20 +149,26 @@ struct Admitted<'a> {
 
 impl Admitted<'_> {
     /// Checks the caller's rights and builds the command.
-    fn command(&self, writes: Arc<[Write]>, mut mode: Mode) -> Result<Writes, WriteError> {
+    fn command(&self, writes: Arc<[Write]>, mode: Mode) -> Result<Writes, WriteError> {
         let Self { caller, control_index, .. } = *self;
         if let Some(at) = writes.iter().position(|write| !caller.rights.allows(write)) {
             return Err(WriteError { write: at.try_into().ok(), error: Error::NotPermitted });
         }
-        let is_cache = self.cache.is_some();
+        let quota_bytes = if self.cache.is_some() { quota_in_memory(caller) } else { None };
+        let mut command =
+            Writes { scope: caller.entity.scope, api_key: caller.id, control_index, quota_bytes, writes, mode };
+        self.choose_eviction(&mut command);
+        Ok(command)
+    }
+
+    /// Sets the best eviction that the scope's policy and the cluster's present feature level allow.
+    fn choose_eviction(&self, Writes { writes, mode, .. }: &mut Writes) {
         let has_bulk_level = || self.service.peer_service().has_level(FEATURE_LEVEL_BULK);
-        if is_cache && caller.entity.cache_when_full == WhenFull::Evict {
+        if self.cache.is_some() && self.caller.entity.cache_when_full == WhenFull::Evict {
             mode.set_eviction(if has_bulk_level() { Eviction::ByUseAndAge } else { Eviction::ByUse });
         } else if matches!(mode, Mode::Independent(_)) && writes.len() > 1 && has_bulk_level() {
             mode.set_eviction(Eviction::ExpiredOnly);
         }
-        let quota_bytes = if is_cache { quota_in_memory(caller) } else { None };
-        Ok(Writes { scope: caller.entity.scope, api_key: caller.id, control_index, quota_bytes, writes, mode })
     }
 
     /// Submits a command until enough keys are removed for it. One step of removal is bounded, so a large write or a lowered quota
