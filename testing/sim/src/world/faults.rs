@@ -63,7 +63,8 @@ impl World {
 
     pub(super) fn later(&mut self, least_ms: u64, most_ms: u64, end: End) {
         let at = self.now_ns + self.random.between(least_ms, most_ms) * MS_NS;
-        self.ends.insert((at, self.ends.len() as u64 + self.ticks), end);
+        let order = self.ends.range((at, 0)..=(at, u64::MAX)).next_back().map_or(0, |((_, last), _)| last + 1);
+        self.ends.insert((at, order), end);
     }
 
     pub(super) fn begin(&mut self, fault: Fault, random: &mut Random) {
