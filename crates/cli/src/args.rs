@@ -39,7 +39,7 @@ impl Args {
         let matches = root.clone().try_get_matches().map_err(|error| explain(&root, &error))?;
         let args = Self::from_arg_matches(&matches).map_err(|error| explain(&root, &error))?;
         for warning in mistakes::warnings(&root, &matches, &words().collect::<Vec<_>>()) {
-            output::say_notice(&warning, args.global.json);
+            output::say_notice(&format!("warning: {warning}"), args.global.json);
         }
         Ok(args)
     }
@@ -47,7 +47,7 @@ impl Args {
 
 /// Turns clap's error into a failure, if it needs a hint, JSON, or an API key hidden. Otherwise clap prints it and exits.
 fn explain(root: &clap::Command, error: &clap::Error) -> Failure {
-    let hint = mistakes::hint(root, error);
+    let hint = mistakes::hint(root, error, &words().collect::<Vec<_>>());
     let secrets: Vec<String> = words().map(argument).filter(|word| is_secret(word)).collect();
     if !error.use_stderr() || (hint.is_none() && secrets.is_empty() && !asks_for_json()) {
         error.exit();

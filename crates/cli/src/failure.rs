@@ -40,6 +40,9 @@ pub(crate) enum Failure {
     /// The SDK's error.
     #[error(transparent)]
     Client(#[from] Error),
+    /// The SDK's error in a command of several steps, some of which may have taken effect.
+    #[error(transparent)]
+    Unfinished(Error),
     /// A failure with its own exit code, such as a lost lock, a damaged backup, or a benchmark in which nothing was
     /// served.
     #[error("{message}")]
@@ -113,9 +116,20 @@ impl Failure {
         exit
     }
 
+    /// The failure of a command that works in steps. If a step has no answer, the hint must not say that nothing was done.
+    pub(crate) fn of_steps(error: Error) -> Self {
+        let failure = Self::Client(error);
+        match (failure.exit(), failure) {
+            (Exit::Unknown, Self::Client(error @ (Error::Refused(_) | Error::Interrupted { .. }))) => {
+                Self::Unfinished(error)
+            }
+            (_, failure) => failure,
+        }
+    }
+
     fn client_error(&self) -> Option<&Error> {
         match self {
-            Self::Client(error) => Some(error),
+            Self::Client(error) | Self::Unfinished(error) => Some(error),
             Self::Usage { .. } | Self::Unserved { .. } | Self::Output(_) => None,
         }
     }
@@ -141,6 +155,7 @@ impl Failure {
             Self::Client(Error::Refused(refusal)) => exit_of(refusal.status, refusal.code),
             Self::Client(Error::Unreachable { .. } | Error::Interrupted { .. } | Error::OutcomeUnknown { .. })
             | Self::Client(Error::UnexpectedAnswer { .. })
+            | Self::Unfinished(_)
             | Self::Output(_) => Exit::Unknown,
         }
     }
@@ -180,6 +195,7 @@ impl Failure {
                 Listener::Public => "is a node running there? Check --url, or INSIDB_URL",
                 Listener::Private => "is a node running there? Check --admin-url, or INSIDB_ADMIN_URL",
             },
+            Self::Unfinished(_) => "some keys may be deleted already; run the command again to finish",
             Self::Client(Error::Interrupted { .. }) => "nothing was changed; try again",
             Self::Client(Error::OutcomeUnknown { .. }) => {
                 "the write may or may not have been done: check before you repeat it"

@@ -99,20 +99,22 @@ impl<'a> Invoked<'a> {
             Some(_) | None => format!("`{path} --help` lists the options."),
         };
         format!(
-            "warning: `{option}` is taken as the argument {name}, not as an option. {advice} If it is data, put `--` before it."
+            "`{option}` is taken as the argument {name}, not as an option. {advice} If it is data, put `--` before it."
         )
     }
 }
 
 /// The next step after an unknown command or an extra argument. `None` if clap's own message says enough.
-pub(crate) fn hint(root: &Command, error: &clap::Error) -> Option<String> {
+pub(crate) fn hint(root: &Command, error: &clap::Error, words: &[String]) -> Option<String> {
     let matches = root.clone().ignore_errors(true).try_get_matches().ok()?;
     let invoked = Invoked::find(root, &matches);
     let word = |kind| if let Some(ContextValue::String(word)) = error.get(kind) { Some(word.as_str()) } else { None };
     match error.kind() {
         ErrorKind::InvalidSubcommand => invoked.hint_for_command(word(ContextKind::InvalidSubcommand)?),
         ErrorKind::UnknownArgument => {
-            invoked.hint_for_extra_argument(word(ContextKind::InvalidArg).filter(|word| !word.starts_with('-'))?)
+            let extra = word(ContextKind::InvalidArg).filter(|word| !word.starts_with('-'))?;
+            // A mistyped option that was taken as an argument pushes the last argument out.
+            warnings(root, &matches, words).into_iter().next().or_else(|| invoked.hint_for_extra_argument(extra))
         }
         _ => None,
     }

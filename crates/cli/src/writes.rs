@@ -171,7 +171,7 @@ pub(crate) async fn run_clear<S: Keyspace>(clear: Clear, store: &Store<S>, out: 
     if !clear.confirmation.ask(&format!("Delete all keys that begin with `{}`?", clear.prefix), out)? {
         return Ok(Exit::Negative);
     }
-    let deleted = store.clear(&clear.prefix).await?;
+    let deleted = store.clear(&clear.prefix).await.map_err(Failure::of_steps)?;
     if out.json {
         out.json(&Cleared { deleted })?
     } else {

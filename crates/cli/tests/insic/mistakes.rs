@@ -32,6 +32,8 @@ fn a_mistake_is_answered_with_the_next_step() {
         ("keys create my shop", "`insic keys create` takes only NAME. Quote"),
         ("lock report echo done", "put `--` before the command"),
         ("set k v --tll 5m", "'--ttl'"),
+        ("set k --tll 5m", "Did you mean `--ttl`?"),
+        ("get --stal k", "Did you mean `--stale`?"),
     ] {
         Insic::bare().run(&words(line)).is(2, "").says(hint);
     }

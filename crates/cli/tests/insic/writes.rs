@@ -85,6 +85,13 @@ fn clear_asks_on_a_terminal_also_with_json() {
     assert!(server.requests().is_empty());
 }
 
+#[test]
+fn a_clear_that_fails_midway_does_not_say_that_nothing_was_done() {
+    let step = Reply::json(200, r#"{"deleted":1000,"done":false,"up_to_revision":9}"#);
+    let server = Server::of_this_release([step, Reply::problem(500, "internal")]);
+    Insic::of(&server).run(&["clear", "old/", "--yes"]).is(4, "").says("some keys may be deleted already");
+}
+
 /// An older cluster would ignore the time to live, and keep the key forever.
 #[test]
 fn an_older_cluster_is_not_asked_for_what_it_would_ignore() {
