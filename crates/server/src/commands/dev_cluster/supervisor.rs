@@ -133,7 +133,11 @@ impl<'a> Supervisor<'a> {
                     let _ = timeout(LOG_TIME_MAX, process.await_log_end()).await;
                 }
                 if !self.is_announced {
-                    bail!("node {number} has ended at its start ({status}); what it logged says why");
+                    let dir = self.cluster.node_dir(number);
+                    bail!(
+                        "node {number} has ended at its start ({status}); its log above says why. Its data directory is {}",
+                        dir.display()
+                    );
                 }
                 say(&format!(
                     "node {number} (pid {pid}) has ended ({status}); start it again with: kill -USR1 {}",
