@@ -1,4 +1,4 @@
-//! How a scope's limit is divided by demand.
+//! Divides a scope's rate limit among the nodes: in proportion to demand below the limit, otherwise max-min fairly.
 
 use super::Share;
 

@@ -1,4 +1,4 @@
-//! No parameter of a URL is dropped in silence.
+//! Checks that each URL parameter is honoured, refused, or listed in `X-InsiDB-Ignored-Fields`.
 
 use serde_json::json;
 use tempfile::tempdir;

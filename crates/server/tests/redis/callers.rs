@@ -63,7 +63,7 @@ fn a_command_past_the_rate_waits_for_a_moment_and_is_refused() {
     }
     let refused = wait_for("a refusal", || Some(redis.ask(&["INCR", "n"])).filter(|said| said.starts_with('-')));
     assert_eq!(refused, "-ERR rate limit exceeded");
-    // At ten requests per second, the wait for the next token is short.
+    // At ten requests per second, a token arrives while the server waits for one, so nothing is refused.
     let limits = json!({"key_uuid": uuid, "limits": {"rate_per_second_data_limit": 10}});
     assert_eq!(server.admin("POST", "/admin/limits/set", &limits.to_string()).status, 200);
     for n in 0..20 {

@@ -91,7 +91,7 @@ impl Head {
         Self(u64::from_be_bytes(bytes))
     }
 
-    /// Whether the head contains the whole key, so that no other key shares it.
+    /// Whether the head holds all of the key after the common prefix, so that no other key has the same head.
     fn is_whole(self) -> bool {
         self.0.to_be_bytes()[7] < 8
     }
