@@ -24,7 +24,7 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["auth", "connect"], &["login"]),
 ];
 
-/// The similarity from which an option is suggested. clap uses the same.
+/// An option is suggested if its Jaro similarity exceeds this. clap uses the same threshold.
 const SIMILARITY_MIN: f64 = 0.7;
 
 /// The innermost command of a command line.

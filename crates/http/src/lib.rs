@@ -1,13 +1,13 @@
 //! The HTTP API: parses requests, calls the service, and writes responses.
 //!
-//! 1. [`connection`] reads the requests of a connection.
+//! 1. `connection` reads the requests of a connection.
 //! 2. [`routes`] has a row for each path and method: what it does, on which listener, and who may use it. [`dispatch`]
 //!    finds the rows of a request's path.
 //! 3. [`layers`] has the steps that every request goes through. It calls [`service::admission`] to check the client and
 //!    its API key.
-//! 4. [`handlers`] has a function for each operation. It parses the [`request`], calls the service, and writes the
-//!    [`response`].
-//! 5. [`error`] writes all error responses.
+//! 4. `handlers` has a function for each operation. It parses the [`request`], calls the service, and writes the
+//!    `response`.
+//! 5. `error` writes all error responses.
 //!
 //! [`long_texts`] parses and encodes large JSON on other threads, so that it does not delay other connections.
 

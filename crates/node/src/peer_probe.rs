@@ -22,7 +22,7 @@ const PROBE_PAUSE: Duration = Duration::from_secs(5);
 /// The timeout of a probe.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Probes the other members until the task is aborted.
+/// Periodically asks each other member for its identity, to keep connections open and to detect replaced nodes.
 pub(super) async fn run(values: Group<DiskEngine>, peers: Peers) {
     let mut asked: BTreeMap<String, Instant> = BTreeMap::new();
     let mut ticks = interval(POLL_INTERVAL);

@@ -1,15 +1,15 @@
 //! The Redis protocol front end: serves the keys of both stores through Redis commands.
 //!
-//! 1. [`connection`] reads the commands that a client has pipelined, and sends their replies.
-//! 2. [`pipeline`] executes the commands in order. It checks the caller, takes a rate-limit token, and sets each
+//! 1. `connection` reads the commands that a client has pipelined, and sends their replies.
+//! 2. `pipeline` executes the commands in order. It checks the caller, takes a rate-limit token, and sets each
 //!    command's deadline.
-//! 3. [`commands`] holds the command table: each command's name, arguments and handler function.
-//! 4. A handler reads one consistent [view](views), and its writes are buffered in a [transaction](transaction). A
+//! 3. `commands` holds the command table: each command's name, arguments and handler function.
+//! 4. A handler reads one consistent view, and its writes are buffered in a transaction. A
 //!    single command, the commands of an `EXEC`, and a script all run this way.
-//! 5. [`store`] commits the buffered writes as one batch, on the condition that the data that was read is unchanged. If
+//! 5. `store` commits the buffered writes as one batch, on the condition that the data that was read is unchanged. If
 //!    it has changed, the handlers run again on a new view.
 //!
-//! [`session`] holds the state of one connection. [`errors`] defines the error replies.
+//! `session` holds the state of one connection. `errors` defines the error replies.
 
 use std::sync::{
     Arc,

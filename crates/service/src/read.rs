@@ -100,7 +100,7 @@ fn visit_keys<V: View>(
 }
 
 impl Service {
-    /// A reader of the store.
+    /// A consistent view of a store. A linearizable read waits at most until `deadline`.
     pub async fn reader(
         &self,
         keyspace: Keyspace,

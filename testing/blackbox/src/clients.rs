@@ -333,7 +333,7 @@ async fn ask_store<S: Keyspace>(store: &Sdk<S>, key: &str, request: Request) -> 
         Request::Cas { old, new } => {
             store.cas(key, &value::text(old), &value::text(new)).await?.map(|done| Ok(Answer::Met(done)))
         }
-        // The Cache has no bump, and clients never choose it there.
+        // Not reached: clients choose increments only for the Value Store, which is handled before this function.
         Request::Bump(_) => store.delete(key).await?.map(|()| Err("bump is for the Value Store".to_owned())),
     })
 }

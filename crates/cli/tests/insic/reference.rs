@@ -7,7 +7,7 @@ use crate::binary::Insic;
 const INTRODUCTION: &str = "\
 # insic reference
 
-`insic` is the command-line client. [recipes.md](recipes.md) shows it at work.
+`insic` is the command-line client. [recipes.md](recipes.md) has examples.
 
 Each setting comes from the first of these that has it: an option, the profile named by `--profile`, the environment, and the
 profile `default`. `insic login` saves profiles in `$XDG_CONFIG_HOME/insidb/profiles.toml`, by default under `~/.config`.

@@ -1,11 +1,11 @@
 //! Request bodies. Their size and time are bounded, and only handlers read them.
 //!
-//! 1. A [`Payload`] wraps the unread body. If the request is refused before its handler runs, the body is never
+//! 1. A `Payload` wraps the unread body. If the request is refused before its handler runs, the body is never
 //!    buffered.
-//! 2. [`Payload::read`] collects the frames as they arrive. Each counts against the body's size limit and against
+//! 2. `Payload::read` collects the frames as they arrive. Each counts against the body's size limit and against
 //!    `body_bytes_in_flight_max`, so a large `Content-Length` alone reserves no memory.
-//! 3. [`parse`](super::json::parse) reads the text as JSON, and names the field that is wrong.
-//! 4. [`Payload::settle`] runs once the response is known. It drains a small remainder, or reports that the connection
+//! 3. `parse` reads the text as JSON, and names the field that is wrong.
+//! 4. `Payload::settle` runs once the response is known. It drains a small remainder, or reports that the connection
 //!    must be closed.
 
 use std::{sync::Arc, time::Duration};

@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 use consensus::log::disk::Error as LogError;
 
-/// The advice that is appended to every error about a damaged data directory.
+/// The default advice in an error about a damaged data directory.
 pub(crate) const REBUILD: &str = "A node of a cluster is rebuilt from the others: remove this data directory, and start \
                                   the node again. A single node has its data nowhere else: restore a backup";
 

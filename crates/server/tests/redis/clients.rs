@@ -17,7 +17,7 @@ use crate::harness::{Server, cluster::Cluster, wait_for};
 const FAILOVER_SECONDS: u64 = 16;
 const KILL_EVERY: Duration = Duration::from_secs(5);
 
-/// The programs of this name, one for each language. None when the libraries are not installed.
+/// One command for each language that runs the client program `name`. Empty if the libraries are not installed.
 fn programs(name: &str) -> Vec<Command> {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis/clients");
     let installed = Path::new(env!("CARGO_BIN_EXE_insid")).ancestors().nth(2).unwrap().join("redis-clients");

@@ -65,7 +65,7 @@ fn is_wasteful(file: &LongValuesInfo) -> bool {
     file.used_bytes * 5 < file.bytes * USED_FIFTHS_MIN
 }
 
-/// The small files, the smallest first.
+/// The files with fewer bytes in use than `SMALL_BYTES_MIN` or a thousandth of all bytes in use, fewest first.
 fn small(files: &[LongValuesInfo]) -> Vec<&LongValuesInfo> {
     let used_bytes: u64 = files.iter().map(|file| file.used_bytes).sum();
     let small_bytes = SMALL_BYTES_MIN.max(used_bytes / LARGE_FILES_MAX);
