@@ -47,4 +47,4 @@ pub use error::Error;
 pub use group::{Group, Status, options::Options};
 pub use group_time::TimeFile;
 pub use membership::{Basis, ChangeError, Member, MemberChange, Members};
-pub use propose::{memory_limit::MemoryNeed, submit::OnFollower};
+pub use propose::{hold::WriteHold, memory_limit::MemoryNeed, submit::OnFollower};

@@ -1,7 +1,8 @@
 //! The path of a command into the Raft log.
 //!
 //! 1. `submit` finds the leader. On the leader it rejects, before proposing anything, commands that are known to fail:
-//!    a condition that does not hold, a full disk (`disk_space.rs`), or full memory (`memory_limit`).
+//!    a condition that does not hold, a full disk (`disk_space.rs`), or full memory (`memory_limit`). A tenant's
+//!    write also waits there while its scope is on `hold`.
 //! 2. The command waits in one of the member's `queues`, unless that would exceed the `queue_limit`.
 //! 3. On the leader, the `batcher` combines the waiting commands into one log entry. On a follower, `forward` sends
 //!    them to the leader in one message. In both cases `fair_queue` shares the bytes fairly among scopes.
@@ -19,6 +20,7 @@ pub(crate) mod backpressure;
 mod batcher;
 mod fair_queue;
 pub(crate) mod forward;
+pub(crate) mod hold;
 pub(crate) mod memory_limit;
 mod pending_command;
 mod queue_limit;

@@ -93,6 +93,11 @@ impl Threads {
         Self(runtimes.into_iter().map(|runtime| (runtime, Arc::default())).collect())
     }
 
+    /// Starts a task on the runtime with the fewest connections.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.least_loaded().0.spawn(task);
+    }
+
     /// Returns the runtime with the fewest connections, and a guard that counts one more connection until it is
     /// dropped.
     fn least_loaded(&self) -> (&Handle, Arc<()>) {

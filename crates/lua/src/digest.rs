@@ -6,7 +6,7 @@ use sha1::{Digest as _, Sha1};
 
 /// A script's SHA-1, as clients pass it to `EVALSHA`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Digest([u8; 20]);
+pub struct Digest(pub [u8; 20]);
 
 impl Digest {
     /// Computes the SHA-1 of `text`.
@@ -18,8 +18,11 @@ impl Digest {
     pub fn parse(text: &[u8]) -> Option<Self> {
         let digit = |digit: u8| char::from(digit).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
         let (pairs, []) = text.as_chunks() else { return None };
-        let bytes = pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?));
-        Some(Self(bytes.collect::<Option<Vec<u8>>>()?.try_into().ok()?))
+        let (pairs, mut bytes): (&[_; 20], _) = (pairs.try_into().ok()?, [0; 20]);
+        for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
+            *byte = digit(*high)? << 4 | digit(*low)?;
+        }
+        Some(Self(bytes))
     }
 }
 

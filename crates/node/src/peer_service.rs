@@ -8,7 +8,10 @@
 //!
 //! The crates above also use [`PeerService`] to ask the leader, and to read the cluster's status and feature level.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use consensus::{
@@ -18,7 +21,7 @@ use consensus::{
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use peer::{
     Inbound, Peers, Sender,
-    message::{Ask, Change, Identity, Status, Told},
+    message::{Ask, Change, Identity, Opaque, Status, Told},
 };
 use state::{applied::FEATURE_LEVEL, ids::NodeId};
 
@@ -34,6 +37,12 @@ use crate::{
     renewal::leader::Renewals,
 };
 
+/// Executes the requests of clients that followers forward to a store's leader.
+pub trait Executor: Send + Sync {
+    /// Returns the encoded replies, or `None` if nothing was executed.
+    fn execute(self: Arc<Self>, requests: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>>;
+}
+
 /// The handlers of peer requests, and this node's interface to the rest of the cluster.
 pub struct PeerService {
     pub(crate) cluster: Arc<Cluster>,
@@ -43,6 +52,8 @@ pub struct PeerService {
     pub(crate) handshakes: Handshakes,
     pub(crate) shares: ShareAllocator,
     pub(crate) format: Arc<Format>,
+    /// A weak reference, because the executor owns this service.
+    pub(crate) executor: OnceLock<Weak<dyn Executor>>,
 }
 
 impl PeerService {
@@ -52,6 +63,11 @@ impl PeerService {
     /// `wait_max`: the request may still take effect.
     pub async fn ask_leader(&self, ask: Ask, wait_max: Duration) -> Told {
         self.cluster.ask_leader(self, ask, wait_max).await
+    }
+
+    /// Sets the executor of forwarded requests. Only the first call has an effect.
+    pub fn execute_with(&self, executor: Weak<dyn Executor>) {
+        self.executor.get_or_init(|| executor);
     }
 
     /// The client for requests to other nodes.
@@ -94,7 +110,7 @@ impl PeerService {
     }
 
     async fn dispatch(&self, ask: Ask) -> Told {
-        let Self { cluster, leadership, renewals, admin, handshakes, shares, format } = self;
+        let Self { cluster, leadership, renewals, admin, handshakes, shares, format, executor } = self;
         match ask {
             Ask::Identify => Told::Identity(Identity {
                 cluster_id: Some(cluster.id),
@@ -122,6 +138,13 @@ impl PeerService {
             Ask::FeatureLevel => Told::FeatureLevel(FEATURE_LEVEL),
             Ask::PinLevel(level) => feature_level::pin(format, level).map_or_else(Told::Refused, |()| Told::Done),
             Ask::Program => Told::Program(program::own()),
+            Ask::Execute(Opaque(requests)) => match executor.get().and_then(Weak::upgrade) {
+                Some(executor) => {
+                    let replies = executor.execute(requests).await;
+                    replies.map_or(Told::NotLeader(None), |replies| Told::Executed(Opaque(replies)))
+                }
+                None => Told::NotLeader(None),
+            },
             Ask::Shares(report) => shares.answer(leadership, report).await.unwrap_or_else(|| cluster.not_leader()),
         }
     }

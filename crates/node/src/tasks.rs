@@ -53,6 +53,7 @@ impl Shared {
             handshakes: Handshakes::new(cluster.clone(), leadership.clone(), options.data_dir.clone()),
             shares: ShareAllocator::default(),
             format: Arc::new(format),
+            executor: std::sync::OnceLock::new(),
             leadership,
             cluster,
         };

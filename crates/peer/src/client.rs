@@ -1,6 +1,6 @@
 //! Connections to the other nodes.
 //!
-//! 1. Each address has three connections, so that bulk replication does not delay heartbeats: one for large Raft
+//! 1. Each address has three connections, so that bulk replication does not delay heartbeats: one for large
 //!    messages, one for streams, and one for everything else. They connect on first use and reconnect after a failure.
 //! 2. Connections use the addresses that [`Names`] has cached. A request waits for DNS only if this process has no
 //!    address for the name yet. A request that fails at that stage is known not to have been sent.
@@ -60,7 +60,8 @@ const REFUSED_MIN: Duration = Duration::from_secs(3);
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 /// The minimum interval between two log messages about one peer's refusals.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
-/// A Raft message larger than this uses the connection for large messages. An `Ask` never does, whatever its size.
+/// A Raft message larger than this uses the connection for large messages. So does every [`Ask::Execute`], whose
+/// reply may be large.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
 
 /// The gRPC client for all other nodes.
@@ -357,7 +358,8 @@ impl Way for Channels {
             let connections = self.connections_until(until, address).await?;
             let body = postcard::to_stdvec(ask).expect("a question is plain data: encoding cannot fail");
             let request = self.request(Payload { body: body.into() }, None);
-            let mut client = connections.small.clone();
+            let connection = if matches!(ask, Ask::Execute(_)) { &connections.large } else { &connections.small };
+            let mut client = connection.clone();
             let answer = self.answered(&connections, until, client.node(request)).await?;
             postcard::from_bytes(&answer.into_inner().body)
                 .map_err(|error| WireError::Broken(format!("the answer of {address} cannot be decoded: {error}")))

@@ -3,7 +3,7 @@
 //! The messages are encoded with postcard, under the protocol version that every call carries. The order of variants
 //! and fields **is the format**: new ones go to the end.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use consensus::types::MemberId;
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,8 @@ pub enum Ask {
     PinLevel(u32),
     /// Asks which release the node runs.
     Program,
+    /// Asks a store's leader to execute clients' requests. It must not be delivered twice. Needs feature level 6.
+    Execute(Opaque),
 }
 
 /// A node's reply to an [`Ask`].
@@ -121,6 +123,18 @@ pub enum Told {
     FeatureLevel(u32),
     /// To [`Ask::Program`].
     Program(Program),
+    /// To [`Ask::Execute`].
+    Executed(Opaque),
+}
+
+/// Requests or replies of clients, encoded by the crate that executes them. `Debug` shows only their size.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Opaque(#[serde(with = "serde_bytes")] pub Vec<u8>);
+
+impl fmt::Debug for Opaque {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Opaque({} bytes)", self.0.len())
+    }
 }
 
 /// The executable that a node runs.

@@ -4,7 +4,7 @@
 //! [`Call`] and the arguments, starting with the command's name. It may run several times before its transaction
 //! commits. So it must change state only through the `Call`, and write its reply after everything that can fail.
 
-use resp::reply::Writer;
+use resp::reply::{Version, Writer};
 use state::{
     command::Write,
     ids::Keyspace,
@@ -40,7 +40,10 @@ pub(super) type Args<'a> = &'a [&'a [u8]];
 /// The context in which a command's handler runs.
 pub(super) struct Call<'a> {
     pub(super) redis: &'a Redis,
-    pub(super) session: &'a mut Session,
+    /// The client's connection. `None` in a turn, which may run on another node.
+    pub(super) session: Option<&'a mut Session>,
+    /// The protocol version of the reply.
+    pub(super) version: Version,
     pub(super) transaction: Transaction<'a>,
     pub(super) out: &'a mut Vec<u8>,
     /// The deadline for the command's reply.
@@ -50,7 +53,12 @@ pub(super) struct Call<'a> {
 impl Call<'_> {
     /// Returns a writer that appends to the connection's reply buffer.
     pub(super) fn reply(&mut self) -> Writer<'_> {
-        Writer::new(self.out, self.session.version)
+        Writer::new(self.out, self.version)
+    }
+
+    /// The client's connection, for a [`Handler::Session`].
+    fn session(&mut self) -> Result<&mut Session, Error> {
+        self.session.as_deref_mut().ok_or(Error::SYNTAX)
     }
 
     fn ok(&mut self) -> Result<(), Abort> {
@@ -140,15 +148,21 @@ pub(super) enum Handler {
     Write(AsWrite, CommandFn),
     /// Runs a handler that may scan all keys, and so may be slow.
     Scan(CommandFn),
-    /// Runs or compiles a Lua script. This may be slow, and scripts on the same keys wait for each other.
-    Script(CommandFn),
+    /// Runs a Lua script, which may be slow.
+    Script,
+    /// Compiles a Lua script for this node's cache.
+    LoadScript,
     /// Runs the handler inside `EXEC` or a script. A standalone command uses `Pipeline::delete`, or a [`Plain`] write
     /// if it has one key.
     Delete(CommandFn),
     /// Runs the handler inside `EXEC` or a script. A standalone command uses `Pipeline::flush`.
     Flush(CommandFn),
     /// Runs a handler that reads this node's replicas. A standalone command first waits briefly for them to catch up.
-    Local(CommandFn),
+    Replicas(CommandFn),
+    /// Runs a handler that needs the client's connection or its node. In a transaction it runs when `EXEC` arrives.
+    Session(CommandFn),
+    /// Runs a handler that selects a database.
+    Select(CommandFn),
     /// Is executed by the connection itself, because it controls the session instead of running in a transaction.
     Connection(Special),
 }
@@ -197,7 +211,16 @@ impl Command {
 
     /// Whether the command may read or write keys, and so takes a rate-limit token.
     pub(super) fn is_of_data(&self) -> bool {
-        self.access != Access::Nothing || self.keys != table::NONE || matches!(self.handler, Handler::Script(_))
+        self.access != Access::Nothing || self.keys != table::NONE || self.is_script()
+    }
+
+    fn is_script(&self) -> bool {
+        matches!(self.handler, Handler::Script | Handler::LoadScript)
+    }
+
+    /// Whether the command names keys among its arguments.
+    pub(super) fn names_keys(&self) -> bool {
+        self.keys != table::NONE
     }
 
     /// Whether the command reads keys and writes none.
@@ -227,7 +250,7 @@ impl Command {
         if is_allowed { Ok(()) } else { Err(Error::NOT_PERMITTED) }
     }
 
-    /// Executes the command as part of a larger transaction: an `EXEC` or a script.
+    /// Executes the command in a turn: alone, in an `EXEC`, or in a script.
     pub(super) fn run_with_others(&self, call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
         call.transaction.check_size(2 * call.reply_bytes_max())?;
         self.check_rights(args, call.transaction.rights())?;
@@ -236,17 +259,18 @@ impl Command {
             Handler::Run(run)
             | Handler::Write(_, run)
             | Handler::Scan(run)
-            | Handler::Script(run)
             | Handler::Delete(run)
             | Handler::Flush(run)
-            | Handler::Local(run) => run(call, args),
-            Handler::Connection(_) => Err(Error::SYNTAX.into()),
+            | Handler::Replicas(run)
+            | Handler::Session(run)
+            | Handler::Select(run) => run(call, args),
+            Handler::Script | Handler::LoadScript | Handler::Connection(_) => Err(Error::SYNTAX.into()),
         }
     }
 
     /// Whether the command gets the larger request size limit, which fits the keys of a bulk delete.
     pub(super) fn takes_many_keys(&self) -> bool {
-        matches!(self.handler, Handler::Delete(_) | Handler::Script(_))
+        matches!(self.handler, Handler::Delete(_)) || self.is_script()
     }
 
     /// Whether the command is executed or rejected at once after `MULTI`, instead of being queued.

@@ -10,14 +10,14 @@
 
 mod other_protocol;
 
-use std::{io, panic::AssertUnwindSafe, time::Duration};
+use std::{io, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Stream, Times, close, told_to_stop};
 use resp::request::{Bounds, Next, Parser};
 use service::admission::in_flight::Reservation;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::AsyncReadExt,
     sync::watch,
     time::{Instant, sleep, timeout},
 };
@@ -27,8 +27,6 @@ use super::{Redis, commands::Command, errors::Error, pipeline::Pipeline, session
 /// The initial and the maximum size of one read, in bytes. A large command with a reservation is read in larger pieces.
 const READ_BYTES_MIN: usize = 1_024;
 const READ_BYTES_MAX: usize = 64 * 1024;
-/// Replies are sent once the buffer holds this many bytes.
-const REPLIES_BYTES: usize = 64 * 1024;
 /// A connection releases its buffers after this long without input.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// The read timeout of an idle, authenticated connection. Nothing happens when it expires.
@@ -42,19 +40,18 @@ const MANY_KEYS_BYTES_MAX: usize = 32 << 20;
 const ARGS_MAX: usize = 1 << 21;
 
 /// Serves a connection until it is closed.
-pub(super) async fn serve(redis: &Redis, stream: impl Stream, connection: Connection) {
+pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connection: Connection) {
     let Connection { peer, is_surplus, times, shutdown } = connection;
     let session = Session::new(redis.next_id(), peer);
     let mut client = Serving {
         redis,
-        stream,
         times,
         shutdown,
         parser: Parser::default(),
         input: Vec::new(),
         read_bytes: READ_BYTES_MIN,
         reserved: None,
-        pipeline: Pipeline::new(redis, session),
+        pipeline: Pipeline::new(redis, stream, times.write_stall_max, session),
     };
     let refusal = if is_surplus {
         Some(Error::invalid("max number of clients reached".to_owned()))
@@ -65,7 +62,7 @@ pub(super) async fn serve(redis: &Redis, stream: impl Stream, connection: Connec
     let ended = match refusal {
         Some(refusal) => {
             client.pipeline.refuse(&refusal);
-            client.send().await
+            client.pipeline.send().await
         }
         None => client.run().await,
     };
@@ -77,14 +74,13 @@ pub(super) async fn serve(redis: &Redis, stream: impl Stream, connection: Connec
     tracing::info!(commands, errors, duration_ms, caller, reason, "redis connection ended");
     if ended.is_ok() {
         // Errors while closing do not matter.
-        drop(timeout(LINGER_TIME_MAX, close(client.stream)).await);
+        drop(timeout(LINGER_TIME_MAX, close(client.pipeline.stream)).await);
     }
 }
 
 /// The state of one connection.
-struct Serving<'a, S> {
+struct Serving<'a> {
     redis: &'a Redis,
-    stream: S,
     times: Times,
     shutdown: watch::Receiver<bool>,
     parser: Parser,
@@ -97,7 +93,7 @@ struct Serving<'a, S> {
     pipeline: Pipeline<'a>,
 }
 
-impl<S: Stream> Serving<'_, S> {
+impl Serving<'_> {
     async fn run(&mut self) -> io::Result<()> {
         let mut has_read_ahead = false;
         loop {
@@ -109,21 +105,18 @@ impl<S: Stream> Serving<'_, S> {
                 // A TLS client cannot display the reply, but its library then reports that the port has no TLS.
                 const MISTAKE: &str = "the client began a TLS handshake, but this port has no TLS";
                 self.pipeline.refuse(&Error::invalid(MISTAKE.to_owned()));
-                self.send().await?;
+                self.pipeline.send().await?;
                 return Err(io::Error::other(MISTAKE));
             }
             self.pipeline.budget.received(silent_since.elapsed());
             // Boxed, so that an idle connection does not hold the memory of this future.
             let answered = AssertUnwindSafe(Box::pin(self.answer())).catch_unwind().await;
             let missing_bytes = answered.unwrap_or_else(|_| {
-                // A command has panicked. Send the earlier replies and an error for that command, and close the
-                // connection.
-                self.pipeline.refuse(&service::Error::OutcomeUnknown.into());
-                self.pipeline.is_over = true;
+                self.pipeline.abandon();
                 Ok(0)
             })?;
             has_read_ahead = self.pipeline.budget.skips_rest() && Box::pin(self.read_ahead()).await?;
-            self.send().await?;
+            self.pipeline.send().await?;
             if self.pipeline.is_over || *self.shutdown.borrow() {
                 return Ok(());
             }
@@ -143,7 +136,7 @@ impl<S: Stream> Serving<'_, S> {
             return Ok(false);
         }
         self.input.reserve(self.read_bytes);
-        let count = timeout(PIPELINE_GAP, self.stream.read_buf(&mut self.input)).await.unwrap_or(Ok(0))?;
+        let count = timeout(PIPELINE_GAP, self.pipeline.stream.read_buf(&mut self.input)).await.unwrap_or(Ok(0))?;
         self.pipeline.session.meter.pending.input_bytes += count as u64;
         if count == 0 {
             self.pipeline.budget.end_pipeline();
@@ -187,10 +180,9 @@ impl<S: Stream> Serving<'_, S> {
                 break 0;
             }
             // The last replies are left to the caller, which may have to read ahead first.
-            if !received.is_empty() && (self.pipeline.out.len() >= REPLIES_BYTES || self.pipeline.budget.is_reply_old())
-            {
+            if !received.is_empty() && self.pipeline.has_replies_due() {
                 self.pipeline.settle().await;
-                send(&mut self.stream, &mut self.pipeline, self.times.write_stall_max).await?;
+                self.pipeline.send().await?;
             }
         };
         self.pipeline.settle().await;
@@ -210,10 +202,6 @@ impl<S: Stream> Serving<'_, S> {
         (command_bytes_max, Bounds { args_max: ARGS_MAX, request_bytes_max, ..Bounds::REDIS })
     }
 
-    async fn send(&mut self) -> io::Result<()> {
-        send(&mut self.stream, &mut self.pipeline, self.times.write_stall_max).await
-    }
-
     /// Reads more input. Returns false when the connection should be closed.
     async fn receive(&mut self) -> io::Result<bool> {
         self.input.reserve(self.read_bytes);
@@ -223,10 +211,10 @@ impl<S: Stream> Serving<'_, S> {
         let mut silence = Duration::ZERO;
         let count = loop {
             let read = tokio::select! {
-                read = timeout(wait_max, self.stream.read_buf(&mut self.input)) => read,
+                read = timeout(wait_max, self.pipeline.stream.read_buf(&mut self.input)) => read,
                 () = told_to_stop(&mut self.shutdown), if !is_stopping => {
                     // A command that is already on its way still gets its reply.
-                    timeout(FAREWELL_TIME_MAX, self.stream.read_buf(&mut self.input)).await
+                    timeout(FAREWELL_TIME_MAX, self.pipeline.stream.read_buf(&mut self.input)).await
                 }
             };
             if let Ok(count) = read {
@@ -284,7 +272,7 @@ impl<S: Stream> Serving<'_, S> {
             if Instant::now() > until {
                 self.pipeline.refuse(&service::Error::Overloaded.into());
                 self.pipeline.is_over = true;
-                return self.send().await;
+                return self.pipeline.send().await;
             }
             sleep(PAUSE).await;
         }
@@ -292,20 +280,4 @@ impl<S: Stream> Serving<'_, S> {
         self.read_bytes = missing_bytes.clamp(READ_BYTES_MIN, 16 * READ_BYTES_MAX);
         Ok(())
     }
-}
-
-/// Sends the buffered replies. Fails if the client reads nothing for `stall_max`.
-async fn send(stream: &mut impl Stream, pipeline: &mut Pipeline<'_>, stall_max: Duration) -> io::Result<()> {
-    let mut sent = 0;
-    while sent < pipeline.out.len() {
-        match timeout(stall_max, stream.write(&pipeline.out[sent..])).await?? {
-            0 => return Err(io::ErrorKind::WriteZero.into()),
-            count => sent += count,
-        }
-    }
-    if sent > 0 {
-        timeout(stall_max, stream.flush()).await??;
-    }
-    pipeline.sent();
-    Ok(())
 }

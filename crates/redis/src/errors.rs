@@ -26,9 +26,6 @@ pub(super) enum Error {
     Contended,
     /// Not applied: an earlier command of the pipeline failed, and the client may resend both.
     Skipped,
-    /// Not applied, for the wrapped reason. `EXEC` has cleared the `WATCH`, so a resent transaction would run
-    /// unguarded.
-    WatchEnded(Box<Self>),
     /// `DEL` or `FLUSHDB` failed for the wrapped reason, and may have deleted some or all of its keys.
     DeleteUnfinished(Box<Self>),
     /// An error from the service layer.
@@ -102,12 +99,18 @@ impl Error {
 
     /// The error itself, or the one that it wraps.
     pub(super) fn cause(&self) -> &Self {
-        if let Self::WatchEnded(cause) | Self::DeleteUnfinished(cause) = self { cause } else { self }
+        if let Self::DeleteUnfinished(cause) = self { cause } else { self }
     }
 
-    /// Converts the error for an `EXEC` with watched keys, so that the reply never prompts a client to resend the
-    /// transaction.
-    pub(super) fn after_watch(self) -> Self {
+    /// Whether nothing was done and an immediate retry may succeed.
+    pub(super) fn is_transient(&self) -> bool {
+        use service::Error::{Fenced, NoLeader, NoQuorum, Overloaded};
+        matches!(self, Self::Service(NoLeader | NoQuorum | Overloaded | Fenced))
+    }
+
+    /// Writes the reply to a command, which may be an `EXEC` that `is_watching` keys. That `EXEC` has ended the watch,
+    /// so its reply must never prompt a client to resend the transaction unguarded.
+    pub(super) fn write_for(&self, is_watching: bool, reply: &mut Writer<'_>) {
         let invites_retry = self.is_transient()
             || matches!(
                 self,
@@ -116,7 +119,12 @@ impl Error {
                     | Self::Contended
                     | Self::Service(service::Error::Redirect(_) | service::Error::UpgradeUnfinished(_))
             );
-        if invites_retry { Self::WatchEnded(Box::new(self)) } else { self }
+        if is_watching && invites_retry {
+            let advice = "nothing was done, start again with WATCH";
+            reply.error("EXECABORT", format!("Transaction discarded because of: {}; {advice}", self.reason()));
+        } else {
+            self.write(reply);
+        }
     }
 
     /// Writes the reply.
@@ -149,10 +157,6 @@ impl Error {
             Self::Contended => ("ERR", "other clients keep changing the same keys; nothing was done, try again".into()),
             Self::Skipped => {
                 (MASTERDOWN, "an earlier command of this pipeline failed; nothing was done, try again shortly".into())
-            }
-            Self::WatchEnded(cause) => {
-                let advice = "nothing was done, start again with WATCH";
-                ("EXECABORT", format!("Transaction discarded because of: {}; {advice}", cause.reason()).into())
             }
             Self::DeleteUnfinished(cause) => {
                 let reason =

@@ -2,57 +2,63 @@
 //!
 //! 1. A command is looked up, and its caller is checked. After `MULTI` it is queued.
 //! 2. A command that uses keys takes a token of the rate limit, and waits briefly if there is none.
-//! 3. Commands that are single writes are gathered, and go to the store together before the next other command.
-//! 4. Deletes of several keys go to the store without a read: see [`delete`].
-//! 5. Any other command runs on a view of the store: see [`Pipeline::attempt`].
+//! 3. Consecutive commands that use keys are [gathered](gather), and executed together.
+//! 4. A read runs at once if nothing is gathered, and if this node need not ask the leader for it.
+//! 5. Scans and [deletes of many keys](delete) run alone, after the gathered commands.
 
-use std::time::Duration;
+use std::{io, sync::Arc, time::Duration};
 
 use consensus::env::boottime_ns;
+use host::listen::Stream;
 use resp::reply::Writer;
 use service::{
-    Class, Consistency,
+    Class,
     admission::{addresses::Client, in_flight::Reservation},
 };
 use state::ids::Keyspace;
-use tokio::time::{Instant, sleep, timeout_at};
-
-use super::{
-    Redis,
-    commands::{
-        self, Answer, Args, AsWrite, Call, Command, CommandFn, Handler, Plain, Special, script,
-        transactions::{self, Queue},
-    },
-    errors::Error,
-    session::{Session, Watched},
-    store::is_failed_condition,
-    time_budget::TimeBudget,
-    transaction::Transaction,
-    views::{Abort, Views},
+use tokio::{
+    io::AsyncWriteExt,
+    time::{sleep, timeout},
 };
 
-mod attempt;
+use self::gather::Kind;
+use super::{
+    Redis,
+    commands::{self, Answer, Args, Call, Command, CommandFn, Handler, Plain, Special, transactions::Queue},
+    errors::Error,
+    executor::{Part, Step},
+    load::Load,
+    session::Session,
+    store::is_failed_condition,
+    time_budget::TimeBudget,
+    transaction::{BULK_KEYS_MIN, Transaction},
+    views::{Abort, Views},
+    words::Words,
+};
+
 mod delete;
 mod gather;
 mod handshake;
+mod multi;
+mod read;
+mod scripts;
 mod submit;
-
-use self::attempt::Load;
 
 /// How long a command waits before it retries for a rate token, an in-flight slot or a leader.
 const PAUSE: Duration = Duration::from_millis(5);
-/// A script stops waiting for other scripts on the same keys this long before its latest start.
-const TURN_TIME_MIN: Duration = Duration::from_millis(100);
-/// How long `INFO` waits for this node's replicas to catch up.
-const CATCH_UP_TIME_MAX: Duration = Duration::from_millis(100);
-/// An `EXEC` that deletes more keys than this runs like a scan, so that it does not block other connections.
-const LIGHT_DELETES_MAX: usize = 1_000;
-/// The capacity that the reply buffer keeps between pipelines.
-const REPLIES_BYTES_KEPT: usize = 64 * 1024;
+/// Replies are sent once the buffer holds this many bytes. It also keeps this capacity between pipelines.
+const REPLIES_BYTES: usize = 64 * 1024;
+/// A `DEL` whose keys have more bytes than this is not gathered.
+const GATHERED_KEY_BYTES_MAX: usize = 1 << 20;
 
 /// The commands of one connection, and what they share.
 pub(super) struct Pipeline<'a> {
-    redis: &'a Redis,
+    redis: &'a Arc<Redis>,
+    pub(super) stream: Box<dyn Stream>,
+    /// How long the client may go without reading any byte of a reply.
+    write_stall_max: Duration,
+    /// Why replies could not be sent while commands were being executed.
+    send_error: Option<io::Error>,
     pub(super) session: Session,
     /// The commands since `MULTI`, while a transaction is open.
     queue: Option<Queue>,
@@ -72,10 +78,18 @@ pub(super) struct Pipeline<'a> {
 }
 
 impl<'a> Pipeline<'a> {
-    pub(super) fn new(redis: &'a Redis, session: Session) -> Self {
+    pub(super) fn new(
+        redis: &'a Arc<Redis>,
+        stream: Box<dyn Stream>,
+        write_stall_max: Duration,
+        session: Session,
+    ) -> Self {
         let client = redis.service.addresses.networks().client(session.peer.ip(), std::iter::empty);
         Self {
             redis,
+            stream,
+            write_stall_max,
+            send_error: None,
             session,
             queue: None,
             client,
@@ -113,13 +127,29 @@ impl<'a> Pipeline<'a> {
 
     /// Answers with an error.
     pub(super) fn refuse(&mut self, error: &Error) {
-        self.errors += 1;
-        self.session.meter.pending.errors += 1;
-        self.redis.service.metrics.observe_redis_error(self.class(), matches!(error.cause(), Error::RateLimited));
+        self.refuse_for(false, error);
+    }
+
+    /// Answers with an error. The command may be an `EXEC` that `is_watching` keys.
+    fn refuse_for(&mut self, is_watching: bool, error: &Error) {
+        self.count_error(matches!(error.cause(), Error::RateLimited));
         if error.ends_pipeline() {
             self.budget.skip_rest();
         }
-        error.write(&mut Writer::new(&mut self.out, self.session.version));
+        error.write_for(is_watching, &mut Writer::new(&mut self.out, self.session.version));
+    }
+
+    fn count_error(&mut self, is_rate_limited: bool) {
+        self.errors += 1;
+        self.session.meter.pending.errors += 1;
+        self.redis.service.metrics.observe_redis_error(self.class(), is_rate_limited);
+    }
+
+    /// Ends the connection after a command has panicked. The first command without a reply gets an error.
+    pub(super) fn abandon(&mut self) {
+        self.out.truncate(self.gathered.abandon().unwrap_or(usize::MAX));
+        self.refuse(&service::Error::OutcomeUnknown.into());
+        self.is_over = true;
     }
 
     /// Answers a command that is larger than `bytes_max`.
@@ -140,78 +170,65 @@ impl<'a> Pipeline<'a> {
             command.check_rights(args, rights).inspect_err(|_| self.spoil_queue())?;
         }
         if let Handler::Connection(special) = command.handler {
-            self.settle().await;
             return Box::pin(self.special(special, args)).await;
         }
-        if let Some(queue) = &mut self.queue {
-            let (service, caller) = (&self.redis.service, self.session.caller.as_ref());
-            let reserve = || {
-                Reservation::new(
-                    &service.in_flight.body_bytes,
-                    caller.and_then(|known| known.scope_in_flight().cloned()),
-                )
-            };
-            transactions::enqueue(queue, command, args, 3 * service.bounds.value_bytes_max, reserve)?;
-            Writer::new(&mut self.out, self.session.version).simple("QUEUED");
-            return Ok(());
+        if self.queue.is_some() {
+            return self.enqueue(command, args);
         }
         if command.is_of_data() {
             self.admit().await?;
         }
-        let as_write: Option<AsWrite> = match command.handler {
-            Handler::Write(as_write, _) => Some(as_write),
-            Handler::Delete(_) => Some(commands::delete::as_write),
-            _ => None,
-        };
-        if let Some(as_write) = as_write
-            && let Some(plain) = as_write(args, self.redis.service.bounds.value_bytes_max)?
-        {
-            self.gather(plain).await;
+        if let Handler::Script = command.handler {
+            let invocation = self.invocation(args).await?;
+            self.gather(Step::Single(Part::Script(invocation)), Kind::Other(Load::Script)).await;
             return Ok(());
         }
-        self.settle().await;
+        if let Some(kind) = self.kind_to_gather(command, args)? {
+            self.gather(Step::Single(Part::Command(Words::new(args))), kind).await;
+            return Ok(());
+        }
+        if command.is_of_data() || matches!(command.handler, Handler::Select(_) | Handler::Replicas(_)) {
+            self.settle().await;
+        }
         if self.budget.skips_rest() && command.is_of_data() {
             return Err(Error::Skipped);
         }
+        self.run_here(command, args).await
+    }
+
+    /// What the command does, if it is gathered with its neighbours.
+    fn kind_to_gather(&self, command: &Command, args: Args<'_>) -> Result<Option<Kind>, Error> {
+        let (service, database) = (&self.redis.service, self.session.database);
+        let plain = match command.handler {
+            Handler::Run(_) if !command.names_keys() => return Ok(None),
+            Handler::Run(_) if command.is_readonly() => {
+                let runs_now = self.gathered.is_empty() && (self.views.has(database) || service.leads(database));
+                return Ok((!runs_now).then_some(Kind::Read));
+            }
+            Handler::Run(_) => None,
+            Handler::Write(as_write, _) => as_write(args, service.bounds.value_bytes_max)?,
+            Handler::Delete(_) if args.len() > 2 => {
+                let bytes = || args.iter().map(|key| key.len()).sum::<usize>();
+                let is_small = args.len() <= BULK_KEYS_MIN && bytes() <= GATHERED_KEY_BYTES_MAX;
+                return Ok(is_small.then_some(Kind::Other(Load::Light)));
+            }
+            Handler::Delete(_) => commands::delete::as_write(args, service.bounds.value_bytes_max)?,
+            _ => return Ok(None),
+        };
+        Ok(Some(plain.map_or(Kind::Other(Load::Light), Kind::Write)))
+    }
+
+    /// Executes a command that needs no turn of the executor.
+    async fn run_here(&mut self, command: &Command, args: Args<'_>) -> Result<(), Error> {
         match command.handler {
-            Handler::Run(run) | Handler::Write(_, run) => {
-                let run = |call: &mut Call<'_>| run(call, args);
-                Box::pin(self.attempt(!command.is_readonly(), Load::Light, &run)).await
-            }
-            Handler::Scan(run) => {
-                let run = |call: &mut Call<'_>| run(call, args);
-                Box::pin(self.attempt(!command.is_readonly(), Load::Scan, &run)).await
-            }
-            Handler::Script(run) => Box::pin(self.run_script(run, args)).await,
+            Handler::Run(run) | Handler::Session(run) | Handler::Select(run) => self.read(run, args).await,
+            Handler::Scan(run) => Box::pin(self.scan(run, args)).await,
+            Handler::Replicas(run) => Box::pin(self.read_replicas(run, args)).await,
+            Handler::LoadScript => Box::pin(self.load_script(args)).await,
             Handler::Delete(_) => Box::pin(self.delete(args)).await,
             Handler::Flush(_) => Box::pin(self.flush(args)).await,
-            Handler::Local(run) => Box::pin(self.run_local(run, args)).await,
-            Handler::Connection(_) => unreachable!("it was done above"),
+            Handler::Write(..) | Handler::Script | Handler::Connection(_) => unreachable!("it is dispatched elsewhere"),
         }
-    }
-
-    async fn run_local(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Error> {
-        // The replicas may be ahead of the views, and the next read must not be older.
-        self.views.clear();
-        let deadline = Instant::now() + CATCH_UP_TIME_MAX;
-        for keyspace in [Keyspace::Values, Keyspace::Cache] {
-            // Without a leader the command reports what the node has.
-            drop(self.redis.service.reader(keyspace, Consistency::Linearizable, deadline).await);
-        }
-        self.attempt(false, Load::Light, &|call: &mut Call<'_>| run(call, args)).await
-    }
-
-    async fn run_script(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Error> {
-        let scripts = &self.redis.scripts;
-        let scope = self.session.caller.as_ref().ok_or(Error::NoAuth)?.scope();
-        let turn = scripts.key_locks.lock(scope, self.session.database, script::split(args)?.0);
-        // After a timeout the script runs without the key locks. If the cause is a missing leader, the store reports that.
-        let wait_until = Load::Script.latest_begin(self.budget.deadline()) - TURN_TIME_MIN;
-        let turn = timeout_at(wait_until, turn).await.ok();
-        let run = |call: &mut Call<'_>| run(call, args);
-        let done = self.attempt(true, Load::Script, &run).await;
-        drop(turn);
-        done
     }
 
     async fn special(&mut self, special: Special, args: Args<'_>) -> Result<(), Error> {
@@ -219,10 +236,15 @@ impl<'a> Pipeline<'a> {
             self.spoil_queue();
             return Err(Error::invalid("Command not allowed inside a transaction".to_owned()));
         }
+        if !matches!(special, Special::Multi | Special::Exec | Special::Discard) {
+            self.settle().await;
+        }
         let said = match special {
             Special::Auth => return self.auth(args).await,
             Special::Hello => return self.hello(args).await,
             Special::Exec => return self.exec().await,
+            Special::Multi => self.multi().map(|()| "OK")?,
+            Special::Discard => self.discard().map(|()| "OK")?,
             Special::Reset => {
                 self.queue = None;
                 self.session.reset();
@@ -232,58 +254,9 @@ impl<'a> Pipeline<'a> {
                 self.is_over = true;
                 "OK"
             }
-            Special::Multi if self.queue.is_some() => {
-                return Err(Error::invalid("MULTI calls can not be nested".to_owned()));
-            }
-            Special::Multi => {
-                self.queue = Some(Queue::default());
-                "OK"
-            }
-            Special::Discard => {
-                let queue = self.queue.take();
-                queue.ok_or_else(|| Error::invalid("DISCARD without MULTI".to_owned()))?;
-                self.session.watched.clear();
-                "OK"
-            }
         };
         Writer::new(&mut self.out, self.session.version).simple(said);
         Ok(())
-    }
-
-    /// Discards the queued commands and ends the watch.
-    fn end_transaction(&mut self) {
-        self.queue = None;
-        self.session.watched.clear();
-    }
-
-    /// Makes `EXEC` fail, because a command could not be queued.
-    fn spoil_queue(&mut self) {
-        if let Some(queue) = &mut self.queue {
-            queue.is_spoilt = true;
-        }
-    }
-
-    async fn exec(&mut self) -> Result<(), Error> {
-        let (queue, watched) = transactions::take(&mut self.queue, &mut self.session)?;
-        let done = self.run_queue(&queue, &watched).await;
-        if watched.is_empty() { done } else { done.map_err(Error::after_watch) }
-    }
-
-    async fn run_queue(&mut self, queue: &Queue, watched: &[Watched]) -> Result<(), Error> {
-        self.admit().await?;
-        let commands = &queue.commands;
-        let has = |is_one: fn(&Handler) -> bool| commands.iter().any(|queued| is_one(&queued.command.handler));
-        let load = if has(|handler| matches!(handler, Handler::Script(_))) {
-            Load::Script
-        } else if has(|handler| matches!(handler, Handler::Scan(_) | Handler::Flush(_)))
-            || queue.deleted_keys() > LIGHT_DELETES_MAX
-        {
-            Load::Scan
-        } else {
-            Load::Light
-        };
-        let run = |call: &mut Call<'_>| transactions::execute(call, commands, watched);
-        self.attempt(true, load, &run).await
     }
 
     /// Checks that the client has authenticated, and that its API key is still valid.
@@ -335,14 +308,40 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Records that the buffered replies were written to the socket, and releases their memory.
-    pub(super) fn sent(&mut self) {
+    /// Whether the buffered replies must be sent before further commands are executed.
+    pub(super) fn has_replies_due(&self) -> bool {
+        self.out.len() >= REPLIES_BYTES || self.budget.is_reply_old()
+    }
+
+    /// Sends the buffered replies, and releases their memory.
+    pub(super) async fn send(&mut self) -> io::Result<()> {
+        self.send_error.take().map_or(Ok(()), Err)?;
+        let mut sent = 0;
+        while sent < self.out.len() {
+            match timeout(self.write_stall_max, self.stream.write(&self.out[sent..])).await?? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                count => sent += count,
+            }
+        }
+        if sent > 0 {
+            timeout(self.write_stall_max, self.stream.flush()).await??;
+        }
         self.session.meter.pending.output_bytes += self.out.len() as u64;
         self.session.meter.publish();
         self.out.clear();
-        self.out.shrink_to(REPLIES_BYTES_KEPT);
+        self.out.shrink_to(REPLIES_BYTES);
         self.unread.clear();
         self.budget.sent();
+        Ok(())
+    }
+
+    /// Sends the replies to the first of the gathered commands. If that fails, no further command is executed.
+    async fn send_early(&mut self) {
+        if let Err(error) = self.send().await {
+            self.send_error = Some(error);
+            self.is_over = true;
+            self.budget.skip_rest();
+        }
     }
 
     /// Releases the views and the in-flight slot, once all received commands are answered.

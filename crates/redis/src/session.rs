@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use resp::reply::Version;
+use serde::{Deserialize, Serialize};
 use service::admission::callers::KnownCaller;
 use state::{ids::Keyspace, kv::Key};
 use tokio::time::Instant;
@@ -26,13 +27,14 @@ pub(super) struct Session {
 }
 
 /// The client library's name and version, from `CLIENT SETINFO`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Library {
     pub(super) name: String,
     pub(super) version: String,
 }
 
 /// A key under `WATCH`. `EXEC` runs only if the key still matches `seen`.
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Watched {
     pub(super) database: Keyspace,
     pub(super) key: Key,

@@ -85,6 +85,11 @@ impl Statistics {
         scopes.entry(scope).or_default().clone()
     }
 
+    /// The totals of one scope.
+    pub(super) fn totals(&self, scope: ScopeId) -> Totals {
+        *lock(&self.of(scope))
+    }
+
     /// Counts the expiring keys of a database that has `keys` keys in total. The state machine does not maintain this
     /// count, so this scans the expiry index.
     pub(super) fn expiring(
@@ -160,12 +165,6 @@ impl Meter {
         if let Some(totals) = &self.totals {
             lock(totals).traffic.add(mem::take(&mut self.pending));
         }
-    }
-
-    /// The totals of the connection's scope.
-    pub(super) fn totals(&mut self) -> Totals {
-        self.publish();
-        self.totals.as_deref().map_or_else(Totals::default, |totals| *lock(totals))
     }
 }
 

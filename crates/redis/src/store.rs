@@ -1,15 +1,11 @@
 //! Translates between Redis's view of keys and the writes and conditions of the state machine.
 
-use state::{
-    command::{Condition, Expiry, Write},
-    kv::{Key, Value},
-    outcome::Rejection,
-    query::Stored,
-};
+use serde::{Deserialize, Serialize};
+use state::{command::Condition, outcome::Rejection, query::Stored};
 
 /// The version of a key when it was read. Any write or new expiry changes it. An absent key that is created and deleted
 /// again has the same version as before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Seen {
     /// The revision at which it was last written; 0 if it did not exist.
     revision: u64,
@@ -35,21 +31,6 @@ impl Seen {
 pub(super) fn expires_at_ms(stored: &Stored) -> Option<u64> {
     // The time to live at time 0 is the time of expiry.
     stored.ttl_ms(0)
-}
-
-/// Sets a key that expires at `expires_at_ms`, or never. `now_ms` is the store's time.
-pub(super) fn put(key: Key, value: Value, condition: Condition, expires_at_ms: Option<u64>, now_ms: u64) -> Write {
-    let expiry = expires_at_ms.map(|at_ms| match condition {
-        // A time to live counts from the commit, so it would extend the key's life a little with each write.
-        Condition::Unchanged { expires_at_ms: Some(before_ms), .. } if before_ms == at_ms => Expiry::Kept,
-        _ => Expiry::After(at_ms.saturating_sub(now_ms).max(1)),
-    });
-    Write::Put { key, value, condition, expiry }
-}
-
-/// Gives a key another expiry, or none.
-pub(super) fn touch(key: Key, condition: Condition, expires_at_ms: Option<u64>, now_ms: u64) -> Write {
-    Write::Touch { key, condition, ttl_ms: expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms).max(1)) }
 }
 
 /// The condition that the key exists.

@@ -1,7 +1,7 @@
-//! Buffers the reads and writes of commands until they are committed as one batch.
+//! Buffers the reads and writes of one command, script or `EXEC`, until they join the [batch] of a turn.
 //!
-//! A command's function reads from one [view](super::views) and from the earlier writes of its transaction. Every read
-//! of the store that it writes becomes a condition of the batch, so the transactions of one store are serializable.
+//! A command's function reads the earlier writes of its transaction, then those of the batch, and then one
+//! [view](super::views). Every read of that view becomes a condition, so the transactions of one store are serializable.
 //! Reads of the other store are not checked again. Neither are listings and counts below `FEATURE_LEVEL_ACCESS`.
 
 use std::{
@@ -12,7 +12,7 @@ use std::{
 
 use service::Service;
 use state::{
-    api_keys::Caller,
+    api_keys::{Caller, WhenFull},
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     ids::{Keyspace, ScopeId},
     kv::{Key, Page, PageStart, Value},
@@ -28,10 +28,15 @@ use super::{
     views::{Abort, KeyPage, Views},
 };
 
+mod batch;
 mod commit;
 mod limits;
 
-pub(super) use self::commit::Commit;
+pub(super) use self::batch::Batch;
+use self::batch::Effects;
+
+/// A transaction that deletes this many keys gets more time, and may list more keys.
+pub(super) const BULK_KEYS_MIN: usize = 1_000;
 
 /// A key's value and expiry, as a transaction sees them.
 #[derive(Clone, Debug)]
@@ -43,38 +48,100 @@ pub(super) struct Entry {
 
 #[derive(Clone, Debug)]
 enum Content {
-    /// The value is the one in the view. A `Row` holds `None` to save memory, and reads the view again.
-    Stored(Option<Stored>),
+    /// A value of the view.
+    Stored(Stored),
+    /// A value of the view that a row refers to without holding it, so that reading many values takes no memory.
+    InView {
+        bytes: usize,
+    },
     New(Value),
 }
 
 impl Entry {
     pub(super) fn value(&self) -> &[u8] {
         match &self.content {
-            Content::Stored(stored) => stored.as_ref().map_or(&[], Stored::value),
+            Content::Stored(stored) => stored.value(),
+            Content::InView { .. } => &[],
             Content::New(value) => value.as_bytes(),
         }
     }
 
+    fn value_bytes(&self) -> usize {
+        if let Content::InView { bytes } = self.content { bytes } else { self.value().len() }
+    }
+
     fn of(stored: Stored) -> Self {
         let expires_at_ms = store::expires_at_ms(&stored);
-        Self { content: Content::Stored(Some(stored)), expires_at_ms }
+        Self { content: Content::Stored(stored), expires_at_ms }
     }
 }
 
 /// A key that the transaction has read or written.
 #[derive(Default)]
 struct Row {
-    /// The key's version in the view; `None` if the view was not read.
-    seen: Option<Seen>,
+    base: Base,
+    /// The key before the transaction, if it existed and `base` is not [`Base::Unread`].
+    before: Option<Before>,
     /// The key's current entry in the transaction.
     entry: Option<Entry>,
-    /// Whether the transaction has written the key.
-    is_changed: bool,
-    /// Whether a command has read the key's entry in the view. Otherwise only its existence matters.
+    change: Change,
+    /// Whether a command has read the key's former entry. Otherwise only its existence matters.
     was_read: bool,
     /// Whether a command has deleted the key, or found it absent when it tried to.
     was_deleted: bool,
+}
+
+/// Where a transaction found a key's former entry.
+#[derive(Clone, Copy, Default)]
+enum Base {
+    /// Nowhere: it wrote the key without reading it.
+    #[default]
+    Unread,
+    /// In the view, with this version.
+    View(Seen),
+    /// In the batch.
+    Batch,
+}
+
+#[derive(Clone, Copy)]
+struct Before {
+    value_bytes: usize,
+    expires_at_ms: Option<u64>,
+}
+
+impl Before {
+    fn of(entry: &Entry) -> Self {
+        Self { value_bytes: entry.value_bytes(), expires_at_ms: entry.expires_at_ms }
+    }
+}
+
+/// What a transaction has written to a key.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
+    #[default]
+    None,
+    Expiry,
+    /// It has set or deleted the key.
+    Value,
+}
+
+impl Row {
+    /// Looks a key up in the batch, and then in the view.
+    fn find(
+        views: &Views,
+        batch: Option<&Batch>,
+        (store, scope): (Keyspace, ScopeId),
+        key: &Key,
+    ) -> Result<Self, Abort> {
+        let (base, entry) = match batch.and_then(|batch| batch.get(store, key)) {
+            Some(entry) => (Base::Batch, entry.clone()),
+            None => {
+                let stored = views.get(store, scope, key)?;
+                (Base::View(Seen::of(stored.as_ref())), stored.map(Entry::of).map(Entry::into_small))
+            }
+        };
+        Ok(Self { base, before: entry.as_ref().map(Before::of), entry, ..Self::default() })
+    }
 }
 
 type Rows = BTreeMap<Key, Row>;
@@ -82,14 +149,14 @@ type Rows = BTreeMap<Key, Row>;
 /// The reads and writes of one or more commands.
 pub(super) struct Transaction<'a> {
     views: &'a Views,
-    scope: ScopeId,
-    rights: &'a Rights,
+    /// The earlier transactions of the turn. A command that runs outside a turn only reads, and needs no conditions.
+    batch: Option<&'a Batch>,
+    caller: &'a Caller,
+    service: &'a Service,
     /// The store that commands read and write now.
     pub(super) database: Keyspace,
-    /// Whether reads become conditions. A command that only reads commits nothing, so it needs no conditions.
-    tracks_reads: bool,
-    /// Records reads of the Cache, if the scope allows eviction.
-    access_recorder: Option<&'a Service>,
+    /// Whether the transaction may delete more than [`BULK_KEYS_MIN`] keys.
+    has_extra_time: bool,
     /// The stores of the watched keys.
     watched: Vec<Keyspace>,
     /// The deadline of the running script.
@@ -111,14 +178,15 @@ pub(super) struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    pub(super) fn new(views: &'a Views, caller: &'a Caller, database: Keyspace, tracks_reads: bool) -> Self {
+    /// Begins a transaction that only reads.
+    pub(super) fn new(service: &'a Service, views: &'a Views, caller: &'a Caller, database: Keyspace) -> Self {
         Self {
             views,
-            scope: caller.entity.scope,
-            rights: &caller.rights,
+            batch: None,
+            caller,
+            service,
             database,
-            tracks_reads,
-            access_recorder: None,
+            has_extra_time: false,
             watched: Vec::new(),
             script_deadline: None,
             added_bytes: 0,
@@ -129,21 +197,24 @@ impl<'a> Transaction<'a> {
             deleted_keys: 0,
             deleted_bytes: 0,
             has_read_newer: false,
-            counts_lookups: !tracks_reads,
+            counts_lookups: true,
             hits: 0,
             misses: 0,
         }
     }
 
-    /// Records reads of the Cache with `service`, for eviction.
-    pub(super) fn recording_accesses(mut self, service: Option<&'a Service>) -> Self {
-        self.access_recorder = service;
-        self
+    /// Makes this the next transaction of a turn, which may write.
+    pub(super) fn after(self, batch: &'a Batch, has_extra_time: bool) -> Self {
+        Self { batch: Some(batch), has_extra_time, counts_lookups: false, ..self }
+    }
+
+    pub(super) fn caller(&self) -> &'a Caller {
+        self.caller
     }
 
     /// The caller's scope.
     pub(super) fn scope(&self) -> ScopeId {
-        self.scope
+        self.caller.entity.scope
     }
 
     fn rows(&mut self) -> &mut Rows {
@@ -155,19 +226,19 @@ impl<'a> Transaction<'a> {
 
     /// Which keys the caller may use.
     pub(super) fn rights(&self) -> &'a Rights {
-        self.rights
+        &self.caller.rights
     }
 
     fn permit_read(&self, key: &[u8]) -> Result<(), Error> {
         self.check_deadline()?;
-        if self.rights.may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
+        if self.rights().may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
     }
 
     /// Stops a read that could show an older state than an earlier read did. Without a key, it is a read of the whole scope.
     fn check_order(&mut self, key: Option<&Key>) -> Result<(), Abort> {
         let Some(older) = self.views.older() else { return Ok(()) };
         if self.views.is_aligned() {
-            return self.views.check_alignment(self.database, self.scope, key);
+            return self.views.check_alignment(self.database, self.scope(), key);
         }
         self.has_read_newer |= self.database != older;
         if self.has_read_newer && self.database == older { Err(Abort::NeedsAlignment(older)) } else { Ok(()) }
@@ -195,43 +266,48 @@ impl<'a> Transaction<'a> {
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
-        if let Some(row) = self.rows().get(key) {
-            let mut entry = row.entry.clone();
-            if let Some(Entry { content: Content::Stored(stored), .. }) = &mut entry {
-                *stored = self.views.get(self.database, self.scope, key)?;
+        let (views, batch, place) = (self.views, self.batch, (self.database, self.scope()));
+        let mut entry = match self.rows().get(key) {
+            Some(row) => row.entry.clone(),
+            None if batch.is_none() => {
+                let entry = views.get(place.0, place.1, key)?.map(Entry::of);
+                entry.inspect(|_| self.record_access(key))
             }
-            self.count_lookup(entry.is_some());
-            return Ok(entry);
-        }
-        let stored = self.views.get(self.database, self.scope, key)?;
-        let seen = Seen::of(stored.as_ref());
-        let entry = stored.map(Entry::of);
-        if let Some(service) = self.access_recorder
-            && self.database == Keyspace::Cache
-            && entry.is_some()
+            None => {
+                let row = Row { was_read: true, ..Row::find(views, batch, place, key)? };
+                let entry = row.entry.clone().inspect(|_| self.record_access(key));
+                self.count_added(key.as_bytes().len());
+                self.rows().insert(key.clone(), row);
+                entry
+            }
+        };
+        if let Some(Entry { content: content @ Content::InView { .. }, .. }) = &mut entry
+            && let Some(stored) = views.get(place.0, place.1, key)?
         {
-            service.record_access(self.scope, key);
-        }
-        if self.tracks_reads {
-            self.count_added(key.as_bytes().len());
-            let entry = entry.as_ref().map(Entry::without_stored_value);
-            self.rows().insert(key.clone(), Row { seen: Some(seen), entry, was_read: true, ..Row::default() });
+            *content = Content::Stored(stored);
         }
         self.count_lookup(entry.is_some());
         Ok(entry)
     }
 
+    /// Records a read of the Cache, if the scope allows eviction.
+    fn record_access(&self, key: &Key) {
+        if self.database == Keyspace::Cache && self.caller.entity.cache_when_full == WhenFull::Evict {
+            self.service.record_access(self.scope(), key);
+        }
+    }
+
     /// The key's version in the view, for `WATCH`.
     pub(super) fn see(&self, key: &Key) -> Result<Seen, Abort> {
         self.permit_read(key.as_bytes())?;
-        Ok(Seen::of(self.views.get(self.database, self.scope, key)?.as_ref()))
+        Ok(Seen::of(self.views.get(self.database, self.scope(), key)?.as_ref()))
     }
 
     /// Whether the key still has this version. If so, that becomes a condition of the batch.
     pub(super) fn is_unchanged(&mut self, key: &Key, seen: Seen) -> Result<bool, Abort> {
         self.get(key)?;
         self.watched.push(self.database);
-        Ok(self.see(key)? == seen)
+        Ok(self.rows().get(key).is_some_and(|row| matches!(row.base, Base::View(now) if now == seen)))
     }
 
     /// Sets the key without reading it. An expiry in the past deletes the key.
@@ -243,7 +319,7 @@ impl<'a> Transaction<'a> {
         let entry = Some(Entry { content: Content::New(value), expires_at_ms });
         let row = self.rows().entry(key).or_default();
         row.entry = entry;
-        row.is_changed = true;
+        row.change = Change::Value;
         Ok(())
     }
 
@@ -257,7 +333,7 @@ impl<'a> Transaction<'a> {
             && let Some(entry) = &mut row.entry
         {
             entry.expires_at_ms = expires_at_ms;
-            row.is_changed = true;
+            row.change = row.change.max(Change::Expiry);
         }
         Ok(())
     }
@@ -267,17 +343,15 @@ impl<'a> Transaction<'a> {
     pub(super) fn delete(&mut self, key: &Key) -> Result<bool, Abort> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
-        let (views, database, scope) = (self.views, self.database, self.scope);
+        let (views, batch, place) = (self.views, self.batch, (self.database, self.scope()));
         let row = match self.rows().entry(key.clone()) {
             btree_map::Entry::Occupied(row) => row.into_mut(),
-            btree_map::Entry::Vacant(row) => {
-                let stored = views.get(database, scope, key)?;
-                let seen = Some(Seen::of(stored.as_ref()));
-                row.insert(Row { seen, entry: stored.map(Entry::of), ..Row::default() })
-            }
+            btree_map::Entry::Vacant(row) => row.insert(Row::find(views, batch, place, key)?),
         };
         let existed = row.entry.take().is_some();
-        row.is_changed |= existed;
+        if existed {
+            row.change = Change::Value;
+        }
         if !std::mem::replace(&mut row.was_deleted, true) {
             self.count_delete(key.as_bytes().len())?;
         }
@@ -289,18 +363,20 @@ impl<'a> Transaction<'a> {
         let key_bytes = key.as_bytes().len();
         let row = self.rows().entry(key).or_default();
         row.entry = None;
-        row.is_changed = true;
+        row.change = Change::Value;
         if !std::mem::replace(&mut row.was_deleted, true) {
             self.count_delete(key_bytes)?;
         }
         Ok(())
     }
 
-    fn count_delete(&mut self, key_bytes: usize) -> Result<(), Error> {
+    fn count_delete(&mut self, key_bytes: usize) -> Result<(), Abort> {
         self.deleted_keys += 1;
         self.deleted_bytes += key_bytes;
-        let fits = self.deleted_keys <= DELETE_KEYS_MAX && self.deleted_bytes <= DELETE_KEY_BYTES_MAX;
-        if fits { Ok(()) } else { Err(Error::TOO_MANY_DELETES) }
+        if self.deleted_keys > DELETE_KEYS_MAX || self.deleted_bytes > DELETE_KEY_BYTES_MAX {
+            return Err(Error::TOO_MANY_DELETES.into());
+        }
+        if self.deleted_keys > BULK_KEYS_MIN && !self.has_extra_time { Err(Abort::NeedsTime) } else { Ok(()) }
     }
 
     /// The time that the transaction gets beyond the usual budget, for the keys that it has deleted.
@@ -317,36 +393,38 @@ impl<'a> Transaction<'a> {
 
     /// The number of keys, including this transaction's changes. Expired keys count until they are removed.
     pub(super) fn count(&mut self) -> Result<u64, Abort> {
-        self.permit_read(b"")?;
-        self.check_order(None)?;
+        self.begin_listing(b"")?;
         self.listed().note_count();
-        let mut count = self.views.count(self.database, self.scope)?;
-        for key in self.changed_keys() {
-            // The count now depends on what a blind write has replaced.
-            let seen = self.see(&key)?;
-            let row = self.rows().get_mut(&key).expect("it was changed");
-            let (existed, exists) = (row.seen.get_or_insert(seen).existed(), row.entry.is_some());
-            count = count.saturating_add(u64::from(exists)).saturating_sub(u64::from(existed));
+        let (views, place) = (self.views, (self.database, self.scope()));
+        let mut count = views.usage(place.0, place.1)?.keys;
+        for (key, row) in self.rows().iter_mut().filter(|(_, row)| row.change != Change::None) {
+            if matches!(row.base, Base::Unread) {
+                // The count now depends on what a blind write has replaced.
+                Row { base: row.base, before: row.before, .. } = Row::find(views, None, place, key)?;
+            }
+            count = count.saturating_add(row.entry.is_some().into()).saturating_sub(row.before.is_some().into());
         }
         Ok(count)
     }
 
-    fn changed_keys(&mut self) -> Vec<Key> {
-        let changed = self.rows().iter().filter(|(_, row)| row.is_changed);
-        changed.map(|(key, _)| key.clone()).collect()
+    /// Checks that the keys with this prefix may be listed now. A listing is a condition on the state before the
+    /// batch's first write, so its transaction must be the first that writes.
+    fn begin_listing(&mut self, prefix: &[u8]) -> Result<(), Abort> {
+        self.permit_read(prefix)?;
+        self.check_order(None)?;
+        if self.batch.is_some_and(|batch| !batch.is_empty()) { Err(Abort::NeedsOwnTurn) } else { Ok(()) }
     }
 
     /// Lists the keys with this prefix after `start`. Scans at most `keys_max` keys.
     pub(super) fn keys(&mut self, prefix: &[u8], start: PageStart, keys_max: u32) -> Result<KeyPage, Abort> {
-        self.permit_read(prefix)?;
-        self.check_order(None)?;
+        self.begin_listing(prefix)?;
         let after = if let PageStart::After(after) = &start { after.clone() } else { Vec::new() };
         let page = Page::unbounded(prefix, start, keys_max);
-        let (mut keys, last) = self.views.keys(self.database, self.scope, &page)?;
+        let (mut keys, last) = self.views.keys(self.database, self.scope(), &page)?;
         let first = Key::new(prefix.max(&after), usize::MAX).map_or(Bound::Unbounded, Bound::Included);
         let is_here = |key: &[u8]| key.starts_with(prefix) && last.as_ref().is_none_or(|last| key <= &last[..]);
         let here = self.rows().range((first, Bound::Unbounded)).take_while(|(key, _)| is_here(key.as_bytes()));
-        let changed = here.filter(|(key, row)| row.is_changed && key.as_bytes() > &after[..]);
+        let changed = here.filter(|(key, row)| row.change != Change::None && key.as_bytes() > &after[..]);
         let changed: Vec<(Vec<u8>, bool)> =
             changed.map(|(key, row)| (key.as_bytes().to_vec(), row.entry.is_some())).collect();
         for (key, exists) in changed {

@@ -12,7 +12,7 @@ use state::{
     ids::{Keyspace, ScopeId, Slot},
     kv::{Invalid, Key, Page},
     listing::{Budget, Listed, Listing},
-    query::Stored,
+    query::{Stored, Usage},
 };
 use tokio::time::Instant;
 
@@ -32,6 +32,12 @@ pub(super) enum Abort {
     NeedsAlignment(Keyspace),
     /// It has read a key that has expired by the leader's clock, but not yet by the time in the log.
     HasExpired(Keyspace, Slot),
+    /// It cannot commit together with earlier transactions.
+    NeedsOwnTurn,
+    /// It writes to another store than its turn does.
+    OtherStore,
+    /// It deletes many keys, and its connection does not wait long enough for that.
+    NeedsTime,
 }
 
 impl From<Error> for Abort {
@@ -80,8 +86,35 @@ pub(super) struct Views {
 }
 
 impl Views {
+    /// Takes the views that an aborted command needs for its next try. If an error aborted it, returns that error.
+    pub(super) async fn provide(
+        &mut self,
+        service: &Service,
+        scope: ScopeId,
+        need: Abort,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        match need {
+            Abort::Error(error) => Err(error),
+            Abort::NeedsView(keyspace) => self.take(service, keyspace, deadline).await,
+            Abort::NeedsAlignment(_) if Instant::now() >= deadline => Err(Error::Contended),
+            Abort::NeedsAlignment(keyspace) => Box::pin(self.align(service, keyspace, deadline)).await,
+            Abort::HasExpired(keyspace, slot) => {
+                Box::pin(self.pass_time(service, (keyspace, scope, slot), deadline)).await
+            }
+            Abort::NeedsOwnTurn | Abort::OtherStore | Abort::NeedsTime => {
+                Err(service::Error::Internal(format!("no view helps a command that was aborted with {need:?}")).into())
+            }
+        }
+    }
+
+    /// Whether there is a view of this store.
+    pub(super) fn has(&self, keyspace: Keyspace) -> bool {
+        self.view(keyspace).is_ok()
+    }
+
     /// Takes a linearizable view of a store: it includes all writes that were acknowledged before.
-    pub(super) async fn take(&mut self, service: &Service, keyspace: Keyspace, deadline: Instant) -> Result<(), Error> {
+    async fn take(&mut self, service: &Service, keyspace: Keyspace, deadline: Instant) -> Result<(), Error> {
         let reader = service.reader(keyspace, Consistency::Linearizable, deadline).await?;
         let now_ms = service.now_ms(keyspace)?;
         self.insert(keyspace, View { reader, now_ms });
@@ -90,12 +123,7 @@ impl Views {
 
     /// Takes a view of the other store between two views of `keyspace`. A key that is the same in those two was also so in
     /// between, so both stores can be read as of the moment of the middle view.
-    pub(super) async fn align(
-        &mut self,
-        service: &Service,
-        keyspace: Keyspace,
-        deadline: Instant,
-    ) -> Result<(), Error> {
+    async fn align(&mut self, service: &Service, keyspace: Keyspace, deadline: Instant) -> Result<(), Error> {
         let witness = service.reader(keyspace, Consistency::Linearizable, deadline).await?;
         self.take(service, other(keyspace), deadline).await?;
         self.take(service, keyspace, deadline).await?;
@@ -123,7 +151,7 @@ impl Views {
     /// Takes a new view after a key has expired.
     ///
     /// The current time is committed first: see [`Service::unless_expired`].
-    pub(super) async fn pass_time(
+    async fn pass_time(
         &mut self,
         service: &Service,
         (keyspace, scope, slot): (Keyspace, ScopeId, Slot),
@@ -198,9 +226,9 @@ impl Views {
         }
     }
 
-    /// How many keys the scope has. Some that have just expired may be among them, as in Redis.
-    pub(super) fn count(&self, keyspace: Keyspace, scope: ScopeId) -> Result<u64, Abort> {
-        Ok(self.view(keyspace)?.reader.usage(scope)?.keys)
+    /// The scope's usage. Keys that have just expired may still count, as in Redis.
+    pub(super) fn usage(&self, keyspace: Keyspace, scope: ScopeId) -> Result<Usage, Abort> {
+        Ok(self.view(keyspace)?.reader.usage(scope)?)
     }
 
     /// The condition that the same keys would be listed again.

@@ -219,14 +219,10 @@ async fn serve(
         stopping.clone(),
         requests.clone(),
     ));
+    // A node without a Redis listener still executes the commands that other nodes forward to it.
+    let redis = Redis::new(app.service.clone(), requests.clone());
     let resp = resp.map(|listener| {
-        tokio::spawn(listen::serve(
-            listener,
-            Redis::new(app.service.clone()),
-            public_options,
-            stopping.clone(),
-            requests,
-        ))
+        tokio::spawn(listen::serve(listener, redis.listener(), public_options, stopping.clone(), requests))
     });
     let resp = async move {
         if let Some(resp) = resp {

@@ -33,6 +33,7 @@ pub mod backups;
 mod class;
 mod clear;
 mod error;
+mod leader;
 pub mod metrics;
 mod read;
 mod reclaim;

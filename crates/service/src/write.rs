@@ -7,7 +7,7 @@
 
 use std::{iter, slice, sync::Arc, time::Duration};
 
-use consensus::OnFollower;
+use consensus::{OnFollower, WriteHold};
 use state::{
     api_keys::{Caller, WhenFull},
     applied::{FEATURE_LEVEL_BULK, FEATURE_LEVEL_FIRST},
@@ -32,6 +32,8 @@ pub struct WriteRequest<'a> {
     pub deadline: Instant,
     /// Whether the client's protocol can redirect it to the leader.
     pub follows_redirects: bool,
+    /// The caller's hold on its scope, which these writes pass.
+    pub hold: Option<&'a WriteHold>,
 }
 
 /// The results of writes that were not refused as a whole.
@@ -122,7 +124,7 @@ impl Service {
     /// The index comes second, so that the check sees all changes up to that index. A later change that revokes
     /// anything commits a fence with a higher index before it is acknowledged, and the fence refuses the write.
     fn admit<'a>(&'a self, request: WriteRequest<'a>) -> Result<Admitted<'a>, Error> {
-        let WriteRequest { caller, keyspace, deadline, follows_redirects } = request;
+        let WriteRequest { caller, keyspace, deadline, follows_redirects, hold } = request;
         let (cache, control_index) = match keyspace {
             Keyspace::Values => (None, 0),
             Keyspace::Cache => {
@@ -132,7 +134,7 @@ impl Service {
         };
         self.callers.renew(caller)?;
         let on_follower = if follows_redirects { self.cluster.on_follower } else { OnFollower::Forward };
-        Ok(Admitted { service: self, cache, control_index, caller: &caller.caller, deadline, on_follower })
+        Ok(Admitted { service: self, cache, control_index, caller: &caller.caller, deadline, on_follower, hold })
     }
 }
 
@@ -145,6 +147,7 @@ struct Admitted<'a> {
     caller: &'a Caller,
     deadline: Instant,
     on_follower: OnFollower,
+    hold: Option<&'a WriteHold>,
 }
 
 impl Admitted<'_> {
@@ -224,9 +227,12 @@ impl Admitted<'_> {
     }
 
     async fn submit(&self, command: Command) -> Result<Outcome, Error> {
-        let outcome = match &self.cache {
-            None => self.service.values.submit_as(command, self.deadline, self.on_follower).await,
-            Some(cache) => cache.group.submit_as(command, self.deadline, self.on_follower).await,
+        let (values, deadline) = (&self.service.values, self.deadline);
+        let outcome = match (&self.cache, self.hold) {
+            (None, None) => values.submit_as(command, deadline, self.on_follower).await,
+            (None, Some(hold)) => values.submit_held(command, deadline, hold).await,
+            (Some(cache), None) => cache.group.submit_as(command, deadline, self.on_follower).await,
+            (Some(cache), Some(hold)) => cache.group.submit_held(command, deadline, hold).await,
         };
         match outcome {
             Err(consensus::Error::NotLeader(_)) => {

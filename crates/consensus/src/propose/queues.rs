@@ -15,6 +15,7 @@ use super::{
     batcher::Batcher,
     fair_queue::FairQueue,
     forward::Forwarder,
+    hold::Holds,
     pending_command::{CommandQueue, CommandResult, CommandSize, PendingCommand},
     queue_limit::QueueLimit,
 };
@@ -37,6 +38,7 @@ pub(crate) struct ProposalQueues {
     /// The queues that forward commands when another member is the leader.
     forwarder: Forwarder,
     limit: QueueLimit,
+    holds: Arc<Holds>,
     /// Limits the entries in flight. The batcher holds one permit per entry until the entry's result is known.
     in_flight: Arc<Semaphore>,
 }
@@ -54,7 +56,7 @@ impl ProposalQueues {
         let queue = FairQueue::new(queue);
         let batcher = Batcher { raft, queue, in_flight: in_flight.clone(), backpressure, time };
         tokio::spawn(batcher.run());
-        Self { local, forwarder, limit: QueueLimit::default(), in_flight }
+        Self { local, forwarder, limit: QueueLimit::default(), holds: Arc::default(), in_flight }
     }
 
     /// Waits, for at most `wait_max`, until every entry that this member has proposed has a result.
@@ -67,6 +69,11 @@ impl ProposalQueues {
     /// The queue of this member's own batcher.
     pub(crate) fn local(&self) -> &CommandQueue {
         &self.local
+    }
+
+    /// The scopes whose writes must wait before they enter the local queue.
+    pub(crate) fn holds(&self) -> &Arc<Holds> {
+        &self.holds
     }
 
     /// The queue that forwards this command to `leader`. It depends on the command's size.

@@ -9,11 +9,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use state::{command::Command, encoding::EncodedOutcome, outcome::Outcome};
+use state::{command::Command, encoding::EncodedOutcome, ids::ScopeId, outcome::Outcome};
 use storage::Engine;
 use tokio::time::{Instant, timeout_at};
 
-use super::pending_command::{CommandQueue, CommandResult, Failed};
+use super::{
+    hold::WriteHold,
+    pending_command::{CommandQueue, CommandResult, Failed},
+};
 use crate::{
     Error,
     disk_space::is_vital,
@@ -24,6 +27,8 @@ use crate::{
 
 /// How long a command waits for a leader to be known.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How long a forwarded command waits for a hold. The other commands of its message, of any scope, wait as long.
+const FORWARDED_HOLD_MAX: Duration = Duration::from_millis(10);
 
 /// How a member that is not the leader handles a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +72,14 @@ impl<E: Engine> Group<E> {
             let answer = match self.leader() {
                 Leader::Itself => match self.precheck(&command) {
                     Some(refusal) => Ok(refusal),
-                    None => self.enqueue_here(command, deadline).await,
+                    None => {
+                        if let Some(held) = self.proposals().holds().on(&command)
+                            && !Box::pin(held.ends_by(deadline)).await
+                        {
+                            return Err(Error::Overloaded);
+                        }
+                        self.enqueue_here(command, deadline).await
+                    }
                 },
                 Leader::Other(id, _) if on_follower == OnFollower::Refuse => return Err(Error::NotLeader(Some(id))),
                 Leader::Other(id, peer) => {
@@ -85,6 +97,24 @@ impl<E: Engine> Group<E> {
         }
     }
 
+    /// Holds back the scope's writes, if this member is the leader.
+    pub fn hold_writes(&self, scope: ScopeId) -> Option<WriteHold> {
+        matches!(self.leader(), Leader::Itself).then(|| self.proposals().holds().take(scope))
+    }
+
+    /// Submits a command of the hold's owner, ahead of the writes that wait. It is never forwarded.
+    ///
+    /// # Errors
+    /// As [`Group::submit`].
+    pub async fn submit_held(&self, command: Command, deadline: Instant, _: &WriteHold) -> Result<Outcome, Error> {
+        self.enqueue_here(command, deadline).await.map_err(|failed| failed.error)
+    }
+
+    /// The leader, if it is known and is another member.
+    pub fn other_leader(&self) -> Option<(MemberId, Peer)> {
+        if let Leader::Other(id, peer) = self.leader() { Some((id, peer)) } else { None }
+    }
+
     /// Proposes the commands that a follower forwarded. If this member is not the leader, it refuses them and never
     /// forwards them again.
     pub(crate) async fn propose_forwarded(&self, forwarded: Forwarded) -> Answer {
@@ -99,6 +129,12 @@ impl<E: Engine> Group<E> {
 
     /// Proposes a command on this member. Fails if the member is not the leader.
     async fn propose(&self, command: Command, deadline: Instant) -> Result<EncodedOutcome, Error> {
+        if let Some(held) = self.proposals().holds().on(&command)
+            && !Box::pin(held.ends_by(deadline.min(Instant::now() + FORWARDED_HOLD_MAX))).await
+        {
+            // Followers of every release send a command again after this error.
+            return Err(Error::NoLeader);
+        }
         let encode = command.outcome_encoder();
         self.enqueue_here(command, deadline).await.map(encode).map_err(|failed| failed.error)
     }

@@ -188,7 +188,8 @@ async fn change(mut call: KnownCall<'_>, change: Change) -> Result<Response, Err
             | Told::Process { .. }
             | Told::Time { .. }
             | Told::FeatureLevel(_)
-            | Told::Program(_) => {
+            | Told::Program(_)
+            | Told::Executed(_) => {
                 return Err(service::Error::OutcomeUnknown.into());
             }
         }

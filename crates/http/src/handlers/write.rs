@@ -188,7 +188,13 @@ pub(super) async fn write_many(
 }
 
 fn request<'a>(call: &'a mut KnownCall<'_>, keyspace: Keyspace) -> WriteRequest<'a> {
-    WriteRequest { deadline: call.call.deadline(), caller: &mut call.known, keyspace, follows_redirects: true }
+    WriteRequest {
+        deadline: call.call.deadline(),
+        caller: &mut call.known,
+        keyspace,
+        follows_redirects: true,
+        hold: None,
+    }
 }
 
 /// Builds the response to a write of the JSON routes.

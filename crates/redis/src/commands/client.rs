@@ -21,7 +21,6 @@ pub(super) fn echo(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
 pub(super) fn select(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let database = database(args[1])?;
     call.transaction.database = database;
-    call.session.database = database;
     call.ok()
 }
 
@@ -37,17 +36,17 @@ pub(super) fn no_subcommand(_: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> 
 }
 
 pub(super) fn id(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
-    let id = call.session.id;
+    let id = call.session()?.id;
     call.integer(id)
 }
 
 pub(super) fn get_name(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
-    let name = call.session.name.clone();
+    let name = call.session()?.name.clone();
     call.bytes_or_null(Some(name.as_bytes()).filter(|name| !name.is_empty()))
 }
 
 pub(super) fn set_name(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
-    call.session.name = client_name(args[2])?;
+    call.session()?.name = client_name(args[2])?;
     call.ok()
 }
 
@@ -58,9 +57,9 @@ pub(crate) fn client_name(name: &[u8]) -> Result<String, Error> {
 
 pub(super) fn set_info(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     if is(args[2], "LIB-NAME") {
-        call.session.library.name = plain_text(args[3], "LIB-NAME")?;
+        call.session()?.library.name = plain_text(args[3], "LIB-NAME")?;
     } else if is(args[2], "LIB-VER") {
-        call.session.library.version = plain_text(args[3], "LIB-VER")?;
+        call.session()?.library.version = plain_text(args[3], "LIB-VER")?;
     } else {
         let option = String::from_utf8_lossy(args[2]);
         return Err(Error::invalid(format!("Unrecognized option '{option}'")).into());
@@ -80,7 +79,7 @@ fn plain_text(text: &[u8], what: &str) -> Result<String, Error> {
 }
 
 pub(super) fn info(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
-    let Session { id, peer, began, name, library, database, watched, version, .. } = &*call.session;
+    let Session { id, peer, began, name, library, database, watched, version, .. } = &*call.session()?;
     let age_s = began.elapsed().as_secs();
     let resp = match version {
         resp::reply::Version::Resp2 => 2,

@@ -4,12 +4,13 @@ use crate::{
     cursors::{self, Resume},
     errors::Error,
     glob, integer,
+    time_budget::last_moment,
     views::Abort,
 };
 use state::kv::PageStart;
 use tokio::time::Instant;
 
-use super::{Args, Call, is, script::last_moment};
+use super::{Args, Call, is};
 
 /// The maximum number of keys that are read in one page.
 const PAGE_KEYS: u32 = 1_000;

@@ -1,104 +1,119 @@
 //! `EVAL`, `EVALSHA` and `SCRIPT`: the commands for Lua scripts.
 //!
-//! 1. Scripts on one node that name the same keys [wait for each other](crate::key_locks).
+//! 1. The node that receives a script compiles it, and keeps its source in a [cache]. An [`Invocation`] has the source
+//!    and the arguments, so the [executor](crate::executor) can run it on any node.
 //! 2. The crate [`lua`] runs the script in a sandbox, with limits on its instructions, memory and time.
 //! 3. The script's [commands](calls) share one transaction, like those of an `EXEC`. So a script is atomic, and only its
 //!    writes are replicated. If the data that it read has changed by the time of the commit, the script runs again.
 //! 4. If the script raises an error, its earlier writes are committed, as in Redis. If it is stopped at a limit,
 //!    nothing is written.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use lua::{Bounds, Digest, Interpreters, Script};
-use state::ids::{Keyspace, ScopeId};
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::Instant,
-};
+use serde::{Deserialize, Serialize};
+use state::ids::ScopeId;
+use tokio::time::Instant;
 
 use self::calls::Commands;
 use super::{Args, Call};
-use crate::{
-    errors::Error,
-    integer,
-    key_locks::{Held, KeyLocks},
-    views::Abort,
-};
+use crate::{Redis, errors::Error, integer, time_budget::last_moment, views::Abort, words::Words};
 
 mod cache;
 mod calls;
 
-/// The part of a command's time budget that is reserved for the commit.
-const STORE_TIME_MIN: Duration = Duration::from_millis(150);
 /// The maximum length of a script, in bytes.
 const SCRIPT_BYTES_MAX: usize = 256 * 1024;
 
 /// The state that all scripts of a node share.
+#[derive(Default)]
 pub(crate) struct Scripts {
     remembered: cache::Scripts,
     interpreters: Interpreters,
-    pub(crate) key_locks: KeyLocks,
-    /// One lock per tenant, so that a tenant holds at most one permit of `places`.
-    turns: KeyLocks,
-    /// Limits how many scripts run at once on the node.
-    places: Semaphore,
 }
 
 impl Scripts {
-    pub(crate) fn new(at_once: usize) -> Self {
-        Self {
-            remembered: cache::Scripts::default(),
-            interpreters: Interpreters::default(),
-            key_locks: KeyLocks::default(),
-            turns: KeyLocks::default(),
-            places: Semaphore::new(at_once),
-        }
-    }
-
-    /// Waits until a script of this tenant may run. The caller releases the guards before it commits, so that the next
-    /// script runs during the commit.
-    pub(crate) async fn turn(&self, scope: ScopeId) -> (Held<'_>, SemaphorePermit<'_>) {
-        let turn = self.turns.lock(scope, Keyspace::Values, &[]).await;
-        (turn, self.places.acquire().await.expect("the semaphore is never closed"))
+    /// Looks a tenant's script up in this node's cache.
+    pub(crate) fn find(&self, scope: ScopeId, digest: Digest) -> Option<Source> {
+        self.remembered.get(scope, digest).map(|text| Source::new(digest, text))
     }
 }
 
-/// `EVAL` and `EVAL_RO`
-pub(super) fn eval(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
-    let (keys, rest) = split(args)?;
-    let (scope, digest) = (call.transaction.scope(), Digest::of(args[1]));
-    run(call, args, digest, args[1], (keys, rest))?;
-    call.redis.scripts.remembered.remember(scope, digest, args[1]);
-    Ok(())
+/// A script's text and its SHA-1.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Source {
+    digest: [u8; 20],
+    text: Arc<[u8]>,
 }
 
-/// `EVALSHA` and `EVALSHA_RO`
-pub(super) fn eval_remembered(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
-    let (keys, rest) = split(args)?;
-    let found = Digest::parse(args[1]).and_then(|digest| Some((digest, find(call, digest)?)));
-    let (digest, text) = found.ok_or(Error::NO_SCRIPT)?;
-    run(call, args, digest, &text, (keys, rest))
+impl Source {
+    pub(crate) fn new(digest: Digest, text: Arc<[u8]>) -> Self {
+        Self { digest: digest.0, text }
+    }
+
+    pub(crate) fn digest(&self) -> Digest {
+        Digest(self.digest)
+    }
 }
 
-fn find(call: &Call<'_>, digest: Digest) -> Option<Arc<[u8]>> {
-    call.redis.scripts.remembered.get(call.transaction.scope(), digest)
+/// One call of a script.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Invocation {
+    source: Source,
+    /// `KEYS`, and then `ARGV`.
+    words: Words,
+    keys: usize,
+    is_readonly: bool,
 }
 
-/// `SCRIPT LOAD`
-pub(super) fn load(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
-    let (code, _) = first_line(args[2])?;
-    let digest = Digest::of(args[2]);
+impl Invocation {
+    pub(crate) fn bytes(&self) -> usize {
+        self.source.text.len() + self.words.bytes()
+    }
+}
+
+/// How a command names its script.
+pub(crate) enum Named<'a> {
+    Text(&'a [u8]),
+    Digest(Digest),
+}
+
+/// Parses `EVAL`, `EVALSHA` or a read-only variant. Returns the script's name, and a function that completes the
+/// invocation with the script's source.
+pub(crate) fn parse<'a>(args: Args<'a>) -> Result<(Named<'a>, impl FnOnce(Source) -> Invocation + use<'a>), Error> {
+    let keys = integer::argument(args[2])?;
+    let keys = usize::try_from(keys).map_err(|_| Error::invalid("Number of keys can't be negative".to_owned()))?;
+    if keys > args.len() - 3 {
+        return Err(Error::invalid("Number of keys can't be greater than number of args".to_owned()));
+    }
+    let (name, suffix) = (args[0], &args[0][args[0].len() - 3..]);
+    let named = if name.get(.."evalsha".len()).is_some_and(|start| start.eq_ignore_ascii_case(b"evalsha")) {
+        Named::Digest(Digest::parse(args[1]).ok_or(Error::NO_SCRIPT)?)
+    } else {
+        Named::Text(args[1])
+    };
+    let is_readonly = suffix.eq_ignore_ascii_case(b"_ro");
+    Ok((named, move |source| Invocation { source, words: Words::new(&args[3..]), keys, is_readonly }))
+}
+
+pub(crate) fn check_length(text: &[u8]) -> Result<(), Error> {
+    if text.len() > SCRIPT_BYTES_MAX { Err(Error::invalid("a script has at most 256 KiB".to_owned())) } else { Ok(()) }
+}
+
+/// Checks that a script compiles, and adds it to the node's cache. It may take as long as running a script.
+pub(crate) fn compile(redis: &Redis, scope: ScopeId, source: &Source, deadline: Instant) -> Result<(), Error> {
+    let (code, _) = first_line(&source.text)?;
     let compiled =
-        call.redis.scripts.interpreters.compile(call.transaction.scope().0.as_u128(), bounds(call), digest, code);
+        redis.scripts.interpreters.compile(scope.0.as_u128(), bounds(redis, deadline), source.digest(), code);
     compiled.map_err(refusal)?;
-    call.redis.scripts.remembered.remember(call.transaction.scope(), digest, args[2]);
-    call.reply().bytes(digest.to_string().as_bytes());
+    redis.scripts.remembered.remember(scope, source.digest(), &source.text);
     Ok(())
 }
 
 /// `SCRIPT EXISTS`
 pub(super) fn exist(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
-    let known = |text: &&[u8]| Digest::parse(text).is_some_and(|digest| find(call, digest).is_some());
+    let (scripts, scope) = (&call.redis.scripts, call.transaction.scope());
+    let known = |text: &&[u8]| Digest::parse(text).is_some_and(|digest| scripts.find(scope, digest).is_some());
     let known: Vec<bool> = args[2..].iter().map(known).collect();
     let mut reply = call.reply();
     reply.array(known.len());
@@ -117,38 +132,24 @@ pub(super) fn flush(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     Ok(())
 }
 
-/// Splits the arguments of `EVAL` into `KEYS` and `ARGV`. Both are empty for `SCRIPT LOAD`.
-pub(crate) fn split<'a>(args: Args<'a>) -> Result<(Args<'a>, Args<'a>), Error> {
-    if args[0].eq_ignore_ascii_case(b"script") {
-        return Ok((&[], &[]));
-    }
-    let count = integer::argument(args[2])?;
-    let count = usize::try_from(count).map_err(|_| Error::invalid("Number of keys can't be negative".to_owned()))?;
-    let too_many = || Error::invalid("Number of keys can't be greater than number of args".to_owned());
-    args[3..].split_at_checked(count).ok_or_else(too_many)
-}
-
-fn run(
-    call: &mut Call<'_>,
-    words: Args<'_>,
-    digest: Digest,
-    text: &[u8],
-    (keys, args): (Args<'_>, Args<'_>),
-) -> Result<(), Abort> {
-    // Request a view now. Otherwise the script's first command would request one, and the script would have to restart.
-    call.transaction.now_ms()?;
-    let (code, is_readonly) = first_line(text)?;
-    let is_readonly = is_readonly || words[0].to_ascii_lowercase().ends_with(b"_ro");
+/// Runs a script as part of the call's transaction.
+pub(crate) fn run(call: &mut Call<'_>, invocation: &Invocation) -> Result<(), Abort> {
+    call.transaction.check_size(2 * call.reply_bytes_max())?;
+    let (code, is_readonly) = first_line(&invocation.source.text)?;
+    let is_readonly = is_readonly || invocation.is_readonly;
+    let words = invocation.words.args();
+    let (keys, args) = words.split_at_checked(invocation.keys).ok_or(Error::SYNTAX)?;
     let script = Script {
-        digest,
+        digest: invocation.source.digest(),
         code,
         keys,
         args,
         random_seed: call.redis.service.env.random_u64(),
-        reply_version: call.session.version,
+        reply_version: call.version,
         reply_bytes_max: call.reply_bytes_max(),
     };
-    let (interpreters, scope, bounds) = (&call.redis.scripts.interpreters, call.transaction.scope(), bounds(call));
+    let (interpreters, scope) = (&call.redis.scripts.interpreters, call.transaction.scope());
+    let bounds = bounds(call.redis, call.deadline);
     let database = call.transaction.database;
     call.transaction.script_deadline = Some(bounds.deadline);
     let mut commands = Commands::new(call, is_readonly);
@@ -160,7 +161,6 @@ fn run(
     call.transaction.script_deadline = None;
     // The script may have selected another database.
     call.transaction.database = database;
-    call.session.database = database;
     call.out.extend(reply?);
     Ok(())
 }
@@ -168,9 +168,6 @@ fn run(
 /// Parses an optional shebang line such as `#!lua flags=no-writes`. Returns the code, and whether the script is
 /// read-only.
 fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
-    if text.len() > SCRIPT_BYTES_MAX {
-        return Err(Error::invalid("a script has at most 256 KiB".to_owned()));
-    }
     if !text.starts_with(b"#!") {
         return Ok((text, false));
     }
@@ -198,13 +195,8 @@ fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
     Ok((&text[end..], is_readonly))
 }
 
-fn bounds(call: &Call<'_>) -> Bounds {
-    Bounds { deadline: last_moment(call.deadline), value_bytes_max: call.value_bytes_max() }
-}
-
-/// The time by which a script or scan must finish, so that its command can commit and reply by `deadline`.
-pub(crate) fn last_moment(deadline: Instant) -> Instant {
-    deadline - STORE_TIME_MIN
+fn bounds(redis: &Redis, deadline: Instant) -> Bounds {
+    Bounds { deadline: last_moment(deadline), value_bytes_max: redis.service.bounds.value_bytes_max }
 }
 
 fn refusal(error: lua::Error) -> Error {

@@ -20,7 +20,7 @@ use crate::{
 };
 
 pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
-    let Quotas { memory_bytes, policy, .. } = Quotas::of(call)?;
+    let Quotas { memory_bytes, policy, .. } = Quotas::of(call);
     let memory_bytes = memory_bytes.to_string();
     let mut settings = vec![
         ("save", ""),
@@ -50,14 +50,14 @@ struct Quotas {
 }
 
 impl Quotas {
-    fn of(call: &Call<'_>) -> Result<Self, Error> {
-        let entity = &call.session.caller.as_ref().ok_or(Error::NoAuth)?.caller.entity;
+    fn of(call: &Call<'_>) -> Self {
+        let entity = &call.transaction.caller().entity;
         let quota = |bytes| if entity.scope == ScopeId::ROOT { 0 } else { bytes };
-        Ok(Self {
+        Self {
             memory_bytes: quota(entity.limits.bytes_in_memory),
             disk_bytes: quota(entity.limits.bytes_on_disk),
             policy: if entity.cache_when_full == WhenFull::Evict { "allkeys-lru" } else { "noeviction" },
-        })
+        }
     }
 }
 
@@ -124,24 +124,24 @@ fn server(call: &mut Call<'_>) -> Result<String, Error> {
 }
 
 fn clients(call: &mut Call<'_>) -> Result<String, Error> {
-    let connected = call.session.meter.totals().connected;
+    let connected = call.redis.statistics.totals(call.transaction.scope()).connected;
     // Blocking commands such as `BLPOP` are not supported, so no client is ever blocked.
     Ok(scope_lines(call, &[("connected_clients", connected), ("blocked_clients", 0)]))
 }
 
 fn memory(call: &mut Call<'_>) -> Result<String, Error> {
-    let Quotas { memory_bytes, policy, .. } = Quotas::of(call)?;
+    let Quotas { memory_bytes, policy, .. } = Quotas::of(call);
     let used = scope_lines(call, &[("used_memory", used_bytes(call, Keyspace::Cache)?)]);
     Ok(format!("{used}maxmemory:{memory_bytes}\r\nmaxmemory_policy:{policy}\r\n"))
 }
 
 fn persistence(call: &mut Call<'_>) -> Result<String, Error> {
     let used = scope_lines(call, &[("insidb_used_disk", used_bytes(call, Keyspace::Values)?)]);
-    Ok(format!("loading:0\r\naof_enabled:1\r\n{used}insidb_maxdisk:{}\r\n", Quotas::of(call)?.disk_bytes))
+    Ok(format!("loading:0\r\naof_enabled:1\r\n{used}insidb_maxdisk:{}\r\n", Quotas::of(call).disk_bytes))
 }
 
 fn stats(call: &mut Call<'_>) -> Result<String, Error> {
-    let totals = call.session.meter.totals();
+    let totals = call.redis.statistics.totals(call.transaction.scope());
     let Traffic { commands, errors, hits, misses, input_bytes, output_bytes } = totals.traffic;
     let evicted = match call.redis.service.local_reader(Keyspace::Cache) {
         Some(AnyReader::Cache(reader)) => reader.evicted_keys(call.transaction.scope())?,

@@ -8,6 +8,7 @@ use crate::{
     errors::Error,
     session::{Session, Watched},
     views::Abort,
+    words::Words,
 };
 
 /// The maximum number of commands, other than deletes, in one transaction. It also bounds the number of watched keys.
@@ -43,14 +44,7 @@ struct Size {
 /// A command that is queued for `EXEC`.
 pub(crate) struct Queued {
     pub(crate) command: &'static Command,
-    args: Vec<Vec<u8>>,
-}
-
-impl Queue {
-    /// The number of keys that the queued commands delete by name.
-    pub(crate) fn deleted_keys(&self) -> usize {
-        self.deletes.count
-    }
+    pub(crate) words: Words,
 }
 
 /// The error for an `EXEC` with the wrong number of arguments.
@@ -60,7 +54,7 @@ pub(super) fn wrong_exec() -> Error {
 }
 
 pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
-    if call.session.watched.len() + args.len() > QUEUED_MAX {
+    if call.session()?.watched.len() + args.len() > QUEUED_MAX {
         return Err(Error::invalid(format!("too many keys: a connection watches fewer than {QUEUED_MAX}")).into());
     }
     let database = call.transaction.database;
@@ -69,17 +63,17 @@ pub(super) fn watch(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
         let key = call.key(key)?;
         let seen = call.transaction.see(&key)?;
         // Watching a key again keeps the state that the first `WATCH` saw.
-        if !call.session.watched.iter().any(|before| before.database == database && before.key == key) {
+        if !call.session()?.watched.iter().any(|before| before.database == database && before.key == key) {
             watched.push(Watched { database, key, seen });
         }
     }
-    call.session.watched.append(&mut watched);
+    call.session()?.watched.append(&mut watched);
     call.ok()
 }
 
 /// `UNWATCH`. Inside `MULTI` it has no effect, because `EXEC` checks the watched keys before it runs any command.
 pub(super) fn unwatch(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
-    call.session.watched.clear();
+    call.session()?.watched.clear();
     call.ok()
 }
 
@@ -105,7 +99,7 @@ pub(crate) fn enqueue(
         _ => count_other(&mut queue.others, args, bytes_max),
     };
     counted.inspect_err(|_| queue.is_spoilt = true)?;
-    queue.commands.push(Queued { command, args: args.iter().map(|arg| arg.to_vec()).collect() });
+    queue.commands.push(Queued { command, words: Words::new(args) });
     Ok(())
 }
 
@@ -129,11 +123,20 @@ fn count_delete(queue: &mut Queue, keys: Args<'_>, reserve: impl FnOnce() -> Res
 }
 
 /// Runs the queued commands for `EXEC`. If a watched key has changed, replies with a null array instead.
-pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watched]) -> Result<(), Abort> {
+///
+/// An [`Error::Invalid`] becomes the reply of its command, and the remaining commands still run. Any other error stops
+/// the whole transaction.
+pub(crate) fn execute<C>(
+    call: &mut Call<'_>,
+    commands: &[C],
+    watched: &[Watched],
+    run: fn(&mut Call<'_>, &C) -> Result<(), Abort>,
+) -> Result<(), Abort> {
     let home = call.transaction.database;
     for Watched { database, key, seen } in watched {
         call.transaction.database = *database;
         if !call.transaction.is_unchanged(key, *seen)? {
+            call.transaction.database = home;
             call.reply().null_array();
             return Ok(());
         }
@@ -141,26 +144,18 @@ pub(crate) fn execute(call: &mut Call<'_>, commands: &[Queued], watched: &[Watch
     call.transaction.database = home;
     let start = call.out.len();
     call.reply().array(commands.len());
-    for Queued { command, args } in commands {
-        let args: Vec<&[u8]> = args.iter().map(|arg| &arg[..]).collect();
-        run(call, command, &args)?;
+    for command in commands {
+        let own_start = call.out.len();
+        match run(call, command) {
+            Err(Abort::Error(error @ Error::Invalid(..))) => {
+                call.out.truncate(own_start);
+                error.write(&mut call.reply());
+            }
+            done => done?,
+        }
         call.check_reply_bytes(start)?;
     }
     Ok(())
-}
-
-/// Runs one queued command. An [`Error::Invalid`] becomes that command's reply, and the remaining commands still run.
-/// Any other error stops the whole transaction.
-fn run(call: &mut Call<'_>, command: &Command, args: Args<'_>) -> Result<(), Abort> {
-    let start = call.out.len();
-    match command.run_with_others(call, args) {
-        Err(Abort::Error(error @ Error::Invalid(..))) => {
-            call.out.truncate(start);
-            error.write(&mut call.reply());
-            Ok(())
-        }
-        done => done,
-    }
 }
 
 /// Removes the queued commands and the watched keys from the session, for `EXEC`. Fails without a `MULTI`, or if a

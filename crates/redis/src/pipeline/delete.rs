@@ -98,7 +98,7 @@ impl Pipeline<'_> {
     }
 
     /// The keys of the step that follows the key `after`.
-    async fn list_step(&self, reader: &AnyReader, after: Option<&Key>) -> Result<Option<Vec<Key>>, Error> {
+    async fn list_step(&mut self, reader: &AnyReader, after: Option<&Key>) -> Result<Option<Vec<Key>>, Error> {
         let start = after.map_or(PageStart::Offset(0), |key| PageStart::After(key.as_bytes().to_vec()));
         let (scope, page) = (self.scope()?, Page::unbounded(Vec::new(), start, u32::MAX));
         let _permit = self.redis.service.in_flight.scans.acquire().await.expect("the semaphore is never closed");

@@ -1,82 +1,169 @@
-//! Collects consecutive commands that are single writes, and submits them as one command of independent writes.
+//! Collects consecutive commands that use keys, and executes them together.
+//!
+//! - Single writes go into the log as one command of independent writes.
+//! - Reads alone run on this node. A follower gathers them too, because a write may follow.
+//! - Any other mix is one request to the [executor](crate::executor).
+//!
+//! Commands that need no store, such as `PING` and `MULTI`, are answered at once. Their replies wait in the connection's
+//! buffer, and the replies of the gathered commands are inserted between them.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use resp::reply::Writer;
 use state::{
     command::{Eviction, Mode, Write},
+    ids::Keyspace,
     outcome::WriteOutcome,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use super::{Answer, Error, PAUSE, Pipeline, Plain, is_failed_condition};
+use super::{Answer, Command, Error, Handler, Load, PAUSE, Pipeline, Plain, is_failed_condition};
+use crate::executor::{Failure, Part, Request, Response, Step};
 
-/// The most writes, and the most bytes, that are submitted together.
+/// The most commands, and the most bytes, that are executed together.
 const GATHERED_MAX: usize = 512;
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
 
-/// Single writes that go to the store together.
+/// What a gathered command does.
+pub(super) enum Kind {
+    /// It only reads.
+    Read,
+    /// It is this single write.
+    Write(Plain),
+    /// Anything else.
+    Other(Load),
+}
+
+/// Commands that have no reply yet.
 #[derive(Default)]
 pub(super) struct Gathered {
+    steps: Vec<Step>,
+    /// For each step, the offset in the connection's buffer at which its reply belongs.
+    offsets: Vec<usize>,
+    /// The steps that are single writes, as such.
     writes: Vec<Write>,
     answers: Vec<Answer>,
+    reads: usize,
+    load: Load,
     bytes: usize,
 }
 
+impl Gathered {
+    pub(super) fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// Drops the commands, and returns the offset of the first reply that is missing.
+    pub(super) fn abandon(&mut self) -> Option<usize> {
+        mem::take(self).offsets.first().copied()
+    }
+}
+
+/// Restores the order of replies while gathered commands are answered.
+struct Order {
+    offsets: Vec<usize>,
+    /// The replies that were buffered after the first gathered command.
+    later: Vec<u8>,
+    /// How many gathered commands have their reply.
+    answered: usize,
+}
+
+impl Order {
+    fn is_done(&self) -> bool {
+        self.answered == self.offsets.len()
+    }
+
+    /// Ends the reply of a gathered command, by appending the replies that come before the next one.
+    fn advance(&mut self, out: &mut Vec<u8>) {
+        if !self.later.is_empty() {
+            let position = |step| self.offsets.get(step).map_or(self.later.len(), |offset| offset - self.offsets[0]);
+            out.extend_from_slice(&self.later[position(self.answered)..position(self.answered + 1)]);
+        }
+        self.answered += 1;
+    }
+}
+
 impl Pipeline<'_> {
-    /// Buffers a write until [`Pipeline::settle`]. A full buffer is submitted at once.
-    pub(super) async fn gather(&mut self, Plain { write, answer }: Plain) {
-        self.gathered.bytes += write.weight_bytes();
-        self.gathered.writes.push(write);
-        self.gathered.answers.push(answer);
-        if self.gathered.writes.len() >= GATHERED_MAX || self.gathered.bytes >= GATHERED_BYTES_MAX {
+    /// Buffers a command until [`Pipeline::settle`]. A full buffer is executed at once.
+    pub(super) async fn gather(&mut self, step: Step, kind: Kind) {
+        let gathered = &mut self.gathered;
+        gathered.bytes += step.bytes();
+        gathered.steps.push(step);
+        gathered.offsets.push(self.out.len());
+        match kind {
+            Kind::Read => gathered.reads += 1,
+            Kind::Write(Plain { write, answer }) => {
+                gathered.writes.push(write);
+                gathered.answers.push(answer);
+            }
+            Kind::Other(load) => gathered.load = gathered.load.max(load),
+        }
+        if gathered.steps.len() >= GATHERED_MAX || gathered.bytes >= GATHERED_BYTES_MAX {
             self.settle().await;
         }
     }
 
-    /// Sends the gathered writes to the store, and answers each.
+    /// Executes the gathered commands, and answers each.
     pub(crate) async fn settle(&mut self) {
-        if !self.gathered.writes.is_empty() {
-            Box::pin(self.write_gathered()).await;
+        if !self.gathered.is_empty() {
+            Box::pin(self.settle_gathered()).await;
         }
     }
 
-    async fn write_gathered(&mut self) {
-        let Gathered { writes, answers, .. } = std::mem::take(&mut self.gathered);
-        let total = writes.len();
-        let (mut writes, mut answers): (Arc<[Write]>, _) = (writes.into(), answers.into_iter());
-        loop {
-            let results = match self.write_independent(writes.clone(), answers.len() < total).await {
-                Ok(results) => results,
-                Err(error) => break answers.for_each(|_| self.refuse(&error)),
-            };
-            let done = results.len();
-            for (result, answer) in results.into_iter().zip(&mut answers) {
-                self.answer(answer, result);
+    async fn settle_gathered(&mut self) {
+        let Gathered { steps, offsets, writes, answers, reads, load, .. } = mem::take(&mut self.gathered);
+        let mut order = Order { later: self.out.split_off(offsets[0]), offsets, answered: 0 };
+        let is_watching: Vec<usize> = (0..steps.len()).filter(|at| steps[*at].is_watching()).collect();
+        let done = if writes.len() == steps.len() {
+            drop(steps);
+            self.settle_writes(writes.into(), &answers, &mut order).await
+        } else if reads == steps.len() || is_lone_delete(&steps) {
+            Box::pin(self.settle_here(&steps, &mut order)).await
+        } else {
+            Box::pin(self.settle_steps(steps.into(), load, &mut order)).await
+        };
+        if let Err(error) = done {
+            while !order.is_done() {
+                self.refuse_for(is_watching.binary_search(&order.answered).is_ok(), &error);
+                order.advance(&mut self.out);
             }
-            if done >= writes.len() {
-                break;
+        }
+    }
+
+    /// Sends the replies so far if they are due, and checks that the next gathered command may still be executed.
+    async fn prepare_next(&mut self, order: &Order) -> Result<(), Error> {
+        if order.answered > 0 && self.has_replies_due() {
+            Box::pin(self.send_early()).await;
+        }
+        if self.budget.skips_rest() { Err(Error::Skipped) } else { Ok(()) }
+    }
+
+    async fn settle_writes(
+        &mut self,
+        mut writes: Arc<[Write]>,
+        answers: &[Answer],
+        order: &mut Order,
+    ) -> Result<(), Error> {
+        self.views.clear();
+        loop {
+            self.prepare_next(order).await?;
+            let (mode, deadline) = (Mode::Independent(Eviction::Off), self.budget.deadline());
+            // Writes that are submitted too late would have an unknown outcome.
+            if order.answered > 0 && Instant::now() + PAUSE >= deadline {
+                return Err(service::Error::Overloaded.into());
+            }
+            // The results may cover only the first writes: see `service::Written::results`.
+            let results = self.write_retrying(writes.clone(), mode, deadline).await?.results;
+            let done = results.len();
+            for result in results {
+                self.answer(answers[order.answered], result);
+                order.advance(&mut self.out);
+            }
+            if order.is_done() {
+                return Ok(());
             }
             writes = writes[done..].into();
         }
-        self.views.clear();
-    }
-
-    /// Returns the results of the first writes: see [`service::Written::results`].
-    async fn write_independent(
-        &mut self,
-        writes: Arc<[Write]>,
-        is_rest: bool,
-    ) -> Result<Vec<Result<WriteOutcome, service::Error>>, Error> {
-        let deadline = self.budget.deadline();
-        // Writes that are submitted too late would have an unknown outcome.
-        if is_rest && Instant::now() + PAUSE >= deadline {
-            return Err(service::Error::Overloaded.into());
-        }
-        if self.budget.skips_rest() {
-            return Err(Error::Skipped);
-        }
-        Ok(self.write_retrying(writes, Mode::Independent(Eviction::Off), deadline).await?.results)
     }
 
     fn answer(&mut self, answer: Answer, outcome: Result<WriteOutcome, service::Error>) {
@@ -93,4 +180,80 @@ impl Pipeline<'_> {
             Answer::Sum => reply.integer(sum.unwrap_or_default()),
         }
     }
+
+    /// Executes commands that need no turn, one by one.
+    async fn settle_here(&mut self, steps: &[Step], order: &mut Order) -> Result<(), Error> {
+        for step in steps {
+            self.prepare_next(order).await?;
+            let Step::Single(Part::Command(words)) = step else { unreachable!("only single commands run here") };
+            let args = words.args();
+            if let Err(error) = self.run_here(Command::find(&args)?, &args).await {
+                self.refuse(&error);
+            }
+            self.budget.end_command();
+            order.advance(&mut self.out);
+        }
+        Ok(())
+    }
+
+    async fn settle_steps(&mut self, steps: Arc<[Step]>, load: Load, order: &mut Order) -> Result<(), Error> {
+        self.views.clear();
+        let (database, version) = (self.session.database, self.session.version);
+        let all = Request { steps, database, store: database, version, load, has_extra_time: false };
+        let mut request = all.clone();
+        loop {
+            self.prepare_next(order).await?;
+            let (caller, deadline) = (self.session.caller.clone().ok_or(Error::NoAuth)?, self.budget.deadline());
+            let response = self.redis.execute(request.clone(), caller, deadline).await;
+            let (done, failure) = (response.ends.len(), response.failure);
+            self.take_replies(response, order);
+            if order.is_done() {
+                return Ok(());
+            }
+            let rest = &all.steps[order.answered..];
+            if done > 0 {
+                // Whatever ended this request early may end the next one too, so that one is not much longer.
+                request = Request { steps: rest[..rest.len().min(4 * done)].into(), ..all.clone() };
+            }
+            let has_time = Instant::now() + PAUSE < load.latest_attempt(deadline);
+            match failure {
+                None => {}
+                Some(Failure::OtherStore) if has_time || done > 0 => {
+                    let store = if request.store == Keyspace::Values { Keyspace::Cache } else { Keyspace::Values };
+                    request = Request { steps: rest[..1].into(), store, ..request };
+                }
+                Some(Failure::NeedsTime) if !request.has_extra_time => {
+                    let load = load.max(Load::Scan);
+                    request = Request { steps: rest[..1].into(), load, has_extra_time: true, ..request };
+                    // This also starts a new time budget.
+                    self.send_early().await;
+                }
+                Some(failure) => match Error::from(failure) {
+                    error if error.is_transient() && (has_time || done > 0) => sleep(PAUSE).await,
+                    error => return Err(error),
+                },
+            }
+        }
+    }
+
+    fn take_replies(&mut self, response: Response, order: &mut Order) {
+        let Response { replies, ends, selected, errors, hits, misses, reserved, failure: _ } = response;
+        let mut start = 0;
+        for end in ends {
+            self.out.extend_from_slice(&replies[start..end]);
+            order.advance(&mut self.out);
+            start = end;
+        }
+        (0..errors).for_each(|_| self.count_error(false));
+        self.unread.extend(reserved);
+        self.session.database = selected.unwrap_or(self.session.database);
+        self.session.meter.pending.hits += hits;
+        self.session.meter.pending.misses += misses;
+    }
+}
+
+/// Whether the only step is a `DEL` or `UNLINK`, which reads nothing first.
+fn is_lone_delete(steps: &[Step]) -> bool {
+    let [Step::Single(Part::Command(words))] = steps else { return false };
+    Command::find(&words.args()).is_ok_and(|command| matches!(command.handler, Handler::Delete(_)))
 }

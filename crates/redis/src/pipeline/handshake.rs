@@ -87,7 +87,7 @@ impl Pipeline<'_> {
 
     /// Finds the owner of an API key, and refuses operators' keys. Retries until the deadline while the node has no
     /// lease.
-    async fn authenticate(&self, key: &[u8]) -> Result<Arc<KnownCaller>, Error> {
+    async fn authenticate(&mut self, key: &[u8]) -> Result<Arc<KnownCaller>, Error> {
         let service = &self.redis.service;
         service.addresses.take(self.client, Class::System)?;
         let key = std::str::from_utf8(key).map_err(|_| Error::WrongPass)?;

@@ -12,18 +12,6 @@ use tokio::time::{Instant, sleep};
 use super::{Error, PAUSE, Pipeline};
 
 impl Pipeline<'_> {
-    /// Submits writes once.
-    pub(super) async fn write(
-        &mut self,
-        keyspace: Keyspace,
-        writes: Arc<[Write]>,
-        mode: Mode,
-        deadline: Instant,
-    ) -> Result<Written, Error> {
-        let service = &self.redis.service;
-        service.write(self.request(keyspace, deadline)?, writes, mode).await.map_err(|failed| failed.error.into())
-    }
-
     /// Submits writes to the selected database, and retries after transient errors until the deadline. The writes must not depend
     /// on an earlier read.
     pub(super) async fn write_retrying(
@@ -33,7 +21,9 @@ impl Pipeline<'_> {
         deadline: Instant,
     ) -> Result<Written, Error> {
         loop {
-            match self.write(self.session.database, writes.clone(), mode.clone(), deadline).await {
+            let (service, database) = (&self.redis.service, self.session.database);
+            let written = service.write(self.request(database, deadline)?, writes.clone(), mode.clone()).await;
+            match written.map_err(|failed| Error::from(failed.error)) {
                 Err(error) if error.is_transient() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
                 done => return done,
             }
@@ -42,6 +32,6 @@ impl Pipeline<'_> {
 
     pub(super) fn request(&mut self, keyspace: Keyspace, deadline: Instant) -> Result<WriteRequest<'_>, Error> {
         let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
-        Ok(WriteRequest { caller, keyspace, deadline, follows_redirects: false })
+        Ok(WriteRequest { caller, keyspace, deadline, follows_redirects: false, hold: None })
     }
 }

@@ -7,6 +7,8 @@ use crate::{errors::Error, glob, views::Abort};
 
 /// The memory of a row beside its key and its value.
 const ROW_OVERHEAD_BYTES: usize = 128;
+/// A row keeps a value of the view up to this size, to spare a second lookup.
+const KEPT_VALUE_BYTES_MAX: usize = 128;
 /// The rows are measured again when this much has been added. Overwrites and deletes are not tracked in between.
 const ADDED_BYTES_MAX: usize = 4 << 20;
 /// Bytes of a pattern that are matched between two checks of the deadline.
@@ -57,8 +59,9 @@ impl Transaction<'_> {
 }
 
 impl Entry {
-    /// An entry of the view as a row keeps it. The value stays in the view, so that reading many values takes no memory.
-    pub(super) fn without_stored_value(&self) -> Self {
-        Self { content: Content::Stored(None), expires_at_ms: self.expires_at_ms }
+    /// An entry of the view as a row keeps it. A long value stays in the view.
+    pub(super) fn into_small(self) -> Self {
+        let bytes = self.value().len();
+        if bytes <= KEPT_VALUE_BYTES_MAX { self } else { Self { content: Content::InView { bytes }, ..self } }
     }
 }

@@ -210,6 +210,15 @@ impl Callers {
         Ok(known)
     }
 
+    /// Finds a tenant that another node has authenticated, by the hash of its API key.
+    ///
+    /// # Errors
+    /// As [`Callers::authenticate`].
+    pub fn forwarded(&self, hash: ApiKeyHash) -> Result<Arc<KnownCaller>, Error> {
+        self.check_lease()?;
+        self.find(hash)
+    }
+
     /// Revalidates a caller some time after [`Callers::authenticate`], and updates it to its current rights and limits.
     /// Reads no state if the control version is unchanged.
     ///

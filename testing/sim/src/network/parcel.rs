@@ -24,7 +24,7 @@ impl Asked {
     pub(super) fn may_arrive_twice(&self) -> bool {
         match self {
             Self::Group(_, question) => is_idempotent(question),
-            Self::Node(_) => true,
+            Self::Node(ask) => !matches!(**ask, Ask::Execute(_)),
         }
     }
 }

@@ -34,9 +34,9 @@ impl<'c, 'a> Commands<'c, 'a> {
             return Err(Error::READONLY_SCRIPT.into());
         }
         let before = mem::take(self.call.out);
-        let version = mem::replace(&mut self.call.session.version, version);
+        let version = mem::replace(&mut self.call.version, version);
         let done = command.run_with_others(self.call, args);
-        self.call.session.version = version;
+        self.call.version = version;
         let reply = mem::replace(self.call.out, before);
         done.map(|()| reply)
     }

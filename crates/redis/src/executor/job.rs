@@ -1,0 +1,121 @@
+//! A request in a queue, and the task that waits for its response.
+//!
+//! The waiter must answer its client in time, and must say truthfully whether the request may have taken effect. So the
+//! worker *claims* a job before its writes leave the node or enter the log, and a waiter that gives up *withdraws* it.
+//! Only one of the two succeeds.
+
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering},
+    },
+    time::Duration,
+};
+
+use service::admission::{callers::KnownCaller, in_flight::Pool};
+use state::bounds::DELETE_KEYS_MAX;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout_at},
+};
+
+use super::{Failure, QueueId, Request, Response};
+use crate::time_budget::delete_time;
+
+/// The time for a response that was decided at the deadline to reach the waiter.
+pub(super) const WAY_BACK: Duration = Duration::from_millis(50);
+
+const WAITING: u8 = 0;
+const CLAIMED: u8 = 1;
+const WITHDRAWN: u8 = 2;
+
+/// A request that waits for its turn.
+pub(super) struct Job {
+    pub(super) request: Request,
+    pub(super) caller: Arc<KnownCaller>,
+    pub(super) deadline: Instant,
+    pub(super) origin: Origin,
+    state: Arc<AtomicU8>,
+    response: oneshot::Sender<Response>,
+}
+
+/// Where a job came from.
+#[derive(Clone)]
+pub(super) enum Origin {
+    /// A connection to this node.
+    Connection,
+    /// Another node. The pool bounds the large replies of all jobs in its message.
+    Follower(Arc<Pool>),
+}
+
+/// Waits for the response to a job.
+pub(super) struct Waiter {
+    until: Instant,
+    state: Arc<AtomicU8>,
+    response: oneshot::Receiver<Response>,
+}
+
+impl Job {
+    pub(super) fn new(request: Request, caller: Arc<KnownCaller>, deadline: Instant, origin: Origin) -> (Self, Waiter) {
+        let ((sender, receiver), state) = (oneshot::channel(), Arc::new(AtomicU8::new(WAITING)));
+        let job = Self { request, caller, deadline, origin, state: state.clone(), response: sender };
+        let waiter = Waiter { until: job.latest_response(), state, response: receiver };
+        (job, waiter)
+    }
+
+    pub(super) fn queue_id(&self) -> QueueId {
+        (self.caller.scope(), self.request.store)
+    }
+
+    /// The latest time at which the leader decides the job. A delete of many keys gets its extra time twice: once to
+    /// run and once to commit.
+    pub(super) fn latest_response(&self) -> Instant {
+        if self.request.has_extra_time { self.deadline + 2 * delete_time(DELETE_KEYS_MAX) } else { self.deadline }
+    }
+
+    /// Whether both jobs can be in one turn. A turn is one command of one API key, and all its jobs wait equally long.
+    pub(super) fn may_share_turn(&self, other: &Self) -> bool {
+        self.caller.hash == other.caller.hash && !self.request.has_extra_time && !other.request.has_extra_time
+    }
+
+    pub(super) fn is_withdrawn(&self) -> bool {
+        self.state.load(Ordering::Acquire) == WITHDRAWN
+    }
+
+    /// Announces that the job may take effect from now on. Returns false if it was withdrawn, and must not.
+    pub(super) fn claim(&self) -> bool {
+        change(&self.state, WAITING, CLAIMED)
+    }
+
+    /// Takes a claim back, once it is certain that the job had no effect.
+    pub(super) fn release(&self) {
+        change(&self.state, CLAIMED, WAITING);
+    }
+
+    pub(super) fn respond(self, response: Response) {
+        // Sending fails only if the waiter has given up.
+        drop(self.response.send(response));
+    }
+}
+
+impl Waiter {
+    pub(super) async fn response(self) -> Response {
+        let Self { until, state, response } = self;
+        let mut response = pin!(response);
+        let failure =
+            |state| if change(state, WAITING, WITHDRAWN) { Failure::Overloaded } else { Failure::OutcomeUnknown };
+        match timeout_at(until + WAY_BACK, &mut response).await {
+            Ok(response) => response.unwrap_or_else(|_| Response::of(failure(&state))),
+            Err(_) if failure(&state) == Failure::Overloaded => Response::of(Failure::Overloaded),
+            Err(_) => match timeout_at(until + 2 * WAY_BACK, response).await {
+                Ok(Ok(response)) => response,
+                Ok(Err(_)) | Err(_) => Response::of(failure(&state)),
+            },
+        }
+    }
+}
+
+fn change(state: &AtomicU8, from: u8, to: u8) -> bool {
+    state.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok()
+}

@@ -1,0 +1,217 @@
+//! The task that serves one queue: it forwards the jobs, or runs them in turns and commits each turn.
+
+use std::{mem, sync::Arc};
+
+use consensus::{WriteHold, env};
+use service::{WriteRequest, admission::callers::KnownCaller};
+use state::command::{Atomic, Mode, Write};
+use tokio::{task::yield_now, time::Instant};
+
+use super::{
+    Failure, QueueId, Response, fail_all, forward,
+    job::Job,
+    turn::{Ran, Turn},
+};
+use crate::{
+    Redis,
+    errors::Error,
+    load::Load,
+    store::is_failed_condition,
+    views::{Abort, Views},
+};
+
+/// The most steps of one turn.
+const STEPS_MAX: usize = 1_024;
+
+/// Serves a queue until it is empty.
+pub(super) struct Worker {
+    redis: Arc<Redis>,
+    id: QueueId,
+    /// The most steps of the next turn. It falls after a refusal, to find the step that caused it, and then grows again.
+    steps_max: usize,
+    /// Whether the queue knows that it has no worker any more.
+    has_ended: bool,
+}
+
+/// How one attempt at a turn ended.
+enum Attempt {
+    /// The first jobs have these responses.
+    Done(Vec<Response>),
+    /// Nothing was applied, because a key that the turn has read was changed.
+    Conflict { steps: usize },
+    /// Nothing was applied, and the turn can run again at once.
+    Again,
+}
+
+impl Worker {
+    pub(super) fn new(redis: Arc<Redis>, id: QueueId) -> Self {
+        Self { redis, id, steps_max: STEPS_MAX, has_ended: false }
+    }
+
+    pub(super) async fn run(mut self) {
+        loop {
+            // Connections of this thread that are ready add their jobs first.
+            yield_now().await;
+            let leader = self.redis.service.executing_leader(self.id.1);
+            let steps_max = if leader.is_some() { forward::STEPS_MAX } else { self.steps_max };
+            let jobs = self.redis.queues.take(self.id, steps_max, leader.is_some());
+            match leader {
+                _ if jobs.is_empty() => return self.has_ended = true,
+                Some(address) => self.forward(address, jobs),
+                None => self.take_turn(jobs).await,
+            }
+        }
+    }
+
+    fn forward(&self, address: String, jobs: Vec<Job>) {
+        let (redis, id) = (self.redis.clone(), self.id);
+        tokio::spawn(async move {
+            forward::send(&redis, &address, jobs).await;
+            if let Some(worker) = redis.end_message(id) {
+                tokio::spawn(worker.run());
+            }
+        });
+    }
+
+    /// Executes the first of the jobs, and returns the others to the queue.
+    async fn take_turn(&mut self, jobs: Vec<Job>) {
+        let (scope, store) = self.id;
+        let caller = jobs[0].caller.clone();
+        let mut turn = Turn { store, caller, jobs, views: Views::default(), steps_max: 0, has_conflicted: false };
+        let mut hold = None;
+        let responses = loop {
+            match self.attempt(&mut turn, hold.as_ref()).await {
+                Ok(Attempt::Done(responses)) => break responses,
+                Ok(Attempt::Again) => {}
+                Ok(Attempt::Conflict { .. }) if self.redis.service.executing_leader(store).is_some() => {
+                    break Vec::new();
+                }
+                Ok(Attempt::Conflict { steps }) => {
+                    turn.has_conflicted = true;
+                    let first_hold = if hold.is_none() { self.redis.service.hold_writes(store, scope) } else { None };
+                    match first_hold {
+                        Some(first_hold) => self.await_queued_writes(&mut turn, hold.insert(first_hold)).await,
+                        // A key has expired or was evicted, or this node does not lead. Fewer steps read fewer keys.
+                        None => self.steps_max = steps.div_ceil(2),
+                    }
+                }
+                Err(error) => return fail_all(turn.jobs, &error),
+            }
+            turn.jobs.retain(|job| !job.is_withdrawn());
+            if turn.jobs.is_empty() {
+                return;
+            }
+        };
+        drop(hold);
+        if responses.len() < turn.jobs.len() {
+            self.redis.queues.put_back(self.id, turn.jobs.drain(responses.len()..));
+        }
+        turn.jobs.into_iter().zip(responses).for_each(|(job, response)| job.respond(response));
+    }
+
+    /// Runs the turn on a new view, and commits its writes.
+    ///
+    /// # Errors
+    /// If the turn cannot run. No job had any effect then.
+    async fn attempt(&mut self, turn: &mut Turn, hold: Option<&WriteHold>) -> Result<Attempt, Error> {
+        let Ran { batch, mut responses, writers, steps, deadline } = self.run_on_new_view(turn).await?;
+        let Some((writes, mode)) = batch.into_commit() else {
+            // The view was linearizable, and was taken after the jobs had arrived. So the replies need no log entry.
+            self.steps_max = STEPS_MAX.min(2 * self.steps_max);
+            return Ok(Attempt::Done(responses));
+        };
+        let writing_jobs = || writers.iter().map(|at| &turn.jobs[*at]);
+        if !writing_jobs().all(Job::claim) {
+            writing_jobs().for_each(Job::release);
+            return Ok(Attempt::Again);
+        }
+        let Err(error) = self.write(&mut turn.caller, writes, mode, deadline, hold).await else {
+            self.steps_max = STEPS_MAX.min(2 * self.steps_max);
+            return Ok(Attempt::Done(responses));
+        };
+        if matches!(error, service::Error::OutcomeUnknown) {
+            // The other jobs have only read, but they may have seen writes that were lost.
+            responses.fill_with(|| Response::of(Failure::NoQuorum));
+            writers.iter().for_each(|at| responses[*at] = Response::of(Failure::OutcomeUnknown));
+            return Ok(Attempt::Done(responses));
+        }
+        writing_jobs().for_each(Job::release);
+        if is_failed_condition(&error) {
+            return Ok(Attempt::Conflict { steps });
+        }
+        let error = Error::from(error);
+        if error.is_transient() {
+            return Err(error);
+        }
+        // A quota or a full node refuses one step. It gets the error when it runs alone.
+        self.steps_max = 1;
+        if steps > 1 {
+            return Ok(Attempt::Again);
+        }
+        responses[writers[0]] = Response::failed(&turn.jobs[writers[0]].request, &error);
+        responses.truncate(writers[0] + 1);
+        Ok(Attempt::Done(responses))
+    }
+
+    async fn run_on_new_view(&self, turn: &mut Turn) -> Result<Ran, Error> {
+        let (service, scope) = (&self.redis.service, self.id.0);
+        let load = turn.jobs.iter().map(|job| job.request.load).max().unwrap_or_default();
+        let (deadline, first_load) = (turn.jobs[0].deadline, turn.jobs[0].request.load);
+        turn.steps_max = self.steps_max;
+        turn.views.clear();
+        let mut need = Abort::NeedsView(turn.store);
+        loop {
+            turn.views.provide(service, scope, need, first_load.latest_attempt(deadline)).await?;
+            // The caller is checked after the view was taken, so it sees nothing that was written after its key ended.
+            service.callers.renew(&mut turn.caller)?;
+            let ran = if load == Load::Light { turn.run(&self.redis) } else { self.run_apart(turn, load).await? };
+            match ran {
+                Ok(ran) => return Ok(ran),
+                Err(abort) => need = abort,
+            }
+        }
+    }
+
+    /// Runs a turn that may be slow on a thread of its own.
+    async fn run_apart(&self, turn: &mut Turn, load: Load) -> Result<Result<Ran, Abort>, Error> {
+        let permit = self.redis.permit(load, self.id.0, turn.jobs[0].deadline).await?;
+        let (jobs, views) = (mem::take(&mut turn.jobs), mem::take(&mut turn.views));
+        let (moved, redis) = (Turn { jobs, views, caller: turn.caller.clone(), ..*turn }, self.redis.clone());
+        let work = move || {
+            let ran = moved.run(&redis);
+            drop(permit);
+            (moved, ran)
+        };
+        let (moved, ran) = env::blocking(&*self.redis.service.env, work).await;
+        *turn = moved;
+        Ok(ran)
+    }
+
+    /// Waits until the scope's writes that were queued before the hold are applied, by sending an empty command after
+    /// them.
+    async fn await_queued_writes(&self, turn: &mut Turn, hold: &WriteHold) {
+        let (mode, deadline) = (Mode::Atomic(Atomic::default()), turn.jobs[0].deadline);
+        // After a failure, the next attempt conflicts again or reports the same error.
+        drop(self.write(&mut turn.caller, Arc::default(), mode, deadline, Some(hold)).await);
+    }
+
+    async fn write(
+        &self,
+        caller: &mut Arc<KnownCaller>,
+        writes: Arc<[Write]>,
+        mode: Mode,
+        deadline: Instant,
+        hold: Option<&WriteHold>,
+    ) -> Result<(), service::Error> {
+        let request = WriteRequest { caller, keyspace: self.id.1, deadline, follows_redirects: false, hold };
+        self.redis.service.write(request, writes, mode).await.map(drop).map_err(|failed| failed.error)
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            self.redis.queues.lose_worker(self.id);
+        }
+    }
+}

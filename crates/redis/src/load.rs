@@ -1,0 +1,104 @@
+//! How long commands may compute, and the permits that keep slow commands from holding up other tenants.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError, Weak},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use state::ids::ScopeId;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, timeout_at},
+};
+
+use super::{Redis, errors::Error, time_budget::last_moment};
+
+/// How many scripts run at once on a node.
+const SCRIPTS_AT_ONCE: usize = 4;
+/// The time that a script must have left when it is submitted, to wait for its turn and to run.
+const SCRIPT_TIME_MIN: Duration = Duration::from_millis(100);
+/// The time that a script must have left when it starts. After a failover, many scripts are waiting.
+const RUN_TIME_MIN: Duration = Duration::from_millis(20);
+
+/// How long a command may compute. All but light commands wait for a permit, and run outside the connections' threads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Load {
+    /// Briefly.
+    #[default]
+    Light,
+    /// As long as a scan of all keys takes.
+    Scan,
+    /// As long as a script may take.
+    Script,
+}
+
+impl Load {
+    /// The latest time to ask for a view, so that the command is answered by `deadline`.
+    pub(super) fn latest_attempt(self, deadline: Instant) -> Instant {
+        match self {
+            Self::Light => deadline,
+            Self::Scan => last_moment(deadline),
+            Self::Script => last_moment(deadline) - SCRIPT_TIME_MIN,
+        }
+    }
+
+    /// The latest time to start computing, so that the command is answered by `deadline`.
+    pub(super) fn latest_start(self, deadline: Instant) -> Instant {
+        match self {
+            Self::Light => deadline,
+            Self::Scan => last_moment(deadline),
+            Self::Script => last_moment(deadline) - RUN_TIME_MIN,
+        }
+    }
+}
+
+/// Limits how many scripts run on the node. Each tenant gets at most one of the permits, in order of arrival.
+pub(super) struct ScriptPermits {
+    node: Arc<Semaphore>,
+    tenants: Mutex<HashMap<ScopeId, Weak<Semaphore>>>,
+}
+
+impl Default for ScriptPermits {
+    fn default() -> Self {
+        Self { node: Arc::new(Semaphore::new(SCRIPTS_AT_ONCE)), tenants: Mutex::default() }
+    }
+}
+
+impl ScriptPermits {
+    fn of_tenant(&self, scope: ScopeId) -> Arc<Semaphore> {
+        let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
+        tenants.get(&scope).and_then(Weak::upgrade).unwrap_or_else(|| {
+            // Prune only when the map would have to grow, so that the cost is amortized.
+            if tenants.len() == tenants.capacity() {
+                tenants.retain(|_, permits| permits.strong_count() > 0);
+            }
+            let permits = Arc::new(Semaphore::new(1));
+            tenants.insert(scope, Arc::downgrade(&permits));
+            permits
+        })
+    }
+}
+
+/// The right to compute for long. Dropping it lets the next command start.
+pub(super) struct Permit {
+    _tenant: Option<OwnedSemaphorePermit>,
+    _node: OwnedSemaphorePermit,
+}
+
+impl Redis {
+    /// Waits for the permit of a scan or a script that must be answered by `deadline`.
+    pub(super) async fn permit(&self, load: Load, scope: ScopeId, deadline: Instant) -> Result<Permit, Error> {
+        let acquire = async |permits: Arc<Semaphore>| permits.acquire_owned().await.expect("it is never closed");
+        let permit = async {
+            if load == Load::Script {
+                let tenant = acquire(self.script_permits.of_tenant(scope)).await;
+                Permit { _tenant: Some(tenant), _node: acquire(self.script_permits.node.clone()).await }
+            } else {
+                Permit { _tenant: None, _node: acquire(self.service.in_flight.scans.clone()).await }
+            }
+        };
+        timeout_at(load.latest_start(deadline), permit).await.map_err(|_| service::Error::Overloaded.into())
+    }
+}

@@ -1,0 +1,48 @@
+//! Finds a store's leader, for work that runs there instead of on the node that received it.
+
+use std::time::Duration;
+
+use consensus::{Group, WriteHold};
+use state::{
+    applied::FEATURE_LEVEL_BULK,
+    ids::{Keyspace, ScopeId},
+};
+use storage::Engine;
+
+use super::Service;
+
+/// A leader that has been silent for this long gets no requests. They would end with an unknown outcome.
+const SILENCE_MAX: Duration = Duration::from_millis(300);
+
+impl Service {
+    /// Whether this node considers itself the store's leader. That is no proof that it still leads.
+    pub fn leads(&self, keyspace: Keyspace) -> bool {
+        match keyspace {
+            Keyspace::Values => self.values.status().is_leader,
+            Keyspace::Cache => self.cache.load().as_ref().is_some_and(|cache| cache.group.status().is_leader),
+        }
+    }
+
+    /// The peer address of the store's leader, if that is another node which can execute forwarded requests.
+    pub fn executing_leader(&self, keyspace: Keyspace) -> Option<String> {
+        let address = match keyspace {
+            Keyspace::Values => self.address_of_leader(&self.values),
+            Keyspace::Cache => self.address_of_leader(&self.cache()?.group),
+        };
+        address.filter(|_| self.peer_service().has_level(FEATURE_LEVEL_BULK))
+    }
+
+    fn address_of_leader<E: Engine>(&self, group: &Group<E>) -> Option<String> {
+        let (leader, peer) = group.other_leader()?;
+        let is_responsive = group.staleness().is_some_and(|silence| silence < SILENCE_MAX);
+        is_responsive.then(|| self.peer_service().peers().address_of(leader.node, &peer.address))
+    }
+
+    /// Holds back the scope's writes to a store, if this node leads that store.
+    pub fn hold_writes(&self, keyspace: Keyspace, scope: ScopeId) -> Option<WriteHold> {
+        match keyspace {
+            Keyspace::Values => self.values.hold_writes(scope),
+            Keyspace::Cache => self.cache()?.group.hold_writes(scope),
+        }
+    }
+}
