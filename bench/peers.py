@@ -130,10 +130,10 @@ def bare(scratch, options):
     return [Peer("bare", [process], "http", address)]
 
 
-def redis(name, scratch, *settings):
+def redis(name, scratch, *settings, server="redis-server"):
     home, port = scratch / name, free_port()
     home.mkdir()
-    command = [program("redis-server"), "--port", port, "--bind", "127.0.0.1", "--dir", home, "--save", "", *settings]
+    command = [program(server), "--port", port, "--bind", "127.0.0.1", "--dir", home, "--save", "", *settings]
     process = Process(name, command, scratch / f"{name}.log")
     process.wait_for(name, lambda: is_open(port))
     return [Peer(name, [process], "redis", f"127.0.0.1:{port}")]

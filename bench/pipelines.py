@@ -1,106 +1,137 @@
-"""Redis clients beside Redis: gets and sets in pipelines of 1 and 16"""
+"""Commands, scripts, pipelines and transactions of Redis clients on one node, beside Valkey or Redis"""
 
+import contextlib
+import re
 import statistics
 from dataclasses import dataclass
 from typing import Any
 
-import load
+import machine
 import peers
-from hits import Redis
-from processes import OutOfTime
+import resp
+from processes import program
 from report import Table
+from resp import KEYS, NUMBER, Command, Load, Series, Target
 
-CONNECTIONS, KEYS, VALUE_BYTES, PIPELINES = 64, 10_000, 100, (1, 16)
-KEY = "key:{:012}"
-FILL_KEYS = 1_000
-needs = ("redis-benchmark", "redis-server")
+CONNECTIONS, VALUE_BYTES, FILL_KEYS = 64, 100, 1_000
+VALUE_STORE, CACHE = 0, 1
+SYNC_ALWAYS = ("--appendonly", "yes", "--appendfsync", "always")
+needs = ()
+
+KEY, VALUE = f"key:{NUMBER}", "v" * VALUE_BYTES
+# No key that a GET reads may expire during the suite.
+DAY_S = "86400"
+LIMITER_SCRIPT = ("local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('PEXPIRE', KEYS[1], 60000) end "
+                  "return {n, redis.call('PTTL', KEYS[1])}")
+GET, SET = Command(("GET", KEY), lines=2), Command(("SET", KEY, VALUE))
+LIMITER, LIMITER_ONE_KEY = (Command(("EVAL", LIMITER_SCRIPT, "1", key), lines=3) for key in (f"rate:{NUMBER}", "rate"))
+COUNT = Command(("INCR", f"count:{NUMBER}")), Command(("EXPIRE", f"count:{NUMBER}", "60"))
+
+COMMANDS = {
+    "get": Load(VALUE_STORE, (GET,)),
+    "get, pipelines of 16": Load(VALUE_STORE, (GET,), 16),
+    "durable set": Load(VALUE_STORE, (SET,)),
+    "durable set, pipelines of 16": Load(VALUE_STORE, (SET,), 16),
+    "cache set": Load(CACHE, (SET,)),
+    "cache set, pipelines of 16": Load(CACHE, (SET,), 16),
+    "cache set with an expiry, pipelines of 16": Load(CACHE, (Command(("SET", KEY, VALUE, "EX", "600")),), 16),
+    "durable INCR, one key": Load(VALUE_STORE, (Command(("INCR", "hits")),)),
+    "durable SET NX of a lock that is held": Load(VALUE_STORE, (Command(("SET", "lock", "owner", "NX", "EX", DAY_S)),)),
+    "durable GETEX, pipelines of 16": Load(VALUE_STORE, (Command(("GETEX", KEY, "EX", DAY_S), lines=2),), 16),
+    "durable limiter script": Load(VALUE_STORE, (LIMITER,)),
+    "durable limiter script, one key": Load(VALUE_STORE, (LIMITER_ONE_KEY,)),
+    "cache limiter script": Load(CACHE, (LIMITER,)),
+    "cache limiter script, one key": Load(CACHE, (LIMITER_ONE_KEY,)),
+    "durable INCRBYFLOAT, one key": Load(VALUE_STORE, (Command(("INCRBYFLOAT", "spent", "0.25"), lines=2),)),
+}
+SEQUENCES = {
+    "durable pipeline of GET, SET, INCR, EXPIRE and the limiter script": Load(VALUE_STORE, (GET, SET, *COUNT, LIMITER)),
+    "durable MULTI of INCR and EXPIRE": Load(VALUE_STORE, (Command(("MULTI",)), *COUNT, Command(("EXEC",), lines=3))),
+}
+LOADS = COMMANDS | SEQUENCES
 
 
 @dataclass(frozen=True)
-class Work:
-    """A command, who does it beside InsiDB, and the ratio that is to be reached with each pipeline."""
+class Rival:
+    """The server that InsiDB is compared with."""
 
-    what: str
-    command: tuple[str, ...]
-    database: int
-    beside: str
-    goals: tuple[float, float]
+    program: str
+    name: str
+    version: str
 
+    @staticmethod
+    def find(context: Any) -> "Rival":
+        """Valkey if it is installed, else Redis. The results name the choice."""
+        for server, name in (("valkey-server", "Valkey"), ("redis-server", "Redis")):
+            if program(server) and (version := re.search(r"v=([\d.]+)", machine.version(server))):
+                context.note(f"The peer is {name} {version[1]}.")
+                return Rival(server, name, version[1])
+        raise SystemExit("this suite needs valkey-server or redis-server: bench/README.md explains how to install them")
 
-GET, SET = ("GET", "key:__rand_int__"), ("SET", "key:__rand_int__", "v" * VALUE_BYTES)
-WORKS = (
-    Work("get from the Value Store, Redis without persistence", GET, 0, "redis-memory", (1.2, 1.2)),
-    Work("set in the Value Store, Redis with `appendfsync always`", SET, 0, "redis-fsync", (1.0, 1.0)),
-    Work("set in the Cache, Redis without persistence", SET, 1, "redis-memory", (0.9, 0.9)),
-)
-
-
-@dataclass(frozen=True)
-class Side:
-    """A server, and how redis-benchmark gets in."""
-
-    port: int
-    key: str = ""
-
-    def options(self, database: int, pipeline: int) -> list[str]:
-        login = ["-a", self.key, "--dbnum", str(database)] if self.key else []
-        return [*login, "-P", str(pipeline)]
-
-    def fill(self) -> None:
-        redis = Redis(f"127.0.0.1:{self.port}")
-        if self.key:
-            redis.ask("AUTH", self.key)
-        for first in range(0, KEYS, FILL_KEYS):
-            keys = map(KEY.format, range(first, first + FILL_KEYS))
-            redis.ask("MSET", *(word for key in keys for word in (key, "v" * VALUE_BYTES)))
+    def start(self, stack: contextlib.ExitStack, context: Any, name: str, *settings: str) -> Target:
+        [peer] = peers.redis(name, context.scratch, *settings, server=self.program)
+        stack.callback(peer.processes[0].kill)
+        return Target([peer.address], peer.processes)
 
 
 def estimate(arguments: Any) -> float:
-    return 20 + arguments.rounds * len(WORKS) * len(PIPELINES) * 2 * (arguments.seconds + 1)
+    return 10 + arguments.rounds * (1 + len(LOADS) * 2 * (arguments.seconds + 0.3))
 
 
 def run(context: Any) -> list[Table]:
-    rates: dict[tuple[Work, int, str], list[float]] = {}
-    data = context.scratch / "insid"
-    process, addresses = peers.insid_dev(data)
-    try:
-        with peers.Started(["redis-fsync", "redis-memory"], context.scratch) as others:
-            sides = {name: Side(peer.port) for name, peer in others.items()}
-            sides["insid"] = Side(int(addresses["resp"].rsplit(":", 1)[1]), peers.root_key(data))
-            for side in sides.values():
-                side.fill()
-            for _ in range(context.arguments.rounds):
-                for work in WORKS:
-                    for pipeline in PIPELINES:
-                        for name in ("insid", work.beside):
-                            if context.deadline.is_past(context.arguments.seconds):
-                                raise OutOfTime
-                            found = rates.setdefault((work, pipeline, name), [])
-                            found.append(rate(sides[name], work, pipeline, context.arguments.seconds, found))
-    except OutOfTime:
-        context.note("The time was over before all was measured.")
-    finally:
-        process.kill()
-    columns = [("what", "what", None), ("pipeline", "pipeline", 0), ("InsiDB /s", "ours", 0), ("Redis /s", "theirs", 0),
-               ("ratio", "ratio", 2), ("to reach", "goal", 1), ("lowest and highest ratio of a round", "spread", None)]
-    return [Table(f"{CONNECTIONS} connections, {KEYS:,} keys, values of {VALUE_BYTES} bytes", columns, rows(rates))]
+    rival = Rival.find(context)
+    context.note(f"{rival.name} runs with `appendfsync always` in the durable rows, and without persistence in the others.")
+    with contextlib.ExitStack() as stack:
+        data = context.scratch / "insid"
+        process, addresses = peers.insid_dev(data)
+        stack.callback(process.kill)
+        ours = Target([addresses["resp"]], [process], peers.root_key(data))
+        durable, in_memory = rival.start(stack, context, "fsync", *SYNC_ALWAYS), rival.start(stack, context, "memory")
+        for target in (ours, durable, in_memory):
+            fill(target)
+        pairs = {what: (Series(f"{what}, InsiDB", ours, load, CONNECTIONS),
+                        Series(f"{what}, {rival.name}", durable if what.startswith("durable") else in_memory, load, CONNECTIONS))
+                 for what, load in LOADS.items()}
+        resp.rounds(context, [series for pair in pairs.values() for series in pair])
+    rows = {what: compare(what, *pair) for what, pair in pairs.items()}
+    means = [mean("single commands", [rows[what] for what in COMMANDS]), mean("all", list(rows.values()))]
+    return [Table(f"{CONNECTIONS} connections, {KEYS:,} keys, values of {VALUE_BYTES} bytes", columns(rival), list(rows.values())),
+            Table(f"Ratios to {rival.name} {rival.version}",
+                  [("loads", "what", None), ("count", "count", 0), ("geometric mean", "mean", 2), ("lowest", "lowest", 2)], means)]
 
 
-def rate(side: Side, work: Work, pipeline: int, seconds: int, before: list[float]) -> float:
-    """Commands a second. redis-benchmark takes a number of them, and no time."""
-    options = side.options(work.database, pipeline)
-    expected = before[-1] if before else load.redis_benchmark(side.port, work.command, KEYS, CONNECTIONS, 20_000, options)["rate"]
-    return load.redis_benchmark(side.port, work.command, KEYS, CONNECTIONS, max(20_000, int(expected * seconds)), options)["rate"]
+def fill(target: Target) -> None:
+    client = target.connect(target.addresses[0], VALUE_STORE)
+    for first in range(0, KEYS, FILL_KEYS):
+        keys = (KEY.replace(NUMBER, f"{number:012}") for number in range(first, first + FILL_KEYS))
+        client.ask("MSET", *(word for key in keys for word in (key, VALUE)))
 
 
-def rows(rates: dict[tuple[Work, int, str], list[float]]) -> list[dict[str, Any]]:
-    found = []
-    for work in WORKS:
-        for pipeline, goal in zip(PIPELINES, work.goals, strict=True):
-            ours, theirs = (rates.get((work, pipeline, name), []) for name in ("insid", work.beside))
-            if not theirs:
-                continue
-            ratios = [mine / other for mine, other in zip(ours, theirs)]
-            found.append({"what": work.what, "pipeline": pipeline, "ours": statistics.median(ours), "theirs": statistics.median(theirs),
-                          "ratio": statistics.median(ratios), "goal": goal, "spread": f"{min(ratios):.2f} to {max(ratios):.2f}"})
-    return found
+def columns(rival: Rival) -> list[tuple[str, str, int | None]]:
+    """The columns for the rows of `compare`."""
+    return [("what", "what", None), ("InsiDB /s", "ours", 0), (f"{rival.name} /s", "theirs", 0), ("ratio", "ratio", 2),
+            ("ratio by round", "spread", None), ("InsiDB CPU us", "ours_cpu_us", 1), (f"{rival.name} CPU us", "theirs_cpu_us", 1),
+            ("generator % at InsiDB", "ours_generator", 0), (f"generator % at {rival.name}", "theirs_generator", 0)]
+
+
+def compare(what: str, ours: Series, theirs: Series | None) -> dict[str, Any]:
+    """The medians of both series, and the median of their ratios within a round."""
+    row: dict[str, Any] = {"what": what}
+    for side, series in (("ours", ours), ("theirs", theirs)):
+        if series and series.has_failed:
+            row["spread"] = "FAILED"
+        elif series and series.runs:
+            row[side] = statistics.median(run.rate for run in series.runs)
+            row[f"{side}_cpu_us"] = statistics.median(run.cpu_us for run in series.runs)
+            row[f"{side}_generator"] = statistics.median(run.generator for run in series.runs)
+    if theirs and (ratios := [mine.rate / other.rate for mine, other in zip(ours.runs, theirs.runs)]):
+        row |= {"ratio": statistics.median(ratios), "spread": f"{min(ratios):.2f} to {max(ratios):.2f}"}
+    return row
+
+
+def mean(what: str, rows: list[dict[str, Any]]) -> dict[str, Any]:
+    """There is no mean unless every row has a ratio: leaving out a failed row would raise it."""
+    ratios = [row["ratio"] for row in rows if "ratio" in row]
+    if len(ratios) < len(rows):
+        return {"what": f"{what}: {len(rows) - len(ratios)} without a result", "count": len(rows)}
+    return {"what": what, "count": len(rows), "mean": statistics.geometric_mean(ratios), "lowest": min(ratios)}

@@ -20,12 +20,17 @@ class Context:
 
     def __init__(self, arguments, scratch, out, deadline):
         self.arguments, self.scratch, self.out, self.deadline = arguments, scratch, out, deadline
-        self.notes, self.syncs = [], []
+        self.notes, self.syncs, self.has_failed = [], [], False
 
     def note(self, text):
         if text not in self.notes:
             print(f"  {text}", flush=True)
             self.notes.append(text)
+
+    def fail(self, text):
+        """Reports a failed measurement. The others go on, and the program exits with status 1."""
+        self.has_failed = True
+        self.note(f"FAILED: {text}")
 
     def sync(self, seconds=SYNC_S):
         """One more look at what the disk can do: the seconds of each turn of a bare loop."""
@@ -123,9 +128,15 @@ def main():
     if arguments.batch:
         Process.under = ("chrt", "--batch", "0")
     deadline = Deadline(arguments.minutes * 60)
+    failed = []
     for name in arguments.suite:
         with tempfile.TemporaryDirectory(prefix="insidb-bench-", dir=arguments.dir) as scratch:
-            run(name, Context(arguments, pathlib.Path(scratch), arguments.out / name, deadline))
+            context = Context(arguments, pathlib.Path(scratch), arguments.out / name, deadline)
+            run(name, context)
+        if context.has_failed:
+            failed.append(name)
+    if failed:
+        sys.exit(f"measurements failed in {', '.join(failed)}: see the lines with FAILED in the results")
 
 
 def run(name, context):
