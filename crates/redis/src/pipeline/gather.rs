@@ -122,10 +122,13 @@ impl Pipeline<'_> {
         } else {
             Box::pin(self.settle_steps(steps.into(), load, &mut order)).await
         };
-        if let Err(error) = done {
-            while !order.is_done() {
-                self.refuse_for(is_watching.binary_search(&order.answered).is_ok(), &error);
-                order.advance(&mut self.out);
+        let Err(mut error) = done else { return };
+        while !order.is_done() {
+            self.refuse_for(is_watching.binary_search(&order.answered).is_ok(), &error);
+            order.advance(&mut self.out);
+            // An unknown outcome concerns the later commands too, because they were submitted with this one.
+            if error.ends_pipeline() && !error.is_outcome_unknown() {
+                error = Error::Skipped;
             }
         }
     }
