@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use crate::{
     Answer, Client, PATIENCE,
     names::{Names, name_of},
+    redis::Redis,
     wait_for,
 };
 
@@ -71,8 +72,8 @@ pub struct Cluster {
     pub program: PathBuf,
     /// Further variables for the nodes that are started from now on.
     pub environment: Vec<(String, String)>,
-    /// Whether the nodes listen for Redis clients. Early releases do not know the setting.
-    has_resp: bool,
+    /// Whether nodes that are configured from now on listen for Redis clients. Early releases do not know the setting.
+    pub has_resp: bool,
     settings: String,
     secret: String,
     has_founded: bool,
@@ -379,6 +380,14 @@ impl Cluster {
     /// As [`Cluster::client`]; `None` if the node cannot be reached.
     pub fn connect(&self, number: usize, key: &str) -> Option<Client> {
         Client::try_connect(self.nodes[number].public).ok().map(|client| client.key(key))
+    }
+
+    /// A Redis client of a node, which has selected this database.
+    pub fn redis(&self, number: usize, key: &str, database: usize) -> Redis {
+        let mut redis = Redis::connect(self.nodes[number].resp);
+        wait_for("AUTH", || (redis.ask(&["AUTH", key]) == "OK").then_some(()));
+        assert_eq!(redis.ask(&["SELECT", &database.to_string()]), "OK");
+        redis
     }
 
     /// Repeats a write until the node acknowledges it. That is safe, because every try writes the same value.

@@ -54,11 +54,12 @@ impl<S: Read + Write> Redis<S> {
         self.read().unwrap()
     }
 
-    /// Sends commands together, each as words between spaces, and returns their replies.
+    /// Sends commands together, and returns their replies. Spaces separate a command's words, except in one word that
+    /// may stand in double quotes.
     pub fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
         let mut bytes = Vec::new();
         for command in commands {
-            request::write(&mut bytes, &command.as_ref().split(' ').collect::<Vec<_>>());
+            request::write(&mut bytes, &words(command.as_ref()));
         }
         self.send(&bytes);
         commands.iter().map(|_| self.read().unwrap()).collect()
@@ -93,6 +94,12 @@ impl<S: Read + Write> Redis<S> {
             }
         }
     }
+}
+
+fn words(command: &str) -> Vec<&str> {
+    let Some((before, rest)) = command.split_once(" \"") else { return command.split(' ').collect() };
+    let (quoted, after) = rest.split_once('"').unwrap();
+    before.split(' ').chain([quoted]).chain(after.split(' ').skip(1)).collect()
 }
 
 fn text(answer: &Answer<'_>) -> String {

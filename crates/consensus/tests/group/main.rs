@@ -5,6 +5,7 @@
 
 mod confirmed_voters;
 mod durable;
+mod holds;
 mod late_messages;
 mod links;
 #[path = "../logs/mod.rs"]

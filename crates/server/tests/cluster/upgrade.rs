@@ -2,6 +2,7 @@
 
 mod evicting_load;
 mod hash_watch;
+mod scripts;
 
 use std::path::PathBuf;
 
@@ -69,6 +70,28 @@ fn the_release_before_and_this_one_evict_and_expire_alike_and_hand_over_to_each_
     check(&upgrade.cluster);
     load.end(&upgrade.cluster);
     hashes.end(&upgrade.cluster);
+    upgrade.end_and_check();
+}
+
+#[test]
+#[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
+fn scripts_share_a_counter_at_nodes_of_both_releases_whichever_leads() {
+    let mut upgrade = Upgrade::start();
+    upgrade.cluster.has_resp = true;
+    for (node, release) in [(0, This), (1, Earlier), (2, Earlier)] {
+        upgrade.restart(node, release);
+    }
+    let check = |upgrade: &Upgrade, transfers: &[(usize, usize)]| {
+        for (from, to) in transfers {
+            transfer(&upgrade.cluster, *from, *to);
+            scripts::count_at_all_nodes(&upgrade.cluster);
+        }
+    };
+    check(&upgrade, &[(0, 2), (2, 0)]);
+    upgrade.restart(1, This);
+    check(&upgrade, &[(0, 2), (2, 0)]);
+    upgrade.restart(2, This);
+    check(&upgrade, &[(0, 2)]);
     upgrade.end_and_check();
 }
 

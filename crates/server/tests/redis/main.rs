@@ -19,5 +19,6 @@ mod script_limits;
 mod scripts;
 mod stores;
 mod transcripts;
+mod turns;
 
 use insidb_harness::{self as harness, redis as client};

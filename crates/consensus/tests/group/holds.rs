@@ -1,0 +1,44 @@
+//! Tests that a hold makes one scope's writes wait at the leader, except those of its owner.
+
+use std::time::Duration;
+
+use consensus::Error;
+use state::{command::Command, ids::ScopeId};
+
+use crate::members::{self, Cluster, bump, get, set, soon, within};
+
+fn in_other_scope(mut command: Command) -> Command {
+    let Command::Writes(writes) = &mut command else { unreachable!() };
+    writes.scope = ScopeId("00000000-0000-4000-8000-000000000001".parse().unwrap());
+    command
+}
+
+/// The clock is paused, so no election interferes, and every deadline is exact.
+#[tokio::test(start_paused = true)]
+async fn held_writes_wait_for_the_release_while_the_owner_and_other_scopes_write() {
+    let cluster = Cluster::start_with(3, members::options).await;
+    let leader = cluster.leader().await;
+    let members @ [leader, follower] = [leader, leader % 3 + 1].map(|id| cluster.member(id));
+    assert!(follower.hold_writes(ScopeId::ROOT).is_none());
+    let hold = leader.hold_writes(ScopeId::ROOT).unwrap();
+    let held =
+        members.map(Clone::clone).map(|group| tokio::spawn(async move { group.submit(bump("n"), soon()).await }));
+
+    let late = leader.submit(set("late", "v"), within(Duration::from_millis(200))).await;
+    assert_eq!(late, Err(Error::Overloaded));
+    for group in members {
+        group.submit(in_other_scope(set("k", "v")), soon()).await.unwrap();
+    }
+    assert_eq!(get(leader, "n").await, None);
+    leader.submit_held(set("n", "10"), soon(), &hold).await.unwrap();
+    assert_eq!(get(leader, "n").await.as_deref(), Some(&b"10"[..]));
+    assert!(held.iter().all(|write| !write.is_finished()));
+
+    drop(hold);
+    for write in held {
+        write.await.unwrap().unwrap();
+    }
+    assert_eq!(get(follower, "n").await.as_deref(), Some(&b"12"[..]));
+    assert_eq!(get(follower, "late").await, None);
+    cluster.await_equal_states().await;
+}

@@ -1,0 +1,83 @@
+//! A follower's commands run on the leader, with the scripts, rights and protocol version of their connection.
+
+use std::io::Read;
+
+use serde_json::json;
+
+use super::{FOLLOWER, INCREMENT, LEADER, ask, pipelines::check, start_led, tenant, undisturbed};
+
+#[test]
+fn a_script_deletes_thousands_of_keys_between_other_commands() {
+    let script = r#"EVAL "local keys = redis.call('KEYS', 'app:*')
+        for _, key in ipairs(keys) do redis.call('DEL', key) end return #keys" 0"#;
+    let cluster = start_led();
+    for database in 0..2 {
+        undisturbed(|| {
+            let mut redis = cluster.redis(FOLLOWER, &tenant(&cluster), database);
+            for part in 0..5 {
+                let pairs: Vec<_> = (0..1_000).map(|n| format!("app:{part}:{n} 1")).collect();
+                ask(&mut redis, &[format!("MSET {}", pairs.join(" "))])?;
+            }
+            check(
+                &mut redis,
+                &[(INCREMENT, "1"), ("PING", "PONG"), (script, "5000"), (INCREMENT, "2"), ("DBSIZE", "1")],
+            )
+        });
+    }
+}
+
+#[test]
+fn evalsha_needs_the_script_only_on_the_node_of_its_connection() {
+    let cluster = start_led();
+    undisturbed(|| {
+        let key = tenant(&cluster);
+        let [mut leader, mut follower] = [LEADER, FOLLOWER].map(|node| cluster.redis(node, &key, 0));
+        let digest = ask(&mut follower, &[r#"SCRIPT LOAD "return redis.call('INCR', 'n')""#])?.remove(0);
+        let call = format!("EVALSHA {digest} 0");
+        check(&mut leader, &[(&call, "-NOSCRIPT")])?;
+        check(&mut follower, &[(&call, "1"), ("MULTI", "OK"), (&call, "QUEUED"), ("EXEC", "[2]")])?;
+        check(&mut follower, &[(&call, "3"), ("SCRIPT FLUSH", "OK"), (&call, "-NOSCRIPT")])
+    });
+}
+
+#[test]
+fn narrowed_rights_and_a_deleted_api_key_bind_an_open_connection() {
+    let cluster = start_led();
+    let admin = |path: &str, body: serde_json::Value| {
+        let answer = cluster.admin(LEADER, "POST", path, &body.to_string());
+        if answer.status == 200 { Ok(()) } else { Err(answer.text().to_owned()) }
+    };
+    let script = |key: &str| format!(r#"EVAL "return redis.pcall('INCR', '{key}')" 0"#);
+    let (job, secret) = (script("jobs/n"), script("secret"));
+    for database in 0..2 {
+        undisturbed(|| {
+            let (key, id) = cluster.create_key(LEADER, "tenant");
+            let mut redis = cluster.redis(FOLLOWER, &key, database);
+            check(&mut redis, &[(&job, "1"), (&secret, "1")])?;
+            admin("/admin/rights/set", json!({"key_uuid": id, "rights": {"read": [""], "write": ["jobs/"]}}))?;
+            check(&mut redis, &[(&job, "2"), (&secret, "-NOPERM"), ("GET secret", "1"), (&job, "3")])?;
+            admin("/admin/api/delete", json!({ "key_uuid": id }))?;
+            check(&mut redis, &[(&job, "-NOAUTH"), ("GET secret", "-NOAUTH")])
+        });
+    }
+}
+
+#[test]
+fn replies_have_the_protocol_version_of_their_connection() {
+    let cluster = start_led();
+    let expected = [("2", "$-1\r\n*2\r\n$1\r\na\r\n:1\r\n"), ("3", "_\r\n%1\r\n$1\r\na\r\n:1\r\n")];
+    for (version, expected) in expected {
+        undisturbed(|| {
+            let mut redis = cluster.redis(FOLLOWER, &tenant(&cluster), 0);
+            ask(&mut redis, &[format!("HELLO {version}")])?;
+            redis.send(b"GETDEL absent\r\nEVAL \"return {map = {a = redis.call('INCR', 'n')}}\" 0\r\nQUIT\r\n");
+            let mut replies = String::new();
+            redis.stream.read_to_string(&mut replies).unwrap();
+            if replies.lines().any(|line| line.starts_with('-')) {
+                return Err(replies);
+            }
+            assert_eq!(replies, format!("{expected}+OK\r\n"));
+            Ok(())
+        });
+    }
+}
