@@ -11,7 +11,7 @@
 //!
 //! So a busy key takes many commands in each round through the log, in their order of arrival at the leader. Only the
 //! view and the conditions make a turn correct, and any node may run one. A follower does so while the cluster is below
-//! feature level 6, or while its leader is silent.
+//! feature level 6, while its leader is silent, and for a request that is too large to forward.
 
 use std::{
     collections::{HashMap, VecDeque},

@@ -16,7 +16,7 @@ use state::ids::ApiKeyHash;
 use tokio::time::Instant;
 
 use super::{
-    Failure, Request, Response,
+    Failure, Request, Response, Step,
     job::{Job, Origin, WAY_BACK},
 };
 use crate::{Redis, errors::Error};
@@ -25,6 +25,9 @@ use crate::{Redis, errors::Error};
 pub(super) const STEPS_MAX: usize = 512;
 /// The most bytes of large replies in the response to one message. With the small replies they fit a peer's message.
 const REPLIES_BYTES_MAX: usize = 64 << 20;
+/// The most bytes of a request that is forwarded. Each call of a script carries the script's source, so a short
+/// transaction can be a request of gigabytes.
+const REQUEST_BYTES_MAX: usize = 4 << 20;
 
 /// The message to the leader. The order of its fields is the format.
 #[derive(Serialize, Deserialize)]
@@ -33,6 +36,11 @@ struct Message {
     caller: Option<ApiKeyHash>,
     /// Each request, with the milliseconds until its deadline.
     requests: Vec<(Request, u64)>,
+}
+
+/// Whether the job is small enough for a message. A larger one runs on the node that received it.
+pub(super) fn may_send(job: &Job) -> bool {
+    job.request.steps.iter().map(Step::bytes).sum::<usize>() <= REQUEST_BYTES_MAX
 }
 
 /// Sends jobs to the leader at `address`, and gives each its response.

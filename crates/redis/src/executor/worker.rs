@@ -57,7 +57,13 @@ impl Worker {
             let jobs = self.redis.queues.take(self.id, steps_max, leader.is_some());
             match leader {
                 _ if jobs.is_empty() => return self.has_ended = true,
-                Some(address) => self.forward(address, jobs),
+                Some(address) => {
+                    let (small, large): (Vec<_>, Vec<_>) = jobs.into_iter().partition(forward::may_send);
+                    self.forward(address, small);
+                    for job in large {
+                        self.take_turn(vec![job]).await;
+                    }
+                }
                 None => self.take_turn(jobs).await,
             }
         }

@@ -40,6 +40,20 @@ fn evalsha_needs_the_script_only_on_the_node_of_its_connection() {
     });
 }
 
+/// With the script's source in each call, this transaction would be larger than a message between nodes may be.
+#[test]
+fn a_transaction_calls_a_long_script_many_times() {
+    const CALLS: usize = 600;
+    let cluster = start_led();
+    undisturbed(|| {
+        let mut redis = cluster.redis(FOLLOWER, &tenant(&cluster), 0);
+        let load = format!(r#"SCRIPT LOAD "redis.call('INCR', 'n') --{}""#, "x".repeat(250_000));
+        let call = format!("EVALSHA {} 0", ask(&mut redis, &[load])?[0]);
+        ask(&mut redis, &[&["MULTI"], &[call.as_str(); CALLS][..], &["EXEC"]].concat())?;
+        check(&mut redis, &[("GET n", &CALLS.to_string())])
+    });
+}
+
 #[test]
 fn narrowed_rights_and_a_deleted_api_key_bind_an_open_connection() {
     let cluster = start_led();
