@@ -119,7 +119,10 @@ impl<'a> Pipeline<'a> {
         self.session.meter.pending.commands += 1;
         self.redis.service.metrics.observe_redis_command(self.class());
         if let Err(error) = self.dispatch(args).await {
-            self.settle().await;
+            // Other errors may skip the rest of the pipeline, which must not include the earlier commands.
+            if !matches!(error, Error::Invalid(..)) {
+                self.settle().await;
+            }
             self.refuse(&error);
         }
         self.budget.end_command();
