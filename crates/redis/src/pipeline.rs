@@ -191,7 +191,7 @@ impl<'a> Pipeline<'a> {
             return Ok(());
         }
         if command.is_of_data() || matches!(command.handler, Handler::Select(_) | Handler::Replicas(_)) {
-            self.settle().await;
+            self.settle_earlier().await;
         }
         if self.budget.skips_rest() && command.is_of_data() {
             return Err(Error::Skipped);

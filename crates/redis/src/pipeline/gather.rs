@@ -110,6 +110,18 @@ impl Pipeline<'_> {
         }
     }
 
+    /// As [`Pipeline::settle`], before a command that runs alone. If the gathered commands took long, their replies are
+    /// sent, so that the next command has a new time budget.
+    pub(super) async fn settle_earlier(&mut self) {
+        if self.gathered.is_empty() {
+            return;
+        }
+        self.settle().await;
+        if self.has_replies_due() && !self.budget.skips_rest() {
+            Box::pin(self.send_early()).await;
+        }
+    }
+
     async fn settle_gathered(&mut self) {
         let Gathered { steps, offsets, writes, answers, reads, load, .. } = mem::take(&mut self.gathered);
         let mut order = Order { later: self.out.split_off(offsets[0]), offsets, answered: 0 };

@@ -67,7 +67,7 @@ impl Pipeline<'_> {
             return Ok(());
         }
         // The connection's next commands may depend on this transaction, so it is executed now, and alone.
-        self.settle().await;
+        self.settle_earlier().await;
         let (name, library) = (self.session.name.clone(), self.session.library.clone());
         let parts = self.parts(commands).await;
         let start = self.out.len();

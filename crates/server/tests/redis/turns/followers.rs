@@ -4,7 +4,7 @@ use std::io::Read;
 
 use serde_json::json;
 
-use super::{FOLLOWER, INCREMENT, LEADER, ask, pipelines::check, start_led, tenant, undisturbed};
+use super::{ENDLESS, FOLLOWER, INCREMENT, LEADER, ask, pipelines::check, start_led, tenant, undisturbed};
 
 #[test]
 fn a_script_deletes_thousands_of_keys_between_other_commands() {
@@ -51,6 +51,20 @@ fn a_transaction_calls_a_long_script_many_times() {
         let call = format!("EVALSHA {} 0", ask(&mut redis, &[load])?[0]);
         ask(&mut redis, &[&["MULTI"], &[call.as_str(); CALLS][..], &["EXEC"]].concat())?;
         check(&mut redis, &[("GET n", &CALLS.to_string())])
+    });
+}
+
+#[test]
+fn commands_after_a_stopped_script_have_their_own_time_budget() {
+    let cluster = start_led();
+    undisturbed(|| {
+        let mut redis = cluster.redis(FOLLOWER, &tenant(&cluster), 0);
+        let stopped = (ENDLESS, "-ERR the script took too long");
+        check(&mut redis, &[(INCREMENT, "1"), stopped, (INCREMENT, "2"), stopped, ("KEYS *", "[n]")])?;
+        check(
+            &mut redis,
+            &[stopped, ("MULTI", "OK"), ("SELECT 0", "QUEUED"), (INCREMENT, "QUEUED"), ("EXEC", "[OK 3]")],
+        )
     });
 }
 
