@@ -1,13 +1,18 @@
 //! A node embedded in another program, without sockets, signal handlers or logging. The simulator uses it.
 //!
 //! [`World`] replaces the operating system: the disk, time, threads, randomness, and the network between nodes.
-//! Requests pass the same layers and handlers as in a real server. Listeners, TLS, gRPC and configuration sources are
-//! left out.
+//! HTTP requests and Redis connections pass the same layers and handlers as in a real server. Sockets, TLS, gRPC and
+//! configuration sources are left out.
 
-use std::{net::IpAddr, net::Ipv4Addr, path::Path, sync::Arc};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    path::Path,
+    sync::Arc,
+};
 
 use axum::{body::Body, http::Request, response::Response};
 use consensus::env::Env;
+use host::listen::{Connection, Protocol, Stream, Threads, Times};
 use http::{App, dispatch::Router, routes::Listener};
 use node::{
     Node,
@@ -17,6 +22,7 @@ use node::{
 };
 use peer::Network;
 use prometheus_client::metrics::counter::Counter;
+use redis::Redis;
 use service::{admission::callers, metrics::Metrics};
 use state::{
     hash::StateHash,
@@ -24,7 +30,7 @@ use state::{
     query::Reader,
 };
 use storage::{View, fs::Disk};
-use tokio::{runtime::Handle, task::AbortHandle};
+use tokio::{runtime::Handle, sync::watch, task::AbortHandle};
 use uuid::Uuid;
 
 use crate::{certificates::Certificates, config, reload::Reloader, secret::InstanceSecret, server};
@@ -46,6 +52,9 @@ pub struct Embedded {
     node: Node,
     public: Router,
     private: Router,
+    redis: Arc<Redis>,
+    /// The timeouts of Redis connections.
+    times: Times,
     /// The task that proposes the Cache's access counts, which eviction uses.
     _telling: Task,
 }
@@ -131,14 +140,29 @@ impl Embedded {
         let app: Arc<App> = Arc::new(server::options::app(&config, &node, &secret, env, metrics, reloader));
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
+        let redis = Redis::new(app.service.clone(), Threads::new([Handle::current()]));
+        let times = server::options::listen_options(&config, 0, None).times;
         let telling = Task(tokio::spawn(async move { app.service.report_accesses().await }).abort_handle());
-        Ok(Self { node, public, private, _telling: telling })
+        Ok(Self { node, public, private, redis, times, _telling: telling })
     }
 
     /// Handles a request as the private or the public listener would.
     pub async fn request(&self, is_private: bool, request: Request<Body>) -> Response {
         let router = if is_private { &self.private } else { &self.public };
         router.serve(IpAddr::V4(Ipv4Addr::LOCALHOST), request).await
+    }
+
+    /// Serves a connection as the Redis listener would, until either side closes it.
+    pub async fn serve_redis(&self, stream: impl Stream) {
+        // The connection borrows the node, so it ends before any shutdown.
+        let (_stop, shutdown) = watch::channel(false);
+        let peer = (Ipv4Addr::LOCALHOST, 0).into();
+        self.redis.listener().serve(stream, Connection { peer, is_surplus: false, times: self.times, shutdown }).await;
+    }
+
+    /// The generation of the cache group that the node is a member of, if any.
+    pub fn cache_generation(&self) -> Option<u64> {
+        self.node.cache().load().as_ref().map(|cache| cache.generation)
     }
 
     /// The node's status in the `values` group, and in the cache group if it is a member.

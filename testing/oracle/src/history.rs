@@ -9,13 +9,15 @@ use std::{collections::BTreeMap, io::BufRead};
 use crate::{
     fault::{Fault, Finding},
     operation::{Operation, Outcome, ReadError, Store},
-    search,
+    search::{self, Sent},
 };
 
 /// The operations that clients recorded on a cluster whose stores began empty.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     operations: Vec<Operation>,
+    /// The pipeline of each operation, named by the index of its first operation.
+    pipelines: Vec<usize>,
 }
 
 /// Which register: store, key, and generation of the Cache.
@@ -24,7 +26,20 @@ type Register<'a> = (Store, &'a str, Option<u64>);
 impl History {
     /// Adds an operation. The order does not matter.
     pub fn push(&mut self, operation: Operation) {
-        self.operations.push(operation);
+        self.push_pipeline([operation]);
+    }
+
+    /// Adds operations that were sent together, and that must take effect in this order. The check enforces that order
+    /// among the answered operations of each key.
+    ///
+    /// # Panics
+    /// If their call times differ.
+    pub fn push_pipeline(&mut self, operations: impl IntoIterator<Item = Operation>) {
+        let first = self.operations.len();
+        self.operations.extend(operations);
+        self.pipelines.resize(self.operations.len(), first);
+        let is_one_call = self.operations[first..].windows(2).all(|pair| pair[0].called_ns == pair[1].called_ns);
+        assert!(is_one_call, "the operations of a pipeline have one call time");
     }
 
     /// All operations, in the order in which they were added.
@@ -43,8 +58,8 @@ impl History {
             let text = text.map_err(|source| ReadError::Io { line, source })?;
             serde_json::from_str(&text).map_err(|source| ReadError::Json { line, source })
         };
-        let operations = from.lines().enumerate().map(operation).collect::<Result<_, _>>()?;
-        Ok(Self { operations })
+        let operations: Vec<_> = from.lines().enumerate().map(operation).collect::<Result<_, _>>()?;
+        Ok(Self { pipelines: (0..operations.len()).collect(), operations })
     }
 
     /// Checks that each key's history is linearizable (per generation, in the Cache), and that no older generation
@@ -82,22 +97,24 @@ impl History {
 
     /// The operations that were answered or may have taken effect, by register. A key of the Cache without any answered
     /// operation needs no check.
-    fn registers(&self) -> BTreeMap<Register<'_>, Vec<&Operation>> {
-        let mut registers: BTreeMap<Register<'_>, Vec<&Operation>> = BTreeMap::new();
-        for operation in &self.operations {
+    fn registers(&self) -> BTreeMap<Register<'_>, Vec<Sent<'_>>> {
+        let mut registers: BTreeMap<Register<'_>, Vec<Sent<'_>>> = BTreeMap::new();
+        let all =
+            || self.operations.iter().zip(&self.pipelines).map(|(operation, &pipeline)| Sent { operation, pipeline });
+        for sent @ Sent { operation, .. } in all() {
             if let Outcome::Known { generation, .. } = operation.outcome {
-                registers.entry((operation.store, &operation.key, generation)).or_default().push(operation);
+                registers.entry((operation.store, &operation.key, generation)).or_default().push(sent);
             }
         }
         let replaced = Replaced::new(&self.operations);
-        for operation in self.operations.iter().filter(|it| it.outcome == Outcome::Unknown) {
+        for sent @ Sent { operation, .. } in all().filter(|it| it.operation.outcome == Outcome::Unknown) {
             let oldest = match operation.store {
                 Store::Values => None,
                 Store::Cache => Some(replaced.newest_before(operation.called_ns)),
             };
             let of_key =
                 (operation.store, operation.key.as_str(), oldest)..=(operation.store, &operation.key, Some(u64::MAX));
-            registers.range_mut(of_key).for_each(|(_, register)| register.push(operation));
+            registers.range_mut(of_key).for_each(|(_, register)| register.push(sent));
         }
         registers
     }

@@ -5,6 +5,7 @@
 //!    is an [`Answer`], unknown, or certainly not applied. [`Operation::write_line`] writes an operation as a line of
 //!    JSON.
 //! 2. [`History::push`] collects operations, or [`History::read`] reads them back from such lines.
+//!    [`History::push_pipeline`] adds operations that overlap in time and still have an order.
 //! 3. [`History::check`] splits the history into one register per key and per generation of the Cache (`history.rs`).
 //!    For each register it searches for an order of the operations that explains all answers (`search.rs`).
 //! 4. The first [`Fault`] names the key, and lists the operations around the first answer that no order explains.

@@ -3,7 +3,7 @@
 //! This is the search of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the memoization of Lowe
 //! ("Testing for linearizability", 2017). It repeatedly linearizes an operation that real time allows next and whose
 //! answer matches, and never visits a search state twice. A state ([`Place`]) is the set of linearized operations and
-//! the resulting value.
+//! the resulting value. Of the answered operations of one pipeline, only the first that is left may be next.
 //!
 //! These rules keep it fast with thousands of operations, hundreds of them with unknown outcome:
 //! - A matching read or failed swap is linearized immediately, since it changes nothing in any position.
@@ -46,9 +46,17 @@ const BEFORE_MAX: usize = 8;
 /// How many concurrent operations an excerpt shows.
 const AROUND_MAX: usize = 16;
 
+/// An operation, and the pipeline that it was sent in. A single operation is a pipeline of its own.
+#[derive(Clone, Copy)]
+pub(crate) struct Sent<'a> {
+    pub(crate) operation: &'a Operation,
+    pub(crate) pipeline: usize,
+}
+
 /// An operation on the register, with its return time and answer if it has them.
 #[derive(Clone, Copy, Debug)]
 struct Call {
+    pipeline: usize,
     called: u64,
     request: Request,
     returned: Option<(u64, Answer)>,
@@ -57,15 +65,16 @@ struct Call {
 /// An operation with a known outcome.
 #[derive(Clone, Copy, Debug)]
 struct Answered {
+    pipeline: usize,
     called: u64,
     returned: u64,
     request: Request,
     answer: Answer,
 }
 
-/// Checks the operations of one register, which starts absent.
-pub(crate) fn check(operations: &[&Operation]) -> Result<(), Finding> {
-    let calls: Vec<Call> = operations.iter().filter_map(|operation| call(operation)).collect();
+/// Checks the operations of one register, which starts absent. Those of one pipeline must be adjacent and in order.
+pub(crate) fn check(operations: &[Sent<'_>]) -> Result<(), Finding> {
+    let calls: Vec<Call> = operations.iter().filter_map(call).collect();
     match decide(&calls) {
         Verdict::Linearizable => Ok(()),
         Verdict::Undecided => Err(Finding::Undecided { operations: operations.len() }),
@@ -73,7 +82,7 @@ pub(crate) fn check(operations: &[&Operation]) -> Result<(), Finding> {
     }
 }
 
-fn call(operation: &Operation) -> Option<Call> {
+fn call(&Sent { operation, pipeline }: &Sent<'_>) -> Option<Call> {
     let returned = match operation.outcome {
         Outcome::Known { returned_ns, answer, .. } => Some((returned_ns, answer)),
         Outcome::Unknown => None,
@@ -81,6 +90,7 @@ fn call(operation: &Operation) -> Option<Call> {
     };
     // A read with unknown outcome constrains nothing, so it is dropped.
     (returned.is_some() || !operation.request.is_read()).then_some(Call {
+        pipeline,
         called: operation.called_ns,
         request: operation.request,
         returned,
@@ -88,7 +98,8 @@ fn call(operation: &Operation) -> Option<Call> {
 }
 
 /// Finds the shortest prefix of the history that is not linearizable.
-fn explain(operations: &[&Operation], calls: &[Call], stuck: Stuck) -> Finding {
+fn explain(sent: &[Sent<'_>], calls: &[Call], stuck: Stuck) -> Finding {
+    let operations: Vec<&Operation> = sent.iter().filter(|it| call(it).is_some()).map(|it| it.operation).collect();
     let mut ends: Vec<u64> = calls.iter().filter_map(|call| call.returned.map(|(at, _)| at)).collect();
     ends.sort_unstable();
     ends.dedup();
@@ -112,7 +123,7 @@ fn explain(operations: &[&Operation], calls: &[Call], stuck: Stuck) -> Finding {
         Outcome::Unknown | Outcome::Refused => None,
     };
     let first = operations.iter().find(|it| returned(it) == Some(end)).expect("an end is the return of an operation");
-    let relevant = operations.iter().filter(|it| it.called_ns <= end && **it != *first && call(it).is_some());
+    let relevant = operations.iter().filter(|it| it.called_ns <= end && **it != *first);
     let (mut before, mut around): (Vec<&Operation>, Vec<&Operation>) =
         relevant.copied().partition(|it| returned(it).is_some_and(|at| at < first.called_ns));
     before.sort_by_key(|it| std::cmp::Reverse(returned(it)));
@@ -254,7 +265,7 @@ impl Search {
             .iter()
             .filter_map(|call| {
                 let (returned, answer) = call.returned?;
-                Some(Answered { called: call.called, returned, request: call.request, answer })
+                Some(Answered { pipeline: call.pipeline, called: call.called, returned, request: call.request, answer })
             })
             .collect();
         answered.sort_by_key(|it| it.called);
@@ -314,6 +325,8 @@ impl Search {
             }
         }
         found.retain(|n| self.answered[*n].called <= horizon);
+        // The operations of a pipeline are adjacent, because they share a call time and the sort is stable.
+        found.dedup_by_key(|n| self.answered[*n].pipeline);
         found.sort_by_key(|n| std::cmp::Reverse(self.answered[*n].returned));
         (found, horizon)
     }

@@ -63,6 +63,24 @@ fn is_bad(history: &[Operation]) {
 }
 
 #[test]
+fn a_pipeline_takes_effect_in_order() {
+    let is_linearizable = |pipeline: &[Operation], others: &[Operation]| {
+        let mut history = History::default();
+        others.iter().for_each(|operation| history.push(operation.clone()));
+        history.push_pipeline(pipeline.iter().cloned());
+        history.check().is_ok()
+    };
+    let (write, stale_read) = (set(1, 9, 7), get(1, 9, None));
+    assert!(is_linearizable(&[stale_read.clone(), write.clone()], &[]));
+    assert!(!is_linearizable(&[write.clone(), stale_read.clone()], &[]));
+    assert!(!is_linearizable(&[bump(1, 9, 2), bump(1, 9, 1)], &[]));
+    assert!(!is_linearizable(&[write.clone(), set(1, 9, 8)], &[get(10, 11, Some(7))]));
+    // Other clients may come between the operations of a pipeline.
+    assert!(is_linearizable(&[write.clone(), stale_read.clone()], &[delete(1, 9)]));
+    assert!(is_linearizable(&[write, stale_read], &[unanswered(1, Request::Delete)]));
+}
+
+#[test]
 fn good_histories_are_accepted() {
     is_good(&[]);
     is_good(&[get(0, 1, None), set(2, 3, 7), get(4, 5, Some(7)), delete(6, 7), get(8, 9, None)]);

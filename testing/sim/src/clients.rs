@@ -1,4 +1,5 @@
-//! The simulated clients. Each sends one operation at a time, as one tenant, to any node, and records the result.
+//! The simulated clients. Each HTTP client sends one operation at a time, as one tenant, to any node, and records the
+//! result. The [Redis clients](redis) use the same keys.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +23,7 @@ use crate::{
 
 mod again;
 mod expiries;
+mod redis;
 mod rotation;
 
 const MS_NS: u64 = 1_000_000;
@@ -122,6 +124,14 @@ enum Pending {
     Rotation(rotation::Step),
     /// A request whose response is collected with [`Clients::take_answer`].
     Waited,
+    /// A pipeline of a Redis client.
+    Redis(redis::Sent),
+}
+
+impl Pending {
+    fn timeout_ns(&self) -> u64 {
+        if matches!(self, Self::Redis(_)) { redis::TIMEOUT_NS } else { TIMEOUT_NS }
+    }
 }
 
 /// All clients.
@@ -133,6 +143,7 @@ pub(crate) struct Clients {
     /// A second random stream for features that were added later, so that they do not change the other choices of a
     /// seed.
     twins: Random,
+    pub(crate) redis: redis::Clients,
     trace: Trace,
     root_key: String,
     pub(crate) tenants: Vec<Tenant>,
@@ -199,6 +210,7 @@ impl Clients {
             place: nodes,
             nodes,
             twins: random.fork("twins"),
+            redis: redis::Clients::new(random.fork("redis")),
             random,
             trace,
             root_key: root_key.to_owned(),
@@ -261,7 +273,7 @@ impl Clients {
             }
         }
         let late: Vec<u64> =
-            self.pending.iter().filter(|(_, (at, _))| at + TIMEOUT_NS <= now).map(|(id, _)| *id).collect();
+            self.pending.iter().filter(|(_, (at, it))| at + it.timeout_ns() <= now).map(|(id, _)| *id).collect();
         for id in late {
             let (_, pending) = self.pending.remove(&id).expect("it is there");
             self.answered(now, id, pending, None);
@@ -271,6 +283,9 @@ impl Clients {
                 self.free_at[client] = u64::MAX;
                 self.begin(now, client);
             }
+        }
+        if asks {
+            self.send_pipelines(now);
         }
     }
 
@@ -414,6 +429,7 @@ impl Clients {
                 }
             }
             Pending::Rotation(step) => self.continue_rotation(now, step, answer),
+            Pending::Redis(sent) => self.finish_pipeline(now, sent, answer),
             Pending::Ignored => {}
             Pending::Limits { tenant, quota } => self.tenants[tenant].quota_changed(now, quota, answer.as_ref()),
             Pending::Deletion { tenant } => {
@@ -433,12 +449,16 @@ impl Clients {
     /// request.
     fn served(&mut self, tenant: usize, called_ns: u64, answer: &Option<Answer>) -> Option<Value> {
         let answer = answer.as_ref().filter(|answer| answer.status == 200)?;
+        self.check_not_deleted(tenant, called_ns);
+        serde_json::from_slice(&answer.body).ok()
+    }
+
+    fn check_not_deleted(&mut self, tenant: usize, called_ns: u64) {
         let Tenant { name, deletion_acknowledged_ns, .. } = &self.tenants[tenant];
         if deletion_acknowledged_ns.is_some_and(|at| at < called_ns) {
             self.findings
                 .push(format!("tenant {name} was served {called_ns} ns, after its deletion had been acknowledged"));
         }
-        serde_json::from_slice(&answer.body).ok()
     }
 
     fn check_quota(&mut self, tenant: usize, usage: &Value) {
@@ -480,19 +500,25 @@ impl Clients {
             Outcome::Refused => "refused",
         };
         *self.counts.entry(outcome).or_default() += 1;
+        let operation = self.note(now, tenant, operation, ttl_ms);
+        self.history.push_pipeline(operation);
+    }
+
+    /// Notes a finished operation in the trace, and its expiry. Returns the operation as the oracle must see it, if at all.
+    fn note(&mut self, now: u64, tenant: usize, operation: Operation, ttl_ms: Option<u64>) -> Option<Operation> {
         if !self.is_judged(tenant, &operation) {
-            return;
+            return None;
         }
         if let Some(ttl_ms) = ttl_ms {
             self.expiring.push(Expiring { write: operation.clone(), ttl_ms });
         }
-        let Operation { key, request, .. } = &operation;
-        self.trace.note(now, &format!("{key} {request:?} ttl {ttl_ms:?} from {called_ns} {:?}", operation.outcome));
+        let Operation { key, request, called_ns, outcome, .. } = &operation;
+        self.trace.note(now, &format!("{key} {request:?} ttl {ttl_ms:?} from {called_ns} {outcome:?}"));
         // Nothing is promised for requests during the tenant's deletion.
-        if self.tenants[tenant].deletion_called_ns.is_none_or(|at| called_ns < at && now < at) {
-            self.history.push(operation);
-        } else if self.tenants[tenant].deletion_called_ns.is_some_and(|at| called_ns < at) {
-            self.history.push(Operation { outcome: Outcome::Unknown, ..operation });
+        match self.tenants[tenant].deletion_called_ns {
+            Some(at) if at <= *called_ns => None,
+            Some(at) if at <= now => Some(Operation { outcome: Outcome::Unknown, ..operation }),
+            Some(_) | None => Some(operation),
         }
     }
 

@@ -1,6 +1,6 @@
 //! A whole InsiDB cluster in one process, from one seed.
 //!
-//! Each node runs the server's own code, from its HTTP layers down to its log. [`run`] simulates time, network, disks
+//! Each node runs the server's own code, from its HTTP and Redis front ends down to its log. [`run`] simulates time, network, disks
 //! and machines. The seed decides the faults (`nemesis.rs`) and the clients' requests, and [`invariants`] lists the
 //! checks. The same seed gives the same run, event by event, within the limits in `docs/internals/testing.md`.
 

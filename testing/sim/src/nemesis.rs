@@ -123,6 +123,11 @@ impl Nemesis {
         Self { random, next_at, until, kinds }
     }
 
+    /// The time of the next fault.
+    pub(crate) fn next_at(&self) -> u64 {
+        self.next_at
+    }
+
     /// The fault that begins now, if one does.
     pub(crate) fn next(&mut self, now: u64) -> Option<Fault> {
         if now < self.next_at || now >= self.until {

@@ -21,9 +21,10 @@ use futures_util::{StreamExt, stream, stream::BoxStream};
 use insidb_testkit::Random;
 use server::{
     embed::Embedded,
-    peer::{Inbound, Sender},
+    peer::{Inbound, Sender, message::Told},
 };
 use tokio::{
+    io::DuplexStream,
     sync::{Semaphore, mpsc, oneshot},
     task::AbortHandle,
 };
@@ -33,6 +34,7 @@ use crate::trace::Trace;
 mod delays;
 mod names;
 mod parcel;
+mod redis;
 mod way;
 
 use delays::DelayedVotes;
@@ -40,6 +42,7 @@ use names::{Directory, NameServer};
 use parcel::{Asked, Parcel, Replied, Reply};
 
 pub(crate) use names::NameService;
+pub(crate) use redis::Pipeline;
 pub(crate) use way::SimNetwork;
 
 /// The index of a machine on the network. The nodes come first, then one index for all clients, then the copies of
@@ -63,7 +66,7 @@ pub(crate) struct Weather {
     pub(crate) doubled_per_mille: u64,
 }
 
-/// The answer to an HTTP request.
+/// The answer to an HTTP request. The replies to a Redis pipeline are the body of an answer with status 200.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -82,6 +85,8 @@ struct Port {
     frames: BTreeMap<(u64, bool), mpsc::UnboundedSender<Result<Bytes, WireError>>>,
     /// The tasks that send the answers on streams that other nodes opened.
     pumps: BTreeMap<u64, AbortHandle>,
+    /// The clients' ends of the idle Redis connections, by their numbers.
+    connections: BTreeMap<u64, DuplexStream>,
 }
 
 struct Ends {
@@ -112,6 +117,8 @@ struct State {
     /// The requests being served, with the two hosts involved.
     serving: BTreeMap<u64, (Place, Place)>,
     ports: BTreeMap<Place, Port>,
+    /// How many messages with forwarded Redis commands a leader has answered.
+    forwarded: u64,
 }
 
 /// A shared handle to the simulated network.
@@ -196,6 +203,7 @@ impl Net {
             streams: BTreeMap::new(),
             serving: BTreeMap::new(),
             ports: BTreeMap::new(),
+            forwarded: 0,
         };
         Self(Arc::new(Mutex::new(state)))
     }
@@ -241,7 +249,8 @@ impl Net {
     pub(crate) fn lose_requests(&self, place: Place) {
         let mut state = self.state();
         let due = state.due.range((place, 0, 0)..=(place, state.now_ns, u64::MAX));
-        let requests = due.filter(|(_, (_, parcel))| matches!(parcel, Parcel::Request { .. }));
+        let requests =
+            due.filter(|(_, (_, parcel))| matches!(parcel, Parcel::Request { .. } | Parcel::Pipeline { .. }));
         for key in requests.map(|(key, _)| *key).collect::<Vec<_>>() {
             let (from, request) = state.due.remove(&key).expect("it is there");
             state.send(place, from, Parcel::Response { id: request.id(), answer: None });
@@ -297,10 +306,11 @@ impl Net {
         drop(port);
     }
 
-    /// Sets the handler of this node's HTTP requests.
+    /// Sets the handler of this node's clients, and closes its idle Redis connections.
     pub(crate) fn serve_clients(&self, place: Place, app: Option<Arc<Embedded>>) {
         if let Some(port) = self.state().ports.get_mut(&place) {
             port.app = app;
+            port.connections.clear();
         }
     }
 
@@ -355,7 +365,9 @@ impl Net {
                     state.streams.remove(&id);
                     state.send(place, from, Parcel::Opened { id, opened: Err(refused()) });
                 }
-                Parcel::Request { id, .. } => state.send(place, from, Parcel::Response { id, answer: None }),
+                Parcel::Request { id, .. } | Parcel::Pipeline { id, .. } => {
+                    state.send(place, from, Parcel::Response { id, answer: None })
+                }
                 _ => {}
             }
         }
@@ -380,6 +392,9 @@ impl Net {
             }
             Parcel::Reply { id, replied } => {
                 let waiting = port.calls.remove(&id);
+                if matches!(&replied, Ok(Reply::Node(told)) if matches!(**told, Told::Executed(_))) {
+                    state.forwarded += 1;
+                }
                 drop(state);
                 if let Some(waiting) = waiting {
                     let _ = waiting.send(replied);
@@ -441,6 +456,7 @@ impl Net {
                     net.finish(place, from, id, Parcel::Response { id, answer });
                 });
             }
+            Parcel::Pipeline { id, pipeline } => self.serve_pipeline(state, place, from, id, pipeline),
             Parcel::Response { .. } => {}
         }
     }

@@ -37,6 +37,8 @@ const TICK_NS: u64 = MS_NS;
 const EPOCH_MS: u64 = 1_800_000_000_000;
 /// A tenant's highest quota, before scaling. It is about the size of the tenant's data, so that the quota is hit often.
 const QUOTA_BYTES_MAX: u64 = 700;
+/// How long before each fault the Redis clients start a burst, so that the fault hits turns in progress.
+const BURST_LEAD_NS: u64 = 10 * TICK_NS;
 /// How often the invariants of the nodes' states are checked.
 const LOOK_TICKS: u64 = 16;
 /// How long the cluster may take to form, and to serve again after the faults.
@@ -179,6 +181,7 @@ impl World {
             host.end(&self.net, None);
         }
         done?;
+        self.clients.counts.insert("Redis messages forwarded", self.net.forwarded());
         Ok(Report {
             nodes: self.hosts.len(),
             simulated_ms: self.now_ns / MS_NS,
@@ -204,6 +207,9 @@ impl World {
         let until = self.now_ns + u64::try_from(options.duration.as_nanos()).expect("not for centuries");
         let mut nemesis = Nemesis::new(self.random.fork("nemesis"), &options.faults, self.now_ns, until);
         while self.now_ns < until {
+            if self.now_ns + BURST_LEAD_NS == nemesis.next_at() {
+                self.clients.redis.burst(self.now_ns);
+            }
             if let Some(fault) = nemesis.next(self.now_ns) {
                 self.begin(fault, &mut nemesis.random);
             }
@@ -235,6 +241,8 @@ impl World {
         for host in self.hosts.iter_mut().chain(&mut self.copies.hosts) {
             host.tick(&self.net, TICK_NS, unix_ms);
         }
+        let generations = self.hosts.iter().filter_map(|host| host.app()?.cache_generation());
+        self.clients.redis.newest_generation = generations.fold(self.clients.redis.newest_generation, u64::max);
         self.clients.step(self.now_ns, clients_ask);
         for place in 0..self.hosts.len() {
             self.mind_end(place)?;
@@ -254,7 +262,9 @@ impl World {
         self.mind_clocks();
         for host in &self.hosts {
             let Some((values, cache)) = host.look(Embedded::group_states) else { continue };
-            for standing in std::iter::once(values).chain(cache) {
+            for (store, standing) in std::iter::once((Store::Values, values)).chain(cache.map(|it| (Store::Cache, it)))
+            {
+                self.clients.redis.leads.insert((host.place, store), standing.is_leader);
                 self.leaders.see(host.place, standing)?;
                 self.states.see(host.place, standing)?;
                 self.generations = self.generations.max(standing.generation);

@@ -1,4 +1,4 @@
-//! The messages on the network: calls and their answers, frames of streams, and HTTP.
+//! The messages on the network: calls and their answers, frames of streams, and the requests of clients.
 
 use axum::{body::Body, http::Request};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use server::peer::{
     message::{Ask, Told},
 };
 
-use super::Answer;
+use super::{Answer, Pipeline};
 
 #[derive(Clone)]
 pub(super) enum Asked {
@@ -46,6 +46,7 @@ pub(super) enum Parcel {
     Abandoned { id: u64 },
     Broken { id: u64 },
     Request { id: u64, is_private: bool, request: Box<Request<Body>> },
+    Pipeline { id: u64, pipeline: Pipeline },
     Response { id: u64, answer: Option<Answer> },
 }
 
@@ -62,6 +63,7 @@ impl Parcel {
             Self::Abandoned { .. } => "abandoned",
             Self::Broken { .. } => "broken",
             Self::Request { .. } => "request",
+            Self::Pipeline { .. } => "pipeline",
             Self::Response { .. } => "response",
         }
     }
@@ -77,6 +79,7 @@ impl Parcel {
             | Self::Abandoned { id }
             | Self::Broken { id }
             | Self::Request { id, .. }
+            | Self::Pipeline { id, .. }
             | Self::Response { id, .. } => *id,
         }
     }

@@ -30,6 +30,12 @@ fn a_seed_is_a_run() {
 fn seeds_from_1000() {
     let said = sim(&["--seed", "1000", "--seeds", "24", "--duration-ms", "4000"]);
     assert!(count(&said, " answered") > 2_000, "{said}");
+    for kind in ["commands", "scripts", "commands in transactions", "transactions after WATCH"] {
+        for node in ["leaders", "followers"] {
+            assert!(count(&said, &format!(" Redis {kind} at {node}")) > 5, "{said}");
+        }
+    }
+    assert!(count(&said, " Redis messages forwarded") > 200, "{said}");
     let faults: u64 =
         said.lines().filter_map(|line| line.trim_start().split_once(" fault ")?.0.parse::<u64>().ok()).sum();
     assert!(faults > 60, "{said}");
