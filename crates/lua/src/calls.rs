@@ -1,13 +1,16 @@
 //! `redis.call` and the other functions of the `redis` library that depend on the current run and its [`Commands`].
 
-use std::cell::{Cell, RefCell};
+use std::{
+    cell::{Cell, RefCell},
+    io::Write as _,
+};
 
-use mlua::{MultiValue, Value};
+use mlua::{Lua, Value};
 use resp::reply::Version;
 
 use super::{
     CallError, Commands, Error, api, convert,
-    host::{Arguments, Failure, Result, table},
+    host::{Arguments, Failure, Packed, Result, table},
     limits::Limits,
     numbers,
 };
@@ -15,10 +18,14 @@ use super::{
 /// The number of significant digits that distinguishes any two doubles.
 const DIGITS: usize = 17;
 
-type Function = fn(&Calls<'_>, &Arguments<'_>) -> Result<MultiValue>;
+/// A reply up to this size, in bytes, is converted without the allocator's limit: see [`Limits::unlimited`].
+const SMALL_REPLY_BYTES: usize = 4_096;
 
-pub(super) const FUNCTIONS: [(&str, Function); 4] =
-    [("acl_check_cmd", check_rights), ("call", call), ("pcall", protected_call), ("setresp", set_version)];
+type Function = fn(&Calls<'_>, &Arguments<'_>) -> Result<Value>;
+
+/// The functions, in the order in which `sandbox.lua` numbers them.
+const FUNCTIONS: [(&str, Function); 4] =
+    [("call", call), ("pcall", protected_call), ("acl_check_cmd", check_rights), ("setresp", set_version)];
 
 /// The state that the `redis.call` family shares during one run of a script.
 pub(super) struct Calls<'a> {
@@ -36,6 +43,16 @@ impl<'a> Calls<'a> {
         self.version.get()
     }
 
+    /// Calls the function whose number comes first in `packed`. Returns true and its result, or false and its error.
+    pub(super) fn dispatch(&self, lua: &Lua, limits: &Limits, packed: Packed<usize>) -> mlua::Result<(bool, Value)> {
+        let (name, function) = FUNCTIONS[packed.0];
+        let (args, _) = Arguments::new(lua, limits, name, packed);
+        match function(self, &args) {
+            Ok(result) => Ok((true, result)),
+            Err(failure) => Ok((false, failure.into_value(&args)?)),
+        }
+    }
+
     fn execute(&self, words: &[&[u8]], limits: &Limits) -> std::result::Result<Vec<u8>, CallError> {
         let mut commands = self.commands.borrow_mut();
         let reply = commands.call(words, self.version.get());
@@ -45,30 +62,34 @@ impl<'a> Calls<'a> {
 }
 
 /// `redis.call`
-fn call(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<MultiValue> {
+fn call(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<Value> {
     args.limits.outside_lua(|| match with_words(args, |words| calls.execute(words, args.limits))? {
-        Ok(reply) => args.results(convert::to_lua(args.lua, &mut &reply[..])?),
+        Ok(reply) => {
+            let convert = || convert::to_lua(args.lua, &mut &reply[..]);
+            let is_small = reply.len() <= SMALL_REPLY_BYTES;
+            Ok(if is_small && reply[0] != b':' { args.limits.unlimited(args.lua, convert) } else { convert() }?)
+        }
         Err(CallError::Reply(text)) => Err(Failure::Redis(text.into())),
         Err(CallError::Abort) => Err(args.limits.halt(Error::Aborted).into()),
     })
 }
 
 /// `redis.pcall`, which returns an error instead of raising it.
-fn protected_call(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<MultiValue> {
+fn protected_call(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<Value> {
     match call(calls, args) {
-        Err(Failure::Redis(text)) => args.results(table(args.lua, "err", mlua::String::wrap(text))?),
+        Err(Failure::Redis(text)) => Ok(table(args.lua, "err", mlua::String::wrap(text))?),
         result => result,
     }
 }
 
 /// `redis.acl_check_cmd`: whether the API key's rights cover the keys that a command names.
-fn check_rights(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<MultiValue> {
+fn check_rights(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<Value> {
     let is_allowed = with_words(args, |words| calls.commands.borrow().is_permitted(words))?;
-    args.results(is_allowed.ok_or_else(|| Failure::redis("Invalid command passed to redis.acl_check_cmd()"))?)
+    is_allowed.map(Value::Boolean).ok_or_else(|| Failure::redis("Invalid command passed to redis.acl_check_cmd()"))
 }
 
 /// `redis.setresp`
-fn set_version(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<MultiValue> {
+fn set_version(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<Value> {
     if args.count != 1 {
         return Err(Failure::redis("redis.setresp() requires one argument."));
     }
@@ -77,7 +98,7 @@ fn set_version(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<MultiValue> {
         3 => Version::Resp3,
         _ => return Err(Failure::redis("RESP version must be 2 or 3.")),
     });
-    args.results(())
+    Ok(Value::Nil)
 }
 
 /// Copies the arguments out of Lua and passes them to `work` as a command. The total size is limited, because a script
@@ -86,22 +107,24 @@ fn with_words<T>(args: &Arguments<'_>, work: impl FnOnce(&[&[u8]]) -> T) -> Resu
     if args.count == 0 {
         return Err(Failure::redis("Please specify at least one argument for this redis lib call"));
     }
-    let (mut words, mut bytes) = (Vec::with_capacity(args.count), 0);
-    for position in 1..=args.count {
-        let word = match args.value(position)? {
+    let (mut bytes, mut ends) = (Vec::with_capacity(256), Vec::with_capacity(args.count));
+    args.for_each(|value| {
+        match value {
             Value::String(text) => {
                 let text = text.as_bytes();
-                bytes += text.len();
-                args.limits.check_buffer(bytes)?;
-                text.to_vec()
+                args.limits.check_buffer(bytes.len() + text.len())?;
+                bytes.extend_from_slice(&text);
             }
             // Redis 7.0 formats 1e17 with an exponent, which no command accepts as an integer. This follows later
             // versions, which write all digits.
-            Value::Integer(number) => number.to_string().into_bytes(),
-            Value::Number(number) => numbers::general(number, DIGITS).into_bytes(),
+            Value::Integer(number) => write!(bytes, "{number}").expect("a Vec grows"),
+            Value::Number(number) => bytes.extend_from_slice(numbers::general(*number, DIGITS).as_bytes()),
             _ => return Err(Failure::redis("Lua redis lib command arguments must be strings or integers")),
-        };
-        words.push(word);
-    }
-    Ok(work(&words.iter().map(Vec::as_slice).collect::<Vec<_>>()))
+        }
+        ends.push(bytes.len());
+        Ok(())
+    })?;
+    let mut start = 0;
+    let words: Vec<&[u8]> = ends.iter().map(|end| &bytes[std::mem::replace(&mut start, *end)..*end]).collect();
+    Ok(work(&words))
 }

@@ -141,8 +141,15 @@ impl Replier<'_> {
     /// Writes a table. A field such as `err`, `ok` or `map` selects the type of the reply. Any other table becomes an
     /// array.
     fn write_table(&mut self, table: &Table, depth: usize) -> Result<()> {
-        let field = |name: &str| table.raw_get::<Value>(name);
-        if let Value::String(text) = field("err")? {
+        // Most tables are arrays. One pass over their keys is faster than looking each field up.
+        let (mut has_fields, field) = (false, |name: &str| table.raw_get::<Value>(name));
+        table.for_each(|key: Value, _: Value| {
+            has_fields |= key.is_string();
+            Ok(())
+        })?;
+        if !has_fields {
+            self.write_array(table, depth)?;
+        } else if let Value::String(text) = field("err")? {
             let text = text.as_bytes();
             let mut text = c_string(&text);
             while let [rest @ .., b'\r' | b'\n'] = text {

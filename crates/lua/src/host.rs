@@ -1,7 +1,7 @@
 //! The calling convention of the library functions that are written in Rust.
 //!
-//! `sandbox.lua` wraps each of them in a Lua function, which passes the arguments in a table and raises the errors. Scripts
-//! do not call mlua's functions directly, for two reasons:
+//! `sandbox.lua` wraps each of them in a Lua function, which passes many arguments in a table and raises the errors.
+//! Scripts do not call mlua's functions directly, for two reasons:
 //!
 //! - mlua panics when Rust holds about 8,000 Lua values, and a call can have that many arguments.
 //! - mlua raises an error as userdata, whose text lies outside the Lua heap and so escapes the memory limit.
@@ -30,6 +30,19 @@ impl Failure {
     pub(super) fn redis(text: &str) -> Self {
         Self::Redis(format!("ERR {text}").into())
     }
+
+    /// The error for the Lua wrapper to raise.
+    ///
+    /// # Errors
+    /// When the script was stopped.
+    pub(super) fn into_value(self, args: &Arguments<'_>) -> mlua::Result<Value> {
+        let value = match self {
+            Self::Library(text) => args.lua.create_string(text).map(Value::String).ok(),
+            Self::Redis(text) => table(args.lua, "err", Text::wrap(text)).ok(),
+            Self::Fatal => None,
+        };
+        value.ok_or_else(|| args.limits.halt(crate::Error::TooLarge))
+    }
 }
 
 impl From<mlua::Error> for Failure {
@@ -43,9 +56,12 @@ pub(super) type Result<T> = std::result::Result<T, Failure>;
 /// A library function.
 pub(super) type Function = fn(&Arguments<'_>) -> Result<MultiValue>;
 
-/// The values that the Lua wrapper passes: the number of arguments, a table of them, and the library's state if it has
-/// one.
-pub(super) type Packed = (usize, Table, Option<Table>);
+/// The most arguments that the Lua wrapper passes directly. `sandbox.lua` has the same number.
+const DIRECT_MAX: usize = 6;
+
+/// The values that the Lua wrapper passes: the library's state if it has one, the number of arguments, and the
+/// arguments. More than [`DIRECT_MAX`] arguments come in one table.
+pub(super) type Packed<S> = (S, usize, Value, Value, Value, Value, Value, Value);
 
 /// The arguments of one call. Positions begin at 1. Conversions and messages are those of Lua's auxiliary library.
 pub(super) struct Arguments<'a> {
@@ -54,13 +70,30 @@ pub(super) struct Arguments<'a> {
     pub(super) count: usize,
     pub(super) state: Option<Table>,
     function: &'static str,
-    values: Table,
+    values: [Value; DIRECT_MAX],
 }
 
-impl Arguments<'_> {
+impl<'a> Arguments<'a> {
+    /// The arguments of the function `name`, without a state.
+    pub(super) fn new<S>(lua: &'a Lua, limits: &'a Limits, name: &'static str, packed: Packed<S>) -> (Self, S) {
+        let (state, count, a, b, c, d, e, f) = packed;
+        (Self { lua, limits, count, state: None, function: name, values: [a, b, c, d, e, f] }, state)
+    }
+
+    /// Calls `visit` with each argument.
+    pub(super) fn for_each(&self, mut visit: impl FnMut(&Value) -> Result<()>) -> Result<()> {
+        match self.values.get(..self.count) {
+            Some(direct) => direct.iter().try_for_each(visit),
+            None => (1..=self.count).try_for_each(|position| visit(&self.value(position)?)),
+        }
+    }
+
     /// Reads an argument of any type. A missing argument is nil.
     pub(super) fn value(&self, position: usize) -> Result<Value> {
-        Ok(self.values.raw_get(position)?)
+        match &self.values {
+            [Value::Table(all), ..] if self.count > DIRECT_MAX => Ok(all.raw_get(position)?),
+            direct => Ok(direct.get(position - 1).cloned().unwrap_or_default()),
+        }
     }
 
     /// Reads a string argument. A number is converted to a string.
@@ -136,37 +169,21 @@ pub(super) fn table(lua: &Lua, field: &str, value: impl IntoLua) -> mlua::Result
     Ok(Value::Table(table))
 }
 
-/// Creates a Lua table of Rust functions, which `sandbox.lua` then wraps.
+/// Creates a Lua table of Rust functions, which `sandbox.lua` then wraps. Each returns true and its results, or false
+/// and the error for the wrapper to raise.
 pub(super) fn library(lua: &Lua, limits: &Arc<Limits>, functions: &[(&'static str, Function)]) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     for &(name, function) in functions {
         let limits = limits.clone();
-        library.raw_set(name, lua.create_function(move |lua, packed| call(lua, &limits, name, packed, &function))?)?;
+        let call = move |lua: &Lua, packed| {
+            let (args, state) = Arguments::new(lua, &limits, name, packed);
+            let args = Arguments { state, ..args };
+            match function(&args) {
+                Ok(results) => Ok((true, results)),
+                Err(failure) => Ok((false, MultiValue::from_vec(vec![failure.into_value(&args)?]))),
+            }
+        };
+        library.raw_set(name, lua.create_function(call)?)?;
     }
     Ok(library)
-}
-
-/// Calls a Rust function on behalf of its Lua wrapper. Returns true and the results, or false and the error for the
-/// wrapper to raise.
-///
-/// # Errors
-/// When the script was stopped.
-pub(super) fn call(
-    lua: &Lua,
-    limits: &Limits,
-    name: &'static str,
-    (count, values, state): Packed,
-    function: &dyn Fn(&Arguments<'_>) -> Result<MultiValue>,
-) -> mlua::Result<MultiValue> {
-    let out_of_memory = || limits.halt(crate::Error::TooLarge);
-    let error = match function(&Arguments { lua, limits, count, state, function: name, values }) {
-        Ok(mut results) => {
-            results.push_front(Value::Boolean(true));
-            return Ok(results);
-        }
-        Err(Failure::Library(text)) => lua.create_string(text).map(Value::String),
-        Err(Failure::Redis(text)) => table(lua, "err", Text::wrap(text)),
-        Err(Failure::Fatal) => return Err(out_of_memory()),
-    };
-    Ok(MultiValue::from_vec(vec![Value::Boolean(false), error.map_err(|_| out_of_memory())?]))
 }

@@ -18,7 +18,7 @@ use mlua::{
 use resp::{REDIS_VERSION, reply::Version};
 
 use super::{
-    Bounds, Commands, Digest, Script, api, bits, calls,
+    Bounds, Commands, Digest, Script, api, bits,
     calls::Calls,
     convert::Replier,
     host, json,
@@ -39,10 +39,16 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 /// How many compiled scripts an interpreter keeps.
 const COMPILED_MAX: usize = 32;
 
+/// The time limit is checked after this many of a script's keys or arguments.
+const ARGUMENTS_PER_CHECK: usize = 16;
+
 /// Lua 5.1 does not collect garbage when an allocation fails. So a collection starts as soon as the heap has grown to
 /// this percentage of its live size. `STEP_PERCENT` is so high that the collection finishes almost at once.
 const GARBAGE_PERCENT: i32 = 150;
 const STEP_PERCENT: i32 = 10_000;
+/// Each interpreter keeps a string of this size. It makes the live heap larger, and so collections rarer, and the
+/// collector need not look into it.
+const BALLAST_BYTES: usize = 192 * 1024;
 
 type Outcome<T> = std::result::Result<T, crate::Error>;
 
@@ -131,6 +137,7 @@ struct Interpreter {
     runner: Function,
     compiled: HashMap<Digest, Function>,
     limits: Arc<Limits>,
+    _ballast: Text,
 }
 
 impl Interpreter {
@@ -144,10 +151,12 @@ impl Interpreter {
         // Building the sandbox leaves little garbage, so the collector is paused until it is done.
         lua.gc_stop();
         let (compiler, runner) = compiled_sandbox(&lua)?.call(host_table(&lua, &limits, &call_site)?)?;
+        let _ballast = lua.create_string(vec![0; BALLAST_BYTES])?;
+        lua.set_app_data(Random::new(0));
         lua.gc_restart();
         lua.gc_inc(GARBAGE_PERCENT, STEP_PERCENT, 0);
         set_hook(&lua, limits.clone(), call_site)?;
-        Ok(Self { lua, compiler, runner, compiled: HashMap::new(), limits })
+        Ok(Self { lua, compiler, runner, compiled: HashMap::new(), limits, _ballast })
     }
 
     /// Compiles a script, or returns it from the interpreter's cache.
@@ -179,23 +188,19 @@ impl Interpreter {
     fn run(&mut self, commands: &Calls<'_>, script: &Script<'_>) -> Result<Vec<u8>> {
         let compiled = self.compile(script.digest, script.code)?;
         let (lua, limits) = (&self.lua, &*self.limits);
-        lua.set_app_data(Random::new(script.random_seed));
-        let (keys, args) = limits.outside_lua(|| self.keys_and_args(script))?;
+        *lua.app_data_mut().expect("the interpreter has a generator") = Random::new(script.random_seed);
         let (is_done, value): (bool, Value) = lua.scope(|scope| {
-            let functions = lua.create_table()?;
-            for (name, function) in calls::FUNCTIONS {
-                let call =
-                    move |lua: &Lua, packed| host::call(lua, limits, name, packed, &|args| function(commands, args));
-                functions.raw_set(name, scope.create_function(call)?)?;
-            }
-            let outcome = self.runner.call((compiled, keys, args, functions));
+            lua.set_memory_limit(0)?;
+            let dispatch = scope.create_function(|lua, packed| commands.dispatch(lua, limits, packed))?;
+            let (keys, args) = limits.outside_lua(|| self.keys_and_args(script))?;
+            let outcome = self.runner.call((compiled, keys, args, dispatch));
             // Lift the memory limit: the heap may be full now, and encoding the reply only reads from it.
             lua.set_memory_limit(0)?;
             outcome
         })?;
         let has_booleans = commands.version() == Version::Resp3;
         let (version, bytes_max) = (script.reply_version, script.reply_bytes_max);
-        let mut replier = Replier { reply: Vec::new(), bytes_max, limits, version, has_booleans };
+        let mut replier = Replier { reply: Vec::with_capacity(64), bytes_max, limits, version, has_booleans };
         limits.outside_lua(|| match value {
             value if is_done => replier.write(&value, 0),
             Value::Table(failure) => replier.write_failure(&failure.raw_get(1)?, script.digest, failure.raw_get(2)?),
@@ -208,7 +213,6 @@ impl Interpreter {
     /// Creates `KEYS` and `ARGV`. The request size limit already bounds them, so they do not count against the script's
     /// memory limit.
     fn keys_and_args(&self, script: &Script<'_>) -> Result<(Table, Table)> {
-        self.lua.set_memory_limit(0)?;
         let bytes_before = self.lua.used_memory();
         let tables = (self.sequence(script.keys)?, self.sequence(script.args)?);
         // Allow for twice their size, because the collector lets garbage grow in proportion to the live heap.
@@ -220,8 +224,10 @@ impl Interpreter {
     fn sequence(&self, texts: &[&[u8]]) -> Result<Table> {
         let table = self.lua.create_table_with_capacity(texts.len(), 0)?;
         for (index, text) in texts.iter().enumerate() {
-            self.limits.check()?;
-            table.raw_set(index + 1, Text::wrap(text))?;
+            if index % ARGUMENTS_PER_CHECK == ARGUMENTS_PER_CHECK - 1 {
+                self.limits.check()?;
+            }
+            table.raw_set(index + 1, self.lua.create_string(text)?)?;
         }
         Ok(table)
     }

@@ -89,7 +89,10 @@ impl Setting {
                 _ => return Err(args.invalid(1, format!("expected integer between {min} and {max}"))),
             },
         };
-        Ok(args.state.as_ref().expect("cjson has a state").raw_set(self.index, value)?)
+        let state = args.state.as_ref().expect("cjson has a state");
+        // This tells `sandbox.lua` to reset the settings before the next run.
+        state.raw_set("is_changed", true)?;
+        Ok(state.raw_set(self.index, value)?)
     }
 }
 

@@ -78,6 +78,15 @@ impl Limits {
         lua.set_memory_limit(2 * bytes_max + STACK_RESERVE_BYTES).map(drop)
     }
 
+    /// Runs `work`, which allocates little, without the allocator's limit. Under a limit, mlua wraps each allocation in
+    /// a protected call, which costs more than a short command.
+    pub(super) fn unlimited<T>(&self, lua: &Lua, work: impl FnOnce() -> mlua::Result<T>) -> mlua::Result<T> {
+        let limit = lua.set_memory_limit(0)?;
+        let result = work();
+        lua.set_memory_limit(limit)?;
+        result
+    }
+
     /// Checks that the script has time left. Every long loop in Rust must call this.
     ///
     /// # Errors

@@ -72,7 +72,9 @@ function math.min(...) return min(tried(...)) end
 function string.char(...) return char(tried(...)) end
 function string.format(...) return format(tried(...)) end
 
--- Functions in Rust: see host.rs. A function that does not use `...` finds its arguments in the table `arg`.
+-- Functions in Rust: see host.rs.
+
+local DIRECT_MAX = 6
 
 local function results(succeeded, ...)
   if succeeded then return ... end
@@ -81,7 +83,9 @@ end
 
 local function wrap(called, state)
   return function(...)
-    return results(called(arg.n, arg, state))
+    local count = select("#", ...)
+    if count <= DIRECT_MAX then return results(called(state, count, ...)) end
+    return results(called(state, count, { ... }))
   end
 end
 
@@ -378,12 +382,20 @@ local redis = wrap_all({
   REDIS_VERSION_NUM = host.redis_version_number,
 }, host.redis)
 
--- The functions of calls.rs, which belong to the transaction of the current run.
+-- The dispatcher of calls.rs, which belongs to the transaction of the current run.
 local commands
 
-for _, name in next, { "acl_check_cmd", "call", "pcall", "setresp" } do
+for number, name in next, { [0] = "call", "pcall", "acl_check_cmd", "setresp" } do
+  local has_result = name ~= "setresp"
   redis[name] = function(...)
-    return results(commands[name](arg.n, arg))
+    local count, succeeded, result = select("#", ...)
+    if count <= DIRECT_MAX then
+      succeeded, result = commands(number, count, ...)
+    else
+      succeeded, result = commands(number, count, { ... })
+    end
+    if not succeeded then error(result) end
+    if has_result then return result end
   end
 end
 
@@ -413,11 +425,13 @@ for name in next, own_globals do
 end
 
 -- Returns true and the script's result, or false and a table with the error and its line.
-local function run(script, keys, args, functions)
-  for setting in next, cjson_settings do
-    cjson_settings[setting] = nil
+local function run(script, keys, args, dispatch)
+  if cjson_settings.is_changed then
+    for setting in next, cjson_settings do
+      cjson_settings[setting] = nil
+    end
   end
-  globals.KEYS, globals.ARGV, commands = keys, args, functions
+  globals.KEYS, globals.ARGV, commands = keys, args, dispatch
   local succeeded, result = xpcall(script, host.handle_error)
   globals.KEYS, globals.ARGV, commands = nil, nil, nil
   return succeeded, result

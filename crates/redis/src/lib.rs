@@ -62,11 +62,11 @@ impl Redis {
     /// followers forward to this node, on `threads`.
     pub fn new(service: Arc<Service>, threads: Threads) -> Arc<Self> {
         let redis = Arc::new(Self {
+            scripts: commands::script::Scripts::new(service.env.random_u64()),
             service,
             threads,
             queues: executor::Queues::default(),
             cursors: cursors::Cursors::default(),
-            scripts: commands::script::Scripts::default(),
             script_permits: load::ScriptPermits::default(),
             statistics: statistics::Statistics::default(),
             connections: AtomicU64::new(0),

@@ -8,12 +8,16 @@
 //! 4. If the script raises an error, its earlier writes are committed, as in Redis. If it is stopped at a limit,
 //!    nothing is written.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use lua::{Bounds, Digest, Interpreters, Script};
 use serde::{Deserialize, Serialize};
 use state::ids::ScopeId;
 use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
 
 use self::calls::Commands;
 use super::{Args, Call};
@@ -26,13 +30,23 @@ mod calls;
 const SCRIPT_BYTES_MAX: usize = 256 * 1024;
 
 /// The state that all scripts of a node share.
-#[derive(Default)]
 pub(crate) struct Scripts {
     remembered: cache::Scripts,
     interpreters: Interpreters,
+    /// Starts at a random number, and counts the runs.
+    seeds: AtomicU64,
 }
 
 impl Scripts {
+    pub(crate) fn new(random: u64) -> Self {
+        Self { remembered: cache::Scripts::default(), interpreters: Interpreters::default(), seeds: random.into() }
+    }
+
+    /// The seed of `math.random` for one run. Asking the operating system each time would slow a short script down.
+    fn next_seed(&self) -> u64 {
+        xxh3_64(&self.seeds.fetch_add(1, Ordering::Relaxed).to_le_bytes())
+    }
+
     /// Looks a tenant's script up in this node's cache.
     pub(crate) fn find(&self, scope: ScopeId, digest: Digest) -> Option<Source> {
         self.remembered.get(scope, digest).map(|text| Source::new(digest, text))
@@ -144,7 +158,7 @@ pub(crate) fn run(call: &mut Call<'_>, invocation: &Invocation) -> Result<(), Ab
         code,
         keys,
         args,
-        random_seed: call.redis.service.env.random_u64(),
+        random_seed: call.redis.scripts.next_seed(),
         reply_version: call.version,
         reply_bytes_max: call.reply_bytes_max(),
     };
