@@ -120,8 +120,9 @@ impl Node {
 /// keys.
 fn last_child<'a, K: AsRef<[u8]>>(branch: &Branch, keys: &'a [K]) -> Option<(usize, &'a [K], &'a [K])> {
     let slot = branch.slot(keys.last()?.as_ref());
-    let start = slot.checked_sub(1).map(|slot| branch.separators.cells().key(slot)).unwrap_or_default();
-    let (others, own) = keys.split_at(keys.partition_point(|key| key.as_ref() < start.as_slice()));
+    let separators = branch.separators.cells();
+    let is_earlier = |key: &K| slot > 0 && separators.is_before(key.as_ref(), slot - 1);
+    let (others, own) = keys.split_at(keys.partition_point(is_earlier));
     Some((slot, others, own))
 }
 

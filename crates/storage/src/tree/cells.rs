@@ -93,6 +93,11 @@ impl<'a> Cells<'a> {
         Err(low)
     }
 
+    /// Whether `key` is less than the key at `slot`.
+    pub(super) fn is_before(self, key: &[u8], slot: usize) -> bool {
+        key.strip_prefix(self.prefix).map_or_else(|| key < self.prefix, |key| compare(key, self.suffix(slot)).is_lt())
+    }
+
     /// Returns the number of strings.
     pub(super) fn strings(self) -> usize {
         self.ends.len()
@@ -145,13 +150,15 @@ impl<'a> Cells<'a> {
     }
 }
 
-/// Compares two key suffixes. They often differ in the first byte, which avoids a call of `memcmp`.
+/// Compares two key suffixes. They mostly differ within a few bytes, where a call of `memcmp` costs more than a loop.
 #[inline]
 fn compare(a: &[u8], b: &[u8]) -> Ordering {
-    match (a, b) {
-        ([a, ..], [b, ..]) if a != b => a.cmp(b),
-        _ => a.cmp(b),
+    if let (Some(a), Some(b)) = (a.first_chunk(), b.first_chunk())
+        && a != b
+    {
+        return u64::from_be_bytes(*a).cmp(&u64::from_be_bytes(*b));
     }
+    if a.len().min(b.len()) < size_of::<u64>() { a.iter().cmp(b) } else { a.cmp(b) }
 }
 
 /// The length of a string in pieces.

@@ -2,7 +2,7 @@
 //!
 //! Each row has a tag byte. A short value is stored *inline* after the tag. A long value is stored *outside* the page,
 //! and shared by all copies of the leaf. A row may also be a tombstone. Every change builds a new page, except for an
-//! overwrite of equal length in an unshared page.
+//! overwrite of equal length.
 
 use std::{ops::Range, slice, sync::Arc};
 
@@ -124,8 +124,7 @@ impl Leaf {
         }
     }
 
-    /// Overwrites the row at `slot` in place, and returns true. This requires an unshared page, and inline values of
-    /// equal length.
+    /// Overwrites the row at `slot` and returns true. This requires inline values of equal length.
     pub(super) fn overwrite(&mut self, slot: usize, change: Option<&[u8]>, bounds: &Bounds) -> bool {
         let new = encode(change, bounds);
         let inline = self.cells().value(slot) != OUTSIDE && new[0] != OUTSIDE;
@@ -181,6 +180,11 @@ impl Leaf {
     fn part(&self, rows: Range<usize>) -> Self {
         let outside = &self.outside()[self.outside_before(rows.start)..self.outside_before(rows.end)];
         Self { page: self.page.part(rows), outside: list(&[outside]) }
+    }
+
+    /// The size that [`Leaf::join`] would return.
+    pub(super) fn joined_bytes(&self, right: &Self) -> usize {
+        self.page.joined_bytes(&right.page) + (self.outside().len() + right.outside().len()) * OUTSIDE_BYTES
     }
 
     /// Concatenates this leaf and its `right` neighbour. Neither may be empty.

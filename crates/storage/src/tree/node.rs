@@ -142,10 +142,9 @@ impl Node {
         match (self, right) {
             (Self::Leaf(left), Self::Leaf(right)) => {
                 let bytes_max = bounds.leaf_bytes * 3 / 4;
-                let fits = left.bytes() + right.bytes() <= bytes_max;
                 // The joined keys may have a shorter common prefix, so the result can be larger than the sum.
-                let joined = fits.then(|| left.join(right)).filter(|joined| joined.bytes() <= bytes_max)?;
-                Some(Self::Leaf(joined))
+                let fits = left.bytes() + right.bytes() <= bytes_max && left.joined_bytes(right) <= bytes_max;
+                fits.then(|| Self::Leaf(left.join(right)))
             }
             (Self::Branch(left), Self::Branch(right)) => {
                 let fits = left.children().len() + right.children().len() <= bounds.branch_children * 3 / 4

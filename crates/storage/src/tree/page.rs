@@ -4,7 +4,7 @@
 //!    saves time.
 //! 2. Unchanged rows are copied in bulk. They are repacked key by key only if the common prefix changes
 //!    ([`Page::pack`]).
-//! 3. Only one change is made in place: overwriting a value with one of equal length in an unshared page.
+//! 3. Only one change is made in place: overwriting a value with one of equal length. A shared page is copied first.
 
 use std::{iter, mem, ops::Range, sync::Arc};
 
@@ -113,8 +113,7 @@ impl Page {
         self.edit(cells.len(), [nothing, Edit { strings: at..at + 1, new: Some(value) }])
     }
 
-    /// Overwrites the value at `slot` in place, and returns true. This requires an unshared page and a value of equal
-    /// length.
+    /// Overwrites the value at `slot` with one of equal length, and returns true. A shared page is copied first.
     pub(super) fn overwrite(&mut self, slot: usize, value: Pieces<'_>) -> bool {
         let cells = self.cells();
         let at = cells.value_at(slot);
@@ -122,8 +121,7 @@ impl Page {
         if cells.value(slot).len() != len(value) {
             return false;
         }
-        let Some(page) = Arc::get_mut(&mut self.0) else { return false };
-        let (first, second) = page[begin..begin + len(value)].split_at_mut(value[0].len());
+        let (first, second) = Arc::make_mut(&mut self.0)[begin..begin + len(value)].split_at_mut(value[0].len());
         first.copy_from_slice(value[0]);
         second.copy_from_slice(value[1]);
         true
@@ -169,6 +167,15 @@ impl Page {
         let shared = shared_bytes(&cells.key(slots.start), &cells.key(slots.end - 1));
         let keys = cells.suffixes(slots.clone(), shared);
         Self::pack(cells.begin(slots.start, shared), keys, cells.values(slots))
+    }
+
+    /// The size that [`Page::join`] would return, if neither page is empty.
+    pub(super) fn joined_bytes(&self, right: &Self) -> usize {
+        let (first, last) = (self.cells(), right.cells());
+        let shared = shared_bytes(&first.key(0), &last.key(last.len() - 1));
+        let whole_bytes =
+            |page: &Self| page.bytes() - HEAD_BYTES + (page.cells().len() - 1) * page.cells().prefix().len();
+        HEAD_BYTES + whole_bytes(self) + whole_bytes(right) - (first.len() + last.len() - 1) * shared
     }
 
     /// Concatenates this page, which must not be empty, and its `right` neighbour.
