@@ -9,7 +9,10 @@
 //! The crates above also use [`PeerService`] to ask the leader, and to read the cluster's status and feature level.
 
 use std::{
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -52,6 +55,7 @@ pub struct PeerService {
     pub(crate) handshakes: Handshakes,
     pub(crate) shares: ShareAllocator,
     pub(crate) format: Arc<Format>,
+    pub(crate) has_highest_level: AtomicBool,
     /// A weak reference, because the executor owns this service.
     pub(crate) executor: OnceLock<Weak<dyn Executor>>,
 }
@@ -87,7 +91,13 @@ impl PeerService {
 
     /// The cluster's feature level, as far as this node has applied the log.
     pub fn level(&self) -> u32 {
-        feature_level::current(&self.cluster)
+        // A level never falls, so the state need not be read again once it has the highest.
+        if self.has_highest_level.load(Ordering::Relaxed) {
+            return FEATURE_LEVEL;
+        }
+        let level = feature_level::current(&self.cluster);
+        self.has_highest_level.fetch_or(level == FEATURE_LEVEL, Ordering::Relaxed);
+        level
     }
 
     /// Whether commands of this feature level may be proposed.
@@ -110,7 +120,7 @@ impl PeerService {
     }
 
     async fn dispatch(&self, ask: Ask) -> Told {
-        let Self { cluster, leadership, renewals, admin, handshakes, shares, format, executor } = self;
+        let Self { cluster, leadership, renewals, admin, handshakes, shares, format, executor, .. } = self;
         match ask {
             Ask::Identify => Told::Identity(Identity {
                 cluster_id: Some(cluster.id),

@@ -53,7 +53,8 @@ impl Shared {
             handshakes: Handshakes::new(cluster.clone(), leadership.clone(), options.data_dir.clone()),
             shares: ShareAllocator::default(),
             format: Arc::new(format),
-            executor: std::sync::OnceLock::new(),
+            has_highest_level: Default::default(),
+            executor: Default::default(),
             leadership,
             cluster,
         };

@@ -211,6 +211,7 @@ impl Serving<'_> {
         let mut silence = Duration::ZERO;
         let count = loop {
             let read = tokio::select! {
+                biased;
                 read = timeout(wait_max, self.pipeline.stream.read_buf(&mut self.input)) => read,
                 () = told_to_stop(&mut self.shutdown), if !is_stopping => {
                     // A command that is already on its way still gets its reply.

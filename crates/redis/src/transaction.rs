@@ -144,7 +144,8 @@ impl Row {
     }
 }
 
-type Rows = BTreeMap<Key, Row>;
+/// The rows are boxed, so that a node of the map stays small enough for the allocator's fast path.
+type Rows = BTreeMap<Key, Box<Row>>;
 
 /// The reads and writes of one or more commands.
 pub(super) struct Transaction<'a> {
@@ -277,7 +278,7 @@ impl<'a> Transaction<'a> {
                 let row = Row { was_read: true, ..Row::find(views, batch, place, key)? };
                 let entry = row.entry.clone().inspect(|_| self.record_access(key));
                 self.count_added(key.as_bytes().len());
-                self.rows().insert(key.clone(), row);
+                self.rows().insert(key.clone(), Box::new(row));
                 entry
             }
         };
@@ -346,7 +347,7 @@ impl<'a> Transaction<'a> {
         let (views, batch, place) = (self.views, self.batch, (self.database, self.scope()));
         let row = match self.rows().entry(key.clone()) {
             btree_map::Entry::Occupied(row) => row.into_mut(),
-            btree_map::Entry::Vacant(row) => row.insert(Row::find(views, batch, place, key)?),
+            btree_map::Entry::Vacant(row) => row.insert(Box::new(Row::find(views, batch, place, key)?)),
         };
         let existed = row.entry.take().is_some();
         if existed {

@@ -1,6 +1,8 @@
 //! Looks up a request's command in the command table.
 
-use std::{collections::HashMap, sync::LazyLock};
+use std::sync::LazyLock;
+
+use rustc_hash::FxHashMap;
 
 use super::{Args, Command, Handler, Special, table, transactions};
 use crate::errors::Error;
@@ -43,11 +45,15 @@ impl Command {
         let refused = |text: &str| Error::invalid(text.to_owned());
         let name =
             args.first().ok_or_else(|| refused("Please specify at least one argument for this redis lib call"))?;
-        lookup(name).ok_or_else(|| refused("Unknown Redis command called from script"))?;
-        let is_refused = |command: &Self| command.flags.split(' ').any(|flag| flag == "noscript");
-        let command =
-            Self::find(args).map_err(|_| refused("Wrong number of args calling Redis command from script"))?;
-        if is_refused(command) { Err(refused("This Redis command is not allowed from script")) } else { Ok(command) }
+        let command = Self::find(args).map_err(|_| match lookup(name) {
+            Some(_) => refused("Wrong number of args calling Redis command from script"),
+            None => refused("Unknown Redis command called from script"),
+        })?;
+        if command.flags.contains("noscript") {
+            Err(refused("This Redis command is not allowed from script"))
+        } else {
+            Ok(command)
+        }
     }
 
     fn has_subcommands(&self) -> bool {
@@ -57,7 +63,7 @@ impl Command {
 
 /// Looks up a command or subcommand by name, ignoring case.
 pub(super) fn lookup(name: &[u8]) -> Option<&'static Command> {
-    static BY_NAME: LazyLock<HashMap<&[u8], &Command>> =
+    static BY_NAME: LazyLock<FxHashMap<&[u8], &Command>> =
         LazyLock::new(|| table::COMMANDS.iter().map(|command| (command.name.as_bytes(), command)).collect());
     if name.len() > NAME_BYTES_MAX {
         return None;

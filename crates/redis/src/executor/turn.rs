@@ -67,7 +67,8 @@ impl Turn {
     /// If the first step needs another view. The turn then runs again.
     pub(super) fn run(&self, redis: &Redis) -> Result<Ran, Abort> {
         let began = Instant::now();
-        let batch = Batch::new(self.store, self.free_bytes()?);
+        let steps: usize = self.jobs.iter().map(|job| job.request.steps.len()).sum();
+        let batch = Batch::new(self.store, self.free_bytes()?, steps.min(self.steps_max));
         let responses = Vec::with_capacity(self.jobs.len());
         let mut ran = Ran { batch, responses, writers: Vec::new(), steps: 0, deadline: began };
         for job in &self.jobs {

@@ -49,8 +49,9 @@ impl Effects {
 }
 
 impl Batch {
-    pub(crate) fn new(store: Keyspace, free_bytes: Option<i64>) -> Self {
-        let (changed, writes) = (HashMap::new(), Vec::new());
+    /// An empty batch, with capacity for one write of each of `steps` transactions.
+    pub(crate) fn new(store: Keyspace, free_bytes: Option<i64>, steps: usize) -> Self {
+        let (changed, writes) = (HashMap::with_capacity(steps), Vec::with_capacity(steps));
         Self { store, changed, writes, bytes: 0, listing: None, free_bytes, is_closed: false }
     }
 
