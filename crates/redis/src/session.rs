@@ -27,7 +27,7 @@ pub(super) struct Session {
 }
 
 /// The client library's name and version, from `CLIENT SETINFO`.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Library {
     pub(super) name: String,
     pub(super) version: String,

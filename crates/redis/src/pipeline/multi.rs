@@ -70,6 +70,11 @@ impl Pipeline<'_> {
         self.settle_earlier().await;
         let (name, library) = (self.session.name.clone(), self.session.library.clone());
         let parts = self.parts(commands).await;
+        // The reply must be the first in the buffer, which may be sent once more before the reply arrives.
+        if parts.is_ok() && !self.budget.skips_rest() && (name != self.session.name || library != self.session.library)
+        {
+            self.send_early().await;
+        }
         let start = self.out.len();
         let done = match parts {
             Ok(parts) => {
