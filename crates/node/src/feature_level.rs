@@ -26,7 +26,8 @@ use crate::{
 /// The pause before another attempt, after a member did not support the level or could not pin it.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs until the cluster has this release's feature level and this node has pinned it.
+/// Raises the cluster to this release's feature level, and pins it on this node. From then on it passes the level on to
+/// each generation of the Cache. Never returns.
 pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
     while current(&cluster) < FEATURE_LEVEL {
         let is_leader = cluster.values.status().is_leader;
@@ -36,6 +37,20 @@ pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
     // A node that joined after the level was raised has not been asked to pin it.
     while pin(&format, FEATURE_LEVEL).is_err() {
         sleep(PAUSE).await;
+    }
+    loop {
+        raise_cache(&cluster).await;
+        sleep(PAUSE).await;
+    }
+}
+
+/// Raises the level of the Cache's state, if this node leads the Cache. The next call repeats a failed attempt.
+async fn raise_cache(cluster: &Cluster) {
+    let Some(cache) = cluster.cache.load_full().filter(|cache| cache.group.status().is_leader) else { return };
+    let applied = cache.group.local().applied().ok().filter(|applied| applied.feature_level < FEATURE_LEVEL);
+    if let Some(membership) = applied.and_then(|applied| applied.membership) {
+        let raise = Command::RaiseLevel(RaiseLevel { level: FEATURE_LEVEL, membership: membership.position });
+        drop(cache.group.submit_as(raise, Instant::now() + STEP_WAIT_MAX, OnFollower::Refuse).await);
     }
 }
 

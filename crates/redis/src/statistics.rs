@@ -20,6 +20,8 @@ use super::{database::database_number, errors::Error};
 const SCOPES_KEPT: usize = 16_384;
 /// In a database with at most this many keys, every `INFO` counts the expiring keys afresh.
 const SMALL_KEYS_MAX: u64 = 1_000;
+/// In a larger database, the mean expiry is that of one in this many expiring keys.
+const SAMPLE_STEP: u64 = 64;
 /// The time limit for counting expiring keys. A count that reaches it is reported incomplete.
 const COUNT_TIME_MAX: Duration = Duration::from_millis(250);
 /// A count of expiring keys is cached for this multiple of the time that it took, because `INFO` is not rate-limited.
@@ -99,7 +101,7 @@ impl Statistics {
         keys: u64,
     ) -> Result<Expiring, Error> {
         if keys <= SMALL_KEYS_MAX {
-            return count_expiring(reader, scope, None);
+            return count_expiring(reader, scope, 1, None);
         }
         let (totals, database, began) = (self.of(scope), usize::from(database_number(keyspace)), Instant::now());
         {
@@ -110,25 +112,28 @@ impl Statistics {
             // Other connections reuse the last count while this one is under way.
             *reuse_until = Some(began + COUNT_TIME_MAX);
         }
-        let counted = block_in_place(|| count_expiring(reader, scope, Some(began + COUNT_TIME_MAX)))?;
+        let counted = block_in_place(|| count_expiring(reader, scope, SAMPLE_STEP, Some(began + COUNT_TIME_MAX)))?;
         lock(&totals).expiring[database] = (counted, Some(began + began.elapsed() * COUNT_REUSE_FACTOR));
         Ok(counted)
     }
 }
 
-fn count_expiring(reader: &AnyReader, scope: ScopeId, until: Option<Instant>) -> Result<Expiring, Error> {
+fn count_expiring(reader: &AnyReader, scope: ScopeId, step: u64, until: Option<Instant>) -> Result<Expiring, Error> {
     let deadlines: Box<dyn Iterator<Item = _>> = match reader {
-        AnyReader::Values(reader) => Box::new(reader.deadlines(scope)?),
-        AnyReader::Cache(reader) => Box::new(reader.deadlines(scope)?),
+        AnyReader::Values(reader) => Box::new(reader.expiries(scope, step)?),
+        AnyReader::Cache(reader) => Box::new(reader.expiries(scope, step)?),
     };
     let (mut keys, mut sum_ms) = (0_u64, 0_u128);
     for at_ms in deadlines {
-        (keys, sum_ms) = (keys + 1, sum_ms + u128::from(at_ms?));
+        (keys, sum_ms) = (keys + 1, sum_ms + u128::from(at_ms?.unwrap_or(0)));
         if keys % DEADLINES_PER_CHECK == 0 && until.is_some_and(|until| Instant::now() >= until) {
             break;
         }
     }
-    Ok(Expiring { keys, mean_at_ms: u64::try_from(sum_ms / u128::from(keys.max(1))).unwrap_or(u64::MAX) })
+    Ok(Expiring {
+        keys,
+        mean_at_ms: u64::try_from(sum_ms / u128::from(keys.div_ceil(step).max(1))).unwrap_or(u64::MAX),
+    })
 }
 
 /// Counts the traffic of one connection.

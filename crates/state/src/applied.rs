@@ -33,6 +33,7 @@ pub struct Applied {
     /// The last membership that was applied.
     pub membership: Option<Membership>,
     /// The feature level, which limits the commands in the log. The `values` group's level applies to both groups.
+    /// From level 6 on, each generation of the Cache is told the level, because it changes how writes are applied.
     pub feature_level: u32,
     /// The latest timestamp of an applied batch in milliseconds, or 0 before the first. This is the group's elapsed
     /// time, not the time of day. It starts at the Unix time of the group's first leader.

@@ -66,7 +66,7 @@ impl<V: View> Reader<V> {
             sum.bytes += size_bytes(key, stored.value);
             sum.keys += 1;
             sum.revision = sum.revision.max(stored.revision);
-            if let Some(at_ms) = stored.expires_at_ms {
+            if let Some(at_ms) = stored.indexed_at_ms() {
                 let has_deadline = deadlines.remove(&*layout::deadline_key(Deadline { scope, at_ms, key }));
                 let has_slot = layout::contains(self.view(), &layout::slot_key(Slot::of(at_ms), scope))?;
                 if !(has_deadline && has_slot) {

@@ -47,7 +47,7 @@ pub enum Command {
     Registry(Registry),
     /// Refuses later writes whose callers were checked before a change of API keys or limits (`cache` group only).
     Fence(Fence),
-    /// Raises the cluster's feature level (`values` group only).
+    /// Raises the cluster's feature level in the `values` group, or passes it on to the `cache` group.
     RaiseLevel(RaiseLevel),
     /// One bounded step of the removal of expired keys.
     Expire(Expire),

@@ -369,6 +369,8 @@ const NO_FLAGS: u8 = 0;
 /// The key's deadline follows the revision. All other flags are reserved, and a row with an unknown flag is refused
 /// rather than misread.
 const EXPIRES: u8 = 1;
+/// The key expires, and the deadline index lists it under an earlier time. Needs feature level 6.
+const EXTENDED: u8 = EXPIRES | 4;
 
 /// The size of the header of a value that never expires.
 pub(crate) const VALUE_HEADER_BYTES: usize = 10;
@@ -382,18 +384,31 @@ pub(crate) struct StoredValue<'a> {
     pub(crate) revision: u64,
     /// The key's deadline, if it has one. See [`Deadline`].
     pub(crate) expires_at_ms: Option<u64>,
+    /// The earlier deadline under which the index still lists the key, if its expiry was extended.
+    pub(crate) extended_from_ms: Option<u64>,
     pub(crate) value: &'a [u8],
 }
 
+impl StoredValue<'_> {
+    /// The time under which the deadline index lists the key.
+    pub(crate) fn indexed_at_ms(&self) -> Option<u64> {
+        self.extended_from_ms.or(self.expires_at_ms)
+    }
+}
+
 /// Encodes a client's value: version (1 byte), flags (1), revision (8, little-endian), the deadline if [`EXPIRES`] is
-/// set (8, little-endian), then the value's bytes.
+/// set (8, little-endian), the earlier deadline if the flags are [`EXTENDED`] (8, little-endian), then the value's bytes.
 pub(crate) fn encode_value(stored: StoredValue<'_>) -> Vec<u8> {
-    let StoredValue { revision, expires_at_ms, value } = stored;
-    let mut row = Vec::with_capacity(VALUE_HEADER_BYTES + EXPIRY_BYTES + value.len());
-    row.extend_from_slice(&[VALUE_VERSION, if expires_at_ms.is_some() { EXPIRES } else { NO_FLAGS }]);
+    let StoredValue { revision, expires_at_ms, extended_from_ms, value } = stored;
+    let mut row = Vec::with_capacity(VALUE_HEADER_BYTES + 2 * EXPIRY_BYTES + value.len());
+    let flags = expires_at_ms.map_or(NO_FLAGS, |_| extended_from_ms.map_or(EXPIRES, |_| EXTENDED));
+    row.extend_from_slice(&[VALUE_VERSION, flags]);
     row.extend_from_slice(&revision.to_le_bytes());
     if let Some(at_ms) = expires_at_ms {
         row.extend_from_slice(&at_ms.to_le_bytes());
+        if let Some(from_ms) = extended_from_ms {
+            row.extend_from_slice(&from_ms.to_le_bytes());
+        }
     }
     row.extend_from_slice(value);
     row
@@ -402,23 +417,23 @@ pub(crate) fn encode_value(stored: StoredValue<'_>) -> Vec<u8> {
 /// Decodes a row that [`encode_value`] wrote.
 pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let cut_short = || damaged("a value", "its header is cut short");
-    let (expires, rest) = match row {
-        [VALUE_VERSION, NO_FLAGS, rest @ ..] => (false, rest),
-        [VALUE_VERSION, EXPIRES, rest @ ..] => (true, rest),
+    let (flags, mut rest) = match row {
+        [VALUE_VERSION, flags @ (NO_FLAGS | EXPIRES | EXTENDED), rest @ ..] => (*flags, rest),
         [version, flags, ..] => {
             let detail = format!("it has version {version} and flags {flags:#04x}, unknown to this program");
             return Err(damaged("a value", detail));
         }
         _ => return Err(cut_short()),
     };
-    let (revision, rest) = rest.split_first_chunk::<8>().ok_or_else(cut_short)?;
-    let (expires_at_ms, value) = if expires {
-        let (at_ms, value) = rest.split_first_chunk::<EXPIRY_BYTES>().ok_or_else(cut_short)?;
-        (Some(u64::from_le_bytes(*at_ms)), value)
-    } else {
-        (None, rest)
+    let mut number = || {
+        let (bytes, after) = rest.split_first_chunk::<8>().ok_or_else(cut_short)?;
+        rest = after;
+        Ok::<_, Fault>(u64::from_le_bytes(*bytes))
     };
-    Ok(StoredValue { revision: u64::from_le_bytes(*revision), expires_at_ms, value })
+    let revision = number()?;
+    let expires_at_ms = if flags == NO_FLAGS { None } else { Some(number()?) };
+    let extended_from_ms = if flags == EXTENDED { Some(number()?) } else { None };
+    Ok(StoredValue { revision, expires_at_ms, extended_from_ms, value: rest })
 }
 
 /// Builds the fault for a row that cannot be decoded.

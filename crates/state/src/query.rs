@@ -190,10 +190,22 @@ impl<V: View> Reader<V> {
         }
     }
 
-    /// Returns the deadlines of the scope's keys in the state machine's time, earliest first.
-    pub fn deadlines(&self, scope: ScopeId) -> Result<impl Iterator<Item = Result<u64, Fault>>, Fault> {
+    /// Returns one item for each key of the scope that expires. Every `step`-th item has the key's deadline, in the
+    /// state machine's time, which costs a lookup.
+    pub fn expiries(
+        &self,
+        scope: ScopeId,
+        step: u64,
+    ) -> Result<impl Iterator<Item = Result<Option<u64>, Fault>>, Fault> {
         let row_keys = self.view.keys(layout::deadlines_left(&self.view, scope)?, 0);
-        Ok(row_keys.map(|row_key| Ok(layout::deadline_of(&row_key?)?.at_ms)))
+        Ok((0_u64..).zip(row_keys).map(move |(number, row_key)| {
+            let row_key = row_key?;
+            if !number.is_multiple_of(step) {
+                return Ok(None);
+            }
+            let row = self.view.get(&layout::value_key(self.keyspace, scope, layout::deadline_of(&row_key)?.key))?;
+            Ok(row.as_deref().map(layout::decode_value).transpose()?.and_then(|stored| stored.expires_at_ms))
+        }))
     }
 
     /// Returns the outcome of a command if this view shows that the condition of each of its writes fails. Such a

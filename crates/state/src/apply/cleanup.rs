@@ -63,7 +63,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
                 let client_key = layout::client_key(key)?;
                 let stored = layout::decode_value(value)?;
                 opened.account.usage.replace(scope, Some(size_bytes(client_key, stored.value)), None, None)?;
-                if let Some(at_ms) = stored.expires_at_ms {
+                if let Some(at_ms) = stored.indexed_at_ms() {
                     rows.remove_deadline(Deadline { scope, at_ms, key: client_key });
                 }
                 if keyspace == Keyspace::Cache {

@@ -19,7 +19,7 @@ use super::{
     writes::{WriteAbort, write_atomic, write_one, write_plain},
 };
 use crate::{
-    applied::Applied,
+    applied::{Applied, FEATURE_LEVEL_BULK},
     bounds::EXPIRE_KEYS_MAX,
     command::{Atomic, Eviction, Mode, Write, Writes},
     ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
@@ -46,6 +46,8 @@ pub(super) struct OpenScope {
     now_ms: u64,
     /// The revision of a new account.
     first_revision: u64,
+    /// As [`Writer::extends_lazily`].
+    extends_lazily: bool,
     opened: Option<Opened>,
     /// The API key that was checked last.
     checked: Option<ApiKeyId>,
@@ -67,6 +69,7 @@ impl OpenScope {
             index: next.position.map_or(0, |position| position.index),
             now_ms: next.time_unix_ms,
             first_revision,
+            extends_lazily: next.feature_level >= FEATURE_LEVEL_BULK,
             opened: Opened::find(rows, scope)?,
             checked: None,
             recorded: Vec::new(),
@@ -204,6 +207,7 @@ impl OpenScope {
             usage: account.usage,
             settled: account.usage,
             excess_bytes: 0,
+            extends_lazily: self.extends_lazily,
             eviction: if keyspace == Keyspace::Cache { command.mode.eviction() } else { Eviction::Off },
         })
     }

@@ -16,10 +16,10 @@ use crate::{
     command::Expire,
     ids::{Keyspace, ScopeId, Slot},
     kv::Key,
-    layout::{self, ExpiryCursor},
+    layout::{self, Deadline, ExpiryCursor, StoredValue},
     outcome::{Done, Fault},
     rows::{Abort, Rows},
-    usage::Opened,
+    usage::{Opened, size_bytes},
 };
 
 pub(super) fn apply<T: Transaction>(
@@ -57,8 +57,9 @@ fn is_empty<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, slot: Slot) -> R
 }
 
 impl Writer {
-    /// Removes up to `keys_max` expired keys of the scope, earliest first. Returns their number, and whether no expired
-    /// key is left.
+    /// Handles up to `keys_max` rows of the deadline index that are due, earliest first. An expired key is removed, and
+    /// an extended one is listed under its present deadline. Returns the number of removed keys, and whether no row is
+    /// due any more.
     pub(super) fn remove_overdue<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
@@ -67,7 +68,7 @@ impl Writer {
         let (mut due, mut is_done) = self.overdue(rows, keys_max)?;
         let has_access_counts = !due.is_empty() && self.has_access_counts(rows)?;
         let mut values = Vec::with_capacity(due.len());
-        let mut bytes = 0;
+        let (mut handled, mut bytes) = (0, 0);
         for row_key in &due {
             if bytes >= EXPIRE_BYTES_MAX {
                 is_done = false;
@@ -77,13 +78,20 @@ impl Writer {
             let key = Key::new(deadline.key, usize::MAX).map_err(|error| layout::damaged("a deadline's key", error))?;
             let row = Target::read(rows.read(), self.keyspace, self.scope, &key)?;
             let stored = row.stored()?.ok_or_else(|| layout::damaged("a deadline", "its key is gone"))?;
+            handled += 1;
+            if let Some(at_ms) = stored.expires_at_ms.filter(|at_ms| !layout::has_passed(*at_ms, self.now_ms)) {
+                rows.add_deadline(Deadline { at_ms, ..deadline })?;
+                row.rewrite(rows, StoredValue { extended_from_ms: None, ..stored });
+                bytes += size_bytes(deadline.key, stored.value);
+                continue;
+            }
             bytes += self.count_end(&key, stored)?;
             if has_access_counts {
                 self.remove_access_count(rows, &key)?;
             }
             values.extend(row.into_row());
         }
-        due.truncate(values.len());
+        due.truncate(handled);
         let Some(last) = due.last() else { return Ok((0, is_done)) };
         rows.store(&layout::expiry_cursor_key(self.scope), &ExpiryCursor::at(last))?;
         values.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
@@ -91,7 +99,7 @@ impl Writer {
         rows.remove_sorted(&value_keys, values.iter().map(|value| &**value));
         rows.remove_sorted(&due, iter::repeat(&[][..]));
         self.settled = self.usage;
-        Ok((u32::try_from(due.len()).unwrap_or(u32::MAX), is_done))
+        Ok((u32::try_from(values.len()).unwrap_or(u32::MAX), is_done))
     }
 
     /// Whether any key of the scope has an access count.

@@ -32,6 +32,9 @@ pub(super) struct Writer {
     pub(super) excess_bytes: u64,
     /// The policy for evicting other keys when the writes exceed the quota.
     pub(super) eviction: Eviction,
+    /// Whether a key whose expiry is extended keeps its row in the deadline index, until that row is due. Sessions are
+    /// extended with each request, and moving the row costs more than the write itself.
+    pub(super) extends_lazily: bool,
 }
 
 impl Writer {
@@ -46,6 +49,7 @@ impl Writer {
             settled: usage,
             excess_bytes: 0,
             eviction: Eviction::Off,
+            extends_lazily: false,
         }
     }
 
@@ -159,8 +163,9 @@ impl Writer {
         let old_bytes = stored.map(|stored| size_bytes(key.as_bytes(), stored.value));
         self.usage.replace(self.scope, old_bytes, Some(new_bytes), self.quota_bytes)?;
         self.advance()?;
-        self.schedule(rows, key, stored.and_then(|stored| stored.expires_at_ms), expires_at_ms)?;
-        let new = StoredValue { revision: self.usage.revision, expires_at_ms, value };
+        let extended_from_ms =
+            self.schedule(rows, key, stored.and_then(|stored| stored.indexed_at_ms()), expires_at_ms)?;
+        let new = StoredValue { revision: self.usage.revision, expires_at_ms, extended_from_ms, value };
         rows.replace(&row.key, row.stored.as_deref(), &layout::encode_value(new));
         if self.eviction.evicts() && row.stored.is_some() {
             evict::count_access(rows, self.scope, key)?;
@@ -178,15 +183,15 @@ impl Writer {
         let stored = row.stored()?.ok_or(Rejection::KeyAbsent)?;
         let expires_at_ms = ttl_ms.map(|ttl_ms| self.after(ttl_ms));
         self.advance()?;
-        self.schedule(rows, key, stored.expires_at_ms, expires_at_ms)?;
-        rows.replace(&row.key, row.stored.as_deref(), &layout::encode_value(StoredValue { expires_at_ms, ..stored }));
+        let extended_from_ms = self.schedule(rows, key, stored.indexed_at_ms(), expires_at_ms)?;
+        row.rewrite(rows, StoredValue { expires_at_ms, extended_from_ms, ..stored });
         Ok(())
     }
 
     pub(super) fn delete<T: Transaction>(&mut self, rows: &mut Rows<T>, key: &Key, row: Target) -> Result<(), Abort> {
         let Some(stored) = row.stored()? else { return Ok(()) };
         self.count_end(key, stored)?;
-        self.schedule(rows, key, stored.expires_at_ms, None)?;
+        self.schedule(rows, key, stored.indexed_at_ms(), None)?;
         rows.remove(&row.key, row.stored.as_deref().unwrap_or_default());
         self.remove_access_count(rows, key)
     }
@@ -207,22 +212,26 @@ impl Writer {
         Ok(())
     }
 
-    /// Moves the key's entry in the deadline index from `old_ms` to `new_ms`.
+    /// Moves the key's entry in the deadline index from `old_ms` to `new_ms`. Returns `old_ms` if the entry stays
+    /// there although the key expires later.
     fn schedule<T: Transaction>(
         &self,
         rows: &mut Rows<T>,
         key: &Key,
         old_ms: Option<u64>,
         new_ms: Option<u64>,
-    ) -> Result<(), Fault> {
+    ) -> Result<Option<u64>, Fault> {
         if old_ms == new_ms {
-            return Ok(());
+            return Ok(None);
+        }
+        if self.extends_lazily && old_ms.is_some() && old_ms < new_ms {
+            return Ok(old_ms);
         }
         let deadline = |at_ms| Deadline { scope: self.scope, at_ms, key: key.as_bytes() };
         if let Some(at_ms) = old_ms {
             rows.remove_deadline(deadline(at_ms));
         }
-        new_ms.map_or(Ok(()), |at_ms| rows.add_deadline(deadline(at_ms)))
+        new_ms.map_or(Ok(()), |at_ms| rows.add_deadline(deadline(at_ms))).map(|()| None)
     }
 
     /// Increments the scope's revision, for an accepted write or a deleted key.
@@ -253,6 +262,11 @@ impl Target {
     /// Returns the row's key and encoded value, or `None` if the key does not exist.
     pub(super) fn into_row(self) -> Option<(Vec<u8>, Bytes)> {
         Some((self.key, self.stored?))
+    }
+
+    /// Replaces the row with one that differs only in its header.
+    pub(super) fn rewrite<T: Transaction>(&self, rows: &mut Rows<T>, new: StoredValue<'_>) {
+        rows.replace(&self.key, self.stored.as_deref(), &layout::encode_value(new));
     }
 
     pub(super) fn stored(&self) -> Result<Option<StoredValue<'_>>, Fault> {

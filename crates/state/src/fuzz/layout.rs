@@ -68,7 +68,7 @@ fn value(input: &[u8]) {
         assert_eq!(&*layout::encode_value(stored), input, "a value's row is what it was");
     }
     for expires_at_ms in [None, Some(9)] {
-        let stored = StoredValue { revision: 7, expires_at_ms, value: input };
+        let stored = StoredValue { revision: 7, expires_at_ms, extended_from_ms: None, value: input };
         let row = layout::encode_value(stored);
         assert_eq!(layout::decode_value(&row).expect("what was encoded is decoded"), stored);
     }
@@ -112,8 +112,13 @@ fn seeds() -> Vec<Vec<u8>> {
         layout::encode(&RequestCursor { index: 8 }),
         layout::encode(&CachePolicy { when_full: WhenFull::Evict }),
         layout::encode(&RegistryState::default()),
-        layout::encode_value(StoredValue { revision: 9, expires_at_ms: None, value: b"value" }),
-        layout::encode_value(StoredValue { revision: 9, expires_at_ms: Some(5), value: b"value" }),
+        layout::encode_value(StoredValue { revision: 9, expires_at_ms: None, extended_from_ms: None, value: b"value" }),
+        layout::encode_value(StoredValue {
+            revision: 9,
+            expires_at_ms: Some(5),
+            extended_from_ms: None,
+            value: b"value",
+        }),
     ];
     rows.iter().map(|row| row.to_vec()).chain([b"\x00\x03abc\x01\x03abd".to_vec(), Vec::new()]).collect()
 }
