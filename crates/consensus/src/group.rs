@@ -22,6 +22,7 @@ use std::{
     time::Duration,
 };
 
+use feed::Feed;
 use openraft::{
     Raft,
     async_runtime::watch::WatchReceiver as _,
@@ -83,6 +84,7 @@ struct Inner<E: Engine> {
     contact: Arc<Contact>,
     lease_read: Arc<LeaseRead>,
     recent_hashes: Arc<RecentHashes>,
+    feed: Arc<Feed>,
     vote_hold: VoteHold,
     quiet_period: QuietPeriod,
     snapshot_streams: SnapshotStreams,
@@ -175,6 +177,11 @@ impl<E: Engine> Group<E> {
     /// Returns a reader of this member's applied state, which may be stale.
     pub fn local(&self) -> Reader<E::View> {
         self.inner.shared.reader()
+    }
+
+    /// Returns the feed of the changes and messages that this member applies.
+    pub fn feed(&self) -> &Arc<Feed> {
+        &self.inner.feed
     }
 
     /// Returns the state's hash after the entry at `index`, if this member applied that entry recently.

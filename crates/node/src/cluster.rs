@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
 use consensus::{Group, Member, env::Env, transport::wire::WireError, types::MemberId};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use peer::{
     Peers,
     fence::Fence,
@@ -105,6 +105,14 @@ impl Cluster {
             },
             other => other,
         }
+    }
+
+    /// Sends a request to all other members at once. Returns the replies that arrive within `wait_max`.
+    pub(crate) async fn ask_others(&self, ask: &Ask, wait_max: Duration) -> Vec<Told> {
+        let members = self.values.members().members;
+        let others = members.iter().filter(|member| member.id.node != self.node);
+        let replies = others.map(|member| async move { self.peers.ask(&self.address_of(member), ask, wait_max).await });
+        join_all(replies).await.into_iter().flatten().collect()
     }
 
     /// This node's status in both groups.

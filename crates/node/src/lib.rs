@@ -40,6 +40,7 @@ pub mod shutdown_reason;
 mod start;
 mod tasks;
 pub mod timing;
+mod watched;
 
 use std::sync::Arc;
 

@@ -18,15 +18,21 @@ use std::{
 
 use bytes::Bytes;
 use consensus::{
-    Member,
+    Group, Member,
     transport::wire::{Frames, GroupId, Refusal, Route},
 };
+use feed::History;
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use peer::{
     Inbound, Peers, Sender,
     message::{Ask, Change, Identity, Opaque, Status, Told},
 };
-use state::{applied::FEATURE_LEVEL, ids::NodeId};
+use state::{
+    Fault,
+    applied::FEATURE_LEVEL,
+    ids::{NodeId, ScopeId},
+};
+use storage::Engine;
 
 use crate::{
     cache_group::Cache,
@@ -38,6 +44,7 @@ use crate::{
     program,
     rate_shares::leader::ShareAllocator,
     renewal::leader::Renewals,
+    watched,
 };
 
 /// Executes the requests of clients that followers forward to a store's leader.
@@ -67,6 +74,19 @@ impl PeerService {
     /// `wait_max`: the request may still take effect.
     pub async fn ask_leader(&self, ask: Ask, wait_max: Duration) -> Told {
         self.cluster.ask_leader(self, ask, wait_max).await
+    }
+
+    /// Sends a request to all other members at once. Returns the replies that arrive within `wait_max`.
+    pub async fn ask_others(&self, ask: &Ask, wait_max: Duration) -> Vec<Told> {
+        self.cluster.ask_others(ask, wait_max).await
+    }
+
+    /// Returns the scope's history in `group`, and makes the other nodes keep one too.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub async fn watch<E: Engine>(&self, group: &Group<E>, scope: ScopeId) -> Result<Arc<History>, Fault> {
+        watched::begin(&self.cluster, group, scope).await
     }
 
     /// Sets the executor of forwarded requests. Only the first call has an effect.
@@ -155,6 +175,7 @@ impl PeerService {
                 }
                 None => Told::NotLeader(None),
             },
+            Ask::Watched { keyspace, scopes } => watched::note(cluster, keyspace, scopes).await,
             Ask::Shares(report) => shares.answer(leadership, report).await.unwrap_or_else(|| cluster.not_leader()),
         }
     }

@@ -33,6 +33,7 @@ use crate::{
     renewal::{holder::Renewer, leader::Renewals},
     scope_cleanup,
     shutdown_reason::{End, ShutdownSender},
+    watched,
 };
 
 /// The state that a node's tasks share with each other and with the crates above.
@@ -146,6 +147,7 @@ impl Tasks {
         self.spawn(peer_probe::run(cluster.values.clone(), cluster.peers.clone()));
         self.spawn(scope_cleanup::run(cluster.values.clone(), cluster.cache.clone()));
         self.spawn(feature_level::raise(cluster.clone(), peer_service.format.clone()));
+        self.spawn(watched::run(cluster.clone()));
         self.spawn(expiry::of_values(cluster.values.clone()));
         self.spawn(expiry::of_cache(cluster.cache.clone()));
         let joining = join::join(cluster.clone(), peer_service.clone(), options.peer.join.clone());

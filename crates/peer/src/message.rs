@@ -9,7 +9,7 @@ use consensus::types::MemberId;
 use serde::{Deserialize, Serialize};
 use state::{
     hash::StateHash,
-    ids::{NodeId, ScopeId},
+    ids::{Keyspace, NodeId, ScopeId},
 };
 use uuid::Uuid;
 
@@ -70,6 +70,13 @@ pub enum Ask {
     Program,
     /// Asks a store's leader to execute clients' requests. It must not be delivered twice. Needs feature level 6.
     Execute(Opaque),
+    /// Asks the node to keep the history of these scopes, because they have watchers.
+    Watched {
+        /// The store.
+        keyspace: Keyspace,
+        /// The scopes.
+        scopes: Vec<ScopeId>,
+    },
 }
 
 /// A node's reply to an [`Ask`].

@@ -142,7 +142,8 @@ impl Embedded {
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
         let redis = Redis::new(app.service.clone(), Threads::new([Handle::current()]));
         let times = server::options::listen_options(&config, 0, None).times;
-        let telling = Task(tokio::spawn(async move { app.service.report_accesses().await }).abort_handle());
+        let periodic = async move { tokio::join!(app.service.report_accesses(), app.service.signal_streams()) };
+        let telling = Task(tokio::spawn(periodic).abort_handle());
         Ok(Self { node, public, private, redis, times, _telling: telling })
     }
 

@@ -271,6 +271,7 @@ async fn serve(
         }
         Some(End::Removed) => {
             tracing::warn!("this node was removed from the cluster: it ends");
+            app.service.end_streams();
             stop.send_replace(true);
             drop(tokio::join!(public, private, resp));
             return Err(attention(anyhow!("{}", End::Removed)));
@@ -284,6 +285,7 @@ async fn serve(
         end = node.end() => return Err(attention(anyhow!("{end}"))),
     }
     node.hand_over().await;
+    app.service.end_streams();
     stop.send_replace(true);
     drop(tokio::join!(public, private, resp));
     housekeeping.abort();

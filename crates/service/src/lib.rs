@@ -34,16 +34,21 @@ mod class;
 mod clear;
 mod error;
 mod leader;
+mod messages;
 pub mod metrics;
 mod read;
 mod reclaim;
+mod streams;
 mod ttl;
+pub mod watch;
 mod write;
 
 pub(crate) use access_counts::AccessedKeys;
 pub use class::Class;
 pub use error::Error;
+pub use messages::Messages;
 pub use read::{AnyReader, BothStores, Consistency};
+pub use streams::{Following, StreamSignal};
 pub use ttl::Location;
 pub use write::{WriteError, WriteRequest, Written};
 
@@ -102,6 +107,8 @@ pub struct Service {
     cluster: ClusterSide,
     accessed: AccessedKeys,
     reclaimer: reclaim::Reclaimer,
+    streams: tokio::sync::watch::Sender<bool>,
+    watches: watch::WatchCounts,
 }
 
 impl Service {
@@ -120,6 +127,8 @@ impl Service {
             cluster: ClusterSide { peer_service: node.peer_service(), leader_url: node.leader_url(), on_follower },
             accessed: AccessedKeys::default(),
             reclaimer: reclaim::Reclaimer::default(),
+            streams: Default::default(),
+            watches: watch::WatchCounts::default(),
         }
     }
 

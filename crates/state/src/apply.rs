@@ -35,6 +35,7 @@ use self::data::OpenScope;
 pub(crate) use self::{evict::ACCESS_COUNT_MAX, precheck::refusal};
 use crate::{
     applied::{Applied, Membership},
+    changes::{IsWatched, Recorded},
     command::{Batch, Command, Writes},
     hash::StateHash,
     ids::{Keyspace, Position},
@@ -91,6 +92,17 @@ impl<E: Engine> StateMachine<E> {
     /// The applied position and the totals as of the last commit.
     pub fn applied(&self) -> &Applied {
         &self.applied
+    }
+
+    /// The revision of a scope before its first write.
+    pub fn first_revision(&self) -> u64 {
+        self.first_revision
+    }
+
+    /// The position of the last applied entry: its index, plus the first revision. So positions also grow from one
+    /// generation of the Cache to the next.
+    pub fn position(&self) -> u64 {
+        self.first_revision + self.applied.position.map_or(0, |position| position.index)
     }
 
     /// Begins one engine transaction for any number of entries.
@@ -226,6 +238,11 @@ impl<'a, E: Engine> Applying<'a, E> {
         }
     }
 
+    /// Records the changes of the watched scopes, for [`Applying::commit`] to return.
+    pub fn record(&mut self, is_watched: Option<IsWatched>) {
+        self.rows.recorder.is_watched = is_watched;
+    }
+
     /// Prefetches up to `bytes_max` of the rows that `batches` write.
     pub fn prefetch<'b>(&mut self, batches: impl Iterator<Item = &'b Batch>, bytes_max: usize) -> Result<(), Fault> {
         self.rows.prefetch(written_rows(self.next.keyspace, batches), bytes_max)
@@ -318,15 +335,15 @@ impl<'a, E: Engine> Applying<'a, E> {
 
     /// Makes everything visible at once, with the position of the last entry. The engine makes it durable at its next
     /// checkpoint.
-    pub fn commit(mut self) -> Result<(), Fault> {
+    pub fn commit(mut self) -> Result<Recorded, Fault> {
         self.next.state_hash = self.rows.hash();
         self.next.totals = self.rows.totals();
-        self.rows.commit(&layout::encode(&self.next))?;
+        let recorded = self.rows.commit(&layout::encode(&self.next))?;
         *self.applied = self.next;
         if self.control_changed {
             self.control_version.fetch_add(1, Ordering::Release);
         }
-        Ok(())
+        Ok(recorded)
     }
 }
 

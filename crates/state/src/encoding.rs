@@ -89,6 +89,7 @@ enum WriteForm<'a> {
     Check(Cow<'a, Key>, Cow<'a, Condition>),
     DeleteUpTo(Cow<'a, Key>, u64),
     Add(Cow<'a, Key>, i64),
+    Publish(Cow<'a, Key>, Cow<'a, Value>, u64),
 }
 
 /// An [`Outcome`].
@@ -160,6 +161,7 @@ fn write_level(write: &Write) -> u32 {
         | Write::Check { .. }
         | Write::DeleteUpTo { .. } => FEATURE_LEVEL_EXPIRY,
         Write::Add { counter: Counter::Signed, .. } => FEATURE_LEVEL_REDIS,
+        Write::Publish { .. } => FEATURE_LEVEL_BULK,
     };
     match write.condition() {
         None | Some(Condition::Always | Condition::Absent | Condition::ValueIs(_) | Condition::RevisionIs(_)) => own,
@@ -281,6 +283,7 @@ impl Serialize for Write {
             Self::Touch { condition, ttl_ms, .. } => WriteForm::Touch(key, Borrowed(condition), *ttl_ms),
             Self::Check { condition, .. } => WriteForm::Check(key, Borrowed(condition)),
             Self::DeleteUpTo { revision, .. } => WriteForm::DeleteUpTo(key, *revision),
+            Self::Publish { payload, after, .. } => WriteForm::Publish(key, Borrowed(payload), *after),
         };
         form.serialize(serializer)
     }
@@ -307,6 +310,9 @@ impl<'de> Deserialize<'de> for Write {
             }
             WriteForm::Check(key, condition) => Self::Check { key: own(key), condition: own(condition) },
             WriteForm::DeleteUpTo(key, revision) => Self::DeleteUpTo { key: own(key), revision },
+            WriteForm::Publish(channel, payload, after) => {
+                Self::Publish { channel: own(channel), payload: own(payload), after }
+            }
         })
     }
 }

@@ -5,7 +5,8 @@
 //!    limits, `apply/cleanup.rs` for the removal of deleted scopes, and `apply/registry.rs` for the cache group.
 //! 3. These functions change rows through `rows.rs`, which maintains the state's hash. Only `layout.rs` knows how rows
 //!    are encoded.
-//! 4. [`apply::Applying::commit`] publishes all changes atomically, together with the applied position.
+//! 4. [`apply::Applying::commit`] publishes all changes atomically, together with the applied position. It
+//!    returns the record of [`changes`] for watchers and subscribers.
 //! 5. [`query::Reader`] reads from one consistent view, and [`snapshot`] transfers a view to another node.
 //!
 //! This crate uses no clock, randomness, async, logging, sockets or Raft. The leader stamps the time into the log
@@ -16,6 +17,7 @@ pub mod applied;
 pub mod apply;
 pub mod audit;
 pub mod bounds;
+pub mod changes;
 pub mod command;
 pub mod encoding;
 #[cfg(any(test, feature = "testing"))]

@@ -69,7 +69,7 @@ impl Accepted {
 pub struct WriteOutcome {
     /// The scope's revision after this write.
     pub revision: u64,
-    /// The counter's new value, if the write is an addition.
+    /// The counter's new value, if the write is an addition. The message's position, if it publishes one.
     pub sum: Option<i64>,
     /// Whether it changed anything. A delete of an absent key does not.
     pub changed: bool,

@@ -7,6 +7,7 @@ use storage::{Bytes, KeyRange, Row, Transaction};
 use self::deadlines::{Deadlines, Queue};
 use crate::{
     applied::Totals,
+    changes::{Mark, Recorded, Recorder},
     hash::StateHash,
     ids::ScopeId,
     layout::{self, Record},
@@ -56,6 +57,7 @@ pub(crate) struct Rows<T: Transaction> {
     hash: StateHash,
     totals: Totals,
     deadlines: Deadlines,
+    pub(crate) recorder: Recorder,
 }
 
 /// A state of the transaction that [`Rows::rollback`] can restore.
@@ -64,11 +66,12 @@ pub(crate) struct Savepoint<T: Transaction> {
     hash: StateHash,
     totals: Totals,
     deadlines: Queue,
+    recorded: Mark,
 }
 
 impl<T: Transaction> Rows<T> {
     pub(crate) fn new(transaction: T, hash: StateHash, totals: Totals) -> Self {
-        Self { transaction, hash, totals, deadlines: Deadlines::default() }
+        Self { transaction, hash, totals, deadlines: Deadlines::default(), recorder: Recorder::default() }
     }
 
     pub(crate) fn hash(&self) -> StateHash {
@@ -165,7 +168,7 @@ impl<T: Transaction> Rows<T> {
 
     pub(crate) fn savepoint(&self) -> Savepoint<T> {
         let (transaction, deadlines) = (self.transaction.savepoint(), self.deadlines.savepoint());
-        Savepoint { transaction, hash: self.hash, totals: self.totals, deadlines }
+        Savepoint { transaction, hash: self.hash, totals: self.totals, deadlines, recorded: self.recorder.mark() }
     }
 
     pub(crate) fn rollback(&mut self, savepoint: Savepoint<T>) {
@@ -173,12 +176,14 @@ impl<T: Transaction> Rows<T> {
         self.hash = savepoint.hash;
         self.totals = savepoint.totals;
         self.deadlines.rollback(savepoint.deadlines);
+        self.recorder.rollback(savepoint.recorded);
     }
 
     /// Writes the applied row, which the hash does not cover, and commits.
-    pub(crate) fn commit(mut self, applied: &[u8]) -> Result<(), Fault> {
+    pub(crate) fn commit(mut self, applied: &[u8]) -> Result<Recorded, Fault> {
         self.deadlines.flush(&mut self.transaction);
         self.transaction.put(&layout::APPLIED_KEY, applied);
-        Ok(self.transaction.commit()?)
+        self.transaction.commit()?;
+        Ok(self.recorder.recorded)
     }
 }

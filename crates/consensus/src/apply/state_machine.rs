@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use feed::Feed;
 use futures_util::{Stream, TryStreamExt};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
@@ -59,6 +60,7 @@ pub(crate) struct Machine<E: Engine> {
     recent_hashes: Arc<RecentHashes>,
     installs: Arc<AtomicU64>,
     time: Arc<GroupTime>,
+    feed: Arc<Feed>,
     /// Whether the last transaction was slow.
     is_slow: bool,
 }
@@ -72,6 +74,7 @@ impl<E: Engine> Machine<E> {
         env: Arc<dyn Env>,
     ) -> Self {
         let machine = Self {
+            feed: Feed::new(inner.first_revision(), inner.position()),
             inner,
             backpressure,
             log,
@@ -95,6 +98,10 @@ impl<E: Engine> Machine<E> {
     fn note_time(&self) {
         let applied = self.inner.applied();
         self.time.note_stamp(applied.position.map_or(0, |last| last.term), applied.time_unix_ms);
+    }
+
+    pub(crate) fn feed(&self) -> Arc<Feed> {
+        self.feed.clone()
     }
 
     /// Returns the counter of installed snapshots.
@@ -147,6 +154,7 @@ impl<E: Engine> Machine<E> {
         chunk: Vec<EntryResponder<TypeConfig>>,
         ahead: Option<Prefetched<E::View>>,
     ) -> Result<(), Fault> {
+        let applying = self.feed.applying();
         let mut transaction = match ahead {
             Some(ahead) => self.inner.begin_with(ahead),
             None => {
@@ -155,6 +163,7 @@ impl<E: Engine> Machine<E> {
                 transaction
             }
         };
+        transaction.record(applying.is_watched());
         let mut answers = Vec::with_capacity(chunk.len());
         let mut applied = Vec::with_capacity(chunk.len());
         let mut bytes = 0;
@@ -166,10 +175,11 @@ impl<E: Engine> Machine<E> {
             applied.push((entry.log_id.index, transaction.state_hash()));
             answers.extend(responder.map(|responder| (responder, Reply(outcomes))));
         }
-        transaction.commit()?;
+        let recorded = transaction.commit()?;
         if let Some(term) = stamped_term {
             self.time.note_stamp(term, self.inner.applied().time_unix_ms);
         }
+        applying.publish(recorded, self.inner.position());
         self.recent_hashes.extend(applied.into_iter());
         self.backpressure.applied(bytes, &self.inner.engine().backlog());
         for (responder, reply) in answers {
@@ -283,6 +293,9 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
             .map_err(io::Error::other)?;
         self.inner.adopt(installed);
         self.note_time();
+        let state = self.inner.reader();
+        let revision = |scope| Ok(state.usage(scope)?.revision);
+        self.feed.applying().skip_to(self.inner.position(), revision).map_err(fault)?;
         self.installs.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

@@ -116,6 +116,7 @@ impl<E: Engine> Group<E> {
         replay(&mut machine, &mut log, &env)
             .await
             .map_err(|error| format!("the {} group cannot start: {error}", options.name()))?;
+        let feed = machine.feed();
         let (recent_hashes, installs, time) = (machine.recent_hashes(), machine.installs(), machine.time());
         if let Some(file) = &options.time_file {
             time.load(file, vote.as_ref().map_or(0, |vote| vote.leader_id.term));
@@ -182,6 +183,7 @@ impl<E: Engine> Group<E> {
                 lease,
                 clock,
                 recent_hashes,
+                feed,
                 contact,
                 lease_read,
                 vote_hold,

@@ -97,7 +97,11 @@ fn bytes_of(write: &Write) -> u64 {
     match write {
         Write::Put { value, .. } => key_bytes + value.as_bytes().len() as u64,
         Write::Add { .. } => key_bytes + COUNTER_BYTES_MAX,
-        Write::Delete { .. } | Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } => 0,
+        Write::Delete { .. }
+        | Write::Touch { .. }
+        | Write::Check { .. }
+        | Write::DeleteUpTo { .. }
+        | Write::Publish { .. } => 0,
     }
 }
 
@@ -116,7 +120,7 @@ fn growth_bytes<V: View>(command: &Writes, state: &Reader<V>) -> Result<u64, Fau
         let after = match write {
             Write::Add { delta, .. } if earlier.is_none() => key_bytes + sum_bytes(stored.as_ref(), *delta),
             Write::Add { .. } | Write::Put { .. } | Write::Delete { .. } => bytes_of(write),
-            Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } => continue,
+            Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } | Write::Publish { .. } => continue,
         };
         sizes.insert(key, (before, if is_atomic { after } else { after.max(earlier.unwrap_or(before)) }));
     }

@@ -8,10 +8,10 @@ use tokio::time::{MissedTickBehavior, interval};
 /// How often idle callers are dropped from memory, in seconds.
 const SWEEP_TICKS: u64 = 60;
 
-/// Proposes the Cache's access counts, samples the metrics, and drops the state of idle callers and client addresses.
-/// Runs until the task is aborted.
+/// Proposes the Cache's access counts, tells streams when to end, samples the metrics, and drops the state of idle
+/// callers and client addresses. Runs until the task is aborted.
 pub(crate) async fn run_periodic_tasks(service: Arc<Service>) {
-    tokio::join!(service.report_accesses(), sample_and_sweep(&service));
+    tokio::join!(service.report_accesses(), service.signal_streams(), sample_and_sweep(&service));
 }
 
 async fn sample_and_sweep(service: &Service) {

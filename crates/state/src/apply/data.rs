@@ -86,11 +86,13 @@ impl OpenScope {
         rows: &mut Rows<T>,
         command: &Writes,
     ) -> Result<WritesOutcome, Fault> {
+        let mark = rows.recorder.mark();
         let outcome = match &command.mode {
             Mode::Plain => self.apply_plain(rows, command),
             Mode::Atomic(options) => self.apply_atomic(rows, command, options),
             Mode::Independent(eviction) => return self.apply_independent(rows, command, *eviction),
         };
+        rows.recorder.join_since(mark);
         match outcome {
             Ok(outcome) => Ok(outcome),
             Err(aborted) => Ok(WritesOutcome { revision: self.revision(), result: Err(aborted.refusal()?) }),
@@ -203,6 +205,7 @@ impl OpenScope {
             keyspace,
             scope,
             now_ms: self.now_ms,
+            position: self.first_revision + self.index,
             quota_bytes: account.quota_bytes(keyspace, command.quota_bytes),
             usage: account.usage,
             settled: account.usage,

@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     bounds::{EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_SCANNED_MAX, EXPIRE_BYTES_MAX},
+    changes::Removal,
     command::{Accessed, Evict, Eviction, Reclaim},
     ids::{Keyspace, ScopeId},
     kv::Key,
@@ -252,7 +253,7 @@ impl Writer {
     fn remove<T: Transaction>(&mut self, rows: &mut Rows<T>, (row_key, row): Row) -> Result<(), Abort> {
         let key = Key::new(layout::client_key(&row_key)?, usize::MAX);
         let key = key.map_err(|error| layout::damaged("a value's key", error))?;
-        self.delete(rows, &key, Target::found(row_key.to_vec(), row))
+        self.delete(rows, &key, Target::found(row_key.to_vec(), row), Removal::Evicted)
     }
 
     fn next_keys<T: Transaction>(&self, rows: &Rows<T>, passed: &[u8]) -> Result<Vec<Row>, Fault> {

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     bounds::{EXPIRE_BYTES_MAX, REQUEST_KEPT_MS},
+    changes::Removal,
     command::Expire,
     ids::{Keyspace, ScopeId, Slot},
     kv::Key,
@@ -85,7 +86,7 @@ impl Writer {
                 bytes += size_bytes(deadline.key, stored.value);
                 continue;
             }
-            bytes += self.count_end(&key, stored)?;
+            bytes += self.count_end(rows, &key, stored, Removal::Expired)?;
             if has_access_counts {
                 self.remove_access_count(rows, &key)?;
             }

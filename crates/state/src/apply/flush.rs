@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
+    changes::Removal,
     command::Flush,
     ids::Keyspace,
     kv::Key,
@@ -39,11 +40,12 @@ pub(super) fn apply<T: Transaction>(
         return Err(Rejection::NotReady.into());
     }
     let mut writer = Writer::unlimited(keyspace, scope, now_ms, opened.account.usage);
-    let savepoint = rows.savepoint();
+    let (savepoint, mark) = (rows.savepoint(), rows.recorder.mark());
     if let Err(abort) = delete_all(rows, &mut writer) {
         rows.rollback(savepoint);
         return Err(abort);
     }
+    rows.recorder.join_since(mark);
     opened.account.usage = writer.usage;
     opened.store_changed(rows)?;
     Ok(Done::Accepted)
@@ -63,7 +65,7 @@ fn delete_all<T: Transaction>(rows: &mut Rows<T>, writer: &mut Writer) -> Result
             if key_bytes > DELETE_KEY_BYTES_MAX {
                 return Err(Rejection::NotReady.into());
             }
-            writer.delete(rows, &key, Target::found(row_key.to_vec(), row))?;
+            writer.delete(rows, &key, Target::found(row_key.to_vec(), row), Removal::Requested)?;
         }
     }
 }

@@ -36,7 +36,7 @@ impl<E: Engine> StateMachine<E> {
         // The age of an idempotency record is its distance from the account's revision, which must not change.
         raise_revisions(rows, &layout::REQUEST_RECORD_PREFIX, |record: &mut RequestRecord| &mut record.revision)?;
         raise_revisions(rows, &layout::REQUEST_LIST_PREFIX, |list: &mut RequestList| &mut list.revision)?;
-        transaction.commit()
+        transaction.commit().map(drop)
     }
 }
 

@@ -9,9 +9,10 @@ use storage::{Bytes, Read, Transaction};
 
 use super::evict;
 use crate::{
+    changes::{Effect, Message, Removal},
     command::{Condition, Counter, Eviction, Expiry, Write},
     ids::{Keyspace, ScopeId},
-    kv::Key,
+    kv::{Key, Value},
     layout::{self, Deadline, StoredValue},
     outcome::{Fault, Rejection},
     rows::{Abort, Rows},
@@ -24,6 +25,8 @@ pub(super) struct Writer {
     pub(super) scope: ScopeId,
     /// The state machine's time.
     pub(super) now_ms: u64,
+    /// The position of the log entry, for published messages.
+    pub(super) position: u64,
     pub(super) quota_bytes: Option<u64>,
     pub(super) usage: Usage,
     /// The usage to restore if the writes are refused. It reflects expiries and evictions, but none of the writes.
@@ -44,6 +47,7 @@ impl Writer {
             keyspace,
             scope,
             now_ms,
+            position: 0,
             quota_bytes: None,
             usage,
             settled: usage,
@@ -53,8 +57,13 @@ impl Writer {
         }
     }
 
-    /// Applies one write, and returns the new value if it changed a counter. A refused write has no effect.
+    /// Applies one write, and returns a counter's new value or a message's position. A refused write has no effect.
     pub(super) fn write<T: Transaction>(&mut self, rows: &mut Rows<T>, write: &Write) -> Result<Option<i64>, Abort> {
+        if let Write::Publish { channel, payload, after } = write {
+            let (channel, payload, position) = (channel.clone(), payload.clone(), self.position);
+            rows.recorder.recorded.messages.push((self.scope, Message { channel, payload, position, after: *after }));
+            return Ok(Some(position.cast_signed()));
+        }
         let key = write.key();
         let row = self.target(rows, key)?;
         match write {
@@ -65,11 +74,11 @@ impl Writer {
                     Some(Expiry::After(ttl_ms)) => Some(self.after(*ttl_ms)),
                     Some(Expiry::Kept) => row.expires_at_ms()?,
                 };
-                self.put(rows, key, row, value.as_bytes(), expires_at_ms)?;
+                self.put(rows, key, row, (value.as_bytes(), || value.clone()), expires_at_ms)?;
             }
             Write::Delete { condition, .. } => {
                 row.check(condition)?;
-                self.delete(rows, key, row)?;
+                self.delete(rows, key, row, Removal::Requested)?;
             }
             Write::Add { delta, counter: Counter::Signed, .. } => {
                 let sum = add(row.stored()?.map(|stored| stored.value), *delta)?;
@@ -86,9 +95,10 @@ impl Writer {
             Write::Check { condition, .. } => row.check(condition)?,
             Write::DeleteUpTo { revision, .. } => {
                 if row.stored()?.is_some_and(|stored| stored.revision <= *revision) {
-                    self.delete(rows, key, row)?;
+                    self.delete(rows, key, row, Removal::Requested)?;
                 }
             }
+            Write::Publish { .. } => unreachable!("it was done above"),
         }
         Ok(None)
     }
@@ -100,7 +110,7 @@ impl Writer {
             return Ok(row);
         }
         let gone = Target { key: row.key.clone(), stored: None };
-        self.delete(rows, key, row)?;
+        self.delete(rows, key, row, Removal::Expired)?;
         self.settled = self.usage;
         Ok(gone)
     }
@@ -146,16 +156,19 @@ impl Writer {
             Some(stored) => stored.expires_at_ms,
             None => ttl_ms.map(|ttl_ms| self.after(ttl_ms)),
         };
-        self.put(rows, key, row, sum.to_string().as_bytes(), expires_at_ms)?;
+        let text = sum.to_string();
+        let shared = || Value::new(text.as_bytes(), usize::MAX).expect("it has no bound");
+        self.put(rows, key, row, (text.as_bytes(), shared), expires_at_ms)?;
         Ok(Some(sum))
     }
 
+    /// Stores a value. `shared` returns the same value, if the change is recorded.
     fn put<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
         key: &Key,
         row: Target,
-        value: &[u8],
+        (value, shared): (&[u8], impl FnOnce() -> Value),
         expires_at_ms: Option<u64>,
     ) -> Result<(), Abort> {
         let stored = row.stored()?;
@@ -163,6 +176,9 @@ impl Writer {
         let old_bytes = stored.map(|stored| size_bytes(key.as_bytes(), stored.value));
         self.usage.replace(self.scope, old_bytes, Some(new_bytes), self.quota_bytes)?;
         self.advance()?;
+        let keeps_expiry = stored.and_then(|stored| stored.expires_at_ms) == expires_at_ms;
+        let effect = || Effect::Set { value: shared(), expires_at_ms, keeps_expiry };
+        rows.recorder.change(self.scope, self.usage.revision, key, effect);
         let extended_from_ms =
             self.schedule(rows, key, stored.and_then(|stored| stored.indexed_at_ms()), expires_at_ms)?;
         let new = StoredValue { revision: self.usage.revision, expires_at_ms, extended_from_ms, value };
@@ -183,24 +199,38 @@ impl Writer {
         let stored = row.stored()?.ok_or(Rejection::KeyAbsent)?;
         let expires_at_ms = ttl_ms.map(|ttl_ms| self.after(ttl_ms));
         self.advance()?;
+        rows.recorder.change(self.scope, self.usage.revision, key, || Effect::Touch { expires_at_ms });
         let extended_from_ms = self.schedule(rows, key, stored.indexed_at_ms(), expires_at_ms)?;
         row.rewrite(rows, StoredValue { expires_at_ms, extended_from_ms, ..stored });
         Ok(())
     }
 
-    pub(super) fn delete<T: Transaction>(&mut self, rows: &mut Rows<T>, key: &Key, row: Target) -> Result<(), Abort> {
+    pub(super) fn delete<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        key: &Key,
+        row: Target,
+        why: Removal,
+    ) -> Result<(), Abort> {
         let Some(stored) = row.stored()? else { return Ok(()) };
-        self.count_end(key, stored)?;
+        self.count_end(rows, key, stored, why)?;
         self.schedule(rows, key, stored.indexed_at_ms(), None)?;
         rows.remove(&row.key, row.stored.as_deref().unwrap_or_default());
         self.remove_access_count(rows, key)
     }
 
-    /// Updates the usage and the revision for a deleted key, and returns the bytes that the key used.
-    pub(super) fn count_end(&mut self, key: &Key, stored: StoredValue<'_>) -> Result<u64, Abort> {
+    /// Updates the usage and the revision for a deleted key, and records the change. Returns the key's bytes.
+    pub(super) fn count_end<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        key: &Key,
+        stored: StoredValue<'_>,
+        why: Removal,
+    ) -> Result<u64, Abort> {
         let old_bytes = size_bytes(key.as_bytes(), stored.value);
         self.usage.replace(self.scope, Some(old_bytes), None, self.quota_bytes)?;
         self.advance()?;
+        rows.recorder.change(self.scope, self.usage.revision, key, || Effect::Delete(why));
         Ok(old_bytes)
     }
 

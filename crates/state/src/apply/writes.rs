@@ -99,6 +99,9 @@ fn prepare<T: Transaction>(
 ) -> Result<(Savepoint<T>, bool), Abort> {
     let mut is_first_absent = None;
     for write in writes {
+        if matches!(write, Write::Publish { .. }) {
+            continue;
+        }
         let target = writer.target(rows, write.key())?;
         is_first_absent.get_or_insert(target.into_row().is_none());
     }

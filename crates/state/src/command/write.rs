@@ -57,6 +57,15 @@ pub enum Write {
         /// The revision.
         revision: u64,
     },
+    /// Sends a message to the scope's subscribers on all nodes, and changes no key. Needs feature level 6.
+    Publish {
+        /// The channel. Rights treat its name like a key.
+        channel: Key,
+        /// The content.
+        payload: Value,
+        /// As [`Message::after`](crate::changes::Message::after).
+        after: u64,
+    },
 }
 
 /// The rules of [`Write::Add`].
@@ -119,7 +128,7 @@ impl Write {
         Self::Add { key, delta, counter: Counter::Clamped { condition: Condition::Always, ttl_ms: None } }
     }
 
-    /// The key that it writes or checks.
+    /// The key that it writes or checks, or the channel of its message.
     pub fn key(&self) -> &Key {
         match self {
             Self::Put { key, .. }
@@ -127,7 +136,8 @@ impl Write {
             | Self::Add { key, .. }
             | Self::Touch { key, .. }
             | Self::Check { key, .. }
-            | Self::DeleteUpTo { key, .. } => key,
+            | Self::DeleteUpTo { key, .. }
+            | Self::Publish { channel: key, .. } => key,
         }
     }
 
@@ -139,7 +149,7 @@ impl Write {
             | Self::Add { counter: Counter::Clamped { condition, .. }, .. }
             | Self::Touch { condition, .. }
             | Self::Check { condition, .. } => condition,
-            Self::Add { counter: Counter::Signed, .. } | Self::DeleteUpTo { .. } => return None,
+            Self::Add { counter: Counter::Signed, .. } | Self::DeleteUpTo { .. } | Self::Publish { .. } => return None,
         };
         if matches!(condition, Condition::Always) { None } else { Some(condition) }
     }
@@ -147,7 +157,7 @@ impl Write {
     /// The bytes of its key, its value and its condition.
     pub fn weight_bytes(&self) -> usize {
         let value_bytes = match self {
-            Self::Put { value, .. } => value.as_bytes().len(),
+            Self::Put { value, .. } | Self::Publish { payload: value, .. } => value.as_bytes().len(),
             Self::Delete { .. }
             | Self::Add { .. }
             | Self::Touch { .. }

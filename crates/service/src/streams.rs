@@ -1,0 +1,95 @@
+//! What all long-lived readers share: their access to the feeds, and the signal to check whether they may go on.
+
+use std::{sync::Arc, time::Duration};
+
+use feed::{Cursor, Feed, Filter};
+use state::ids::{Keyspace, ScopeId};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use super::{AnyReader, Error, Service};
+
+/// How often the node looks for a reason to end streams.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Changes whenever a stream may have to end: after a change of API keys or rights, of the node's lease, or of the
+/// Cache's generation. Its value is whether the node is stopping.
+pub type StreamSignal = watch::Receiver<bool>;
+
+/// A cursor that begins where a linearizable view ends.
+pub struct Following {
+    /// The feed that the cursor reads. It ends with its generation of the Cache: see [`Service::has_feed`].
+    pub feed: Arc<Feed>,
+    /// The cursor.
+    pub cursor: Cursor,
+    /// The view.
+    pub reader: AnyReader,
+    /// The scope's revision in the view.
+    pub revision: u64,
+}
+
+impl Service {
+    /// Subscribes to the signal.
+    pub fn stream_signal(&self) -> StreamSignal {
+        self.streams.subscribe()
+    }
+
+    /// Ends all streams, because the node is stopping.
+    pub fn end_streams(&self) {
+        self.streams.send_replace(true);
+    }
+
+    /// Raises the signal whenever there is a reason. Never returns.
+    pub async fn signal_streams(&self) {
+        let mut last = None;
+        loop {
+            let generation = self.cache().map(|cache| cache.generation);
+            let now = Some((self.values.control_version(), self.callers.check_lease().is_ok(), generation));
+            if std::mem::replace(&mut last, now) != now {
+                self.streams.send_modify(|_| ());
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// The store's feed on this node. `None` while no generation of the Cache is running here.
+    pub fn feed(&self, keyspace: Keyspace) -> Option<Arc<Feed>> {
+        match keyspace {
+            Keyspace::Values => Some(self.values.feed().clone()),
+            Keyspace::Cache => self.cache().map(|cache| cache.group.feed().clone()),
+        }
+    }
+
+    /// Whether `feed` is still the feed of its store.
+    pub fn has_feed(&self, keyspace: Keyspace, feed: &Arc<Feed>) -> bool {
+        self.feed(keyspace).is_some_and(|now| Arc::ptr_eq(&now, feed))
+    }
+
+    /// Begins to follow some keys of a scope, after revision `after` or else after all acknowledged writes. The caller
+    /// checks the rights.
+    pub async fn follow(
+        &self,
+        (keyspace, scope): (Keyspace, ScopeId),
+        filter: Filter,
+        after: Option<u64>,
+        deadline: Instant,
+    ) -> Result<Following, Error> {
+        let peers = self.peer_service();
+        // The view is taken last, so that it is not older than the history on any node.
+        let (feed, history, reader) = match keyspace {
+            Keyspace::Values => {
+                let history = peers.watch(&self.values, scope).await?;
+                (self.values.feed().clone(), history, AnyReader::Values(self.values.read(deadline).await?))
+            }
+            Keyspace::Cache => {
+                let group = &self.cache().ok_or(Error::NoLeader)?.group;
+                let history = peers.watch(group, scope).await?;
+                (group.feed().clone(), history, AnyReader::Cache(group.read(deadline).await?))
+            }
+        };
+        let revision = feed.revision(reader.usage(scope)?.revision);
+        Ok(Following { feed, cursor: Cursor::new(history, filter, after.unwrap_or(revision)), reader, revision })
+    }
+}

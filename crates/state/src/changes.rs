@@ -1,0 +1,137 @@
+//! Records what a transaction does to tenants' keys, for watchers, and the messages that it publishes, for subscribers.
+//!
+//! The record is no part of the state, so replicas may record different scopes. A rollback drops what it undoes, and the
+//! caller gets the record only from a commit.
+
+use std::sync::Arc;
+
+use crate::{
+    ids::ScopeId,
+    kv::{Key, Value},
+};
+
+/// One change of one key. A scope's changes have consecutive revisions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// The key.
+    pub key: Key,
+    /// What happened to it.
+    pub effect: Effect,
+    /// The scope's revision after this change.
+    pub revision: u64,
+    /// The scope's revision before the batch of this change. A batch is the changes of one atomic command.
+    pub before_batch: u64,
+    /// Whether this is the last change of its batch.
+    pub ends_batch: bool,
+}
+
+/// What happened to a key. Times are in milliseconds of the store's time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// It got a value.
+    Set {
+        /// The value.
+        value: Value,
+        /// When the key expires, if it does.
+        expires_at_ms: Option<u64>,
+        /// Whether the key had the same expiry before.
+        keeps_expiry: bool,
+    },
+    /// It got a new expiry, or none.
+    Touch {
+        /// When the key expires, if it does.
+        expires_at_ms: Option<u64>,
+    },
+    /// It was removed.
+    Delete(Removal),
+}
+
+/// Why a key was removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    /// A client deleted it.
+    Requested,
+    /// Its time to live ended.
+    Expired,
+    /// The Cache needed its memory.
+    Evicted,
+}
+
+/// A published message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Message {
+    /// The channel.
+    pub channel: Key,
+    /// The content.
+    pub payload: Value,
+    /// The [position](crate::apply::StateMachine::position) of its log entry.
+    pub position: u64,
+    /// The position, in the other store's log, of its publisher's last message there. 0 if there is none.
+    pub after: u64,
+}
+
+/// Tells whether the changes of a scope are recorded.
+pub type IsWatched = Arc<dyn Fn(ScopeId) -> bool + Send + Sync>;
+
+/// The changes and messages of one transaction, in order.
+#[derive(Debug, Default)]
+pub struct Recorded {
+    /// The changes of watched scopes.
+    pub changes: Vec<(ScopeId, Change)>,
+    /// The messages of all scopes.
+    pub messages: Vec<(ScopeId, Message)>,
+}
+
+/// Collects a transaction's [`Recorded`].
+#[derive(Default)]
+pub(crate) struct Recorder {
+    pub(crate) recorded: Recorded,
+    /// `None` while nobody watches.
+    pub(crate) is_watched: Option<IsWatched>,
+    /// The last answer of `is_watched`. It also keeps the answer from changing within a command.
+    last: Option<(ScopeId, bool)>,
+}
+
+/// The length of a record at some moment.
+#[derive(Clone, Copy)]
+pub(crate) struct Mark {
+    changes: usize,
+    messages: usize,
+}
+
+impl Recorder {
+    /// Records a change as a batch of its own, if the scope is watched.
+    #[inline]
+    pub(crate) fn change(&mut self, scope: ScopeId, revision: u64, key: &Key, effect: impl FnOnce() -> Effect) {
+        if self.is_watched.is_some() && self.watches(scope) {
+            let change =
+                Change { key: key.clone(), effect: effect(), revision, before_batch: revision - 1, ends_batch: true };
+            self.recorded.changes.push((scope, change));
+        }
+    }
+
+    fn watches(&mut self, scope: ScopeId) -> bool {
+        match self.last {
+            Some((last, is_watched)) if last == scope => is_watched,
+            _ => self.last.insert((scope, self.is_watched.as_ref().is_some_and(|is_watched| is_watched(scope)))).1,
+        }
+    }
+
+    pub(crate) fn mark(&self) -> Mark {
+        Mark { changes: self.recorded.changes.len(), messages: self.recorded.messages.len() }
+    }
+
+    /// Makes one batch of the changes since `mark`, which must be of one scope.
+    pub(crate) fn join_since(&mut self, mark: Mark) {
+        let Some(((_, last), earlier)) = self.recorded.changes[mark.changes..].split_last_mut() else { return };
+        last.before_batch -= earlier.len() as u64;
+        for (_, change) in earlier {
+            (change.before_batch, change.ends_batch) = (last.before_batch, false);
+        }
+    }
+
+    pub(crate) fn rollback(&mut self, mark: Mark) {
+        self.recorded.changes.truncate(mark.changes);
+        self.recorded.messages.truncate(mark.messages);
+    }
+}
