@@ -124,6 +124,8 @@ pub enum Reason {
     NotText,
     /// The `Idempotency-Key` belongs to another request; nothing was done.
     IdempotencyKeyReused,
+    /// The API key already has `watches_max` open watches on this node.
+    TooManyWatches,
 }
 
 impl Reason {
@@ -135,6 +137,7 @@ impl Reason {
         Self::PreconditionFailed,
         Self::NotText,
         Self::IdempotencyKeyReused,
+        Self::TooManyWatches,
     ];
 
     /// The code's text.
@@ -147,6 +150,7 @@ impl Reason {
             Self::PreconditionFailed => "precondition_failed",
             Self::NotText => "not_text",
             Self::IdempotencyKeyReused => "idempotency_key_reused",
+            Self::TooManyWatches => "too_many_watches",
         }
     }
 
@@ -158,6 +162,7 @@ impl Reason {
             Self::AnswerTooLarge | Self::NotText => 400,
             Self::PreconditionFailed => 412,
             Self::IdempotencyKeyReused => 422,
+            Self::TooManyWatches => 429,
             Self::UpgradeUnfinished => 503,
         }
     }

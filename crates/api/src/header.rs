@@ -12,6 +12,8 @@ pub const TTL_MS: &str = "x-insidb-ttl-ms";
 pub const FAILED_WRITE: &str = "x-insidb-failed-write";
 /// In a request: a client-chosen key of 1 to 64 printable characters, which makes the write safe to retry.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
+/// In a request to watch: the `id` of the last event that the client has received.
+pub const LAST_EVENT_ID: &str = "last-event-id";
 /// `true` if the request was a retry, and the response is that of its first attempt.
 pub const IDEMPOTENT_REPLAYED: &str = "idempotent-replayed";
 /// Names of the body's fields, URL parameters and conditional headers that the route has ignored.
@@ -34,3 +36,22 @@ pub const MAX_VALUE_SIZE: &str = "x-insidb-max-value-size";
 pub const RATE_LIMIT: &str = "x-ratelimit-limit";
 /// With 429: the most requests allowed in one burst.
 pub const RATE_BURST: &str = "x-ratelimit-burst";
+
+/// All of these headers that a response may have. Web pages of `cors_origins` may read them.
+pub const IN_RESPONSES: &[&str] = &[
+    REVISION,
+    CACHE_GENERATION,
+    STALENESS_MS,
+    TTL_MS,
+    FAILED_WRITE,
+    IDEMPOTENT_REPLAYED,
+    IGNORED_FIELDS,
+    REQUEST_ID,
+    CURRENT_DISK_USAGE,
+    DISK_USAGE_LIMIT,
+    CURRENT_MEMORY_USAGE,
+    MEMORY_USAGE_LIMIT,
+    MAX_VALUE_SIZE,
+    RATE_LIMIT,
+    RATE_BURST,
+];

@@ -22,6 +22,8 @@ pub const BATCH: &str = "/batch";
 pub const RAW: &str = "/raw";
 /// After [`VS`] or [`CACHE`]: deletes the keys with a prefix.
 pub const CLEAR: &str = "/clear";
+/// After [`VS`] or [`CACHE`]: streams the changes under a prefix as server-sent events.
+pub const WATCH: &str = "/watch";
 /// After [`VS`] or [`CACHE`]: lists the keys with a prefix.
 pub const ITERATE: &str = "/iterate";
 /// Lists the keys of the Value Store or, after [`CACHE`], of the Cache. Without a prefix it lists all of the caller's

@@ -6,6 +6,7 @@ use service::{Service, backups::Backups};
 use state::api_keys::Limits;
 
 use crate::{
+    cors::Origins,
     long_texts::LongTexts,
     request::{body::BodyBounds, id::RequestIds},
     settings::Settings,
@@ -21,6 +22,10 @@ pub struct App {
     pub new_api_key_limits: Limits,
     /// The threads that parse long bodies and encode long values.
     pub long_texts: LongTexts,
+    /// The most open watches of one API key.
+    pub watches_max: usize,
+    /// The origins whose web pages may call the public listener.
+    pub cors_origins: Arc<Origins>,
     /// Makes backups.
     pub backups: Arc<Backups>,
     /// The time between scheduled backups, in milliseconds.

@@ -10,8 +10,9 @@
 //! 5. At a shutdown, a client may be sending a request on a keep-alive connection. If the connection were simply
 //!    closed, it could not tell whether the request was executed. So each connection serves one more request, with
 //!    `Connection: close`, or is closed after [`FAREWELL_TIME_MAX`] of silence.
+//! 6. hyper sends only the head of a response that may never end. The connection then [sends the body](endless).
 
-use std::{convert::Infallible, net::IpAddr, pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, mem, net::IpAddr, pin, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -21,17 +22,26 @@ use axum::{
     },
     response::Response,
 };
+use bytes::Bytes;
+use futures_util::stream::pending;
 use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Protocol, Stream, Times, close, told_to_stop};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use tokio::{io::AsyncWriteExt, sync::watch, time::timeout};
+use tokio::{
+    io::AsyncWriteExt,
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use crate::{dispatch::Router, error::ConnectionRefusal};
 
+mod endless;
 mod other_protocol;
 mod stream;
 mod unread;
 
+pub(crate) use endless::Endless;
+use endless::EndlessBody;
 use stream::{Activity, Ended, Watched};
 
 /// The most bytes of a request's head: a URL of 65,534 bytes, and as much again for headers.
@@ -73,11 +83,16 @@ impl Protocol for Router {
                 }
             }
         };
+        let http1::Parts { io, read_buf: unread, .. } = connection.into_parts();
+        let mut stream = io.into_inner();
+        if let Some(body) = stream.take_endless() {
+            drop((done, unread));
+            return send_endless(body, stream, shutdown).await;
+        }
         if let Err(error) = done {
             tracing::debug!(%error, "connection ended");
         }
-        let http1::Parts { io, read_buf: unread, .. } = connection.into_parts();
-        let Ended { mut stream, refusal, head_start } = io.into_inner().end();
+        let Ended { mut stream, refusal, head_start } = stream.end();
         if was_silent {
             // No response is in flight that a reset could discard, so there is no need to drain the socket.
             drop(timeout(LINGER_TIME_MAX, stream.shutdown()).await);
@@ -99,6 +114,24 @@ impl Protocol for Router {
     }
 }
 
+/// Sends an endless body, and closes the connection. At a shutdown the body ends by itself, but a client that does not
+/// read must not delay the exit.
+async fn send_endless(body: EndlessBody, mut stream: Watched<impl Stream>, mut shutdown: watch::Receiver<bool>) {
+    let cut_off = async {
+        told_to_stop(&mut shutdown).await;
+        sleep(FAREWELL_TIME_MAX).await;
+    };
+    let sent = tokio::select! {
+        biased;
+        sent = body.send(&mut stream) => sent,
+        () = cut_off => return,
+    };
+    match sent {
+        Ok(()) => drop(timeout(LINGER_TIME_MAX, close(stream.end().stream)).await),
+        Err(error) => tracing::debug!(%error, "connection ended"),
+    }
+}
+
 /// Shortens the timeouts of a surplus connection.
 fn surplus_times(times: Times) -> Times {
     let [head_max, idle_max] = [times.head_max, times.idle_max].map(|time| time.min(SURPLUS_TIME_MAX));
@@ -117,15 +150,22 @@ struct Answers<'a> {
 impl Answers<'_> {
     async fn answer(&self, request: Request<Incoming>) -> Result<Response, Infallible> {
         self.activity.request_began();
+        let is_chunked = request.version() >= Version::HTTP_11;
         let request = request.map(Body::new);
         let mut answer = match self.refusal(&request) {
             None => self.router.serve(self.peer, request).await,
             Some(reason) => self.router.refuse(reason, request).await,
         };
-        if *self.stopping.borrow() {
+        let is_endless = answer.extensions().get::<Endless>().is_some();
+        if is_endless || *self.stopping.borrow() {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        self.activity.request_ended();
+        if is_endless {
+            let body = mem::replace(answer.body_mut(), Body::from_stream(pending::<Result<Bytes, Infallible>>()));
+            self.activity.leave_endless(EndlessBody { body, is_chunked });
+        } else {
+            self.activity.request_ended();
+        }
         Ok(answer)
     }
 

@@ -79,6 +79,8 @@ pub(crate) enum Error {
     PreconditionFailed,
     /// The value is not UTF-8, and the route can return only text.
     NotText,
+    /// The API key has this many open watches on the node, which is `watches_max`.
+    TooManyWatches(usize),
     /// One write of a batch was refused. Holds its index, from 0, and the reason.
     OfWrite(u32, Box<Self>),
     /// An error from the service layer.
@@ -209,6 +211,7 @@ impl Error {
             | Self::AnswerTooLarge
             | Self::PreconditionFailed
             | Self::NotText
+            | Self::TooManyWatches(_)
             | Self::Service(_) => {}
         }
     }

@@ -18,6 +18,7 @@ pub(crate) mod operators;
 pub(crate) mod reload;
 pub(crate) mod rights;
 mod secrets;
+pub(crate) mod watch;
 pub(crate) mod write;
 
 use axum::response::Response;
@@ -43,6 +44,7 @@ pub(crate) async fn operate(operation: Operation, call: KnownCall<'_>) -> Result
         Operation::PutRaw(keyspace) => Box::pin(write::put_raw(call, keyspace)),
         Operation::DeleteRaw(keyspace) => Box::pin(write::delete_raw(call, keyspace)),
         Operation::Clear(keyspace) => Box::pin(clear::clear(call, keyspace)),
+        Operation::Watch(keyspace) => Box::pin(watch::watch(call, keyspace)),
         Operation::Bump => Box::pin(write::bump(call)),
         Operation::Ping => return account::ping(&call),
         Operation::AdminOps => return Ok(monitoring::admin_ops(&call)),

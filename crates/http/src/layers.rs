@@ -3,7 +3,7 @@
 //! 1. The request gets an id, and a slot among the requests in flight (or 503). Operators have a separate pool of
 //!    slots. Health checks and metrics need none.
 //! 2. The client's address must be permitted (403) and within its rate limit (429). Health checks on the public
-//!    listener skip this step.
+//!    listener skip this step. A browser's preflight is answered here, and takes no token.
 //! 3. The routing table must have the path (404) and the method (405, or 501 for a method that HTTP does not define).
 //! 4. The API key must be valid and authorized (401, 403). Its tenant must be within its share of the slots (503) and,
 //!    on a data route, its rate limit (429). Up to here, the body is not read and no Raft group is contacted.
@@ -82,6 +82,7 @@ pub(crate) async fn answer(
     if let Some(ignored) = payload.ignored() {
         response.headers_mut().insert(IGNORED_FIELDS.clone(), ignored.header());
     }
+    app.cors_origins.add_headers(listener, &parts.headers, response.headers_mut());
     finish(app, class, &id, &parts.method, &mut response);
     event.record(&payload, &response);
     response
@@ -108,7 +109,10 @@ async fn admit_and_operate(
     // Health checks and metrics take no slot, since they must work on an overloaded node.
     let mut slot = match path {
         Some(path) if path.is_probe() && !path.is_private() => {
-            let row = path.row(&parts.method).ok_or_else(|| no_row(listener, Some(path), parts))?;
+            let Some(row) = path.row(&parts.method) else {
+                let preflight = app.cors_origins.preflight(listener, parts);
+                return preflight.unwrap_or_else(|| Err(no_row(listener, Some(path), parts)));
+            };
             return Ok(Box::pin(monitoring::serve_publicly(app, row.operation)).await);
         }
         Some(path) if path.is_probe() => None,
@@ -125,6 +129,9 @@ async fn admit_and_operate(
         networks.admit(client)?;
         client
     };
+    if let Some(answered) = app.cors_origins.preflight(listener, parts) {
+        return answered;
+    }
     let class = path.map_or(Class::System, Path::class);
     app.service.addresses.take(client, class)?;
     let row = path.and_then(|path| path.row(&parts.method)).ok_or_else(|| no_row(listener, path, parts))?;

@@ -9,12 +9,14 @@
 //!    `response`.
 //! 5. `error` writes all error responses.
 //!
-//! [`long_texts`] parses and encodes large JSON on other threads, so that it does not delay other connections.
+//! [`long_texts`] parses and encodes large JSON on other threads, so that it does not delay other connections. [`cors`]
+//! lets web pages call the public listener.
 
 mod app;
 mod audit;
 mod call;
 mod connection;
+pub mod cors;
 pub mod dispatch;
 pub(crate) mod error;
 pub(crate) mod handlers;

@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 const LONG_BYTES: usize = 128 * 1024;
 
 /// Runs work on long texts on blocking threads, a limited number at a time.
+#[derive(Clone)]
 pub struct LongTexts {
     env: Arc<dyn Env>,
     slots: Arc<Semaphore>,

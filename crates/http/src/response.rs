@@ -1,6 +1,7 @@
 //! Builds successful responses: a value, a page of keys or entries, or a struct as JSON.
 
 pub(crate) mod entries;
+pub(crate) mod events;
 pub(crate) mod json;
 pub(crate) mod key_page;
 pub(crate) mod value;

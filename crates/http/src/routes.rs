@@ -63,6 +63,7 @@ pub(crate) enum Operation {
     PutRaw(Keyspace),
     DeleteRaw(Keyspace),
     Clear(Keyspace),
+    Watch(Keyspace),
     Bump,
     Iterate(Keyspace, IterateForm),
     /// An iterate that also accepts its parameters in the body.
@@ -146,10 +147,11 @@ impl Route {
         matches!(self.operation, Operation::ClusterStatus | Operation::Reload)
     }
 
-    /// Whether the route also serves HEAD. Creating an alias and taking a backup do not, since their result is only in
-    /// the body.
+    /// Whether the route also serves HEAD. Creating an alias, taking a backup and watching do not, since their result is
+    /// only in the body.
     pub(crate) fn has_head(&self) -> bool {
-        self.method == Method::GET && !matches!(self.operation, Operation::AliasCreate | Operation::Backup)
+        self.method == Method::GET
+            && !matches!(self.operation, Operation::AliasCreate | Operation::Backup | Operation::Watch(_))
     }
 }
 
@@ -178,6 +180,7 @@ fn store(keyspace: Keyspace, store: &str) -> Vec<Row> {
         (Method::PUT, below(path::RAW), Operation::PutRaw(keyspace)),
         (Method::DELETE, below(path::RAW), Operation::DeleteRaw(keyspace)),
         (Method::POST, below(path::CLEAR), Operation::Clear(keyspace)),
+        (Method::GET, below(path::WATCH), Operation::Watch(keyspace)),
         (Method::GET, below(path::ITERATE), Operation::Iterate(keyspace, IterateForm::Plain)),
         (Method::POST, below(path::ITERATE), Operation::IterateByBody(keyspace, IterateForm::Plain)),
     ];
@@ -283,6 +286,7 @@ fn attributes(operation: Operation) -> (Listener, Class, Permission) {
         | Operation::PutRaw(keyspace)
         | Operation::DeleteRaw(keyspace)
         | Operation::Clear(keyspace)
+        | Operation::Watch(keyspace)
         | Operation::Iterate(keyspace, _)
         | Operation::IterateByBody(keyspace, _) => (Listener::Public, class(keyspace), Permission::Tenant),
         Operation::Bump => (Listener::Public, Class::Values, Permission::Tenant),

@@ -151,6 +151,8 @@ settings! {
     connections_max: usize = 8_192;
     /// The maximum concurrent key scans. A further iterate request waits for up to a second.
     scans_max: usize = 64;
+    /// The maximum open watches of one API key on this node. Each also counts against connections_max.
+    watches_max: usize = 1_000;
 
     /// The time limit for one backup, whether scheduled or made by `insic backup`.
     backup_time_max_ms: u64 = 14_400_000;
@@ -218,6 +220,8 @@ settings! {
     permitted_ips: Vec<IpNet> = Vec::new();
     /// The networks of proxies whose X-Forwarded-For header is trusted.
     trusted_proxies: Vec<IpNet> = Vec::new();
+    /// The origins whose web pages may call the public listener, as in ["https://app.example"]. Empty: none.
+    cors_origins: Vec<String> = Vec::new();
 
     /// The log level: error, warn, info, debug, trace or off. Modules can have their own, as in
     /// "info,server::http=debug". The environment variable RUST_LOG overrides it.

@@ -1,8 +1,8 @@
 //! Reloads settings and certificates without a restart.
 //!
 //! 1. SIGHUP and `insic reload` read the settings again, and the files that they name. If anything is wrong, nothing changes.
-//! 2. Certificates, the log level, `permitted_ips` and `trusted_proxies` take effect. Other changes are reported as
-//!    needing a restart.
+//! 2. Certificates, the log level, `permitted_ips`, `trusted_proxies` and `cors_origins` take effect. Other changes are
+//!    reported as needing a restart.
 //! 3. Certificates are also reloaded automatically, once their files have changed and then stayed the same for one
 //!    poll.
 
@@ -16,7 +16,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use consensus::env::{self, Env};
-use http::settings::{Changes, Settings};
+use http::{
+    cors::Origins,
+    settings::{Changes, Settings},
+};
 use service::admission::addresses::Networks;
 use tokio::{signal::unix::Signal, time::sleep};
 
@@ -42,6 +45,7 @@ pub(crate) struct Reloader {
     in_force: Mutex<Config>,
     certificates: Certificates,
     networks: Arc<ArcSwap<Networks>>,
+    cors_origins: Arc<Origins>,
     /// `None` in an embedded node, whose host program owns the log.
     log_filter: Option<LogFilter>,
     /// The contents of the current and the previous instance secret's file at startup.
@@ -70,11 +74,14 @@ impl Reloader {
         certificates: Certificates,
         log_filter: Option<LogFilter>,
     ) -> Self {
+        let cors_origins = Arc::<Origins>::default();
+        cors_origins.set(&config.cors_origins);
         Self {
             source,
             in_force: Mutex::new(config.clone()),
             certificates,
             networks: Arc::new(ArcSwap::from_pointee(networks(config))),
+            cors_origins,
             log_filter,
             secrets: secrets(config),
             has_failed: AtomicBool::new(false),
@@ -83,6 +90,10 @@ impl Reloader {
 
     pub(crate) fn networks(&self) -> Arc<ArcSwap<Networks>> {
         self.networks.clone()
+    }
+
+    pub(crate) fn cors_origins(&self) -> Arc<Origins> {
+        self.cors_origins.clone()
     }
 
     /// Reloads and logs the result. Blocks while it reads files.
@@ -104,6 +115,7 @@ impl Reloader {
         let next = with_reloadable(&in_force, &wanted);
         let renewed = self.certificates.renew(&next)?;
         self.networks.store(Arc::new(networks(&next)));
+        self.cors_origins.set(&next.cors_origins);
         if let Some(log_filter) = &self.log_filter {
             let filter = log_filter::parse(&next.log_level).expect("the settings were checked");
             log_filter.reload(filter).expect("the log lasts as long as the process");
@@ -169,6 +181,7 @@ fn with_reloadable(in_force: &Config, wanted: &Config) -> Config {
         log_level: wanted.log_level.clone(),
         permitted_ips: wanted.permitted_ips.clone(),
         trusted_proxies: wanted.trusted_proxies.clone(),
+        cors_origins: wanted.cors_origins.clone(),
         ..in_force.clone()
     };
     for (path, wanted) in [

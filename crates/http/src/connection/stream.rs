@@ -8,8 +8,8 @@ use std::{
     io::{self, IoSlice},
     pin::Pin,
     sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll, ready},
     time::Duration,
@@ -21,6 +21,7 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
+use super::endless::EndlessBody;
 use crate::error::ConnectionRefusal;
 
 /// The most bytes of a request line: the longest URL, of 65,534 bytes, plus a method and a version.
@@ -30,20 +31,38 @@ const FIRST_LINE_BYTES_MAX: usize = 65_534 + 64;
 /// an invalid header value.
 const HEAD_START_BYTES_MAX: usize = 2 * 1024;
 
-/// Tracks whether a request is being served. The counter rises when a request begins and when it ends, so it is odd
-/// during a request.
-#[derive(Debug, Default)]
-pub(crate) struct Activity(AtomicU64);
+/// Tracks whether a request is being served.
+#[derive(Default)]
+pub(crate) struct Activity {
+    /// Rises when a request begins and when it ends, so it is odd during a request.
+    turn: AtomicU64,
+    /// The body that the connection sends itself, once hyper has sent the head.
+    endless: Mutex<Option<EndlessBody>>,
+    /// Whether `endless` is set. Ordinary requests read only this.
+    has_endless: AtomicBool,
+}
 
 impl Activity {
     /// Records that a request's head has been parsed.
     pub(crate) fn request_began(&self) {
-        self.0.fetch_add(1, Ordering::AcqRel);
+        self.turn.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Records that the response is ready.
     pub(crate) fn request_ended(&self) {
-        self.0.fetch_add(1, Ordering::AcqRel);
+        self.turn.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Records that the response has an endless body. The request does not end, so no idle timeout applies.
+    pub(super) fn leave_endless(&self, body: EndlessBody) {
+        *self.endless.lock().unwrap_or_else(PoisonError::into_inner) = Some(body);
+        self.has_endless.store(true, Ordering::Release);
+    }
+
+    /// Takes the endless body, if there is one.
+    fn take_endless(&self) -> Option<EndlessBody> {
+        self.has_endless.store(false, Ordering::Release);
+        self.endless.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Whether a request is being served now.
@@ -57,7 +76,7 @@ impl Activity {
     }
 
     fn turn(&self) -> u64 {
-        self.0.load(Ordering::Acquire)
+        self.turn.load(Ordering::Acquire)
     }
 }
 
@@ -87,6 +106,8 @@ pub(crate) struct Watched<S> {
     read_timer: Timer,
     write_timer: Timer,
     refusal: Option<ConnectionRefusal>,
+    /// The body whose head hyper has sent.
+    endless: Option<EndlessBody>,
 }
 
 /// How much of the next request's head has arrived.
@@ -112,7 +133,13 @@ impl<S> Watched<S> {
             read_timer: Timer::default(),
             write_timer: Timer::default(),
             refusal: None,
+            endless: None,
         }
+    }
+
+    /// Takes the endless body, if hyper has ended because it has sent the head of one.
+    pub(super) fn take_endless(&mut self) -> Option<EndlessBody> {
+        self.endless.take()
     }
 
     /// Returns the inner stream, with any pending refusal.
@@ -279,6 +306,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let flushed = self.poll_timed(cx, |stream, cx| stream.poll_flush(cx));
+        if matches!(flushed, Poll::Ready(Ok(()))) && self.activity.has_endless.load(Ordering::Acquire) {
+            // hyper flushes only when it has written all that it had. An error makes it return the stream.
+            self.endless = self.activity.take_endless();
+            return Poll::Ready(Err(io::Error::other("the connection sends the body itself")));
+        }
         self.await_idleness(cx);
         flushed
     }

@@ -40,6 +40,10 @@ impl Error {
                 Reason::NotText,
                 "The value is not text: get it with GET /vs/raw or /cache/raw, or in base64 with POST /vs/get and `keys`",
             ),
+            Self::TooManyWatches(watches_max) => Described::new(
+                Reason::TooManyWatches,
+                format!("This API key has {watches_max} open watches on this node: close one, or raise watches_max"),
+            ),
             Self::OfWrite(_, error) => error.describe(),
             Self::Service(error) => describe_service(error),
         }

@@ -1,7 +1,7 @@
 //! The URL parameters of each route, and the handling of unknown ones.
 //!
-//! An unknown parameter is ignored and reported in a response header, like an unknown field. The `raw` routes refuse it
-//! instead. A condition or an expiry is never ignored: a route that does not support it refuses the request.
+//! An unknown parameter is ignored and reported in a response header, like an unknown field. The `raw` and `watch` routes
+//! refuse it instead. A condition or an expiry is never ignored: a route that does not support it refuses the request.
 
 use percent_encoding::percent_decode_str;
 
@@ -34,7 +34,8 @@ const NEVER_IGNORED: [&str; 15] = [
 /// Checks the names in a query string, and notes those that the operation ignores.
 ///
 /// # Errors
-/// 400 for a condition or a lifetime that the operation does not read, and for any unknown parameter of `raw`.
+/// 400 for a condition or a lifetime that the operation does not read, and for any unknown parameter of `raw` or
+/// `watch`.
 pub(crate) fn check(query: &str, operation: Operation, payload: &mut Payload) -> Result<(), Error> {
     let known = known(operation);
     // Fast path: almost every query consists of `key` alone.
@@ -56,7 +57,10 @@ pub(crate) fn check(query: &str, operation: Operation, payload: &mut Payload) ->
 
 fn permit_unknown(name: &str, operation: Operation) -> Result<(), Error> {
     let known = known(operation);
-    let is_strict = matches!(operation, Operation::GetRaw(_) | Operation::PutRaw(_) | Operation::DeleteRaw(_));
+    let is_strict = matches!(
+        operation,
+        Operation::GetRaw(_) | Operation::PutRaw(_) | Operation::DeleteRaw(_) | Operation::Watch(_)
+    );
     let meant = match NEVER_IGNORED.into_iter().find(|listed| letters(listed).eq(letters(name))) {
         Some(listed) if known.contains(&listed) => listed,
         Some(listed) => {
@@ -87,6 +91,7 @@ fn known(operation: Operation) -> &'static [&'static str] {
         Operation::Delete(_) => &["key", "if_revision", "if_value", "if_value_base64"],
         Operation::PutRaw(_) => &["key", "ttl_ms", "keep_ttl"],
         Operation::DeleteRaw(_) => &["key"],
+        Operation::Watch(_) => &["prefix", "exact", "values", "snapshot", "after"],
         Operation::Clear(_) => &["up_to_revision"],
         Operation::Iterate(_, form) | Operation::IterateByBody(_, form) => match form {
             IterateForm::Plain => &["prefix", "offset", "limit", "after", "consistency", "entries"],

@@ -89,7 +89,8 @@ pub(crate) fn agree<T: PartialEq>(name: &str, in_query: Option<T>, in_body: Opti
     }
 }
 
-fn whole_number(text: &str) -> Option<u64> {
+/// Parses decimal digits.
+pub(crate) fn whole_number(text: &str) -> Option<u64> {
     // `u64::from_str` accepts a leading plus sign, which the API does not allow.
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| u64::from_str(text).ok()).flatten()
 }

@@ -25,6 +25,10 @@ impl Config {
         self.check_listeners()?;
         self.check_peers()?;
         self.check_backups()?;
+        self.cors_origins
+            .iter()
+            .try_for_each(|origin| http::cors::check(origin))
+            .map_err(|error| ("cors_origins", error))?;
         if !matches!(self.attention_exit_code, 1 | 3..=125) {
             return fault(
                 "attention_exit_code",
@@ -53,6 +57,7 @@ impl Config {
             ("answer_bytes_in_flight_max", self.answer_bytes_in_flight_max.0 as u64, answer_bytes_max, u64::MAX),
             ("connections_max", self.connections_max as u64, 1, 1_000_000),
             ("scans_max", self.scans_max as u64, 1, 256),
+            ("watches_max", self.watches_max as u64, 1, 1_000_000),
             ("new_key_rate_per_second", self.new_key_rate_per_second, 1, limit_max),
             ("new_key_bytes_on_disk", self.new_key_bytes_on_disk.0, 0, limit_max),
             ("new_key_bytes_in_memory", self.new_key_bytes_in_memory.0, 0, limit_max),

@@ -116,6 +116,8 @@ pub(crate) fn app(
             bytes_in_memory: config.new_key_bytes_in_memory.0,
             rate_per_second_data_limit: config.new_key_rate_per_second,
         },
+        watches_max: config.watches_max,
+        cors_origins: reloader.cors_origins(),
         backups,
         backup_every_ms: config.backup_every.map(|every| every.as_millis() as u64),
         settings: reloader,

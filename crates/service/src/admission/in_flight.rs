@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use crate::Error;
 
 /// Responses up to this size, in bytes, need no reservation. They count as part of the connection's fixed overhead.
-const SMALL_ANSWER_BYTES: usize = 4 * 1024;
+pub const SMALL_ANSWER_BYTES: usize = 4 * 1024;
 
 /// The pools that all requests of a node share.
 pub struct InFlight {
