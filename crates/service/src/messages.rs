@@ -87,6 +87,14 @@ impl Messages {
         Ok(None)
     }
 
+    /// Whether all messages up to these log indexes, of the Value Store and of the Cache, have been returned.
+    pub fn has_passed(&self, indexes: [u64; 2]) -> bool {
+        self.logs.iter().zip(indexes).all(|((feed, inbox), index)| {
+            let passed = feed.revision(0) + index;
+            feed.position() >= passed && inbox.peek().is_ok_and(|next| next.is_none_or(|(next, _)| next > passed))
+        })
+    }
+
     /// Whether both logs are still those of their stores. If not, the Cache has begun anew, or this node has left its
     /// group, and messages may have been missed.
     pub fn is_current(&self, service: &Service) -> bool {
