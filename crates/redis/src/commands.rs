@@ -14,7 +14,14 @@ use state::{
 
 use tokio::time::Instant;
 
-use super::{Redis, errors::Error, session::Session, transaction::Transaction, views::Abort};
+use super::{
+    Redis,
+    errors::Error,
+    pubsub::{Kind, Topic},
+    session::Session,
+    transaction::Transaction,
+    views::Abort,
+};
 
 mod client;
 mod counters;
@@ -25,6 +32,7 @@ mod keys;
 mod lookup;
 mod many;
 mod options;
+pub(super) mod publish;
 mod scan;
 pub(super) mod script;
 mod server;
@@ -163,6 +171,10 @@ pub(super) enum Handler {
     Session(CommandFn),
     /// Runs a handler that selects a database.
     Select(CommandFn),
+    /// Publishes a message with its transaction.
+    Publish,
+    /// Asks all nodes about their subscribers. In a transaction it runs when `EXEC` arrives.
+    Census(Topic),
     /// Is executed by the connection itself, because it controls the session instead of running in a transaction.
     Connection(Special),
 }
@@ -177,6 +189,8 @@ pub(super) enum Special {
     Multi,
     Exec,
     Discard,
+    Subscribe(Kind),
+    Unsubscribe(Kind),
 }
 
 /// Whether a command reads or writes keys.
@@ -209,9 +223,11 @@ impl Command {
         matches!(self.handler, Handler::Connection(Auth | Hello | Quit | Reset))
     }
 
-    /// Whether the command may read or write keys, and so takes a rate-limit token.
+    /// Whether the command may use keys or channels, and so takes a rate-limit token.
     pub(super) fn is_of_data(&self) -> bool {
-        self.access != Access::Nothing || self.keys != table::NONE || self.is_script()
+        self.access != Access::Nothing
+            || self.keys != table::NONE
+            || matches!(self.handler, Handler::Script | Handler::LoadScript | Handler::Publish | Handler::Census(_))
     }
 
     fn is_script(&self) -> bool {
@@ -239,6 +255,7 @@ impl Command {
     pub(super) fn check_rights(&self, args: Args<'_>, rights: &Rights) -> Result<(), Error> {
         let is_allowed = match (rights, self.keys) {
             (Rights::All, _) => true,
+            _ if matches!(self.handler, Handler::Publish) => rights.may_write(args[1]),
             (_, table::NONE) => !self.writes() || rights.may_write(b""),
             _ if self.name == "copy" => rights.may_read(args[1]) && rights.may_write(args[2]),
             (_, (first, last, step)) => {
@@ -264,7 +281,10 @@ impl Command {
             | Handler::Replicas(run)
             | Handler::Session(run)
             | Handler::Select(run) => run(call, args),
-            Handler::Script | Handler::LoadScript | Handler::Connection(_) => Err(Error::SYNTAX.into()),
+            Handler::Publish => publish::in_script(call, args),
+            Handler::Script | Handler::LoadScript | Handler::Census(_) | Handler::Connection(_) => {
+                Err(Error::SYNTAX.into())
+            }
         }
     }
 

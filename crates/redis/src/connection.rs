@@ -5,7 +5,8 @@
 //!    too long. Nothing more is read until they are sent. So a pipeline may have any length, and a slow client costs
 //!    only one buffer.
 //! 3. An authenticated connection has no idle timeout. It releases its buffers while it is idle.
-//! 4. At a shutdown a connection is served once more, since the client may be sending a command. It is closed after
+//! 4. A subscriber is sent its messages while the connection waits for commands.
+//! 5. At a shutdown a connection is served once more, since the client may be sending a command. It is closed after
 //!    those replies, or after a short silence.
 
 mod other_protocol;
@@ -98,7 +99,12 @@ impl Serving<'_> {
         let mut has_read_ahead = false;
         loop {
             let silent_since = Instant::now();
-            if !has_read_ahead && !self.receive().await? {
+            let is_open = match self.pipeline.session.subscriptions {
+                _ if has_read_ahead => true,
+                None => self.receive().await?,
+                Some(_) => Box::pin(self.deliver_and_receive()).await?,
+            };
+            if !is_open {
                 return Ok(());
             }
             if self.pipeline.commands == 0 && other_protocol::is_tls(&self.input) {
@@ -230,6 +236,20 @@ impl Serving<'_> {
         self.pipeline.session.meter.pending.input_bytes += count as u64;
         self.read_bytes = if count == free_bytes { (4 * free_bytes).min(READ_BYTES_MAX) } else { self.read_bytes };
         Ok(count > 0)
+    }
+
+    /// As [`Serving::receive`], for a subscriber: it is sent its messages until input arrives.
+    async fn deliver_and_receive(&mut self) -> io::Result<bool> {
+        loop {
+            self.pipeline.deliver().await?;
+            let Some(subscriptions) = &self.pipeline.session.subscriptions else { return self.receive().await };
+            let (woken, is_stopping) = (subscriptions.woken(), *self.shutdown.borrow());
+            tokio::select! {
+                biased;
+                is_open = self.receive() => return is_open,
+                () = woken, if !is_stopping => {}
+            }
+        }
     }
 
     /// Whether `silence` is within the timeout that applies: for a partial command, or for an unauthenticated client.

@@ -22,7 +22,10 @@ use service::admission::callers::KnownCaller;
 use state::ids::{Keyspace, ScopeId};
 use tokio::time::Instant;
 
-pub(super) use self::request::{Failure, Part, Request, Response, Step};
+pub(super) use self::{
+    forward::PeerMessage,
+    request::{Failure, Part, Request, Response, Step},
+};
 use self::{
     job::{Job, Origin},
     worker::Worker,

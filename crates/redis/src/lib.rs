@@ -9,7 +9,7 @@
 //! 5. Reads run on the node that received them, and single writes go straight into the log. The `executor` runs all
 //!    other commands on the store's leader, and commits the transactions of many connections together.
 //!
-//! `session` holds the state of one connection. `errors` defines the error replies.
+//! `pubsub` serves subscribers. `session` holds the state of one connection. `errors` defines the error replies.
 
 use std::sync::{
     Arc,
@@ -33,6 +33,7 @@ mod glob;
 mod integer;
 mod load;
 mod pipeline;
+mod pubsub;
 mod session;
 mod statistics;
 mod store;
@@ -50,6 +51,7 @@ pub struct Redis {
     /// The threads that execute the commands of other nodes' clients.
     threads: Threads,
     queues: executor::Queues,
+    hubs: pubsub::Hubs,
     cursors: cursors::Cursors,
     scripts: commands::script::Scripts,
     script_permits: load::ScriptPermits,
@@ -66,6 +68,7 @@ impl Redis {
             service,
             threads,
             queues: executor::Queues::default(),
+            hubs: pubsub::Hubs::default(),
             cursors: cursors::Cursors::default(),
             script_permits: load::ScriptPermits::default(),
             statistics: statistics::Statistics::default(),

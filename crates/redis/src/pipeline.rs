@@ -43,6 +43,7 @@ mod multi;
 mod read;
 mod scripts;
 mod submit;
+mod subscribe;
 
 /// How long a command waits before it retries for a rate token, an in-flight slot or a leader.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -172,6 +173,9 @@ impl<'a> Pipeline<'a> {
             let rights = &self.session.caller.as_ref().ok_or(Error::NoAuth)?.caller.rights;
             command.check_rights(args, rights).inspect_err(|_| self.spoil_queue())?;
         }
+        if self.session.subscriptions.is_some() && self.restrict(command, args)? {
+            return Ok(());
+        }
         if let Handler::Connection(special) = command.handler {
             return Box::pin(self.special(special, args)).await;
         }
@@ -184,6 +188,10 @@ impl<'a> Pipeline<'a> {
         if let Handler::Script = command.handler {
             let invocation = self.invocation(args).await?;
             self.gather(Step::Single(Part::Script(invocation)), Kind::Other(Load::Script)).await;
+            return Ok(());
+        }
+        if let Handler::Publish = command.handler {
+            self.gather(Step::Single(self.publication(args)?), Kind::Other(Load::Light)).await;
             return Ok(());
         }
         if let Some(kind) = self.kind_to_gather(command, args)? {
@@ -230,12 +238,16 @@ impl<'a> Pipeline<'a> {
             Handler::LoadScript => Box::pin(self.load_script(args)).await,
             Handler::Delete(_) => Box::pin(self.delete(args)).await,
             Handler::Flush(_) => Box::pin(self.flush(args)).await,
-            Handler::Write(..) | Handler::Script | Handler::Connection(_) => unreachable!("it is dispatched elsewhere"),
+            Handler::Census(topic) => Box::pin(self.census(topic, args)).await,
+            Handler::Write(..) | Handler::Script | Handler::Publish | Handler::Connection(_) => {
+                unreachable!("it is dispatched elsewhere")
+            }
         }
     }
 
     async fn special(&mut self, special: Special, args: Args<'_>) -> Result<(), Error> {
-        if self.queue.is_some() && matches!(special, Special::Auth | Special::Hello) {
+        use Special::{Auth, Hello, Subscribe, Unsubscribe};
+        if self.queue.is_some() && matches!(special, Auth | Hello | Subscribe(_) | Unsubscribe(_)) {
             self.spoil_queue();
             return Err(Error::invalid("Command not allowed inside a transaction".to_owned()));
         }
@@ -246,6 +258,11 @@ impl<'a> Pipeline<'a> {
             Special::Auth => return self.auth(args).await,
             Special::Hello => return self.hello(args).await,
             Special::Exec => return self.exec().await,
+            Special::Subscribe(kind) => return self.subscribe(kind, &args[1..]).await,
+            Special::Unsubscribe(kind) => {
+                self.unsubscribe(kind, &args[1..]).await;
+                return Ok(());
+            }
             Special::Multi => self.multi().map(|()| "OK")?,
             Special::Discard => self.discard().map(|()| "OK")?,
             Special::Reset => {
@@ -319,16 +336,7 @@ impl<'a> Pipeline<'a> {
     /// Sends the buffered replies, and releases their memory.
     pub(super) async fn send(&mut self) -> io::Result<()> {
         self.send_error.take().map_or(Ok(()), Err)?;
-        let mut sent = 0;
-        while sent < self.out.len() {
-            match timeout(self.write_stall_max, self.stream.write(&self.out[sent..])).await?? {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                count => sent += count,
-            }
-        }
-        if sent > 0 {
-            timeout(self.write_stall_max, self.stream.flush()).await??;
-        }
+        write_all(&mut self.stream, &self.out, self.write_stall_max).await?;
         self.session.meter.pending.output_bytes += self.out.len() as u64;
         self.session.meter.publish();
         self.out.clear();
@@ -341,10 +349,15 @@ impl<'a> Pipeline<'a> {
     /// Sends the replies to the first of the gathered commands. If that fails, no further command is executed.
     async fn send_early(&mut self) {
         if let Err(error) = self.send().await {
-            self.send_error = Some(error);
-            self.is_over = true;
-            self.budget.skip_rest();
+            self.lose_stream(error);
         }
+    }
+
+    /// Ends the connection with `error`, without a further command or reply.
+    fn lose_stream(&mut self, error: io::Error) {
+        self.send_error = Some(error);
+        self.is_over = true;
+        self.budget.skip_rest();
     }
 
     /// Releases the views and the in-flight slot, once all received commands are answered.
@@ -352,4 +365,19 @@ impl<'a> Pipeline<'a> {
         self.views.clear();
         self.slot = None;
     }
+}
+
+/// Sends `bytes`. Fails if the client reads none of them for `stall_max`.
+async fn write_all(stream: &mut Box<dyn Stream>, bytes: &[u8], stall_max: Duration) -> io::Result<()> {
+    let mut sent = 0;
+    while sent < bytes.len() {
+        match timeout(stall_max, stream.write(&bytes[sent..])).await?? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            count => sent += count,
+        }
+    }
+    if sent > 0 {
+        timeout(stall_max, stream.flush()).await??;
+    }
+    Ok(())
 }

@@ -8,7 +8,7 @@ use service::admission::callers::KnownCaller;
 use state::{ids::Keyspace, kv::Key};
 use tokio::time::Instant;
 
-use super::{statistics::Meter, store::Seen};
+use super::{pubsub::Subscriptions, statistics::Meter, store::Seen};
 
 /// The state of one connection.
 pub(super) struct Session {
@@ -23,6 +23,10 @@ pub(super) struct Session {
     pub(super) name: String,
     pub(super) library: Library,
     pub(super) watched: Vec<Watched>,
+    /// `None` while the connection has no subscription.
+    pub(super) subscriptions: Option<Box<Subscriptions>>,
+    /// The position of the connection's last message in the log of each database, or 0.
+    pub(super) published: [u64; 2],
     pub(super) meter: Meter,
 }
 
@@ -53,14 +57,16 @@ impl Session {
             name: String::new(),
             library: Library::default(),
             watched: Vec::new(),
+            subscriptions: None,
+            published: [0; 2],
             meter: Meter::default(),
         }
     }
 
-    /// Resets the session to that of a new connection, for `RESET`. Keeps the id, the age and the client library's name
-    /// and version.
+    /// Resets the session to that of a new connection, for `RESET`. Keeps the id, the age, the client library's name
+    /// and version, and the order of its messages.
     pub(super) fn reset(&mut self) {
         let library = std::mem::take(&mut self.library);
-        *self = Self { began: self.began, library, ..Self::new(self.id, self.peer) };
+        *self = Self { began: self.began, library, published: self.published, ..Self::new(self.id, self.peer) };
     }
 }

@@ -14,6 +14,7 @@ use service::Service;
 use state::{
     api_keys::{Caller, WhenFull},
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
+    command::Write,
     ids::{Keyspace, ScopeId},
     kv::{Key, Page, PageStart, Value},
     listing::{Listed, Range},
@@ -166,6 +167,10 @@ pub(super) struct Transaction<'a> {
     added_bytes: usize,
     values: Rows,
     cache: Rows,
+    /// The messages to publish, each a [`Write::Publish`].
+    messages: Vec<Write>,
+    /// As [`Request::published_before`](crate::executor::Request::published_before).
+    published_before: u64,
     listed_values: Listed,
     listed_cache: Listed,
     deleted_keys: usize,
@@ -193,6 +198,8 @@ impl<'a> Transaction<'a> {
             added_bytes: 0,
             values: Rows::new(),
             cache: Rows::new(),
+            messages: Vec::new(),
+            published_before: 0,
             listed_values: Listed::default(),
             listed_cache: Listed::default(),
             deleted_keys: 0,
@@ -205,8 +212,8 @@ impl<'a> Transaction<'a> {
     }
 
     /// Makes this the next transaction of a turn, which may write.
-    pub(super) fn after(self, batch: &'a Batch, has_extra_time: bool) -> Self {
-        Self { batch: Some(batch), has_extra_time, counts_lookups: false, ..self }
+    pub(super) fn after(self, batch: &'a Batch, has_extra_time: bool, published_before: u64) -> Self {
+        Self { batch: Some(batch), has_extra_time, published_before, counts_lookups: false, ..self }
     }
 
     pub(super) fn caller(&self) -> &'a Caller {
@@ -321,6 +328,17 @@ impl<'a> Transaction<'a> {
         let row = self.rows().entry(key).or_default();
         row.entry = entry;
         row.change = Change::Value;
+        Ok(())
+    }
+
+    /// Publishes a message when the transaction commits.
+    pub(super) fn publish(&mut self, channel: Key, payload: Value) -> Result<(), Error> {
+        self.check_deadline()?;
+        if !self.rights().may_write(channel.as_bytes()) {
+            return Err(Error::NOT_PERMITTED);
+        }
+        self.count_added(channel.as_bytes().len() + payload.as_bytes().len());
+        self.messages.push(Write::Publish { channel, payload, after: self.published_before });
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Commands about the connection: `PING`, `ECHO`, `SELECT`, `CLIENT` and the like.
 
 use super::{Args, Call, database, is};
-use crate::{database::database_number, errors::Error, session::Session, views::Abort};
+use crate::{database::database_number, errors::Error, pubsub::Kind, session::Session, views::Abort};
 
 /// `PING`
 pub(super) fn ping(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
@@ -79,15 +79,18 @@ fn plain_text(text: &[u8], what: &str) -> Result<String, Error> {
 }
 
 pub(super) fn info(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
-    let Session { id, peer, began, name, library, database, watched, version, .. } = &*call.session()?;
+    let Session { id, peer, began, name, library, database, watched, version, subscriptions, .. } = &*call.session()?;
+    let count = |kind| subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.names(kind).len());
+    let (sub, psub) = (count(Kind::Channel), count(Kind::Pattern));
+    let flags = if subscriptions.is_some() { 'P' } else { 'N' };
     let age_s = began.elapsed().as_secs();
     let resp = match version {
         resp::reply::Version::Resp2 => 2,
         resp::reply::Version::Resp3 => 3,
     };
     let line = format!(
-        "id={id} addr={peer} name={name} age={age_s} idle=0 flags=N db={} sub=0 psub=0 multi=-1 watch={} cmd=client|info \
-         user=default lib-name={} lib-ver={} resp={resp}\n",
+        "id={id} addr={peer} name={name} age={age_s} idle=0 flags={flags} db={} sub={sub} psub={psub} multi=-1 \
+         watch={} cmd=client|info user=default lib-name={} lib-ver={} resp={resp}\n",
         database_number(*database),
         watched.len(),
         library.name,

@@ -49,7 +49,7 @@ impl Command {
             Some(_) => refused("Wrong number of args calling Redis command from script"),
             None => refused("Unknown Redis command called from script"),
         })?;
-        if command.flags.contains("noscript") {
+        if command.flags.contains("noscript") || matches!(command.handler, Handler::Census(_)) {
             Err(refused("This Redis command is not allowed from script"))
         } else {
             Ok(command)

@@ -1,4 +1,4 @@
-//! Commands about the server: `INFO`, `CONFIG GET` and `TIME`.
+//! Commands about the server: `INFO`, `CONFIG` and `TIME`.
 //!
 //! A tenant sees only its own scope. Memory figures refer to its share of the Cache, and traffic figures to its own
 //! connections to this node. Fields that cannot be reported per scope are omitted.
@@ -15,9 +15,12 @@ use crate::{
     database::database_number,
     errors::Error,
     glob,
+    pubsub::notifications,
     statistics::{Expiring, Traffic},
     views::Abort,
 };
+
+const NOTIFICATIONS: &str = "notify-keyspace-events";
 
 pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let Quotas { memory_bytes, policy, .. } = Quotas::of(call);
@@ -28,6 +31,7 @@ pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abor
         ("databases", "2"),
         ("maxmemory", &memory_bytes),
         ("maxmemory-policy", policy),
+        (NOTIFICATIONS, notifications::SETTING),
     ];
     settings.retain(|(name, _)| {
         args[2..].iter().any(|pattern| glob::matches(&pattern.to_ascii_lowercase(), name.as_bytes()))
@@ -39,6 +43,26 @@ pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abor
         reply.bytes(value.as_bytes());
     }
     Ok(())
+}
+
+/// `CONFIG SET` accepts `notify-keyspace-events`, which libraries set before they subscribe. It changes nothing, because
+/// notifications are always on.
+pub(super) fn config_set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
+    const CLASSES: &str = "Ag$lshzxeKEtmdn";
+    for setting in args[2..].chunks(2) {
+        let [name, value] = setting else { return Err(Error::SYNTAX.into()) };
+        if !is(name, NOTIFICATIONS) {
+            let text =
+                format!("CONFIG SET accepts only {NOTIFICATIONS}: the operator sets all else in the node's settings");
+            return Err(Error::invalid(text).into());
+        }
+        if !value.iter().all(|class| CLASSES.as_bytes().contains(class)) {
+            let cause = format!("Invalid event class character. Use '{CLASSES}'.");
+            let text = format!("CONFIG SET failed (possibly related to argument '{NOTIFICATIONS}') - {cause}");
+            return Err(Error::invalid(text).into());
+        }
+    }
+    call.ok()
 }
 
 /// The caller's quotas, and its eviction policy under the name that Redis uses. The root key has no quotas and reports

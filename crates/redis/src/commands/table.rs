@@ -6,9 +6,13 @@ use super::{
     Handler::{self, Connection, Scan, Session},
     Special, client, counters, delete, describe, expiry, keys, many, scan, script, server, strings, transactions,
 };
+use crate::pubsub::{
+    Kind::{Channel, Pattern},
+    Topic,
+};
 
 /// Commands whose second argument names a subcommand.
-pub(super) const WITH_SUBCOMMANDS: &[&str] = &["client", "command", "config", "memory", "script"];
+pub(super) const WITH_SUBCOMMANDS: &[&str] = &["client", "command", "config", "memory", "pubsub", "script"];
 
 pub(super) const NONE: (i8, i8, i8) = (0, 0, 0);
 const ONE: (i8, i8, i8) = (1, 1, 1);
@@ -64,6 +68,7 @@ pub(super) static COMMANDS: &[Command] = &[
     row("config", -2, Nothing, "", NONE, run(client::no_subcommand)),
     row("config|help", 2, Nothing, "loading stale", NONE, run(describe::help)),
     row("config|get", -3, Nothing, "admin noscript loading stale", NONE, run(server::config_get)),
+    row("config|set", -4, Nothing, "admin noscript loading stale", NONE, run(server::config_set)),
     row("time", 1, Nothing, "loading stale fast", NONE, run(server::time)),
     row("dbsize", 1, Reads, "fast", NONE, run(keys::count)),
 
@@ -126,6 +131,17 @@ pub(super) static COMMANDS: &[Command] = &[
     row("script|load", 3, Nothing, "noscript stale", NONE, Handler::LoadScript),
     row("script|exists", -3, Nothing, "noscript", NONE, Session(script::exist)),
     row("script|flush", -2, Nothing, "noscript", NONE, Session(script::flush)),
+
+    row("publish", 3, Nothing, "pubsub loading stale fast", NONE, Handler::Publish),
+    row("subscribe", -2, Nothing, "pubsub noscript loading stale", NONE, Connection(Special::Subscribe(Channel))),
+    row("psubscribe", -2, Nothing, "pubsub noscript loading stale", NONE, Connection(Special::Subscribe(Pattern))),
+    row("unsubscribe", -1, Nothing, "pubsub noscript loading stale", NONE, Connection(Special::Unsubscribe(Channel))),
+    row("punsubscribe", -1, Nothing, "pubsub noscript loading stale", NONE, Connection(Special::Unsubscribe(Pattern))),
+    row("pubsub", -2, Nothing, "", NONE, run(client::no_subcommand)),
+    row("pubsub|help", 2, Nothing, "loading stale", NONE, run(describe::help)),
+    row("pubsub|channels", -2, Nothing, "pubsub loading stale", NONE, Handler::Census(Topic::Channels)),
+    row("pubsub|numsub", -2, Nothing, "pubsub loading stale", NONE, Handler::Census(Topic::NumSub)),
+    row("pubsub|numpat", 2, Nothing, "pubsub loading stale", NONE, Handler::Census(Topic::NumPat)),
 
     row("multi", 1, Nothing, "noscript loading stale fast allow_busy", NONE, Connection(Special::Multi)),
     row("exec", 1, Nothing, "noscript loading stale skip_slowlog", NONE, Connection(Special::Exec)),

@@ -19,7 +19,7 @@ use super::{
     Failure, Request, Response, Step,
     job::{Job, Origin, WAY_BACK},
 };
-use crate::{Redis, errors::Error};
+use crate::{Redis, errors::Error, pubsub::Question};
 
 /// The most steps in one message, unless its last request has more.
 pub(super) const STEPS_MAX: usize = 512;
@@ -29,9 +29,24 @@ const REPLIES_BYTES_MAX: usize = 64 << 20;
 /// transaction can be a request of gigabytes.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 
+/// A message from another node's Redis front end. The order of the variants is the format.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum PeerMessage {
+    /// Requests for the leader to execute.
+    Execute(Message),
+    /// A question about this node's subscribers.
+    Census(Question),
+}
+
+impl PeerMessage {
+    pub(crate) fn encode(&self) -> Opaque {
+        Opaque(encode(self))
+    }
+}
+
 /// The message to the leader. The order of its fields is the format.
 #[derive(Serialize, Deserialize)]
-struct Message {
+pub(crate) struct Message {
     /// The hash of the caller's API key; `None` for the root key.
     caller: Option<ApiKeyHash>,
     /// Each request, with the milliseconds until its deadline.
@@ -56,7 +71,8 @@ pub(super) async fn send(redis: &Redis, address: &str, jobs: Vec<Job>) {
         caller: (!first.caller.is_root()).then_some(first.caller.hash),
         requests: jobs.iter().map(|job| (job.request.clone(), wait_ms(job))).collect(),
     };
-    let (ask, wait_max) = (Ask::Execute(Opaque(encode(&message))), until.duration_since(now) + 2 * WAY_BACK);
+    let (ask, wait_max) =
+        (Ask::Execute(PeerMessage::Execute(message).encode()), until.duration_since(now) + 2 * WAY_BACK);
     let failure = match redis.service.peer_service().peers().ask(address, &ask, wait_max).await {
         Ok(Told::Executed(Opaque(bytes))) => match postcard::from_bytes::<Vec<Response>>(&bytes) {
             Ok(responses) if responses.len() == jobs.len() => {
@@ -105,7 +121,10 @@ impl Executor for Redis {
         async move {
             let message = postcard::from_bytes(&requests).ok()?;
             drop(requests);
-            Some(encode(&self.receive(message).await))
+            Some(match message {
+                PeerMessage::Execute(message) => encode(&self.receive(message).await),
+                PeerMessage::Census(question) => encode(&question.answer(&self).await),
+            })
         }
         .boxed()
     }

@@ -26,6 +26,8 @@ pub(crate) struct Request {
     pub(crate) load: Load,
     /// Whether the connection waits long enough for a delete of many keys. Set after [`Failure::NeedsTime`].
     pub(crate) has_extra_time: bool,
+    /// The position of the connection's last message in the log of the other store, which its next ones must follow.
+    pub(crate) published_before: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,6 +53,11 @@ pub(crate) enum Part {
     Script(Invocation),
     /// The reply to a command that concerns the connection or its node, and was executed there.
     Answered(#[serde(with = "serde_bytes")] Vec<u8>),
+    /// A `PUBLISH`, with the number of its receivers on the connection's node.
+    Publish {
+        words: Words,
+        receivers: usize,
+    },
 }
 
 impl Step {
@@ -74,7 +81,7 @@ impl Step {
 impl Part {
     fn bytes(&self) -> usize {
         match self {
-            Self::Command(words) => words.bytes(),
+            Self::Command(words) | Self::Publish { words, .. } => words.bytes(),
             Self::Script(invocation) => invocation.bytes(),
             Self::Answered(reply) => reply.len(),
         }
@@ -93,6 +100,8 @@ pub(crate) struct Response {
     pub(crate) failure: Option<Failure>,
     /// The database that an `EXEC` has selected.
     pub(crate) selected: Option<Keyspace>,
+    /// The position in the store's log of the messages that the steps have published.
+    pub(crate) published: Option<u64>,
     /// How many of the replies are errors.
     pub(crate) errors: u64,
     pub(crate) hits: u64,

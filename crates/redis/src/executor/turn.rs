@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Redis,
-    commands::{Call, Command, script, transactions},
+    commands::{Call, Command, publish::publish, script, transactions},
     errors::Error,
     load::Load,
     transaction::{Batch, Transaction},
@@ -141,8 +141,11 @@ impl Turn {
         response: &mut Response,
     ) -> Result<(), Abort> {
         let (service, request, start) = (&redis.service, &job.request, response.replies.len());
-        let transaction = Transaction::new(service, &self.views, &self.caller.caller, request.database)
-            .after(&ran.batch, request.has_extra_time);
+        let transaction = Transaction::new(service, &self.views, &self.caller.caller, request.database).after(
+            &ran.batch,
+            request.has_extra_time,
+            request.published_before,
+        );
         let (out, version, deadline) = (&mut response.replies, request.version, job.deadline);
         let mut call = Call { redis, session: None, version, transaction, out, deadline };
         let done = match step {
@@ -166,7 +169,11 @@ impl Turn {
         let level = || service.peer_service().level().max(level_min);
         let effects = transaction.finish(3 * service.bounds.value_bytes_max, level)?;
         self.reserve_reply(redis, job, response, start)?;
-        if effects.changes_keys() {
+        if effects.publishes {
+            // The worker fills the position in after the commit.
+            response.published = Some(0);
+        }
+        if effects.needs_commit() {
             let position = ran.responses.len();
             if ran.writers.last() != Some(&position) {
                 ran.writers.push(position);
@@ -221,6 +228,7 @@ fn run_part(call: &mut Call<'_>, part: &Part) -> Result<(), Abort> {
             Command::find(&args)?.run_with_others(call, &args)
         }
         Part::Script(invocation) => script::run(call, invocation),
+        Part::Publish { words, receivers } => publish(call, &words.args(), *receivers),
         Part::Answered(reply) => {
             call.out.extend_from_slice(reply);
             Ok(())

@@ -3,7 +3,7 @@
 use std::{mem, sync::Arc};
 
 use consensus::{WriteHold, env};
-use service::{WriteRequest, admission::callers::KnownCaller};
+use service::{WriteRequest, Written, admission::callers::KnownCaller};
 use state::command::{Atomic, Mode, Write};
 use tokio::{task::yield_now, time::Instant};
 
@@ -131,9 +131,15 @@ impl Worker {
             writing_jobs().for_each(Job::release);
             return Ok(Attempt::Again);
         }
-        let Err(error) = self.write(&mut turn.caller, writes, mode, deadline, hold).await else {
-            self.steps_max = STEPS_MAX.min(2 * self.steps_max);
-            return Ok(Attempt::Done(responses));
+        let error = match self.write(&mut turn.caller, writes, mode, deadline, hold).await {
+            Ok(written) => {
+                self.steps_max = STEPS_MAX.min(2 * self.steps_max);
+                for published in responses.iter_mut().filter_map(|response| response.published.as_mut()) {
+                    *published = position_of_messages(&written);
+                }
+                return Ok(Attempt::Done(responses));
+            }
+            Err(error) => error,
         };
         if matches!(error, service::Error::OutcomeUnknown) {
             // The other jobs have only read, but they may have seen writes that were lost.
@@ -208,10 +214,16 @@ impl Worker {
         mode: Mode,
         deadline: Instant,
         hold: Option<&WriteHold>,
-    ) -> Result<(), service::Error> {
+    ) -> Result<Written, service::Error> {
         let request = WriteRequest { caller, keyspace: self.id.1, deadline, follows_redirects: false, hold };
-        self.redis.service.write(request, writes, mode).await.map(drop).map_err(|failed| failed.error)
+        self.redis.service.write(request, writes, mode).await.map_err(|failed| failed.error)
     }
+}
+
+/// The position in the log of a turn that has published. A turn has no additions, so only messages have a sum.
+fn position_of_messages(written: &Written) -> u64 {
+    let last = || written.results.iter().rev().find_map(|result| result.as_ref().ok()?.sum);
+    written.sum.or_else(last).map_or(0, i64::cast_unsigned)
 }
 
 impl Drop for Worker {

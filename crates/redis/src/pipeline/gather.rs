@@ -18,7 +18,10 @@ use state::{
 use tokio::time::{Instant, sleep};
 
 use super::{Answer, Command, Error, Handler, Load, PAUSE, Pipeline, Plain, is_failed_condition};
-use crate::executor::{Failure, Part, Request, Response, Step};
+use crate::{
+    database::database_number,
+    executor::{Failure, Part, Request, Response, Step},
+};
 
 /// The most commands, and the most bytes, that are executed together.
 const GATHERED_MAX: usize = 512;
@@ -214,12 +217,18 @@ impl Pipeline<'_> {
     async fn settle_steps(&mut self, steps: Arc<[Step]>, load: Load, order: &mut Order) -> Result<(), Error> {
         self.views.clear();
         let (database, version) = (self.session.database, self.session.version);
-        let all = Request { steps, database, store: database, version, load, has_extra_time: false };
+        // Messages alone go through the Cache's log, which waits for no disk.
+        let only_publishes = steps.iter().all(|step| matches!(step, Step::Single(Part::Publish { .. })));
+        let store = if only_publishes { Keyspace::Cache } else { database };
+        let all = Request { steps, database, store, version, load, has_extra_time: false, published_before: 0 };
         let mut request = all.clone();
         loop {
             self.prepare_next(order).await?;
             let (caller, deadline) = (self.session.caller.clone().ok_or(Error::NoAuth)?, self.budget.deadline());
+            let log = usize::from(database_number(request.store));
+            request.published_before = self.session.published[1 - log];
             let response = self.redis.execute(request.clone(), caller, deadline).await;
+            self.session.published[log] = response.published.unwrap_or(self.session.published[log]);
             let (done, failure) = (response.ends.len(), response.failure);
             self.take_replies(response, order);
             if order.is_done() {
@@ -252,7 +261,7 @@ impl Pipeline<'_> {
     }
 
     fn take_replies(&mut self, response: Response, order: &mut Order) {
-        let Response { replies, ends, selected, errors, hits, misses, reserved, failure: _ } = response;
+        let Response { replies, ends, selected, errors, hits, misses, reserved, failure: _, published: _ } = response;
         let mut start = 0;
         for end in ends {
             self.out.extend_from_slice(&replies[start..end]);

@@ -80,6 +80,11 @@ impl Pipeline<'_> {
 
     async fn log_in(&mut self, key: &[u8]) -> Result<(), Error> {
         let caller = self.authenticate(key).await?;
+        if self.session.subscriptions.as_ref().is_some_and(|subscriptions| subscriptions.scope() != caller.scope()) {
+            return Err(Error::invalid(
+                "this API key has another scope than the subscriptions: unsubscribe first".to_owned(),
+            ));
+        }
         self.session.meter.attach(&self.redis.statistics, caller.scope());
         self.session.caller = Some(caller);
         Ok(())

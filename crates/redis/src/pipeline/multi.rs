@@ -98,7 +98,8 @@ impl Pipeline<'_> {
             let start = self.out.len();
             let part = match command.handler {
                 Handler::Script => self.invocation(&words.args()).await.map(Part::Script),
-                Handler::Session(_) | Handler::Replicas(_) | Handler::LoadScript => {
+                Handler::Publish => self.publication(&words.args()),
+                Handler::Session(_) | Handler::Replicas(_) | Handler::Census(_) | Handler::LoadScript => {
                     let done = Box::pin(self.run_here(command, &words.args())).await;
                     done.map(|()| Part::Answered(self.out.split_off(start)))
                 }
@@ -127,6 +128,9 @@ impl Command {
     }
 
     fn concerns_connection(&self) -> bool {
-        matches!(self.handler, Handler::Session(_) | Handler::Replicas(_) | Handler::LoadScript | Handler::Select(_))
+        matches!(
+            self.handler,
+            Handler::Session(_) | Handler::Replicas(_) | Handler::Census(_) | Handler::LoadScript | Handler::Select(_)
+        )
     }
 }

@@ -40,11 +40,14 @@ pub(crate) struct Effects {
     pub(super) listing: Option<Listing>,
     /// An upper bound on the change of the scope's usage.
     pub(super) growth_bytes: i64,
+    /// Whether the writes include a message.
+    pub(crate) publishes: bool,
 }
 
 impl Effects {
-    pub(crate) fn changes_keys(&self) -> bool {
-        !self.changed.is_empty()
+    /// Whether the transaction changes a key or publishes a message.
+    pub(crate) fn needs_commit(&self) -> bool {
+        !self.changed.is_empty() || self.publishes
     }
 }
 
@@ -75,7 +78,7 @@ impl Batch {
         growth_bytes > 0 && self.free_bytes.is_some_and(|free_bytes| growth_bytes > free_bytes)
     }
 
-    pub(crate) fn add(&mut self, Effects { mut writes, changed, listing, growth_bytes }: Effects) {
+    pub(crate) fn add(&mut self, Effects { mut writes, changed, listing, growth_bytes, publishes: _ }: Effects) {
         self.is_closed |= listing.is_some() || self.may_refuse(growth_bytes);
         self.listing = self.listing.take().or(listing);
         self.free_bytes = self.free_bytes.map(|free_bytes| free_bytes.saturating_sub(growth_bytes));
@@ -84,7 +87,7 @@ impl Batch {
         self.changed.extend(changed);
     }
 
-    /// The writes that commit the batch, and their mode. `None` if no transaction has changed a key.
+    /// The writes that commit the batch, and their mode. `None` if no transaction needs a commit.
     pub(crate) fn into_commit(self) -> Option<(Arc<[Write]>, Mode)> {
         let mode = match (self.writes.len(), self.listing) {
             (0, _) => return None,

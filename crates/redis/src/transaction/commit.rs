@@ -25,7 +25,11 @@ impl<'a> Transaction<'a> {
     /// `level` returns the feature level that the writes may use.
     pub(crate) fn finish(&mut self, bytes_max: usize, level: impl FnOnce() -> u32) -> Result<Effects, Abort> {
         let database = match (is_changed(&self.values), is_changed(&self.cache)) {
-            (false, false) => return self.checks(),
+            (false, false) if self.messages.is_empty() => return self.checks(),
+            // Messages can go through either log.
+            (false, false) => {
+                self.watched.first().copied().or(self.batch.map(|batch| batch.store)).unwrap_or(self.database)
+            }
             (true, true) => return Err(Error::TWO_DATABASES.into()),
             (true, false) => Keyspace::Values,
             (false, true) => Keyspace::Cache,
@@ -51,6 +55,11 @@ impl<'a> Transaction<'a> {
                 (keys, bytes) = (keys + 1, bytes + write.weight_bytes() + WRITE_OVERHEAD_BYTES);
             }
             effects.writes.push(write);
+        }
+        effects.publishes = !self.messages.is_empty();
+        for message in self.messages.drain(..) {
+            (keys, bytes) = (keys + 1, bytes + message.weight_bytes() + WRITE_OVERHEAD_BYTES);
+            effects.writes.push(message);
         }
         if keys > KEYS_MAX || (keys > 1 && bytes > bytes_max) {
             return Err(Error::TOO_MUCH_AT_ONCE.into());

@@ -30,7 +30,8 @@ impl Transaction<'_> {
         let value_bytes = |row: &Row| row.entry.as_ref().map_or(0, |entry| entry.value().len());
         let rows = self.values.iter().chain(&self.cache);
         let bytes: usize = rows.map(|(key, row)| ROW_OVERHEAD_BYTES + key.as_bytes().len() + value_bytes(row)).sum();
-        if bytes <= bytes_max { Ok(()) } else { Err(Error::TRANSACTION_TOO_LARGE) }
+        let message_bytes: usize = self.messages.iter().map(|write| ROW_OVERHEAD_BYTES + write.weight_bytes()).sum();
+        if bytes + message_bytes <= bytes_max { Ok(()) } else { Err(Error::TRANSACTION_TOO_LARGE) }
     }
 
     /// Stops a script inside a command that reads many keys.

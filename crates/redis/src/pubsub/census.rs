@@ -1,0 +1,134 @@
+//! `PUBSUB`: counts a scope's subscriptions on all nodes.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use peer::message::{Ask, Opaque, Told};
+use resp::reply::Writer;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use state::{applied::FEATURE_LEVEL_BULK, ids::ScopeId, rights::Rights};
+use tokio::task::yield_now;
+
+use super::{Kind, MATCH_STEPS_MAX, STEPS_PER_YIELD, hub::Hub, matches};
+use crate::{Redis, commands::Args, errors::Error, executor::PeerMessage, glob};
+
+/// How long the other nodes have to answer. A node that is later counts as having no subscribers.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+/// The most bytes of the names that one node lists.
+const NAMES_BYTES_MAX: usize = 16 << 20;
+/// The work of listing one name, in steps of matching a pattern.
+const NAME_STEPS: usize = 64;
+
+/// A subcommand of `PUBSUB`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Topic {
+    Channels,
+    NumSub,
+    NumPat,
+}
+
+/// The question to each node. The order of the fields is the format.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Question {
+    scope: ScopeId,
+    topic: Topic,
+    /// The arguments after the subcommand.
+    args: Vec<ByteBuf>,
+}
+
+/// The number of subscribers of each channel or pattern that has any. `None` if they are too costly to list.
+type Counts = Option<BTreeMap<ByteBuf, u64>>;
+
+impl Question {
+    /// Parses a command, and checks that the caller may read all channels that it asks about.
+    pub(crate) fn new(topic: Topic, args: Args<'_>, scope: ScopeId, rights: &Rights) -> Result<Self, Error> {
+        let is_permitted = match (topic, &args[2..]) {
+            (Topic::NumSub, channels) => channels.iter().all(|channel| rights.may_read(channel)),
+            (Topic::Channels | Topic::NumPat, []) => rights.may_read(b""),
+            (Topic::Channels | Topic::NumPat, [pattern]) => {
+                Kind::Pattern.check(pattern, 0)?;
+                rights.may_read(glob::literal_prefix(pattern))
+            }
+            (Topic::Channels | Topic::NumPat, _) => {
+                let subcommand = String::from_utf8_lossy(args[1]);
+                let text =
+                    format!("unknown subcommand or wrong number of arguments for '{subcommand}'. Try PUBSUB HELP.");
+                return Err(Error::invalid(text));
+            }
+        };
+        let args = args[2..].iter().map(|arg| ByteBuf::from(*arg)).collect();
+        if is_permitted { Ok(Self { scope, topic, args }) } else { Err(Error::NOT_PERMITTED) }
+    }
+
+    /// Asks all nodes, and writes the command's reply.
+    pub(crate) async fn ask(&self, redis: &Redis, reply: &mut Writer<'_>) -> Result<(), Error> {
+        let peers = redis.service.peer_service();
+        let mut answers = vec![self.answer(redis).await];
+        if peers.has_level(FEATURE_LEVEL_BULK) {
+            let ask = Ask::Execute(PeerMessage::Census(self.clone()).encode());
+            answers.extend(peers.ask_others(&ask, WAIT_MAX).await.into_iter().filter_map(|told| match told {
+                Told::Executed(Opaque(bytes)) => postcard::from_bytes::<Counts>(&bytes).ok(),
+                _ => None,
+            }));
+        }
+        let mut counts = BTreeMap::<ByteBuf, u64>::new();
+        for answer in answers {
+            let too_many =
+                || Error::invalid("too many or too long channels to list: use a narrower pattern".to_owned());
+            answer
+                .ok_or_else(too_many)?
+                .into_iter()
+                .for_each(|(name, count)| *counts.entry(name).or_default() += count);
+        }
+        match self.topic {
+            Topic::Channels => {
+                reply.array(counts.len());
+                counts.keys().for_each(|channel| reply.bytes(channel));
+            }
+            Topic::NumSub => {
+                reply.array(2 * self.args.len());
+                for channel in &self.args {
+                    reply.bytes(channel);
+                    reply.integer(counts.get(channel).map_or(0, |count| count.cast_signed()));
+                }
+            }
+            Topic::NumPat => reply.integer(counts.len() as i64),
+        }
+        Ok(())
+    }
+
+    /// Counts the subscriptions on this node.
+    pub(crate) async fn answer(&self, redis: &Redis) -> Counts {
+        let Some(hub) = redis.hubs.find(self.scope) else { return Some(BTreeMap::new()) };
+        match self.topic {
+            Topic::Channels => list(&hub, Kind::Channel, self.args.first().map_or(b"*", |pattern| pattern)).await,
+            Topic::NumPat => list(&hub, Kind::Pattern, b"*").await,
+            Topic::NumSub => {
+                let count = |name: &ByteBuf| Some((name.clone(), hub.index().channels.get(&name[..])?.len() as u64));
+                Some(self.args.iter().filter_map(count).collect())
+            }
+        }
+    }
+}
+
+async fn list(hub: &Hub, kind: Kind, pattern: &[u8]) -> Counts {
+    let (mut counts, mut bytes, mut last) = (BTreeMap::new(), 0, None);
+    loop {
+        let mut steps = 0;
+        for (name, mailboxes) in hub.index().after(kind, last.take()) {
+            if matches(pattern, name, &mut steps, MATCH_STEPS_MAX)? {
+                bytes += name.len();
+                counts.insert(ByteBuf::from(&**name), mailboxes.len() as u64);
+            }
+            steps += NAME_STEPS;
+            if steps >= STEPS_PER_YIELD {
+                last = Some(name.clone());
+                break;
+            }
+        }
+        if bytes > NAMES_BYTES_MAX || last.is_none() {
+            return (bytes <= NAMES_BYTES_MAX).then_some(counts);
+        }
+        yield_now().await;
+    }
+}

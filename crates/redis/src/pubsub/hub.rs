@@ -1,0 +1,169 @@
+//! The subscribers of each scope on this node, by channel and by pattern.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Bound,
+    sync::{Arc, Mutex, MutexGuard, Weak},
+};
+
+use service::{
+    Service,
+    admission::{
+        callers::KnownCaller,
+        in_flight::{Pool, Reservation, Resource, ScopeInFlight},
+    },
+};
+use state::ids::ScopeId;
+use tokio::sync::mpsc;
+
+use super::{
+    Closed, Kind, Name, lock,
+    mailbox::Mailbox,
+    matches,
+    relay::{CatchUp, Relay},
+};
+use crate::errors::Error;
+
+/// The most memory of all subscriptions on a node. One scope gets at most half of it.
+const SUBSCRIPTIONS_BYTES_MAX: usize = 128 << 20;
+/// The memory of a subscription beside its name.
+const SUBSCRIPTION_OVERHEAD_BYTES: usize = 512;
+/// The most steps that `PUBLISH` takes to count the patterns that match.
+const COUNT_STEPS_MAX: usize = 1 << 18;
+
+/// Mailboxes, by the id of their connection.
+pub(super) type Mailboxes = BTreeMap<u64, Arc<Mailbox>>;
+
+/// The hubs of all scopes that have subscribers on this node.
+pub(crate) struct Hubs {
+    by_scope: Mutex<HashMap<ScopeId, Weak<Hub>>>,
+    memory: Arc<Pool>,
+}
+
+/// The subscribers of one scope. They own it, so the hub and its relay end when the last of them leaves.
+pub(super) struct Hub {
+    pub(super) scope: ScopeId,
+    index: Mutex<Index>,
+    pub(super) relay: mpsc::UnboundedSender<CatchUp>,
+    memory: Arc<Pool>,
+    /// The scope's share of `memory`.
+    memory_used: Arc<ScopeInFlight>,
+}
+
+/// Finds the receivers of a message.
+#[derive(Default)]
+pub(super) struct Index {
+    pub(super) members: Mailboxes,
+    /// The members that need keyspace notifications.
+    pub(super) notified: Mailboxes,
+    pub(super) channels: BTreeMap<Name, Mailboxes>,
+    pub(super) patterns: BTreeMap<Name, Mailboxes>,
+    /// Whether the relay has ended. The hub then takes no new member.
+    has_ended: bool,
+}
+
+impl Default for Hubs {
+    fn default() -> Self {
+        Self { by_scope: Mutex::default(), memory: Pool::new(Resource::BodyBytes, SUBSCRIPTIONS_BYTES_MAX, 0) }
+    }
+}
+
+impl Hubs {
+    pub(super) fn find(&self, scope: ScopeId) -> Option<Arc<Hub>> {
+        lock(&self.by_scope).get(&scope)?.upgrade()
+    }
+
+    /// Adds a connection to the hub of its caller's scope, and starts that hub if there is none.
+    pub(super) fn join(
+        &self,
+        service: &Arc<Service>,
+        caller: &KnownCaller,
+        (id, mailbox): (u64, &Arc<Mailbox>),
+    ) -> Result<Arc<Hub>, Error> {
+        let (scope, mut by_scope) = (caller.scope(), lock(&self.by_scope));
+        if let Some(hub) = by_scope.get(&scope).and_then(Weak::upgrade)
+            && hub.admit(id, mailbox)
+        {
+            return Ok(hub);
+        }
+        let (messages, (relay, requests)) = (service.messages(scope)?, mpsc::unbounded_channel());
+        let hub =
+            Hub { scope, index: Mutex::default(), relay, memory: self.memory.clone(), memory_used: Arc::default() };
+        let hub = Arc::new(hub);
+        hub.admit(id, mailbox);
+        // Prune only when the map would have to grow, so that the cost is amortized.
+        if by_scope.len() == by_scope.capacity() {
+            by_scope.retain(|_, hub| hub.strong_count() > 0);
+        }
+        by_scope.insert(scope, Arc::downgrade(&hub));
+        tokio::spawn(Relay::new(service.clone(), &hub, caller.scope_in_flight().cloned(), messages).run(requests));
+        Ok(hub)
+    }
+
+    /// The number of subscriptions on this node that match a channel. It leaves out the patterns that are not reached
+    /// within [`COUNT_STEPS_MAX`].
+    pub(crate) fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize {
+        let Some(hub) = self.find(scope) else { return 0 };
+        let index = hub.index();
+        let (mut count, mut steps) = (index.channels.get(channel).map_or(0, Mailboxes::len), 0);
+        for (pattern, mailboxes) in &index.patterns {
+            let Some(steps_left) = COUNT_STEPS_MAX.checked_sub(steps) else { break };
+            if matches(pattern, channel, &mut steps, steps_left) == Some(true) {
+                count += mailboxes.len();
+            }
+        }
+        count
+    }
+}
+
+impl Hub {
+    pub(super) fn index(&self) -> MutexGuard<'_, Index> {
+        lock(&self.index)
+    }
+
+    fn admit(&self, id: u64, mailbox: &Arc<Mailbox>) -> bool {
+        let mut index = self.index();
+        if !index.has_ended {
+            index.members.insert(id, mailbox.clone());
+        }
+        !index.has_ended
+    }
+
+    /// Reserves the memory of one subscription.
+    pub(super) fn reserve(&self, name: &[u8]) -> Result<Reservation, Error> {
+        let mut reserved = Reservation::new(&self.memory, Some(self.memory_used.clone()));
+        let full = |_| Error::invalid("too many subscriptions on this node: unsubscribe, or use a pattern".to_owned());
+        reserved.add(SUBSCRIPTION_OVERHEAD_BYTES + name.len()).map_err(full)?;
+        Ok(reserved)
+    }
+
+    /// Disconnects all members, because no relay serves them any more.
+    pub(super) fn end(&self) {
+        let mut index = self.index();
+        index.has_ended = true;
+        index.members.values().for_each(|mailbox| mailbox.close(Closed::Missed));
+    }
+}
+
+impl Index {
+    pub(super) fn of(&mut self, kind: Kind) -> &mut BTreeMap<Name, Mailboxes> {
+        match kind {
+            Kind::Channel => &mut self.channels,
+            Kind::Pattern => &mut self.patterns,
+        }
+    }
+
+    /// The channels or patterns after `last`, in order. A task that has yielded resumes its scan with this.
+    pub(super) fn after(&mut self, kind: Kind, last: Option<Name>) -> impl Iterator<Item = (&Name, &Mailboxes)> {
+        self.of(kind).range((last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
+    }
+
+    pub(super) fn remove(&mut self, kind: Kind, name: &[u8], id: u64) {
+        if let Some(mailboxes) = self.of(kind).get_mut(name)
+            && mailboxes.remove(&id).is_some()
+            && mailboxes.is_empty()
+        {
+            self.of(kind).remove(name);
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! The messages that wait for one subscriber's connection to send them.
+
+use std::{
+    collections::VecDeque,
+    fmt, io,
+    ops::Range,
+    sync::{Arc, Mutex},
+};
+
+use resp::reply::{Version, Writer};
+use service::admission::in_flight::Reservation;
+use state::kv::Key;
+use tokio::sync::Notify;
+
+use super::{Name, lock};
+
+/// A subscriber with this many bytes in its mailbox is disconnected by the next message. Redis has the same limit.
+const QUEUED_BYTES_MAX: usize = 32 << 20;
+/// The memory of a message's entry in one mailbox, including the queue's spare capacity.
+pub(super) const DELIVERY_BYTES: usize = 2 * size_of::<Delivery>();
+/// An empty mailbox keeps capacity for this many messages.
+const KEPT_CAPACITY: usize = 16;
+
+/// A message that is encoded once for all its receivers.
+pub(crate) struct Encoded {
+    /// The channel and the payload, which are the last two elements of a push in both protocol versions.
+    pub(crate) tail: Vec<u8>,
+    /// Where the channel is in `tail`.
+    channel: Range<usize>,
+    /// The key that a notification names.
+    key: Option<Key>,
+    /// The message's memory, as unread answer bytes. It is released when the last receiver has sent the message.
+    pub(super) reserved: Option<Reservation>,
+}
+
+impl Encoded {
+    pub(super) fn new(channel: &[u8], payload: &[u8], key: Option<&Key>) -> Self {
+        const FRAMING_BYTES_MAX: usize = 32;
+        let mut tail = Vec::with_capacity(channel.len() + payload.len() + FRAMING_BYTES_MAX);
+        Writer::new(&mut tail, Version::Resp2).bytes(channel);
+        let channel_end = tail.len() - b"\r\n".len();
+        Writer::new(&mut tail, Version::Resp2).bytes(payload);
+        Self { tail, channel: channel_end - channel.len()..channel_end, key: key.cloned(), reserved: None }
+    }
+
+    pub(super) fn channel(&self) -> &[u8] {
+        &self.tail[self.channel.clone()]
+    }
+
+    /// The key or channel that a receiver must have the right to read.
+    pub(super) fn subject(&self) -> &[u8] {
+        self.key.as_ref().map_or_else(|| self.channel(), Key::as_bytes)
+    }
+
+    /// The memory that the message takes.
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.tail.capacity() + self.key.as_ref().map_or(0, |key| key.as_bytes().len())
+    }
+}
+
+/// A message for one subscription.
+pub(crate) struct Delivery {
+    pub(crate) message: Arc<Encoded>,
+    /// The pattern that has matched. `None` if the subscription names the channel.
+    pub(super) pattern: Option<Name>,
+}
+
+impl Delivery {
+    /// Writes the push up to the message's [tail](Encoded::tail).
+    pub(crate) fn write_head(&self, reply: &mut Writer<'_>) {
+        if let Some(pattern) = &self.pattern {
+            reply.push(4);
+            reply.bytes(b"pmessage");
+            reply.bytes(pattern);
+        } else {
+            reply.push(3);
+            reply.bytes(b"message");
+        }
+    }
+}
+
+/// Why a subscriber is disconnected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Closed {
+    TooSlow,
+    Missed,
+    CostlyPattern,
+    NotPermitted,
+    NoLease,
+}
+
+impl fmt::Display for Closed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::TooSlow => "the subscriber has fallen too far behind",
+            Self::Missed => "the subscriber may have missed a message",
+            Self::CostlyPattern => "a pattern of the subscriber takes too long to match",
+            Self::NotPermitted => "the subscriber's API key or right has ended",
+            Self::NoLease => "the subscriber's node has lost its lease",
+        })
+    }
+}
+
+impl From<Closed> for io::Error {
+    fn from(closed: Closed) -> Self {
+        Self::other(closed.to_string())
+    }
+}
+
+/// A queue of deliveries, bounded in bytes.
+pub(crate) struct Mailbox {
+    queue: Mutex<Result<Queue, Closed>>,
+    /// Notified when the queue stops being empty, and when it is closed.
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct Queue {
+    deliveries: VecDeque<Delivery>,
+    bytes: usize,
+}
+
+impl Mailbox {
+    pub(super) fn new() -> Arc<Self> {
+        Arc::new(Self { queue: Mutex::new(Ok(Queue::default())), changed: Notify::new() })
+    }
+
+    pub(super) fn push(&self, delivery: Delivery) {
+        let mut guard = lock(&self.queue);
+        let Ok(queue) = &mut *guard else { return };
+        let was_empty = queue.deliveries.is_empty();
+        if queue.bytes >= QUEUED_BYTES_MAX {
+            drop(guard);
+            return self.close(Closed::TooSlow);
+        }
+        queue.bytes += DELIVERY_BYTES + delivery.message.bytes();
+        queue.deliveries.push_back(delivery);
+        drop(guard);
+        if was_empty {
+            self.changed.notify_waiters();
+        }
+    }
+
+    pub(super) fn pop(&self) -> Result<Option<Delivery>, Closed> {
+        let mut guard = lock(&self.queue);
+        let Queue { deliveries, bytes } = guard.as_mut().map_err(|closed| *closed)?;
+        let oldest = deliveries.pop_front().inspect(|oldest| *bytes -= DELIVERY_BYTES + oldest.message.bytes());
+        if deliveries.is_empty() {
+            deliveries.shrink_to(KEPT_CAPACITY);
+        }
+        Ok(oldest)
+    }
+
+    /// The number of queued deliveries.
+    pub(crate) fn count(&self) -> Result<usize, Closed> {
+        lock(&self.queue).as_ref().map(|queue| queue.deliveries.len()).map_err(|closed| *closed)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        lock(&self.queue).as_ref().map_or(0, |queue| queue.bytes)
+    }
+
+    /// Drops the queued messages, and tells the connection to end.
+    pub(super) fn close(&self, why: Closed) {
+        let mut queue = lock(&self.queue);
+        if queue.is_ok() {
+            *queue = Err(why);
+        }
+        drop(queue);
+        self.changed.notify_waiters();
+    }
+
+    /// Waits until the mailbox has a delivery, or is closed.
+    pub(super) async fn filled(&self) {
+        let changed = self.changed.notified();
+        if self.count() == Ok(0) {
+            changed.await;
+        }
+    }
+
+    /// Waits until the mailbox is closed.
+    pub(crate) async fn closed(&self) -> Closed {
+        loop {
+            let changed = self.changed.notified();
+            if let Err(closed) = self.count() {
+                return closed;
+            }
+            changed.await;
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! The task that moves a scope's messages and keyspace notifications into the mailboxes of its subscribers.
+
+use std::{
+    future::pending,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use feed::{Cursor, Filter, Reset};
+use service::{
+    Messages, Service,
+    admission::in_flight::{Reservation, ScopeInFlight},
+};
+use state::{
+    changes::Message,
+    ids::{Keyspace, ScopeId},
+    kv::Key,
+};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::yield_now,
+    time::{Instant, sleep},
+};
+
+use super::{
+    Closed, Kind, MATCH_STEPS_MAX, Name, STEPS_PER_YIELD, STORES,
+    hub::Hub,
+    mailbox::{DELIVERY_BYTES, Delivery, Encoded, Mailbox},
+    matches, notifications,
+};
+use crate::{SMALL_REPLY_BYTES, errors::Error};
+
+/// How often a waiting [`CatchUp`] looks at the logs' positions. An entry without a message wakes no relay.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The most bytes of changes in one read of a cursor.
+const READ_BYTES_MAX: usize = 256 * 1024;
+/// The work of one message, and of one delivery, in steps of matching a pattern.
+const MESSAGE_STEPS: usize = 256;
+
+/// Asks to be told when the relay has passed on everything up to a view of each store.
+pub(super) struct CatchUp {
+    /// The log index of each view.
+    pub(super) indexes: [u64; 2],
+    /// The scope's revision in each view.
+    pub(super) revisions: [u64; 2],
+    /// Whether the relay must follow the changes of keys from then on.
+    pub(super) needs_changes: bool,
+    pub(super) deadline: Instant,
+    pub(super) done: oneshot::Sender<Result<(), Error>>,
+}
+
+/// Serves one hub. If it ends for any reason, even a panic, the hub's subscribers are disconnected.
+pub(super) struct Relay {
+    service: Arc<Service>,
+    hub: Weak<Hub>,
+    scope: ScopeId,
+    scope_in_flight: Option<Arc<ScopeInFlight>>,
+    messages: Messages,
+    /// The changes of each store, while a subscriber needs notifications.
+    changes: Option<[Changes; 2]>,
+    waiting: Vec<CatchUp>,
+    /// The work since the task last yielded.
+    steps: usize,
+}
+
+struct Changes {
+    cursor: Cursor,
+    /// The revision up to which the changes were passed on.
+    revision: u64,
+}
+
+/// A subscription that matches a message: its mailbox, and its pattern if it has one.
+type Receiver = (Arc<Mailbox>, Option<Name>);
+
+/// What has woken the relay.
+enum Work {
+    Message(Result<(Keyspace, Message), Reset>),
+    /// The store with this database number may have changes.
+    Changes(usize),
+    CatchUp(CatchUp),
+    Signal,
+    Poll,
+}
+
+impl Relay {
+    pub(super) fn new(
+        service: Arc<Service>,
+        hub: &Arc<Hub>,
+        scope_in_flight: Option<Arc<ScopeInFlight>>,
+        messages: Messages,
+    ) -> Self {
+        let (scope, hub) = (hub.scope, Arc::downgrade(hub));
+        Self { service, hub, scope, scope_in_flight, messages, changes: None, waiting: Vec::new(), steps: 0 }
+    }
+
+    /// Runs until the hub has no members, or until a message may have been missed.
+    pub(super) async fn run(mut self, mut requests: mpsc::UnboundedReceiver<CatchUp>) {
+        let mut signal = self.service.stream_signal();
+        loop {
+            let changed = async |database: usize| match &self.changes {
+                Some(changes) => changes[database].cursor.changed().await,
+                None => pending().await,
+            };
+            let work = tokio::select! {
+                next = self.messages.next() => Work::Message(next),
+                () = changed(0) => Work::Changes(0),
+                () = changed(1) => Work::Changes(1),
+                request = requests.recv() => match request {
+                    Some(request) => Work::CatchUp(request),
+                    None => return,
+                },
+                _ = signal.changed() => Work::Signal,
+                () = async { sleep(POLL_INTERVAL).await }, if !self.waiting.is_empty() => Work::Poll,
+            };
+            let Some(hub) = self.hub.upgrade() else { return };
+            if self.work(&hub, work).await.is_err() {
+                return;
+            }
+            self.answer_waiting();
+        }
+    }
+
+    async fn work(&mut self, hub: &Hub, work: Work) -> Result<(), Reset> {
+        match work {
+            Work::Message(next) => {
+                let (_, Message { channel, payload, .. }) = next?;
+                self.pass_on(hub, channel.as_bytes(), payload.as_bytes(), None).await;
+            }
+            Work::Changes(database) => self.pass_on_changes(hub, database).await,
+            Work::CatchUp(request) => {
+                if request.needs_changes
+                    && self.changes.is_none()
+                    && let Err(error) = self.follow(request.deadline).await
+                {
+                    drop(request.done.send(Err(error)));
+                    return Ok(());
+                }
+                self.waiting.push(request);
+                return self.check_logs();
+            }
+            Work::Signal => return self.check_logs(),
+            Work::Poll => {}
+        }
+        Ok(())
+    }
+
+    fn check_logs(&self) -> Result<(), Reset> {
+        if self.messages.is_current(&self.service) { Ok(()) } else { Err(Reset) }
+    }
+
+    fn answer_waiting(&mut self) {
+        let is_due = |request: &mut CatchUp| {
+            let mut changes = self.changes.iter().flatten().zip(request.revisions);
+            request.done.is_closed()
+                || (self.messages.has_passed(request.indexes) && changes.all(|(of, revision)| of.revision >= revision))
+        };
+        self.waiting.extract_if(.., is_due).for_each(|request| drop(request.done.send(Ok(()))));
+    }
+
+    async fn follow(&mut self, deadline: Instant) -> Result<(), Error> {
+        let follow = async |store| {
+            let all = Filter::Prefix(Arc::default());
+            let following = self.service.follow((store, self.scope), all, None, deadline).await?;
+            Ok::<_, Error>(Changes { cursor: following.cursor, revision: following.revision })
+        };
+        self.changes = Some(tokio::try_join!(follow(STORES[0]), follow(STORES[1]))?.into());
+        Ok(())
+    }
+
+    async fn pass_on_changes(&mut self, hub: &Hub, database: usize) {
+        let Some(changes) = &mut self.changes else { return };
+        let Changes { cursor, revision } = &mut changes[database];
+        let events = match cursor.read(READ_BYTES_MAX) {
+            Ok(events) if !hub.index().notified.is_empty() => events,
+            Ok(_) | Err(Reset) => {
+                hub.index().notified.values().for_each(|mailbox| mailbox.close(Closed::Missed));
+                return self.changes = None;
+            }
+        };
+        *revision = cursor.up_to_date().or(events.last().map(|last| last.change.revision)).unwrap_or(*revision);
+        for feed::Event { change, .. } in events {
+            for event in notifications::events(&change.effect) {
+                for (channel, payload) in notifications::messages(STORES[database], change.key.as_bytes(), event) {
+                    self.pass_on(hub, &channel, payload, Some(&change.key)).await;
+                }
+            }
+        }
+    }
+
+    /// Adds a message to the mailbox of each subscription that matches. `key` is the key that a notification names.
+    async fn pass_on(&mut self, hub: &Hub, channel: &[u8], payload: &[u8], key: Option<&Key>) {
+        let mailboxes =
+            hub.index().channels.get(channel).map(|all| all.values().map(|to| (to.clone(), None)).collect());
+        let (mut receivers, mut last): (Vec<Receiver>, _) = (mailboxes.unwrap_or_default(), None);
+        while let Some(pattern) = self.match_patterns(hub, channel, last, &mut receivers) {
+            last = Some(pattern);
+            self.count_steps(0).await;
+        }
+        self.count_steps(MESSAGE_STEPS + channel.len()).await;
+        if receivers.is_empty() {
+            return;
+        }
+        let mut message = Encoded::new(channel, payload, key);
+        message.reserved = self.reserve(hub, message.bytes() + receivers.len() * DELIVERY_BYTES);
+        let message = Arc::new(message);
+        for (mailbox, pattern) in receivers {
+            mailbox.push(Delivery { message: message.clone(), pattern });
+            self.count_steps(MESSAGE_STEPS).await;
+        }
+        self.count_steps(payload.len() / 16).await;
+    }
+
+    /// Matches the patterns after `last`. If the task must yield before the end, returns the last one that it has matched.
+    fn match_patterns(
+        &mut self,
+        hub: &Hub,
+        channel: &[u8],
+        last: Option<Name>,
+        receivers: &mut Vec<Receiver>,
+    ) -> Option<Name> {
+        for (pattern, mailboxes) in hub.index().after(Kind::Pattern, last) {
+            match matches(pattern, channel, &mut self.steps, MATCH_STEPS_MAX) {
+                Some(true) => receivers.extend(mailboxes.values().map(|to| (to.clone(), Some(pattern.clone())))),
+                Some(false) => {}
+                None => mailboxes.values().for_each(|mailbox| mailbox.close(Closed::CostlyPattern)),
+            }
+            if self.steps >= STEPS_PER_YIELD {
+                return Some(pattern.clone());
+            }
+        }
+        None
+    }
+
+    async fn count_steps(&mut self, steps: usize) {
+        self.steps += steps;
+        if self.steps >= STEPS_PER_YIELD {
+            self.steps = 0;
+            yield_now().await;
+        }
+    }
+
+    /// Reserves a message's memory, and disconnects the slowest subscribers until it is free. If all of them are prompt,
+    /// the message counts as part of their connections' fixed overhead.
+    fn reserve(&self, hub: &Hub, bytes: usize) -> Option<Reservation> {
+        let mut reserved = Reservation::new(&self.service.in_flight.answer_bytes, self.scope_in_flight.clone());
+        while reserved.add(bytes).is_err() {
+            let index = hub.index();
+            let slowest = index.members.values().max_by_key(|mailbox| mailbox.bytes());
+            slowest.filter(|mailbox| mailbox.bytes() > SMALL_REPLY_BYTES)?.close(Closed::TooSlow);
+        }
+        Some(reserved)
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        if let Some(hub) = self.hub.upgrade() {
+            hub.end();
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! The channels and patterns of one connection, and the checks of its caller.
+
+use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
+
+use service::{
+    AnyReader, Consistency, Service, StreamSignal,
+    admission::{callers::KnownCaller, in_flight::Reservation},
+};
+use state::{ids::ScopeId, rights::Rights};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout_at},
+};
+
+use super::{
+    Closed, Kind, Name, STORES,
+    hub::Hub,
+    mailbox::{Delivery, Mailbox},
+    relay::CatchUp,
+};
+use crate::{Redis, errors::Error};
+
+/// How long a subscriber outlasts its node's lease. A change of leader takes less.
+const LEASELESS_TIME_MAX: Duration = Duration::from_secs(5);
+/// How often a subscriber is checked while its node has no lease, or if its API key has an expiry.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A connection's membership in a hub. Dropping it ends all its subscriptions.
+pub(crate) struct Subscriptions {
+    /// The id of the connection.
+    id: u64,
+    hub: Arc<Hub>,
+    pub(crate) mailbox: Arc<Mailbox>,
+    /// The channels and the patterns, indexed by [`Kind`], each with its memory.
+    names: [BTreeMap<Name, Reservation>; 2],
+    /// How many of them can match keyspace notifications.
+    hearing_notifications: usize,
+    /// The caller whose rights cover all of them.
+    checked: Arc<KnownCaller>,
+    signal: StreamSignal,
+    leaseless_since: Option<Instant>,
+}
+
+impl Subscriptions {
+    /// Joins the hub of the caller's scope, without a subscription so far.
+    pub(crate) fn new(redis: &Redis, id: u64, caller: &Arc<KnownCaller>) -> Result<Self, Error> {
+        let mailbox = Mailbox::new();
+        Ok(Self {
+            id,
+            hub: redis.hubs.join(&redis.service, caller, (id, &mailbox))?,
+            mailbox,
+            names: Default::default(),
+            hearing_notifications: 0,
+            checked: caller.clone(),
+            signal: redis.service.stream_signal(),
+            leaseless_since: None,
+        })
+    }
+
+    pub(crate) fn scope(&self) -> ScopeId {
+        self.hub.scope
+    }
+
+    pub(crate) fn names(&self, kind: Kind) -> impl ExactSizeIterator<Item = &Name> {
+        self.names[kind as usize].keys()
+    }
+
+    /// The number of channels and patterns.
+    pub(crate) fn count(&self) -> usize {
+        self.names.iter().map(BTreeMap::len).sum()
+    }
+
+    /// Waits until the mailbox has everything that was acknowledged before this call. The relay also gets ready for the
+    /// subscriptions that are `planned`.
+    pub(crate) async fn catch_up(
+        &self,
+        service: &Service,
+        (kind, planned): (Kind, &[&[u8]]),
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let view = async |store| {
+            let reader = service.reader(store, Consistency::Linearizable, deadline).await?;
+            let applied = match &reader {
+                AnyReader::Values(reader) => reader.applied()?,
+                AnyReader::Cache(reader) => reader.applied()?,
+            };
+            Ok::<_, Error>((
+                applied.position.map_or(0, |position| position.index),
+                reader.usage(self.scope())?.revision,
+            ))
+        };
+        let (values, cache) = tokio::try_join!(view(STORES[0]), view(STORES[1]))?;
+        let needs_changes = planned.iter().any(|name| kind.hears_notifications(name));
+        if needs_changes {
+            self.hub.index().notified.insert(self.id, self.mailbox.clone());
+        }
+        let (done, is_done) = oneshot::channel();
+        let (indexes, revisions) = ([values.0, cache.0], [values.1, cache.1]);
+        // A relay that has ended drops the request, which the wait below notices.
+        drop(self.hub.relay.send(CatchUp { indexes, revisions, needs_changes, deadline, done }));
+        match timeout_at(deadline, is_done).await {
+            Ok(Ok(done)) => done,
+            Ok(Err(_)) => Err(service::Error::NoLeader.into()),
+            Err(_) => Err(service::Error::Overloaded.into()),
+        }
+    }
+
+    /// Subscribes to all of `names`, or to none. Returns the number of subscriptions after each name.
+    pub(crate) fn add(&mut self, kind: Kind, names: &[&[u8]]) -> Result<Vec<usize>, Error> {
+        let reserve = |name: &&[u8]| (!self.names[kind as usize].contains_key(*name)).then(|| self.hub.reserve(name));
+        let reserved: Vec<_> = names.iter().map(|name| reserve(name).transpose()).collect::<Result<_, _>>()?;
+        let add = |(name, reserved): (&&[u8], Option<Reservation>)| {
+            let name = Name::from(*name);
+            if reserved.is_some_and(|reserved| self.names[kind as usize].insert(name.clone(), reserved).is_none()) {
+                self.hearing_notifications += usize::from(kind.hears_notifications(&name));
+                self.hub.index().of(kind).entry(name).or_default().insert(self.id, self.mailbox.clone());
+            }
+            self.count()
+        };
+        Ok(names.iter().zip(reserved).map(add).collect())
+    }
+
+    pub(crate) fn remove(&mut self, kind: Kind, name: &[u8]) {
+        if self.names[kind as usize].remove(name).is_some() {
+            self.hearing_notifications -= usize::from(kind.hears_notifications(name));
+            self.hub.index().remove(kind, name, self.id);
+        }
+    }
+
+    /// Lets the relay stop following the changes of keys, unless a subscription needs them.
+    pub(crate) fn release_notifications(&self) {
+        if self.hearing_notifications == 0 {
+            self.hub.index().notified.remove(&self.id);
+        }
+    }
+
+    /// Checks the caller again, and updates it. Returns whether messages may be delivered now.
+    pub(crate) fn check(&mut self, service: &Service, caller: &mut Arc<KnownCaller>) -> Result<bool, Closed> {
+        self.signal.mark_unchanged();
+        match service.callers.renew(caller) {
+            Ok(()) => self.leaseless_since = None,
+            Err(service::Error::NoLeader) => {
+                let since = self.leaseless_since.get_or_insert_with(Instant::now);
+                return if since.elapsed() < LEASELESS_TIME_MAX { Ok(false) } else { Err(Closed::NoLease) };
+            }
+            Err(_) => return Err(Closed::NotPermitted),
+        }
+        if !Arc::ptr_eq(caller, &self.checked) {
+            let rights = &caller.caller.rights;
+            let is_permitted = |kind: Kind| self.names(kind).all(|name| kind.is_permitted(name, rights));
+            if *rights != self.checked.caller.rights && !(is_permitted(Kind::Channel) && is_permitted(Kind::Pattern)) {
+                return Err(Closed::NotPermitted);
+            }
+            self.checked = caller.clone();
+        }
+        Ok(true)
+    }
+
+    /// Takes the oldest delivery from the mailbox. Returns it unless its subscription has ended, or `rights` hide it.
+    pub(crate) fn take(&self, rights: &Rights) -> Result<Option<Delivery>, Closed> {
+        Ok(self.mailbox.pop()?.filter(|Delivery { message, pattern }| {
+            let is_subscribed = match pattern {
+                Some(pattern) => self.names[Kind::Pattern as usize].contains_key(pattern),
+                None => self.names[Kind::Channel as usize].contains_key(message.channel()),
+            };
+            is_subscribed && rights.may_read(message.subject())
+        }))
+    }
+
+    /// Waits until there may be a message to deliver, or the caller must be checked again.
+    pub(crate) fn woken(&self) -> impl Future<Output = ()> + use<> {
+        let (mailbox, has_lease) = (self.mailbox.clone(), self.leaseless_since.is_none());
+        let mut signal = self.signal.clone();
+        let is_polled = !has_lease || self.checked.caller.has_expired(|| u64::MAX);
+        async move {
+            tokio::select! {
+                _ = signal.changed() => {}
+                () = mailbox.filled(), if has_lease => {}
+                _ = mailbox.closed(), if !has_lease => {}
+                () = async { if is_polled { sleep(CHECK_INTERVAL).await } else { pending().await } } => {}
+            }
+        }
+    }
+}
+
+impl Drop for Subscriptions {
+    fn drop(&mut self) {
+        for kind in [Kind::Channel, Kind::Pattern] {
+            self.names(kind).for_each(|name| self.hub.index().remove(kind, name, self.id));
+        }
+        let mut index = self.hub.index();
+        index.members.remove(&self.id);
+        index.notified.remove(&self.id);
+    }
+}
