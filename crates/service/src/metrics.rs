@@ -107,6 +107,8 @@ struct Gauges {
     api_keys: Gauge<u64, AtomicU64>,
     cache_generation: Gauge<u64, AtomicU64>,
     evicted_keys: Counter,
+    watches: Gauge<u64, AtomicU64>,
+    history_bytes: Family<ByStore, Gauge<u64, AtomicU64>>,
 }
 
 #[derive(Clone, Copy)]
@@ -269,10 +271,18 @@ impl Gauges {
         registry.register("api_keys", "API keys, without aliases", self.api_keys.clone());
         registry.register("cache_generation", "Generation of the cache", self.cache_generation.clone());
         registry.register("cache_evicted_keys", "Keys evicted in this generation", self.evicted_keys.clone());
+        registry.register("watches", "Open watches", self.watches.clone());
+        registry.register_with_unit(
+            "watch_history",
+            "Changes kept for watches",
+            Unit::Bytes,
+            self.history_bytes.clone(),
+        );
     }
 
     fn update(&self, service: &Service) -> Result<(), crate::Error> {
         self.in_flight.set(i64::try_from(service.in_flight.requests()).unwrap_or(i64::MAX));
+        self.watches.set(service.open_watches() as u64);
         let values = service.values();
         self.checkpoint_age.set(values.checkpoints().at.elapsed().as_secs_f64());
         self.update_store("vs", values)?;
@@ -294,6 +304,7 @@ impl Gauges {
         self.leads.get_or_create(&label).set(i64::from(status.is_leader));
         self.bytes.get_or_create(&label).set(totals.bytes);
         self.keys.get_or_create(&label).set(totals.keys);
+        self.history_bytes.get_or_create(&label).set(group.feed().history_bytes() as u64);
         Ok(())
     }
 }
