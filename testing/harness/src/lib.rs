@@ -23,6 +23,7 @@ pub mod redis;
 pub mod scripted;
 pub mod scripted_tls;
 mod skip;
+pub mod watcher;
 
 use std::{
     io::{BufRead, BufReader, Read, Write},

@@ -16,5 +16,7 @@ mod requests;
 mod sdk;
 mod upgrade;
 mod upkeep;
+mod watch;
+mod watch_clients;
 
 use insidb_harness as harness;

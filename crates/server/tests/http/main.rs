@@ -6,6 +6,7 @@
 mod alias_names;
 mod bounds;
 mod concurrency;
+mod cors;
 mod data;
 mod errors;
 mod expiry;
@@ -21,5 +22,7 @@ mod requests;
 mod room;
 mod rotation;
 mod suspension;
+mod watch;
+mod watch_bounds;
 
 use insidb_harness as harness;
