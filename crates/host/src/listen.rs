@@ -195,16 +195,17 @@ async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection
     match &options.tls {
         None => protocol.serve(socket, connection).await,
         Some(tls) => {
-            if let Some(stream) = handshake(tls, socket, options.tls_handshake_time_max).await {
+            // Boxed, because every copy of the TLS state would enlarge the future of every connection, even a plain one.
+            if let Some(stream) = Box::pin(handshake(tls, socket, options.tls_handshake_time_max)).await {
                 protocol.serve(stream, connection).await;
             }
         }
     }
 }
 
-async fn handshake(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Option<TlsStream<TcpStream>> {
+async fn handshake(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Option<Box<TlsStream<TcpStream>>> {
     match timeout(time_max, async { tls.accept(plaintext::refuse(socket).await?).await }).await {
-        Ok(Ok(stream)) => return Some(stream),
+        Ok(Ok(stream)) => return Some(Box::new(stream)),
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
         Err(_) => tracing::debug!("TLS handshake took too long"),
     }

@@ -308,7 +308,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
         let flushed = self.poll_timed(cx, |stream, cx| stream.poll_flush(cx));
         if matches!(flushed, Poll::Ready(Ok(()))) && self.activity.has_endless.load(Ordering::Acquire) {
             // hyper flushes only when it has written all that it had. An error makes it return the stream.
-            self.endless = self.activity.take_endless();
+            (self.endless, self.head_start) = (self.activity.take_endless(), Vec::new());
             return Poll::Ready(Err(io::Error::other("the connection sends the body itself")));
         }
         self.await_idleness(cx);
