@@ -213,7 +213,9 @@ impl Writer {
         why: Removal,
     ) -> Result<(), Abort> {
         let Some(stored) = row.stored()? else { return Ok(()) };
-        self.count_end(rows, key, stored, why)?;
+        // A flush or an eviction may find an expired key, whose watchers still wait for its expiry.
+        let has_expired = stored.expires_at_ms.is_some_and(|at_ms| layout::has_passed(at_ms, self.now_ms));
+        self.count_end(rows, key, stored, if has_expired { Removal::Expired } else { why })?;
         self.schedule(rows, key, stored.indexed_at_ms(), None)?;
         rows.remove(&row.key, row.stored.as_deref().unwrap_or_default());
         self.remove_access_count(rows, key)
