@@ -107,10 +107,7 @@ impl History {
     }
 
     pub(crate) fn trim(&self, bytes_max: usize) {
-        let mut ring = self.ring();
-        self.drop_oldest(&mut ring, bytes_max);
-        let length = ring.changes.len();
-        ring.changes.shrink_to(2 * length);
+        self.drop_oldest(&mut self.ring(), bytes_max);
     }
 
     /// Empties the history, which then begins at `revision`. Any waiting cursor may have missed a change.
@@ -127,6 +124,11 @@ impl History {
         {
             ring.start = Some(oldest.revision);
             self.bytes.fetch_sub(bytes_of(&oldest), Relaxed);
+        }
+        // A few large changes may have replaced many small ones, whose places no change accounts for.
+        let length = ring.changes.len();
+        if ring.changes.capacity() > 4 * length {
+            ring.changes.shrink_to(2 * length);
         }
     }
 }
