@@ -112,6 +112,8 @@ fn seeds() -> Vec<Vec<u8>> {
         writes[0].clone(),
     ];
     let alone = data(ScopeId::ROOT, ApiKeyId::ROOT, &alone);
+    let published = [Write::Publish { channel: key("a"), payload: value("news"), after: 7 }, writes[0].clone()];
+    let published = data(ScopeId::ROOT, ApiKeyId::ROOT, &published);
     let own = data(scope, entity, &writes);
     let rights = Rights::new(vec!["a".to_owned()], vec!["b".to_owned()]);
     let operator = Operator { id: alias, name: "o".to_owned(), role: Role::Admin, expires_at_unix_ms: Some(9) };
@@ -192,6 +194,7 @@ fn seeds() -> Vec<Vec<u8>> {
         access,
         vec![guarded, Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) })],
         vec![bulk, execute(b"one", Eviction::Off), Command::Flush(flush)],
+        vec![in_mode(&published, Mode::Independent(Eviction::ByUse)), Command::Writes(published)],
     ];
     let mut seeds: Vec<_> = batches.into_iter().map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();
     // A batch that claims 2^60 commands but holds none, and a write that claims a key of that length.

@@ -119,6 +119,12 @@ fn seeds() -> Vec<Vec<u8>> {
             extended_from_ms: None,
             value: b"value",
         }),
+        layout::encode_value(StoredValue {
+            revision: 9,
+            expires_at_ms: Some(5),
+            extended_from_ms: Some(3),
+            value: b"v",
+        }),
     ];
     rows.iter().map(|row| row.to_vec()).chain([b"\x00\x03abc\x01\x03abd".to_vec(), Vec::new()]).collect()
 }

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod bounds;
+mod changes;
 mod deadlines;
 mod engine;
 mod eviction;

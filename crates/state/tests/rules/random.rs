@@ -188,7 +188,7 @@ fn check<E: Engine>(machine: &StateMachine<E>, model: &Model) -> Result<(), Test
     Ok(())
 }
 
-fn scopes() -> impl Iterator<Item = ScopeId> {
+pub(crate) fn scopes() -> impl Iterator<Item = ScopeId> {
     (0..4).map(|n| ScopeId(Uuid::from_u128(n))) // the first is the root scope
 }
 
