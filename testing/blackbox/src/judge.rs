@@ -12,10 +12,11 @@
 //! | `deleted` | no node serves a tenant's API key after the tenant's deletion was acknowledged |
 //! | `cache` | after each fault, the Cache's generation is unchanged or newer, as that fault requires |
 //! | `states` | in the end, all nodes have applied the same, and their states are equal |
+//! | `streams` | watchers and subscribers miss nothing in silence, and get nothing else (`insidb_oracle::streams`) |
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use insidb_oracle::{Answer, Content, History, Operation, Outcome, Request, Store};
+use insidb_oracle::{Answer, Content, History, Operation, Outcome, Request, Store, streams::Counts};
 
 use crate::{
     clients::history_key,
@@ -38,7 +39,17 @@ pub(crate) fn judge(history: &History, events: &[Event]) -> Vec<String> {
     wrong.extend(deleted(history, events));
     wrong.extend(cache(events));
     wrong.extend(states(events));
+    wrong.extend(streams(events).err());
     wrong
+}
+
+/// Checks the watchers and subscribers, and counts what they have received.
+pub(crate) fn streams(events: &[Event]) -> Result<Counts, String> {
+    let checked = events.iter().find_map(|event| match event {
+        Event::Streams { transcript } => Some(transcript.check()),
+        _ => None,
+    });
+    checked.transpose().map(Option::unwrap_or_default).map_err(|violation| format!("streams: {violation}"))
 }
 
 /// Checks linearizability. A tenant's deletion is modelled as a separate delete of each key: until it is acknowledged,

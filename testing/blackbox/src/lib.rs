@@ -4,7 +4,8 @@
 //! 1. `cluster.rs` starts the nodes, each in its own network namespace if possible (`network.rs`). One has a small disk
 //!    (`disk.rs`), and all have an adjustable clock (`clock.rs`).
 //! 2. `clients.rs` sends operations continuously, one request each. `tenants.rs` creates and deletes tenants and
-//!    changes limits. Each operation is recorded with its call and return times (`record.rs`).
+//!    changes limits. Each operation is recorded with its call and return times (`record.rs`). `streams.rs` runs
+//!    watchers and subscribers.
 //! 3. `nemesis.rs` injects the faults that `schedule.rs` draws from the seed, one or two at a time. After each step, it
 //!    waits a bounded time for the cluster to recover.
 //! 4. `closing.rs` reads all data through every node after the last fault.
@@ -30,6 +31,7 @@ mod redis;
 mod report;
 mod runner;
 mod schedule;
+mod streams;
 mod tenants;
 mod value;
 mod watch;

@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use insidb_oracle::{Operation, Outcome, Store};
+use insidb_oracle::{Operation, Outcome, Store, streams::Transcript};
 use serde::{Deserialize, Serialize};
 
 use crate::schedule::FaultKind;
@@ -71,6 +71,8 @@ pub(crate) enum Event {
     Quotas { tenant: String, called_ns: u64, returned_ns: Option<u64>, quotas: Bytes },
     /// A tenant's usage, as its `/limits` tells.
     Usage { tenant: String, node: usize, called_ns: u64, returned_ns: u64, usage: Bytes },
+    /// Everything that the watchers and subscribers have sent and received.
+    Streams { transcript: Transcript },
     /// The faults and the operations have ended. All later reads see a cluster at rest.
     Closing { at_ns: u64 },
     /// All keys of a tenant, as a node lists them.

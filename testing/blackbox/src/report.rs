@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use insidb_oracle::{History, Outcome, Request, Store};
+use insidb_oracle::{History, Outcome, Request, Store, streams::Counts};
 
 use crate::{
+    judge,
     record::{CacheFate, Event},
     schedule::FaultKind,
 };
@@ -22,6 +23,8 @@ pub struct Report {
     cache_losses: u64,
     seed: u64,
     insid: String,
+    /// What the watchers and subscribers have received and done. It is empty if their check has failed.
+    pub streams: Counts,
     /// The violations; empty if every check passed.
     pub violations: Vec<String>,
 }
@@ -40,7 +43,7 @@ fn name(request: Request) -> &'static str {
 
 impl Report {
     pub(crate) fn new(history: &History, events: &[Event], violations: Vec<String>) -> Self {
-        let mut report = Self { violations, ..Self::default() };
+        let mut report = Self { violations, streams: judge::streams(events).unwrap_or_default(), ..Self::default() };
         for operation in history.operations() {
             let column = match operation.outcome {
                 Outcome::Known { .. } => 0,
@@ -111,6 +114,7 @@ impl fmt::Display for Report {
             "\n{} tenants deleted, quotas moved {} times, the Cache lost {} times by a lost majority",
             self.tenants_deleted, self.quotas_moved, self.cache_losses
         )?;
+        self.streams.iter().try_for_each(|(what, count)| writeln!(f, "{count} {what}"))?;
         if self.violations.is_empty() {
             return write!(f, "\nall checks passed");
         }

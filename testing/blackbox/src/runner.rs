@@ -34,6 +34,7 @@ use crate::{
     record::{EVENTS_FILE, Event, HISTORY_FILE, Line, Recorder, read_lines},
     report::Report,
     schedule::{FaultKind, Schedule},
+    streams,
     tenants::{self, Operator},
     watch::Watch,
 };
@@ -223,7 +224,8 @@ async fn ask(world: &World, root_key: &str, mut end: oneshot::Receiver<()>) -> a
         tenants::end(world);
         Ok(())
     };
-    let (clients, coming, quotas, stop) =
-        tokio::join!(clients, operator(COMING_AND_GOING)?.come_and_go(), operator(QUOTAS)?.move_quotas(tight), stop);
-    clients.and(coming).and(quotas).and(stop)
+    let (coming, quotas) = (operator(COMING_AND_GOING)?.come_and_go(), operator(QUOTAS)?.move_quotas(tight));
+    let (clients, coming, quotas, streams, stop) =
+        tokio::join!(clients, coming, quotas, streams::run(world, root_key), stop);
+    clients.and(coming).and(quotas).and(streams).and(stop)
 }

@@ -34,6 +34,9 @@ pub enum Invariant {
     Contents,
     /// No response reveals another tenant's keys or a deleted tenant's keys, or shows usage above a quota.
     Answers,
+    /// Each watcher gets each committed change of its keys once and in order, or a reset. Each subscriber gets a
+    /// publisher's messages in order and without a gap. [`insidb_oracle::streams`] has the details.
+    Streams,
     /// After the faults, the cluster serves again within a bound.
     ServesAgain,
     /// A copy of a running node's directory that is started elsewhere serves no client, and reports that it is a copy

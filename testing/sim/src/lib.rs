@@ -11,6 +11,7 @@ mod host;
 pub mod invariants;
 mod nemesis;
 mod network;
+mod streams;
 mod threads;
 mod trace;
 mod world;

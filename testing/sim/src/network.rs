@@ -35,6 +35,7 @@ mod delays;
 mod names;
 mod parcel;
 mod redis;
+mod sockets;
 mod way;
 
 use delays::DelayedVotes;
@@ -43,6 +44,7 @@ use parcel::{Asked, Parcel, Replied, Reply};
 
 pub(crate) use names::NameService;
 pub(crate) use redis::Pipeline;
+pub(crate) use sockets::Socket;
 pub(crate) use way::SimNetwork;
 
 /// The index of a machine on the network. The nodes come first, then one index for all clients, then the copies of
@@ -87,6 +89,8 @@ struct Port {
     pumps: BTreeMap<u64, AbortHandle>,
     /// The clients' ends of the idle Redis connections, by their numbers.
     connections: BTreeMap<u64, DuplexStream>,
+    /// The input of each connection of watchers and subscribers. Removing it ends the connection.
+    sockets: BTreeMap<u64, mpsc::UnboundedSender<Bytes>>,
 }
 
 struct Ends {
@@ -306,11 +310,12 @@ impl Net {
         drop(port);
     }
 
-    /// Sets the handler of this node's clients, and closes its idle Redis connections.
+    /// Sets the handler of this node's clients, and closes its streams and its idle Redis connections.
     pub(crate) fn serve_clients(&self, place: Place, app: Option<Arc<Embedded>>) {
         if let Some(port) = self.state().ports.get_mut(&place) {
             port.app = app;
             port.connections.clear();
+            port.sockets.clear();
         }
     }
 
@@ -367,6 +372,9 @@ impl Net {
                 }
                 Parcel::Request { id, .. } | Parcel::Pipeline { id, .. } => {
                     state.send(place, from, Parcel::Response { id, answer: None })
+                }
+                Parcel::Connect { id, .. } => {
+                    state.send(place, from, Parcel::Segment { id, to_client: true, bytes: None })
                 }
                 _ => {}
             }
@@ -457,6 +465,11 @@ impl Net {
                 });
             }
             Parcel::Pipeline { id, pipeline } => self.serve_pipeline(state, place, from, id, pipeline),
+            Parcel::Connect { id, listener } => self.serve_socket(state, place, from, id, listener),
+            Parcel::Segment { id, bytes: Some(bytes), .. } => {
+                drop(port.sockets.get(&id).map(|input| input.send(bytes)))
+            }
+            Parcel::Segment { id, bytes: None, .. } => drop(port.sockets.remove(&id)),
             Parcel::Response { .. } => {}
         }
     }

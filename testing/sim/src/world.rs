@@ -22,6 +22,7 @@ use crate::{
     },
     nemesis::{Fault, Nemesis},
     network::{Net, Place, Weather},
+    streams::Streams,
     trace::Trace,
 };
 
@@ -113,6 +114,8 @@ struct World {
     /// When to check that the nodes keep working without name resolution.
     names_judged_ns: Option<u64>,
     clients: Clients,
+    /// The watchers and subscribers, once the cluster has formed.
+    streams: Option<Streams>,
     random: Random,
     trace: Trace,
     leaders: Leaders,
@@ -158,6 +161,7 @@ impl World {
             trial: None,
             names_judged_ns: None,
             clients,
+            streams: None,
             random: own,
             trace: options.trace.clone(),
             leaders: Leaders::default(),
@@ -206,6 +210,8 @@ impl World {
         }
         let until = self.now_ns + u64::try_from(options.duration.as_nanos()).expect("not for centuries");
         let mut nemesis = Nemesis::new(self.random.fork("nemesis"), &options.faults, self.now_ns, until);
+        let (root_key, random) = (server::embed::root_key(SECRET), self.random.fork("streams"));
+        self.streams = Some(Streams::new(self.net.clone(), nodes, root_key, random));
         while self.now_ns < until {
             if self.now_ns + BURST_LEAD_NS == nemesis.next_at() {
                 self.clients.redis.burst(self.now_ns);
@@ -216,16 +222,29 @@ impl World {
             self.tick(true)?;
         }
         self.end_faults();
+        self.streams.iter().for_each(Streams::calm);
         self.await_all_serving("the cluster to serve again")?;
         while !self.clients.is_idle() {
             self.tick(false)?;
         }
         self.check_contents()?;
         self.clients.note_expiries(&self.clocks_asked_ns);
-        self.clients
-            .history
-            .check()
-            .map_err(|fault| Violation { invariant: Invariant::Linearizable, detail: fault.to_string() })
+        let linearizable = self.clients.history.check();
+        linearizable.map_err(|fault| Violation { invariant: Invariant::Linearizable, detail: fault.to_string() })?;
+        self.check_streams()
+    }
+
+    /// Waits until the watchers and subscribers have finished, and checks their transcript.
+    fn check_streams(&mut self) -> Result<(), Violation> {
+        loop {
+            if let Some(transcript) = self.streams.as_ref().and_then(|streams| streams.transcript.as_ref()) {
+                let counts =
+                    transcript.check().map_err(|detail| Violation { invariant: Invariant::Streams, detail })?;
+                self.clients.counts.extend(counts);
+                return Ok(());
+            }
+            self.tick(false)?;
+        }
     }
 
     /// Advances the whole simulation by one tick.
@@ -244,6 +263,9 @@ impl World {
         let generations = self.hosts.iter().filter_map(|host| host.app()?.cache_generation());
         self.clients.redis.newest_generation = generations.fold(self.clients.redis.newest_generation, u64::max);
         self.clients.step(self.now_ns, clients_ask);
+        if let Some(streams) = &mut self.streams {
+            streams.step(self.now_ns);
+        }
         for place in 0..self.hosts.len() {
             self.mind_end(place)?;
         }

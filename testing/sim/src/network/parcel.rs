@@ -7,6 +7,7 @@ use consensus::transport::{
     wire::{GroupId, Route, WireError},
 };
 use insidb_oracle::Store;
+use insidb_testkit::streams::Listener;
 use server::peer::{
     Sender,
     message::{Ask, Told},
@@ -48,6 +49,8 @@ pub(super) enum Parcel {
     Request { id: u64, is_private: bool, request: Box<Request<Body>> },
     Pipeline { id: u64, pipeline: Pipeline },
     Response { id: u64, answer: Option<Answer> },
+    Connect { id: u64, listener: Listener },
+    Segment { id: u64, to_client: bool, bytes: Option<Bytes> },
 }
 
 impl Parcel {
@@ -65,6 +68,8 @@ impl Parcel {
             Self::Request { .. } => "request",
             Self::Pipeline { .. } => "pipeline",
             Self::Response { .. } => "response",
+            Self::Connect { .. } => "connect",
+            Self::Segment { .. } => "segment",
         }
     }
 
@@ -80,7 +85,9 @@ impl Parcel {
             | Self::Broken { id }
             | Self::Request { id, .. }
             | Self::Pipeline { id, .. }
-            | Self::Response { id, .. } => *id,
+            | Self::Response { id, .. }
+            | Self::Connect { id, .. }
+            | Self::Segment { id, .. } => *id,
         }
     }
 
@@ -105,7 +112,8 @@ impl Parcel {
     /// The stream and direction within which the parcel must stay in order, if any.
     pub(super) fn lane(&self) -> Option<(u64, bool)> {
         match self {
-            Self::Open { id, .. } | Self::Abandoned { id } => Some((*id, false)),
+            Self::Open { id, .. } | Self::Abandoned { id } | Self::Connect { id, .. } => Some((*id, false)),
+            Self::Segment { id, to_client, .. } => Some((*id, *to_client)),
             Self::Opened { id, .. } => Some((*id, true)),
             Self::Frame { id, to_opener, .. } | Self::End { id, to_opener } => Some((*id, *to_opener)),
             _ => None,

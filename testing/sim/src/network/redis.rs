@@ -74,7 +74,7 @@ impl Net {
 }
 
 /// Opens a connection, and returns the client's end.
-fn connect(app: Arc<Embedded>) -> DuplexStream {
+pub(super) fn connect(app: Arc<Embedded>) -> DuplexStream {
     let (client, server) = duplex(BUFFER_BYTES);
     tokio::spawn(async move { app.serve_redis(server).await });
     client

@@ -36,6 +36,17 @@ fn seeds_from_1000() {
         }
     }
     assert!(count(&said, " Redis messages forwarded") > 200, "{said}");
+    for (what, least) in [
+        ("changes watched", 2_000),
+        ("expiries watched", 200),
+        ("mirrors compared", 20),
+        ("resumptions by choice", 100),
+        ("resumptions after a broken stream", 10),
+        ("messages received", 500),
+        ("revoked aliases", 20),
+    ] {
+        assert!(count(&said, &format!(" {what}")) >= least, "{said}");
+    }
     let faults: u64 =
         said.lines().filter_map(|line| line.trim_start().split_once(" fault ")?.0.parse::<u64>().ok()).sum();
     assert!(faults > 60, "{said}");

@@ -1,0 +1,101 @@
+//! Runs the [watchers and subscribers](insidb_testkit::streams) on the simulated network, and polls them once per tick.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, VecDeque},
+    future::poll_fn,
+    rc::Rc,
+    task::Poll,
+};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, future::LocalBoxFuture};
+use insidb_oracle::streams::Transcript;
+use insidb_testkit::{
+    Random,
+    streams::{self, Cluster, Listener},
+};
+
+use crate::network::{Net, Place, Socket};
+
+/// The machine of these clients. Its index is above those of all other machines.
+const PLACE: Place = 1_000;
+
+/// The running clients.
+pub(crate) struct Streams {
+    machine: Rc<Machine>,
+    clients: LocalBoxFuture<'static, Transcript>,
+    /// Set once the clients have finished.
+    pub(crate) transcript: Option<Transcript>,
+}
+
+struct Machine {
+    net: Net,
+    nodes: usize,
+    now_ns: Cell<u64>,
+    is_calm: Cell<bool>,
+    /// The unread segments of each connection.
+    received: RefCell<BTreeMap<u64, VecDeque<Option<Bytes>>>>,
+}
+
+impl Streams {
+    pub(crate) fn new(net: Net, nodes: usize, root_key: String, random: Random) -> Self {
+        let (now_ns, is_calm, received) = Default::default();
+        let machine = Rc::new(Machine { net, nodes, now_ns, is_calm, received });
+        let own = machine.clone();
+        let clients = async move { streams::run(&*own, &root_key, random).await }.boxed_local();
+        Self { machine, clients, transcript: None }
+    }
+
+    pub(crate) fn step(&mut self, now_ns: u64) {
+        self.machine.now_ns.set(now_ns);
+        for (id, bytes) in self.machine.net.segments(PLACE) {
+            self.machine.received.borrow_mut().entry(id).or_default().push_back(bytes);
+        }
+        if self.transcript.is_none() {
+            self.transcript = (&mut self.clients).now_or_never();
+        }
+    }
+
+    /// Tells the clients that the last fault has ended.
+    pub(crate) fn calm(&self) {
+        self.machine.is_calm.set(true);
+    }
+}
+
+impl Cluster for Machine {
+    type Socket = Socket;
+
+    fn nodes(&self) -> usize {
+        self.nodes
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.now_ns.get()
+    }
+
+    fn is_calm(&self) -> bool {
+        self.is_calm.get()
+    }
+
+    fn sleep(&self, time_ms: u64) -> impl Future<Output = ()> {
+        let until_ns = self.now_ns() + time_ms * 1_000_000;
+        poll_fn(move |_| if self.now_ns() >= until_ns { Poll::Ready(()) } else { Poll::Pending })
+    }
+
+    async fn connect(&self, node: usize, listener: Listener) -> Option<Socket> {
+        Some(self.net.connect(PLACE, node, listener))
+    }
+
+    async fn send(&self, socket: &mut Socket, bytes: Vec<u8>) {
+        socket.send(bytes);
+    }
+
+    fn receive(&self, socket: &mut Socket, until_ns: u64) -> impl Future<Output = Option<Vec<u8>>> {
+        poll_fn(move |_| match self.received.borrow_mut().get_mut(&socket.id).and_then(VecDeque::pop_front) {
+            Some(bytes) => Poll::Ready(bytes.map(Vec::from)),
+            None if self.now_ns() >= until_ns => Poll::Ready(None),
+            None => Poll::Pending,
+        })
+    }
+}
