@@ -180,8 +180,8 @@ async fn serve(
     let has_peers = config.peer_address.is_some();
     let connections_max =
         open_files::connections_max(open_files::raise_limit(), has_peers, listeners, config.connections_max);
-    let public_options = Arc::new(listen_options(&config, connections_max, certificates.public));
-    let private_options = Arc::new(listen_options(&config, connections_max, certificates.private));
+    let public_options = Arc::new(listen_options(&config, connections_max.tenants, certificates.public));
+    let private_options = Arc::new(listen_options(&config, connections_max.private, certificates.private));
     let peer = match config.peer_address {
         Some(address) => Some(bind("peer_address", address)?),
         None => None,

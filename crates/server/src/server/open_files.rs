@@ -12,6 +12,17 @@ const OWN_FILES: u64 = 256;
 /// The additional descriptors that a large store and log need. Compaction keeps the store below 3,500 files.
 const LARGE_STORE_FILES: u64 = 4_096;
 
+/// The most connections of the private listener when descriptors are short. Tenants need the rest, one for each watch.
+const PRIVATE_CONNECTIONS_WHEN_SHORT: usize = 1_024;
+
+/// The connection limits of the listeners.
+pub(crate) struct ConnectionsMax {
+    /// For the public listener, and for that of Redis clients.
+    pub(crate) tenants: usize,
+    /// For the private listener.
+    pub(crate) private: usize,
+}
+
 /// Raises the soft limit on open files to the hard limit, and returns the limit in force.
 pub(crate) fn raise_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
@@ -21,21 +32,26 @@ pub(crate) fn raise_limit() -> u64 {
 }
 
 /// The most connections for each listener, up to `wanted`, when the process may open `files` files.
-pub(crate) fn connections_max(files: u64, has_peers: bool, listeners: u64, wanted: usize) -> usize {
+pub(crate) fn connections_max(files: u64, has_peers: bool, listeners: u64, wanted: usize) -> ConnectionsMax {
     let peers = if has_peers { peer::CONNECTIONS_MAX as u64 } else { 0 };
     // With a low limit, assume a small store, and leave most descriptors to connections.
     let with_large_store = (OWN_FILES + peers + LARGE_STORE_FILES).min(files / 4);
     let own = (OWN_FILES + peers).min(files / 4 * 3).max(with_large_store);
     let each = usize::try_from((files - own) / listeners).unwrap_or(usize::MAX).max(1);
-    if each < wanted {
+    if each >= wanted {
+        return ConnectionsMax { tenants: wanted, private: wanted };
+    }
+    let private = each.min(PRIVATE_CONNECTIONS_WHEN_SHORT);
+    let tenants = wanted.min(each + (each - private) / (listeners - 1) as usize);
+    if tenants < wanted {
         tracing::warn!(
             files,
-            connections_max = each,
+            connections_max = tenants,
             wanted,
             "the system's limit of open files leaves fewer connections"
         );
     }
-    wanted.min(each)
+    ConnectionsMax { tenants, private }
 }
 
 #[cfg(test)]
@@ -44,12 +60,19 @@ mod tests {
 
     #[test]
     fn connections_leave_the_node_its_files() {
-        assert_eq!(connections_max(u64::MAX, true, 2, 8_192), 8_192);
-        assert_eq!(connections_max(32_768, true, 3, 8_192), 8_192);
-        assert_eq!(connections_max(20_000, false, 2, 8_192), 7_824);
-        assert_eq!(connections_max(4_096, false, 2, 8_192), 1_536);
-        assert_eq!(connections_max(1_024, true, 2, 8_192), 128);
-        assert_eq!(connections_max(256, false, 2, 8_192), 32);
-        assert_eq!(connections_max(1_024, false, 2, 10), 10);
+        for (files, has_peers, listeners, wanted, expected) in [
+            (u64::MAX, true, 2, 8_192, (8_192, 8_192)),
+            (32_768, true, 3, 8_192, (8_192, 8_192)),
+            (32_768, true, 3, 12_000, (12_000, 1_024)),
+            (20_000, false, 2, 12_000, (12_000, 1_024)),
+            (20_000, false, 3, 8_192, (7_312, 1_024)),
+            (4_096, false, 2, 8_192, (2_048, 1_024)),
+            (1_024, true, 2, 8_192, (128, 128)),
+            (256, false, 2, 8_192, (32, 32)),
+            (1_024, false, 2, 10, (10, 10)),
+        ] {
+            let ConnectionsMax { tenants, private } = connections_max(files, has_peers, listeners, wanted);
+            assert_eq!((tenants, private), expected, "{files} files, {listeners} listeners");
+        }
     }
 }
