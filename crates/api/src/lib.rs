@@ -11,4 +11,5 @@ pub mod operating;
 pub mod path;
 pub mod request;
 pub mod response;
+pub mod watch;
 pub mod write;

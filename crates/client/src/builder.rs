@@ -98,7 +98,7 @@ impl Builder {
     }
 
     /// The timeout of one try, including the response body. Default: 15 s, which is longer than a node takes by default
-    /// to report that an outcome is unknown.
+    /// to report that an outcome is unknown. It limits only the opening of a watch, not its stream.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -176,6 +176,7 @@ impl Builder {
             http,
             public: Nodes::new(public),
             private: Nodes::new(private),
+            timeout: self.timeout,
             policy: self.policy,
             rate_limit_wait: self.rate_limit_wait,
             answer_bytes_max: self.answer_bytes_max,

@@ -40,6 +40,8 @@ pub(crate) struct Call {
     pub(crate) skips_unreachable: bool,
     /// The idempotency key of a write.
     pub(crate) once: Option<String>,
+    /// The `Last-Event-ID` of a watch.
+    pub(crate) last_event_id: Option<u64>,
 }
 
 impl Call {
@@ -56,6 +58,7 @@ impl Call {
             is_probe: false,
             skips_unreachable: false,
             once: None,
+            last_event_id: None,
         }
     }
 
@@ -74,6 +77,11 @@ impl Call {
     pub(crate) fn once(mut self, name: String) -> Self {
         self.once = Some(name);
         self
+    }
+
+    /// The same watch, resumed after `revision`.
+    pub(crate) fn resume_after(self, revision: u64) -> Self {
+        Self { last_event_id: Some(revision), ..self }
     }
 
     /// Adds a query parameter.

@@ -32,6 +32,10 @@ impl Client {
         Self { transport: Arc::new(transport) }
     }
 
+    pub(crate) fn transport(&self) -> &Transport {
+        &self.transport
+    }
+
     /// The durable store.
     #[must_use]
     pub fn values(&self) -> Store<Values> {

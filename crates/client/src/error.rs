@@ -7,7 +7,7 @@ use api::code::Code;
 use crate::refusal::{RateLimit, Refusal};
 
 /// Why a call failed. No message holds an API key, a stored key or a value.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The client is not set up for this call; nothing was sent.
     #[error(transparent)]

@@ -15,6 +15,8 @@
 //! If the cluster is too old for idempotency keys, a write is retried only when it certainly was not applied. A write
 //! that may have been applied ends with [`Error::OutcomeUnknown`].
 //!
+//! [`Store::watch`] streams the changes of some keys, and [`Store::mirror`] keeps a local copy of them.
+//!
 //! ```no_run
 //! # async fn example() -> Result<(), insidb_client::Error> {
 //! let client = insidb_client::Client::builder().url("http://127.0.0.1:8080").key("insi_…").build()?;
@@ -35,6 +37,7 @@ mod cursor;
 mod entry;
 mod error;
 mod lock;
+mod mirror;
 mod once;
 mod options;
 mod refusal;
@@ -42,6 +45,7 @@ mod retry;
 mod store;
 mod tls;
 mod transport;
+mod watch;
 mod writes;
 
 pub use admin::{Admin, ApiKey};
@@ -55,6 +59,8 @@ pub use cursor::Cursor;
 pub use entry::Entry;
 pub use error::{ConfigError, Error};
 pub use lock::Lock;
+pub use mirror::{Mirror, MirrorEntry, MirrorView};
 pub use options::{Value, WriteOptions};
 pub use refusal::{RateLimit, Refusal, Usage};
 pub use store::{Cache, Keyspace, Store, Values};
+pub use watch::{Change, ChangeKind, Watch, WatchEvent, WatchOptions};

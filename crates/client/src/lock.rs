@@ -1,19 +1,20 @@
 //! A distributed lock: an expiring key in the Value Store that its holder keeps renewing.
 
+mod waiter;
+
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::waiter::Waiter;
 use crate::error::Error;
 use crate::options::WriteOptions;
 use crate::store::{Store, Values};
 
 /// The number of renewals within one time to live.
 const RENEWALS: u32 = 3;
-/// The longest pause between two tries to take a lock that another client holds.
-const POLL_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// A lock that is held. It renews itself until it is released or dropped. A dropped lock expires after its time to live.
 ///
@@ -55,11 +56,14 @@ impl Store<Values> {
 
     /// Takes the lock `key` as soon as nobody holds it; `None` after `wait_max`.
     ///
+    /// It waits for the lock's release or expiry on a [watch](Store::watch). If the nodes refuse the watch, as an earlier
+    /// release does, or because the API key has its `watches_max` streams, it polls.
+    ///
     /// # Errors
     /// See [`Error`].
     pub async fn wait_for_lock(&self, key: &str, ttl: Duration, wait_max: Duration) -> Result<Option<Lock>, Error> {
         let begun = Instant::now();
-        let mut pause = Duration::from_millis(20);
+        let mut waiter = Waiter::new(self, key);
         loop {
             if let Some(lock) = self.lock(key, ttl).await? {
                 return Ok(Some(lock));
@@ -68,8 +72,8 @@ impl Store<Values> {
             if left.is_zero() {
                 return Ok(None);
             }
-            sleep(pause.min(left)).await;
-            pause = (pause * 2).min(POLL_PAUSE_MAX);
+            // When the time is up, the lock gets one last try.
+            let _ = timeout(left, waiter.wait()).await;
         }
     }
 }

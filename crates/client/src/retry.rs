@@ -39,10 +39,20 @@ impl Policy {
         if is_nodes && !tried.is_multiple_of(nodes) {
             return Some(Duration::ZERO);
         }
-        let rounds = (tried.div_ceil(nodes) - 1).min(16);
-        let backoff = jitter(self.backoff.saturating_mul(1 << rounds).min(self.wait_max));
+        let backoff = jitter(self.doubled(tried.div_ceil(nodes)).min(self.wait_max));
         let asked = error.retry_after().unwrap_or_default();
         (asked <= self.wait_max).then(|| backoff.max(asked))
+    }
+
+    /// How long a stream pauses after `rounds` failed rounds over the nodes. A stream never gives up, so it pauses even
+    /// with a `wait_max` of zero.
+    pub(crate) fn reconnect_pause(&self, rounds: u32) -> Duration {
+        jitter(self.doubled(rounds).min(self.wait_max).max(self.backoff))
+    }
+
+    /// The back-off after round number `round`, from 1.
+    fn doubled(&self, round: u32) -> Duration {
+        self.backoff.saturating_mul(1 << (round - 1).min(16))
     }
 }
 
@@ -128,6 +138,15 @@ mod tests {
         assert_eq!(POLICY.pause(20, 5, &unreachable()), None);
         // A failure that may take the whole timeout gets fewer tries.
         assert_eq!(POLICY.pause(5, 5, &interrupted()), None);
+    }
+
+    #[test]
+    fn a_stream_pauses_longer_after_each_round_up_to_the_bound() {
+        for (rounds, longest_ms) in [(1, 100), (2, 200), (3, 300), (u32::MAX, 300)] {
+            let (pause, longest) = (POLICY.reconnect_pause(rounds), Duration::from_millis(longest_ms));
+            assert!(longest / 2 <= pause && pause <= longest, "{rounds}: {pause:?}");
+        }
+        assert!(!Policy { wait_max: Duration::ZERO, ..POLICY }.reconnect_pause(1).is_zero());
     }
 
     #[test]

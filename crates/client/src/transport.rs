@@ -32,6 +32,19 @@ impl Nodes {
         Self { urls, preferred: AtomicUsize::new(0) }
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.urls.len()
+    }
+
+    pub(crate) fn url(&self, index: usize) -> &Url {
+        &self.urls[index]
+    }
+
+    /// The index of the node that answered last.
+    pub(crate) fn preferred(&self) -> usize {
+        self.preferred.load(Ordering::Relaxed)
+    }
+
     /// The index of the node that `url` points to. `None` if that node is not configured, as after a redirect.
     fn at(&self, url: &Url) -> Option<usize> {
         self.urls.iter().position(|node| node.origin() == url.origin())
@@ -43,6 +56,8 @@ pub(crate) struct Transport {
     pub(crate) http: reqwest::Client,
     pub(crate) public: Nodes,
     pub(crate) private: Nodes,
+    /// The timeout of one try.
+    pub(crate) timeout: Duration,
     pub(crate) policy: Policy,
     pub(crate) rate_limit_wait: Option<RateLimitWait>,
     pub(crate) answer_bytes_max: usize,
@@ -74,7 +89,7 @@ impl Transport {
             Listener::Public => &self.public,
             Listener::Private => &self.private,
         };
-        let first = nodes.preferred.load(Ordering::Relaxed);
+        let first = nodes.preferred();
         let mut tried = 0;
         // The most informative error so far in this round over the nodes.
         let mut round: Option<Error> = None;
@@ -151,20 +166,23 @@ impl Transport {
     pub(crate) async fn open(&self, call: &Call, nodes: &Nodes) -> Result<reqwest::Response, Error> {
         let mut unreachable = None;
         for url in nodes.urls.iter().map(|base| call.url(base)) {
-            let request = self.http.request(call.method.clone(), url.clone()).timeout(STREAM_TIME_MAX);
-            match request.send().await.map_err(|error| broken(call.effect, &url, &error)) {
-                Ok(response) if response.status().is_success() => return Ok(response),
-                Ok(response) => {
-                    let refused = self.read(call.effect, &url, response, &mut HeaderMap::new()).await;
-                    return Err(refused
-                        .err()
-                        .unwrap_or_else(|| unexpected(&url, 200, "but not with the expected body")));
-                }
+            match self.open_at(call, &url).await {
                 Err(error @ Error::Unreachable { .. }) => unreachable = Some(error),
-                Err(error) => return Err(error),
+                opened => return opened,
             }
         }
         Err(unreachable.unwrap_or_else(|| ConfigError::NoAdminUrl.into()))
+    }
+
+    /// One try of [`Transport::open`].
+    pub(crate) async fn open_at(&self, call: &Call, url: &Url) -> Result<reqwest::Response, Error> {
+        let request = self.request(call, url).timeout(STREAM_TIME_MAX);
+        let response = request.send().await.map_err(|error| broken(call.effect, url, &error))?;
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let refused = self.read(call.effect, url, response, &mut HeaderMap::new()).await;
+        Err(refused.err().unwrap_or_else(|| unexpected(url, 200, "but not with the expected body")))
     }
 
     /// The error for a streamed answer that was cut off.
@@ -173,6 +191,10 @@ impl Transport {
     }
 
     async fn once(&self, call: &Call, url: &Url) -> Result<reqwest::Response, Error> {
+        self.request(call, url).send().await.map_err(|error| broken(call.effect, url, &error))
+    }
+
+    fn request(&self, call: &Call, url: &Url) -> reqwest::RequestBuilder {
         let mut request = self.http.request(call.method.clone(), url.clone());
         if let Some(body) = &call.body {
             request = request.header(CONTENT_TYPE, "application/json").body(body.clone());
@@ -180,7 +202,10 @@ impl Transport {
         if let Some(name) = &call.once {
             request = request.header(api::header::IDEMPOTENCY_KEY, name);
         }
-        request.send().await.map_err(|error| broken(call.effect, url, &error))
+        if let Some(revision) = call.last_event_id {
+            request = request.header(api::header::LAST_EVENT_ID, revision);
+        }
+        request
     }
 
     /// Reads the whole response, and returns an error if it is a refusal.
@@ -256,7 +281,12 @@ fn lost(effect: Effect, url: &Url, reason: String) -> Error {
     }
 }
 
-fn unexpected(url: &Url, status: u16, reason: &'static str) -> Error {
+/// The error for a read that got no complete answer.
+pub(crate) fn interrupted(url: &Url, reason: &str) -> Error {
+    lost(Effect::Read, url, reason.to_owned())
+}
+
+pub(crate) fn unexpected(url: &Url, status: u16, reason: &'static str) -> Error {
     Error::UnexpectedAnswer { node: node(url), status, reason }
 }
 

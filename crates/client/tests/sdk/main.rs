@@ -7,5 +7,6 @@ mod refusals;
 mod requests;
 mod retries;
 mod tls;
+mod watch;
 
 use insidb_harness::{scripted, scripted_tls};
