@@ -10,6 +10,7 @@ mod alias;
 mod args;
 mod backup;
 mod bench;
+mod child;
 mod cluster;
 mod completions;
 mod confirm;
@@ -34,6 +35,7 @@ mod settings;
 mod size;
 mod store;
 mod transfer;
+mod watch;
 mod writes;
 
 use std::process::ExitCode;

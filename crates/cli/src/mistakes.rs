@@ -17,6 +17,7 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
     (&["expire", "persist"], &["touch", "expiry"]),
     (&["flush", "flushdb", "flushall", "purge"], &["clear"]),
     (&["mset", "multi", "txn"], &["batch"]),
+    (&["tail", "follow", "subscribe", "monitor"], &["watch"]),
     (&["dump"], &["export"]),
     (&["load"], &["import"]),
     (&["whoami"], &["ping"]),
@@ -75,6 +76,7 @@ impl<'a> Invoked<'a> {
         let names: Vec<_> = self.command.get_positionals().map(value_name).collect();
         Some(match self.command.get_name() {
             "lock" => "put `--` before the command: insic lock NAME -- COMMAND".to_owned(),
+            "watch" => format!("put `--` before the command: {path} PREFIX -- COMMAND"),
             "set" if ["EX", "PX"].iter().any(|option| word.eq_ignore_ascii_case(option)) => {
                 format!("give the time to live with --ttl: {path} KEY VALUE --ttl 90s")
             }

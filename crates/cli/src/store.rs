@@ -12,7 +12,7 @@ use text::duration;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::session::Session;
-use crate::{entries, transfer, writes};
+use crate::{entries, transfer, watch, writes};
 
 /// The commands that both stores have.
 #[derive(Subcommand)]
@@ -104,6 +104,8 @@ pub(crate) enum Command {
 
     /// List keys in byte order, one per line
     Ls(List),
+
+    Watch(watch::Command),
 
     /// Print keys, values and expiries as JSON lines
     Export(transfer::Export),
@@ -273,6 +275,7 @@ async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Sess
             entries::list(store, entries::Listing { prefix, after, entries_max }, out).await
         }
         Command::Ls(list) => print_keys(list, store, out).await,
+        Command::Watch(watch) => watch::run(watch, store, out).await,
         Command::Export(export) => transfer::export(export, store, out).await,
         Command::Import(import) => transfer::import(import, store, out).await,
     }

@@ -9,6 +9,7 @@ mod bucket;
 mod compat;
 mod configuration;
 mod dev_cluster;
+mod feature_flags;
 mod first_hour;
 mod imports;
 mod lifecycle;
@@ -21,6 +22,7 @@ mod schedule;
 mod service;
 mod skips;
 mod tour;
+mod watch;
 mod wrong_clock;
 
 use insidb_harness as harness;
