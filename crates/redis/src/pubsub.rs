@@ -17,7 +17,7 @@ use state::{ids::Keyspace, rights::Rights};
 pub(super) use self::{
     census::{Question, Topic},
     hub::Hubs,
-    mailbox::Closed,
+    mailbox::{Closed, Mailbox},
     subscriptions::Subscriptions,
 };
 use super::{errors::Error, glob};

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::{Args, Command, Error, Handler, PAUSE, Pipeline, REPLIES_BYTES, Special, write_all};
 use crate::{
     executor::Part,
-    pubsub::{Closed, Kind, Question, Subscriptions, Topic},
+    pubsub::{Closed, Kind, Mailbox, Question, Subscriptions, Topic},
     words::Words,
 };
 
@@ -140,12 +140,13 @@ impl Pipeline<'_> {
         let mailbox = subscriptions.mailbox.clone();
         tokio::select! {
             biased;
-            sent = self.send_messages(mailbox.count()?) => sent,
+            sent = self.send_messages(&mailbox) => sent,
             closed = mailbox.closed() => Err(closed.into()),
         }
     }
 
-    async fn send_messages(&mut self, mut count: usize) -> io::Result<()> {
+    async fn send_messages(&mut self, mailbox: &Mailbox) -> io::Result<()> {
+        let mut count = mailbox.count()?;
         loop {
             let (Some(subscriptions), Some(caller)) = (&mut self.session.subscriptions, &mut self.session.caller)
             else {
@@ -172,6 +173,7 @@ impl Pipeline<'_> {
                 self.session.meter.pending.output_bytes += message.tail.len() as u64;
                 write_all(&mut self.stream, &message.tail, self.write_stall_max).await?;
             }
+            mailbox.sent();
         }
     }
 }

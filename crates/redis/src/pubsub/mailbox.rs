@@ -5,17 +5,21 @@ use std::{
     fmt, io,
     ops::Range,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use resp::reply::{Version, Writer};
 use service::admission::in_flight::Reservation;
 use state::kv::Key;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use super::{Name, lock};
 
 /// A subscriber with this many bytes in its mailbox is disconnected by the next message. Redis has the same limit.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
+/// A prompt subscriber has at most this many bytes in its mailbox, and is sent each message within this time.
+const PROMPT_BYTES_MAX: usize = 4 << 20;
+const PROMPT_TIME_MAX: Duration = Duration::from_secs(1);
 /// The memory of a message's entry in one mailbox, including the queue's spare capacity.
 pub(super) const DELIVERY_BYTES: usize = 2 * size_of::<Delivery>();
 /// An empty mailbox keeps capacity for this many messages.
@@ -29,6 +33,7 @@ pub(crate) struct Encoded {
     channel: Range<usize>,
     /// The key that a notification names.
     key: Option<Key>,
+    arrived_at: Instant,
     /// The message's memory, as unread answer bytes. It is released when the last receiver has sent the message.
     pub(super) reserved: Option<Reservation>,
 }
@@ -40,7 +45,8 @@ impl Encoded {
         Writer::new(&mut tail, Version::Resp2).bytes(channel);
         let channel_end = tail.len() - b"\r\n".len();
         Writer::new(&mut tail, Version::Resp2).bytes(payload);
-        Self { tail, channel: channel_end - channel.len()..channel_end, key: key.cloned(), reserved: None }
+        let channel = channel_end - channel.len()..channel_end;
+        Self { tail, channel, key: key.cloned(), arrived_at: Instant::now(), reserved: None }
     }
 
     pub(super) fn channel(&self) -> &[u8] {
@@ -118,6 +124,8 @@ pub(crate) struct Mailbox {
 struct Queue {
     deliveries: VecDeque<Delivery>,
     bytes: usize,
+    /// When the oldest message arrived that the connection has taken and not yet sent.
+    sending_since: Option<Instant>,
 }
 
 impl Mailbox {
@@ -143,8 +151,9 @@ impl Mailbox {
 
     pub(super) fn pop(&self) -> Result<Option<Delivery>, Closed> {
         let mut guard = lock(&self.queue);
-        let Queue { deliveries, bytes } = guard.as_mut().map_err(|closed| *closed)?;
+        let Queue { deliveries, bytes, sending_since } = guard.as_mut().map_err(|closed| *closed)?;
         let oldest = deliveries.pop_front().inspect(|oldest| *bytes -= DELIVERY_BYTES + oldest.message.bytes());
+        *sending_since = sending_since.or(oldest.as_ref().map(|oldest| oldest.message.arrived_at));
         if deliveries.is_empty() {
             deliveries.shrink_to(KEPT_CAPACITY);
         }
@@ -156,8 +165,19 @@ impl Mailbox {
         lock(&self.queue).as_ref().map(|queue| queue.deliveries.len()).map_err(|closed| *closed)
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        lock(&self.queue).as_ref().map_or(0, |queue| queue.bytes)
+    /// Records that the connection has sent all deliveries that it has taken.
+    pub(crate) fn sent(&self) {
+        if let Ok(queue) = &mut *lock(&self.queue) {
+            queue.sending_since = None;
+        }
+    }
+
+    /// The queued bytes of a subscriber that has fallen behind. `None` if it is prompt.
+    pub(super) fn backlog_bytes(&self, now: Instant) -> Option<usize> {
+        let guard = lock(&self.queue);
+        let Queue { deliveries, bytes, sending_since } = guard.as_ref().ok()?;
+        let since = sending_since.or(deliveries.front().map(|oldest| oldest.message.arrived_at))?;
+        (*bytes > PROMPT_BYTES_MAX || now > since + PROMPT_TIME_MAX).then_some(*bytes)
     }
 
     /// Drops the queued messages, and tells the connection to end.

@@ -28,7 +28,7 @@ use super::{
     mailbox::{DELIVERY_BYTES, Delivery, Encoded, Mailbox},
     matches, notifications,
 };
-use crate::{SMALL_REPLY_BYTES, errors::Error};
+use crate::errors::Error;
 
 /// How often a waiting [`CatchUp`] looks at the logs' positions. An entry without a message wakes no relay.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -171,8 +171,9 @@ impl Relay {
         let Some(changes) = &mut self.changes else { return };
         let Changes { cursor, revision } = &mut changes[database];
         let events = match cursor.read(READ_BYTES_MAX) {
-            Ok(events) if !hub.index().notified.is_empty() => events,
-            Ok(_) | Err(Reset) => {
+            Ok(_) if hub.index().notified.is_empty() => return self.changes = None,
+            Ok(events) => events,
+            Err(Reset) => {
                 hub.index().notified.values().for_each(|mailbox| mailbox.close(Closed::Missed));
                 return self.changes = None;
             }
@@ -240,13 +241,14 @@ impl Relay {
     }
 
     /// Reserves a message's memory, and disconnects the slowest subscribers until it is free. If all of them are prompt,
-    /// the message counts as part of their connections' fixed overhead.
-    fn reserve(&self, hub: &Hub, bytes: usize) -> Option<Reservation> {
+    /// the message goes without a reservation, because it will soon be sent.
+    fn reserve(&mut self, hub: &Hub, bytes: usize) -> Option<Reservation> {
         let mut reserved = Reservation::new(&self.service.in_flight.answer_bytes, self.scope_in_flight.clone());
         while reserved.add(bytes).is_err() {
-            let index = hub.index();
-            let slowest = index.members.values().max_by_key(|mailbox| mailbox.bytes());
-            slowest.filter(|mailbox| mailbox.bytes() > SMALL_REPLY_BYTES)?.close(Closed::TooSlow);
+            let (index, now) = (hub.index(), Instant::now());
+            self.steps += index.members.len();
+            let behind = index.members.values().filter_map(|mailbox| Some((mailbox.backlog_bytes(now)?, mailbox)));
+            behind.max_by_key(|(bytes, _)| *bytes)?.1.close(Closed::TooSlow);
         }
         Some(reserved)
     }

@@ -6,7 +6,7 @@ use lua::CallError;
 use resp::reply::Version;
 
 use crate::{
-    commands::{Args, Call, Command},
+    commands::{Args, Call, Command, Handler},
     errors::Error,
     views::Abort,
 };
@@ -30,7 +30,7 @@ impl<'c, 'a> Commands<'c, 'a> {
 
     fn execute(&mut self, args: Args<'_>, version: Version) -> Result<Vec<u8>, Abort> {
         let command = Command::find_for_script(args)?;
-        if command.writes() && self.is_readonly {
+        if (command.writes() || matches!(command.handler, Handler::Publish)) && self.is_readonly {
             return Err(Error::READONLY_SCRIPT.into());
         }
         let before = mem::take(self.call.out);
