@@ -19,7 +19,7 @@ trap 'sort -u "$INSIDB_SKIP_LOG" >&2; rm -f "$INSIDB_SKIP_LOG"' EXIT
 # Seeds of the simulator, and rounds of faults under load.
 long_runs='package(insidb-sim) & test(/^seeds::/)
     | package(insidb-server) & (binary(soak) | binary(faults) | binary(redis) & test(/^clients::/))
-    | package(insidb-server) & binary(cluster) & test(/^watch_clients::/)'
+    | package(insidb-server) & binary(cluster) & test(/^(watch|watch_clients)::/)'
 
 has_nextest() {
     cargo nextest --version >/dev/null 2>&1
