@@ -62,6 +62,16 @@ fn libraries_do_their_everyday_jobs_on_one_node_and_on_three() {
 }
 
 #[test]
+fn libraries_publish_and_subscribe_across_three_nodes() {
+    let cluster = crate::turns::start();
+    let urls = cluster.nodes.iter().map(|node| format!("--url=redis://default:{}@{}/0", cluster.root_key, node.resp));
+    for mut program in programs("pubsub") {
+        let output = program.args(urls.clone()).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+    }
+}
+
+#[test]
 fn redis_rs_does_its_everyday_jobs() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());

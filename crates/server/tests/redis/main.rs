@@ -13,6 +13,7 @@ mod eviction;
 mod info;
 mod load;
 mod lua;
+mod pubsub;
 mod rights;
 mod scan;
 mod script_limits;

@@ -69,12 +69,14 @@ const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 99 2, psete
     getex @ ex 99, append @ 2, setrange @ 0 2, delex @, delifeq @ 1, incr @, decr @, incrby @ 2, decrby @ 2, \
     incrbyfloat @ 2, mset jobs/b 2 @ 2, msetnx jobs/c 2 @ 2, del @, del jobs/a @, unlink @, rename @ jobs/b, \
     rename jobs/a @, renamenx @ jobs/d, copy config/a @ replace, expire @ 99, pexpire @ 99999, expireat @ 1, \
-    pexpireat @ 1, persist @, flushdb";
+    pexpireat @ 1, persist @, flushdb, publish @ 2";
+/// These cannot run in a script, and `pubsub.rs` tests their rights.
+const REDIS_CHANNELS: &str = "subscribe, psubscribe, unsubscribe, punsubscribe, pubsub";
 /// These touch no key by themselves.
 const REDIS_OTHERS: &str = "auth, hello, reset, quit, ping, echo, select, client, command, info, config, time, eval, \
     evalsha, eval_ro, evalsha_ro, script, multi, exec, discard, unwatch, readonly, readwrite";
 
-fn grant(server: &Server, owner: &str, rights: &Value) -> String {
+pub(crate) fn grant(server: &Server, owner: &str, rights: &Value) -> String {
     server.client(owner).post("/alias/grant", rights.clone()).json()["alias"].as_str().unwrap().to_owned()
 }
 
@@ -141,7 +143,8 @@ fn no_command_is_left_out_of_the_table() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
     let name = |command: &str| command.split([' ', '|']).next().unwrap().to_owned();
-    let listed: Vec<_> = [REDIS_READS, REDIS_WRITES, REDIS_OTHERS].join(", ").split(", ").map(name).collect();
+    let listed: Vec<_> =
+        [REDIS_READS, REDIS_WRITES, REDIS_CHANNELS, REDIS_OTHERS].join(", ").split(", ").map(name).collect();
     for command in Redis::login(&server, &server.root_key).ask(&["command", "list"]).trim_matches(['[', ']']).split(' ')
     {
         assert!(listed.contains(&name(command)), "{command}");

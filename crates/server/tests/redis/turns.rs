@@ -26,10 +26,10 @@ const INCREMENT: &str = r#"EVAL "local n = (redis.call('GET', 'n') or 0) + 1 red
 const ENDLESS: &str = r#"EVAL "while true do redis.call('TIME') end" 0"#;
 
 /// The result of one round of a test, or what has disturbed it.
-type Round<T = ()> = Result<T, String>;
+pub(crate) type Round<T = ()> = Result<T, String>;
 
 /// Repeats a round until nothing disturbs it.
-fn undisturbed<T>(mut round: impl FnMut() -> Round<T>) -> T {
+pub(crate) fn undisturbed<T>(mut round: impl FnMut() -> Round<T>) -> T {
     let deadline = Instant::now() + 2 * PATIENCE;
     loop {
         match round() {
@@ -41,7 +41,7 @@ fn undisturbed<T>(mut round: impl FnMut() -> Round<T>) -> T {
 }
 
 /// Sends a pipeline. A command that misses its deadline disturbs the round.
-fn ask(redis: &mut Redis, commands: &[impl AsRef<str>]) -> Round<Vec<String>> {
+pub(crate) fn ask(redis: &mut Redis, commands: &[impl AsRef<str>]) -> Round<Vec<String>> {
     const LATE: [&str; 4] = ["try again", "start again", "outcome unknown", "MASTERDOWN"];
     let is_late = |command: &str, reply: &str| {
         LATE.iter().any(|text| reply.contains(text)) || (reply.contains("took too long") && command != ENDLESS)
@@ -54,7 +54,7 @@ fn ask(redis: &mut Redis, commands: &[impl AsRef<str>]) -> Round<Vec<String>> {
 }
 
 /// Starts three nodes, and waits until followers forward to the leader.
-fn start() -> Cluster {
+pub(crate) fn start() -> Cluster {
     let cluster = Cluster::start(3);
     for node in 0..3 {
         let level = || cluster.root(node).get("/ping").json()["feature_level"].clone();
@@ -64,7 +64,7 @@ fn start() -> Cluster {
 }
 
 /// Makes a node the leader of both stores.
-fn elect(cluster: &Cluster, node: usize) {
+pub(crate) fn elect(cluster: &Cluster, node: usize) {
     let id = cluster.id(node);
     wait_for("a transfer", || {
         let status = cluster.status(node);

@@ -22,7 +22,7 @@ REPLY_TIMEOUT_SECONDS = 5
 # This word of a request stands for the password that connections log in with.
 PASSWORD = b"$password"
 
-REQUEST = re.compile(r"(?P<connection>[a-z]*)>(?: (?P<words>.*))?")
+REQUEST = re.compile(r"(?P<connection>[a-z]*)(?:>(?: (?P<words>.*))?|(?P<listens><))")
 WORD = re.compile(r"""(?:"(?P<quoted>(?:[^"\\]|\\.)*)"|'(?P<verbatim>[^']*)'|(?P<bare>[^\s"']+))(?:\s+|$)""")
 QUOTED = re.compile(r'"((?:[^"\\]|\\.)*)"')
 WAIT = re.compile(r"\(wait (\d+) ms\)")
@@ -245,7 +245,8 @@ class Transcript:
         try:
             for number, line in enumerate(lines, 1):
                 if request := REQUEST.fullmatch(line):
-                    asked = Exchange(number, request["connection"], parse_words(request["words"] or ""))
+                    words = [] if request["listens"] else parse_words(request["words"] or "")
+                    asked = Exchange(number, request["connection"], words)
                     steps.append(asked)
                 elif not line.strip() or line.startswith("#"):
                     asked = None
@@ -310,7 +311,8 @@ class Connection:
     def ask(self, *words: bytes) -> Reply:
         request = b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
         try:
-            self.socket.sendall(b"*%d\r\n%b" % (len(words), request))
+            if words:
+                self.socket.sendall(b"*%d\r\n%b" % (len(words), request))
             return self.read()
         except TimeoutError:
             return Reply(f"no reply within {REPLY_TIMEOUT_SECONDS} s")
