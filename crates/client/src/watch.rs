@@ -29,6 +29,8 @@ use crate::store::{Keyspace, Store};
 const STEADY_AFTER: Duration = Duration::from_secs(1);
 /// The longest `Retry-After` that a stream obeys.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+/// The longest URL of a watch, which has no form with a body. HTTP libraries allow 65,534 bytes, with the starting point.
+const URL_BYTES_MAX: usize = 65_000;
 
 /// The options of [`Store::watch`]. By default a watch has the later changes of all keys with a prefix, with their values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,6 +155,9 @@ impl<S: Keyspace> Store<S> {
         }
         if !options.has_values {
             call = call.query("values", "false");
+        }
+        if call.url(transport.public.url(0)).as_str().len() > URL_BYTES_MAX {
+            return Err(ConfigError::Url("the prefix is too long for it; watch a shorter prefix").into());
         }
         let mut watch = Watch {
             client: self.client().clone(),

@@ -76,5 +76,6 @@ fn shows_release(event: &WatchEvent) -> bool {
 /// Whether the nodes would refuse the next watch too: they lack the route, the API key has its `watches_max` streams or
 /// may not read the lock's key, or that key is too long for a URL.
 fn is_lasting(error: &Error) -> bool {
-    error.refusal().is_some_and(|refusal| refusal.status < 500 && refusal.rate_limit.is_none())
+    matches!(error, Error::Config(_))
+        || error.refusal().is_some_and(|refusal| refusal.status < 500 && refusal.rate_limit.is_none())
 }

@@ -206,6 +206,12 @@ async fn a_snapshot_or_an_event_beyond_the_bound_is_an_error() {
 }
 
 #[tokio::test]
+async fn a_prefix_that_no_url_can_hold_is_refused() {
+    let error = client(&[nowhere()]).values().watch(&"é".repeat(11_000), WatchOptions::new()).await.unwrap_err();
+    assert!(error.to_string().contains("watch a shorter prefix"), "{error}");
+}
+
+#[tokio::test]
 async fn a_mirror_shows_no_half_batch_and_swaps_in_a_new_snapshot_whole() {
     let server = Server::start([
         stream(&["- entry a 1", "- entry b 2", "2 live", "2 delete a 3 more"]),
