@@ -101,6 +101,8 @@ impl Worker {
                         None => self.steps_max = steps.div_ceil(2),
                     }
                 }
+                // Only the first job has asked for views of both stores.
+                Err(Error::Contended) => break vec![Response::of(Failure::Contended)],
                 Err(error) => return fail_all(turn.jobs, &error),
             }
             turn.jobs.retain(|job| !job.is_withdrawn());
