@@ -12,7 +12,7 @@
 //! | `05` | scope | [`Deletion`] |
 //! | `06` | | [`RegistryState`](crate::registry::RegistryState) |
 //! | `07` | scope | [`FenceRow`] |
-//! | `08` | scope, time (8 bytes, big-endian), client's key | empty; the key expires at that time |
+//! | `08` | scope, time (8 bytes, big-endian), client's key | empty; the key expires at that time, or later if its value says so |
 //! | `09` | [`Slot`] (8 bytes, big-endian), scope | empty; a key or idempotency record of the scope may expire then |
 //! | `0a` | | [`CacheStart`] |
 //! | `0b` | scope | [`ExpiryCursor`] |
