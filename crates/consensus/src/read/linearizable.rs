@@ -59,9 +59,13 @@ impl<E: Engine> Group<E> {
     /// Waits until this member's applied state is fresh enough for a linearizable read.
     async fn await_linearizable(&self, deadline: Instant) -> Result<(), Error> {
         let leaderless_until = deadline.min(Instant::now() + LEADER_WAIT_MAX);
+        let mut outage = None;
         loop {
             match self.await_linearizable_once(deadline).await {
-                Err(Error::NoLeader | Error::NoQuorum) if Instant::now() < leaderless_until => {
+                // The time was spent without a leader, so the last try says nothing about this member's load.
+                Err(Error::Overloaded) => return Err(outage.unwrap_or(Error::Overloaded)),
+                Err(error @ (Error::NoLeader | Error::NoQuorum)) if Instant::now() < leaderless_until => {
+                    outage = Some(error);
                     self.await_leader_change(leaderless_until).await;
                 }
                 done => return done,

@@ -215,7 +215,7 @@ impl Pipeline<'_> {
         self.views.clear();
         let (database, version) = (self.session.database, self.session.version);
         let all = Request { steps, database, store: database, version, load, has_extra_time: false };
-        let mut request = all.clone();
+        let (mut request, mut outage) = (all.clone(), None);
         loop {
             self.prepare_next(order).await?;
             let (caller, deadline) = (self.session.caller.clone().ok_or(Error::NoAuth)?, self.budget.deadline());
@@ -227,6 +227,7 @@ impl Pipeline<'_> {
             }
             let rest = &all.steps[order.answered..];
             if done > 0 {
+                outage = None;
                 // Whatever ended this request early may end the next one too, so that one is not much longer.
                 request = Request { steps: rest[..rest.len().min(4 * done)].into(), ..all.clone() };
             }
@@ -243,10 +244,15 @@ impl Pipeline<'_> {
                     // This also starts a new time budget.
                     self.send_early().await;
                 }
-                Some(failure) => match Error::from(failure) {
-                    error if error.is_transient() && (has_time || done > 0) => sleep(PAUSE).await,
-                    error => return Err(error),
-                },
+                Some(failure) if Error::from(failure).is_transient() && (has_time || done > 0) => {
+                    outage = Some(failure).filter(|failure| *failure != Failure::Overloaded).or(outage);
+                    sleep(PAUSE).await;
+                }
+                // If the time was spent without a leader, that is why the last try came too late.
+                Some(failure @ (Failure::Overloaded | Failure::Contended)) => {
+                    return Err(outage.unwrap_or(failure).into());
+                }
+                Some(failure) => return Err(failure.into()),
             }
         }
     }

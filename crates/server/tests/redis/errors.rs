@@ -74,3 +74,19 @@ fn a_value_that_is_too_large_names_the_bound() {
         assert!(refused.contains("a value may have 1048576 bytes"), "{refused}");
     }
 }
+
+#[test]
+fn a_script_that_waits_for_a_killed_leader_is_not_told_of_an_overload() {
+    let mut cluster = Cluster::start(3);
+    let (key, _) = cluster.create_key(0, "tenant");
+    let leader = cluster.leader();
+    let mut redis = Redis::login_at(cluster.nodes[(leader + 1) % 3].resp, &key);
+    let script = ["EVAL", "return redis.call('INCR', 'n')", "0"];
+    wait_for("a script to run", || (!redis.ask(&script).starts_with('-')).then_some(()));
+    // Without a second survivor no election can end the wait.
+    cluster.kill(leader);
+    cluster.kill((leader + 2) % 3);
+    let mut replies = std::iter::repeat_with(|| redis.ask(&script));
+    let refusal = replies.find(|reply| !reply.starts_with("-ERR outcome unknown")).unwrap();
+    assert!(refusal.starts_with("-MASTERDOWN"), "{refusal}");
+}
