@@ -221,7 +221,7 @@ impl Pipeline<'_> {
         let only_publishes = steps.iter().all(|step| matches!(step, Step::Single(Part::Publish { .. })));
         let store = if only_publishes { Keyspace::Cache } else { database };
         let all = Request { steps, database, store, version, load, has_extra_time: false, published_before: 0 };
-        let mut request = all.clone();
+        let (mut request, mut outage) = (all.clone(), None);
         loop {
             self.prepare_next(order).await?;
             let (caller, deadline) = (self.session.caller.clone().ok_or(Error::NoAuth)?, self.budget.deadline());
@@ -236,6 +236,7 @@ impl Pipeline<'_> {
             }
             let rest = &all.steps[order.answered..];
             if done > 0 {
+                outage = None;
                 // Whatever ended this request early may end the next one too, so that one is not much longer.
                 request = Request { steps: rest[..rest.len().min(4 * done)].into(), ..all.clone() };
             }
@@ -252,10 +253,15 @@ impl Pipeline<'_> {
                     // This also starts a new time budget.
                     self.send_early().await;
                 }
-                Some(failure) => match Error::from(failure) {
-                    error if error.is_transient() && (has_time || done > 0) => sleep(PAUSE).await,
-                    error => return Err(error),
-                },
+                Some(failure) if Error::from(failure).is_transient() && (has_time || done > 0) => {
+                    outage = Some(failure).filter(|failure| *failure != Failure::Overloaded).or(outage);
+                    sleep(PAUSE).await;
+                }
+                // If the time was spent without a leader, that is why the last try came too late.
+                Some(failure @ (Failure::Overloaded | Failure::Contended)) => {
+                    return Err(outage.unwrap_or(failure).into());
+                }
+                Some(failure) => return Err(failure.into()),
             }
         }
     }
