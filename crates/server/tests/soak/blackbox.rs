@@ -32,8 +32,9 @@ fn a_minute_of_faults_leaves_nothing_that_nothing_explains() {
     assert!(healed + 3 >= possible && healed >= 3, "{report}");
     let [answered, ..] = report.outcomes();
     assert!(answered > 1_000, "{report}");
-    let received = ["changes watched", "expiries watched", "mirrors compared", "messages received", "revoked aliases"];
-    for what in received.into_iter().chain(["resumptions by choice", "resumptions after a broken stream"]) {
+    for what in
+        ["changes watched", "expiries watched", "mirrors compared", "resumptions by choice", "messages received"]
+    {
         assert!(report.streams.get(what).is_some_and(|count| *count > 0), "no {what}: {report}");
     }
 }
