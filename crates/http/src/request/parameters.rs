@@ -57,16 +57,18 @@ pub(crate) fn check(query: &str, operation: Operation, payload: &mut Payload) ->
 
 fn permit_unknown(name: &str, operation: Operation) -> Result<(), Error> {
     let known = known(operation);
-    let is_strict = matches!(
-        operation,
-        Operation::GetRaw(_) | Operation::PutRaw(_) | Operation::DeleteRaw(_) | Operation::Watch(_)
-    );
+    let is_strict = matches!(operation, Operation::GetRaw(_) | Operation::PutRaw(_) | Operation::DeleteRaw(_));
     let meant = match NEVER_IGNORED.into_iter().find(|listed| letters(listed).eq(letters(name))) {
         Some(listed) if known.contains(&listed) => listed,
         Some(listed) => {
             return Err(Error::invalid(format!(
                 "This route has no parameter `{listed}`; nothing was done. Remove it, or use a field or header that the route takes"
             )));
+        }
+        // Clients try the parameters of other routes here, such as `key`, which resemble none of these.
+        None if matches!(operation, Operation::Watch(_)) => {
+            let (name, known): (String, _) = (name.chars().take(64).collect(), known.join("`, `"));
+            return Err(Error::invalid(format!("A watch has no parameter {name:?}: it takes `{known}`")));
         }
         None if is_strict => nearest(name, known),
         None => return Ok(()),
