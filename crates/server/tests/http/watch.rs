@@ -259,7 +259,7 @@ fn a_wrong_parameter_is_named() {
         ("exact=true", "", "`prefix`"),
         ("prefix=a&prefix=b", "", "`prefix`"),
         ("prefx=a", "", "`prefix`"),
-        ("key=a", "", "no parameter \\\"key"),
+        ("key=a", "", "has no parameter"),
         ("values=no", "", "`values`"),
         ("snapshot", "", "`snapshot`"),
         ("after=-1", "", "`after`"),
