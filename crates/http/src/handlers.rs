@@ -46,7 +46,7 @@ pub(crate) async fn operate(operation: Operation, call: KnownCall<'_>) -> Result
         Operation::Clear(keyspace) => Box::pin(clear::clear(call, keyspace)),
         Operation::Watch(keyspace) => Box::pin(watch::watch(call, keyspace)),
         Operation::Bump => Box::pin(write::bump(call)),
-        Operation::Ping => return account::ping(&call),
+        Operation::Ping => Box::pin(account::ping(call)),
         Operation::AdminOps => return Ok(monitoring::admin_ops(&call)),
         Operation::Iterate(keyspace, form) => Box::pin(iterate::iterate(call, keyspace, form)),
         Operation::IterateByBody(keyspace, form) => Box::pin(iterate::iterate_by_body(call, keyspace, form)),

@@ -1,5 +1,7 @@
 //! The routes for a caller's own API key: usage, limits and aliases.
 
+use std::time::Duration;
+
 use api::{
     access::{self, GrantAlias, GrantedAlias},
     account::{Limits, MaxLimits, Ping},
@@ -12,6 +14,7 @@ use state::{
     outcome::Rejection,
     rights::Rights,
 };
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     api_keys::{Subject, id_or_hash, max_limits, subject_of},
@@ -20,6 +23,9 @@ use super::{
     secrets::{Issued, issue},
 };
 use crate::{KnownCall, error::Error, response::json::json};
+
+/// How long a ping waits for a feature level that is about to rise.
+const LEVEL_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// `GET /limits`.
 pub(crate) async fn limits(call: KnownCall<'_>) -> Result<Response, Error> {
@@ -31,7 +37,10 @@ pub(crate) async fn limits(call: KnownCall<'_>) -> Result<Response, Error> {
 }
 
 /// `GET /ping`.
-pub(crate) fn ping(call: &KnownCall<'_>) -> Result<Response, Error> {
+pub(crate) async fn ping(call: KnownCall<'_>) -> Result<Response, Error> {
+    // A new cluster serves a moment before its level rises, and clients would take it for an old release.
+    let until = Instant::now() + LEVEL_WAIT_MAX;
+    drop(timeout_at(until, call.call.app.service.await_level(FEATURE_LEVEL_ONCE, until)).await);
     let status = call.call.app.service.values().status();
     let ping = response::Ping {
         status: "ok".to_owned(),
