@@ -40,7 +40,6 @@ mod other_protocol;
 mod stream;
 mod unread;
 
-pub(crate) use endless::Endless;
 use endless::EndlessBody;
 use stream::{Activity, Ended, Watched};
 
@@ -156,7 +155,7 @@ impl Answers<'_> {
             None => self.router.serve(self.peer, request).await,
             Some(reason) => self.router.refuse(reason, request).await,
         };
-        let is_endless = answer.extensions().get::<Endless>().is_some();
+        let is_endless = answer.extensions().get::<crate::response::Endless>().is_some();
         if is_endless || *self.stopping.borrow() {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }

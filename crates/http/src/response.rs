@@ -5,3 +5,7 @@ pub(crate) mod events;
 pub(crate) mod json;
 pub(crate) mod key_page;
 pub(crate) mod value;
+
+/// The response extension that marks a body which may never end.
+#[derive(Clone, Copy)]
+pub(crate) struct Endless;

@@ -10,10 +10,6 @@ use bytes::Buf;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The response extension that marks an endless body.
-#[derive(Clone, Copy)]
-pub(crate) struct Endless;
-
 /// An endless body whose head hyper sends.
 pub(super) struct EndlessBody {
     pub(super) body: Body,

@@ -23,10 +23,8 @@ use service::{
 use state::changes::{Effect, Removal};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    connection::Endless,
-    long_texts::{LongTexts, json_bytes},
-};
+use super::Endless;
+use crate::long_texts::{LongTexts, json_bytes};
 
 /// The most bytes of an event, apart from its key and value.
 const FRAMING_BYTES_MAX: usize = 176;

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::{Args, Command, Error, Handler, PAUSE, Pipeline, REPLIES_BYTES, Special, write_all};
 use crate::{
     executor::Part,
+    executor::PeerMessage,
     pubsub::{Closed, Kind, Mailbox, Question, Subscriptions, Topic},
     words::Words,
 };
@@ -125,7 +126,8 @@ impl Pipeline<'_> {
         let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
         self.redis.service.callers.renew(caller)?;
         let (question, start) = (Question::new(topic, args, caller.scope(), &caller.caller.rights)?, self.out.len());
-        question.ask(self.redis, &mut Writer::new(&mut self.out, self.session.version)).await?;
+        let message = PeerMessage::Census(question.clone()).encode();
+        question.ask(self.redis, message, &mut Writer::new(&mut self.out, self.session.version)).await?;
         let reserved = self.redis.reserve_reply(caller.scope_in_flight(), self.out.len() - start);
         self.unread.extend(reserved.inspect_err(|_| self.out.truncate(start))?);
         Ok(())

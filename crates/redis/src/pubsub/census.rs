@@ -10,7 +10,7 @@ use state::{applied::FEATURE_LEVEL_BULK, ids::ScopeId, rights::Rights};
 use tokio::task::yield_now;
 
 use super::{Kind, MATCH_STEPS_MAX, STEPS_PER_YIELD, hub::Hub, matches};
-use crate::{Redis, commands::Args, errors::Error, executor::PeerMessage, glob};
+use crate::{Redis, errors::Error, glob};
 
 /// How long the other nodes have to answer. A node that is later counts as having no subscribers.
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -41,7 +41,7 @@ type Counts = Option<BTreeMap<ByteBuf, u64>>;
 
 impl Question {
     /// Parses a command, and checks that the caller may read all channels that it asks about.
-    pub(crate) fn new(topic: Topic, args: Args<'_>, scope: ScopeId, rights: &Rights) -> Result<Self, Error> {
+    pub(crate) fn new(topic: Topic, args: &[&[u8]], scope: ScopeId, rights: &Rights) -> Result<Self, Error> {
         let is_permitted = match (topic, &args[2..]) {
             (Topic::NumSub, channels) => channels.iter().all(|channel| rights.may_read(channel)),
             (Topic::Channels | Topic::NumPat, []) => rights.may_read(b""),
@@ -60,12 +60,12 @@ impl Question {
         if is_permitted { Ok(Self { scope, topic, args }) } else { Err(Error::NOT_PERMITTED) }
     }
 
-    /// Asks all nodes, and writes the command's reply.
-    pub(crate) async fn ask(&self, redis: &Redis, reply: &mut Writer<'_>) -> Result<(), Error> {
+    /// Asks all nodes, and writes the command's reply. `message` is this question as a message to a peer.
+    pub(crate) async fn ask(&self, redis: &Redis, message: Opaque, reply: &mut Writer<'_>) -> Result<(), Error> {
         let peers = redis.service.peer_service();
         let mut answers = vec![self.answer(redis).await];
         if peers.has_level(FEATURE_LEVEL_BULK) {
-            let ask = Ask::Execute(PeerMessage::Census(self.clone()).encode());
+            let ask = Ask::Execute(message);
             answers.extend(peers.ask_others(&ask, WAIT_MAX).await.into_iter().filter_map(|told| match told {
                 Told::Executed(Opaque(bytes)) => postcard::from_bytes::<Counts>(&bytes).ok(),
                 _ => None,
