@@ -1,0 +1,98 @@
+// The responses of the HTTP API, as far as the console reads them. docs/api.md describes the fields.
+
+type StoreId = "vs" | "cache";
+
+interface Rights {
+  read: string[];
+  write: string[];
+}
+
+interface Limits {
+  usage: { bytes_on_disk: number; bytes_in_memory: number };
+  max_limits: {
+    bytes_on_disk?: number;
+    bytes_in_memory?: number;
+    rate_per_second_data_limit?: number;
+    cache_when_full?: string;
+  };
+}
+
+interface Entity {
+  key_name: string;
+  key_uuid: string;
+  aliases: string[];
+  expires_at: string | null;
+  usage: Limits;
+}
+
+interface ListedKey {
+  key: string;
+  size: number;
+  revision: number;
+  ttl_ms?: number;
+}
+
+interface Listing {
+  entries: ListedKey[];
+  folders?: string[];
+  next?: string;
+}
+
+interface Counts {
+  requests: number;
+  bytes_in: number;
+  bytes_out: number;
+  hits: number;
+  misses: number;
+  evictions: number;
+  refusals: Record<string, number>;
+  latency_p50_us?: number;
+  latency_p99_us?: number;
+}
+
+interface Traffic {
+  key_uuid: string;
+  total: Counts;
+  minutes?: Counts[];
+}
+
+interface TenantStats {
+  tenants: Traffic[];
+  nodes: number;
+  nodes_answered: number;
+}
+
+interface Member {
+  role: string;
+  lag?: number | null;
+}
+
+interface ClusterNode {
+  node: string;
+  address: string;
+  reachable: boolean;
+  version?: string | null;
+  values: Member;
+  cache?: Member | null;
+}
+
+interface Health {
+  node: string;
+  is_ready: boolean;
+  disk_free_bytes?: number;
+  disk_size_bytes?: number;
+  certificates: { listener: string; expires_at: string }[];
+}
+
+interface ClusterStatus {
+  node: string;
+  leader?: string | null;
+  cache_leader?: string | null;
+  cache_generation: number;
+  nodes: ClusterNode[];
+  outdated_nodes: string[];
+  backup_every_ms: number | null;
+  last_backup: { age_ms: number; bytes: number } | null;
+  attention: { level: "error" | "warning"; message: string; node?: string }[];
+  health: Health[];
+}

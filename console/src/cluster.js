@@ -1,0 +1,131 @@
+// The Cluster screen: what needs attention, then the leaders and the last backup, then each node.
+/** @import { Child } from "./dom.js" */
+/** @import { Session } from "./session.js" */
+import { div, h, render, span } from "./dom.js";
+import { bytes, date, duration, plural, words } from "./format.js";
+import { keepFresh } from "./tasks.js";
+import { badge, facts, loading, meter, notice, pageHead, tile } from "./widgets.js";
+
+const REFRESH_MS = 3000;
+
+/** @type {(session: Session, signal: AbortSignal) => import("./main.js").Screen} */
+export function clusterScreen({ client }, signal) {
+  const [errors, content] = [div("slot"), div("stack cluster", loading())];
+  keepFresh(signal, errors, async () => {
+    /** @type {ClusterStatus} */
+    const status = await client.json("admin/cluster/status", { signal }).catch((error) => {
+      render(content); // An old "all is well" must not stay on the screen.
+      throw error;
+    });
+    const nodes = status.nodes.toSorted((a, b) => a.address.localeCompare(b.address, "en", { numeric: true }));
+    render(
+      content,
+      attention(status),
+      div("tiles", summary(status)),
+      div(
+        "nodes",
+        nodes.map((node) => nodeCard(status, node)),
+      ),
+    );
+    return REFRESH_MS;
+  });
+  return { element: div("stack", pageHead("Cluster", `As the node at ${location.host} sees it`), errors, content) };
+}
+
+/** @param {ClusterStatus} status */
+function attention(status) {
+  const items = status.attention.map(({ level, message }) => notice(level, message));
+  return h(
+    "section",
+    { class: "attention", "aria-label": "Needs attention" },
+    items.length > 0 ? items : notice("ok", "Nothing needs attention."),
+  );
+}
+
+/** @param {ClusterStatus} status */
+function summary({
+  nodes,
+  leader,
+  cache_leader: cacheLeader,
+  cache_generation: generation,
+  last_backup: backup,
+  backup_every_ms: everyMs,
+}) {
+  const reachable = nodes.filter((node) => node.reachable).length;
+  const name = (/** @type {string | null | undefined} */ id) => (id ? span("mono name", id) : span("alarming", "None"));
+  const schedule = everyMs === null ? "No schedule: set backup_every" : `Scheduled every ${duration(everyMs)}`;
+  return [
+    tile(
+      "Nodes",
+      [String(reachable), " ", span("hint", `of ${nodes.length}`)],
+      div("hint", reachable === nodes.length ? "All responding" : `${nodes.length - reachable} not responding`),
+    ),
+    tile("Value Store leader", name(leader), div("hint", nodes.find((node) => node.node === leader)?.address)),
+    tile("Cache leader", name(cacheLeader), div("hint", `Generation ${generation}`)),
+    tile(
+      "Last backup",
+      backup ? `${duration(backup.age_ms)} ago` : "None",
+      div("hint", backup && `${bytes(backup.bytes)} · `, schedule),
+    ),
+  ];
+}
+
+/** @type {(member: Member | null | undefined, isReachable: boolean) => Child} */
+function membership(member, isReachable) {
+  if (!member) return span("muted", "Not a member");
+  if (member.role === "leader") return badge("Leader", isReachable ? "accent" : undefined);
+  const lag =
+    typeof member.lag !== "number"
+      ? "lag unknown"
+      : member.lag > 0
+        ? `${plural(member.lag, "entry", "entries")} behind`
+        : "no lag";
+  return [span("hint", lag), " ", badge(words(member.role))];
+}
+
+/** @param {Health} [health] */
+function disk(health) {
+  const [free, size] = [health?.disk_free_bytes, health?.disk_size_bytes];
+  if (free === undefined || size === undefined) return "–";
+  return [bytes(free), " ", span("hint", `of ${bytes(size)}`), meter(size - free, size)];
+}
+
+/** @param {Health} [health] */
+function certificates(health) {
+  if (!health) return "–";
+  if (health.certificates.length === 0) return span("muted", "No TLS");
+  return health.certificates.map(({ listener, expires_at: end }) => {
+    const hasEnded = Date.parse(end) <= Date.now();
+    return div(
+      hasEnded ? "alarming" : "",
+      span("hint", `${words(listener)}, ${hasEnded ? "ended" : "until"} `),
+      date(end),
+    );
+  });
+}
+
+/** @type {(status: ClusterStatus, node: ClusterNode) => HTMLElement} */
+function nodeCard(status, node) {
+  const health = status.health.find((item) => item.node === node.node);
+  const state = !node.reachable
+    ? badge("Not responding", "error")
+    : health?.is_ready
+      ? badge("Ready", "ok")
+      : badge("Not ready", "warning");
+  const where = [node.address, node.node === status.node && "serves this console"].filter(Boolean).join(" · ");
+  return h(
+    "section",
+    { class: "card padded stack node", "data-id": node.node, "aria-label": `Node ${node.node}` },
+    div("detail-head", div("", h("h2", { class: "mono" }, node.node), h("p", { class: "hint" }, where)), state),
+    facts([
+      ["Value Store", membership(node.values, node.reachable)],
+      ["Cache", membership(node.cache, node.reachable)],
+      ["Free disk", disk(health)],
+      [
+        "Version",
+        [status.outdated_nodes.includes(node.node) && badge("Outdated", "warning"), " ", node.version ?? "–"],
+      ],
+      ["Certificates", certificates(health)],
+    ]),
+  );
+}

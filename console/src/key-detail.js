@@ -1,0 +1,98 @@
+// The selected key: its figures, its value and its actions.
+/** @import { Folder } from "./keys.js" */
+/** @import { Entry } from "./store.js" */
+import { hasCode } from "./client.js";
+import { copy } from "./clipboard.js";
+import { openDialog } from "./dialog.js";
+import { div, h, render } from "./dom.js";
+import { bytes, duration, printable } from "./format.js";
+import { icon } from "./icons.js";
+import { editKey } from "./key-editor.js";
+import { mayWrite } from "./session.js";
+import { everySecond, keepFresh } from "./tasks.js";
+import { valueView } from "./value.js";
+import { button, empty, facts, loading, toast } from "./widgets.js";
+
+/** The watch reports changes sooner. This interval matters only while the watch is down. */
+const REFRESH_MS = 30_000;
+
+/**
+ * @param {HTMLElement} element
+ * @param {Folder} folder
+ * @param {string} key
+ * @param {AbortSignal} signal
+ * @returns {() => void} Reads the key again.
+ */
+export function showKey(element, folder, key, signal) {
+  const [errors, summary, value] = [div("slot"), div("stack slot", loading()), div("slot")];
+  const close = h(
+    "a",
+    { class: "button quiet", href: folder.link(folder.prefix), "aria-label": "Close" },
+    icon("close"),
+  );
+  const title = div("detail-head", h("h2", { class: "mono" }, printable(key)), close);
+  element.replaceChildren(div("padded stack", title, errors, summary, value));
+  /** @type {Entry | undefined} */
+  let entry;
+
+  everySecond(signal, () => entry?.expiresAtMs && render(summary, describe(folder, entry)));
+  return keepFresh(signal, errors, async () => {
+    const shownRevision = entry?.revision;
+    entry = await folder.store.read(key, signal);
+    render(
+      summary,
+      entry
+        ? describe(folder, entry)
+        : empty("search", "This key does not exist", "It may have been deleted, or it expired."),
+    );
+    if (entry?.revision !== shownRevision) value.replaceChildren(...(entry ? [valueView(entry)] : []));
+    return REFRESH_MS;
+  });
+}
+
+/** @type {(folder: Folder, entry: Entry) => HTMLElement[]} */
+function describe(folder, entry) {
+  const isWritable = mayWrite(folder.session, entry.key);
+  return [
+    facts([
+      ["Size", bytes(entry.value.length)],
+      ["Revision", String(entry.revision)],
+      ["Time left", entry.expiresAtMs === undefined ? "No expiry" : duration(entry.expiresAtMs - performance.now())],
+    ]),
+    div(
+      "actions",
+      isWritable && button("Edit", () => editKey(folder, entry), { symbol: "edit" }),
+      button("Copy as curl", () => copyCommand(folder.store.curl(entry.key)), { symbol: "copy" }),
+      isWritable && button("Delete", () => deleteKey(folder, entry), { kind: "danger", symbol: "trash" }),
+    ),
+  ];
+}
+
+/** @param {string} command */
+async function copyCommand(command) {
+  if (await copy(command)) return toast("Copied. The command reads your key from $INSIDB_API_KEY.");
+  const advice = h("p", {}, "The browser denied access to the clipboard. Copy the command from here.");
+  openDialog({ title: "Copy as curl", body: [advice, h("code", { class: "secret" }, command)] });
+}
+
+/** @type {(folder: Folder, entry: Entry) => void} */
+function deleteKey(folder, entry) {
+  async function run() {
+    try {
+      await folder.store.delete(entry);
+    } catch (error) {
+      if (!hasCode(error, "precondition_failed")) throw error;
+      throw new Error("Somebody else changed this key, so it was not deleted. Cancel to see the change.", {
+        cause: error,
+      });
+    } finally {
+      folder.refresh();
+    }
+    dialog.close();
+    location.hash = folder.link(folder.prefix);
+    toast("Key deleted");
+  }
+  const name = h("code", {}, printable(entry.key));
+  const body = h("p", {}, name, ` and its value will be deleted from the ${folder.store.name}. This cannot be undone.`);
+  const dialog = openDialog({ title: "Delete this key?", body, action: { label: "Delete key", destroys: true, run } });
+}

@@ -1,0 +1,47 @@
+// Finds the largest keys under a prefix. The server has no index by size, so this reads every key's size, page by page.
+/** @import { Folder } from "./keys.js" */
+import { openDialog } from "./dialog.js";
+import { div, h, render, span } from "./dom.js";
+import { bytes, plural, printable } from "./format.js";
+import { failure, meter } from "./widgets.js";
+
+const PAGE_KEYS = 1000;
+const SHOWN_KEYS = 10;
+
+/** @param {Folder} folder */
+export async function showLargest({ store, prefix, linkToKey }) {
+  const [progress, results, errors] = [h("p", { class: "muted" }, "Scanning…"), div("slot"), div("slot")];
+  const title = `Largest keys in ${prefix ? printable(prefix) : `the ${store.name}`}`;
+  const { close, signal } = openDialog({ title, body: [progress, results, errors], isWide: true });
+  /** @type {ListedKey[]} */
+  let largest = [];
+  let [keyCount, valueBytes] = [0, 0];
+  /** @type {string | undefined} */
+  let after;
+
+  /** @param {ListedKey} entry */
+  const row = ({ key, size }) =>
+    h(
+      "li",
+      { "data-id": key },
+      h("a", { class: "mono name", href: linkToKey(key), onclick: close }, printable(key)),
+      span("number", bytes(size)),
+      meter(size, largest[0]?.size ?? size),
+    );
+
+  try {
+    do {
+      const { entries, next } = await store.list({ prefix, after, limit: PAGE_KEYS }, signal);
+      after = next;
+      keyCount += entries.length;
+      valueBytes += entries.reduce((sum, entry) => sum + entry.size, 0);
+      largest = [...largest, ...entries].sort((a, b) => b.size - a.size).slice(0, SHOWN_KEYS);
+      const found = `${plural(keyCount, "key")} with ${bytes(valueBytes)} of values`;
+      render(progress, after === undefined ? `${found}, subfolders included.` : `Scanning… ${found} so far.`);
+      render(results, keyCount > 0 && h("ol", { class: "ranking" }, largest.map(row)));
+    } while (after !== undefined && progress.isConnected);
+  } catch (error) {
+    render(progress, `The scan stopped after ${plural(keyCount, "key")}.`);
+    render(errors, failure(error));
+  }
+}

@@ -1,0 +1,134 @@
+// One page of a folder. The server groups the keys into folders, so a page costs the same however many keys there are.
+/** @import { Child } from "./dom.js" */
+/** @import { Folder } from "./keys.js" */
+import { h, render, span } from "./dom.js";
+import { bytes, duration, plural, printable } from "./format.js";
+import { icon } from "./icons.js";
+import { editKey } from "./key-editor.js";
+import { mayWrite } from "./session.js";
+import { folderOf } from "./store.js";
+import { everySecond, keepFresh, restartable } from "./tasks.js";
+import { button, empty, pager } from "./widgets.js";
+
+const PAGE_ROWS = 50;
+/** The watch reports changes sooner. This interval matters only while the watch is down. */
+const REFRESH_MS = 30_000;
+
+/**
+ * @param {HTMLElement} element
+ * @param {HTMLElement} errors
+ * @param {Folder} folder
+ * @param {() => string} selectedKey
+ * @param {AbortSignal} signal
+ */
+export function showList(element, errors, folder, selectedKey, signal) {
+  const nextPage = restartable(signal);
+  /** @type {{listing: Listing, afters: string[], readAtMs: number, changed: ListedKey[]} | undefined} */
+  let page;
+  let refresh = () => {};
+
+  /** @param {string[]} afters The `after` of every page up to the wanted one. The first page has none. */
+  function turnTo(afters) {
+    const pageSignal = nextPage();
+    element.ariaBusy = "true";
+    refresh = keepFresh(pageSignal, errors, async () => {
+      const request = { prefix: folder.prefix, after: afters.at(-1), limit: PAGE_ROWS, delimiter: "/" };
+      const listing = await folder.store.list(request, pageSignal).catch((error) => {
+        if (!page && !pageSignal.aborted) render(element); // The rows still belong to the previous folder.
+        throw error;
+      });
+      const before = page?.afters === afters ? page.listing.entries : undefined;
+      const changed = before
+        ? listing.entries.filter((entry) => !before.some((old) => old.revision === entry.revision))
+        : [];
+      page = { listing, afters, changed, readAtMs: performance.now() };
+      element.ariaBusy = null;
+      redraw();
+      if (!before) element.querySelector(".scroll")?.scrollTo(0, 0);
+      return REFRESH_MS;
+    });
+  }
+
+  function redraw() {
+    if (!page) return;
+    const { listing, afters, changed, readAtMs } = page;
+    const { entries, folders = [], next } = listing;
+    if (entries.length + folders.length + afters.length === 0) return render(element, nothingHere(folder));
+    const ageMs = performance.now() - readAtMs;
+    const rows = [
+      ...folders.map((prefix) => folderRow(folder, prefix, nameIn(folder, prefix))),
+      ...entries.map((entry) => keyRow(folder, entry, ageMs, entry.key === selectedKey(), changed.includes(entry))),
+    ];
+    const summary = [
+      (afters.length > 0 || next) && `Page ${afters.length + 1}`,
+      folders.length > 0 && plural(folders.length, "folder"),
+      entries.length > 0 && plural(entries.length, "key"),
+    ];
+    const toPrevious = afters.length > 0 && (() => turnTo(afters.slice(0, -1)));
+    const toNext = next !== undefined && (() => turnTo([...afters, next]));
+    render(element, table(rows), pager(summary.filter(Boolean).join(" · "), toPrevious, toNext));
+  }
+
+  turnTo([]);
+  everySecond(signal, () => page?.listing.entries.some((entry) => entry.ttl_ms !== undefined) && redraw());
+  return { refresh: () => refresh(), redraw };
+}
+
+/**
+ * Lists the prefixes that a restricted API key may read, in place of a folder that it may not list.
+ * @type {(element: HTMLElement, errors: HTMLElement, folder: Folder) => ReturnType<typeof showList>}
+ */
+export function showPermitted(element, errors, folder) {
+  const { read, write } = folder.session.rights;
+  const rows = [...new Set([...read, ...write])].sort().map((prefix) => folderRow(folder, prefix, prefix));
+  element.ariaBusy = null;
+  render(errors);
+  render(element, table(rows), pager("This API key may read only these prefixes.", false, false));
+  return { refresh() {}, redraw() {} };
+}
+
+/** @type {(folder: Folder, key: string) => string} */
+const nameIn = ({ prefix }, key) => key.slice(folderOf(prefix).length) || key;
+
+/** @param {Child} rows */
+function table(rows) {
+  const titles = [h("th", {}, "Name"), h("th", { class: "number" }, "Size"), h("th", { class: "number" }, "Time left")];
+  const content = h("table", { class: "rows key-rows" }, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, rows));
+  return h("div", { class: "scroll", "data-id": "table" }, content);
+}
+
+/** @type {(folder: Folder, prefix: string, name: string) => HTMLElement} */
+function folderRow({ link }, prefix, name) {
+  const anchor = h("a", { class: "row-link mono", href: link(prefix) }, icon("folder"), span("name", printable(name)));
+  return h("tr", { "data-id": `folder ${prefix}` }, h("td", { colspan: 3 }, anchor));
+}
+
+/** @type {(folder: Folder, entry: ListedKey, ageMs: number, isSelected: boolean, isChanged: boolean) => HTMLElement} */
+function keyRow(folder, { key, size, ttl_ms: ttlMs }, ageMs, isSelected, isChanged) {
+  const target = { href: folder.link(folder.prefix, key), "aria-current": isSelected && "true" };
+  return h(
+    "tr",
+    { "data-id": `key ${key}`, class: isChanged && "changed" },
+    h(
+      "td",
+      {},
+      h("a", { class: "row-link mono", ...target }, icon("keys"), span("name", printable(nameIn(folder, key)))),
+    ),
+    h("td", { class: "number muted" }, bytes(size)),
+    h("td", { class: "number muted" }, ttlMs === undefined ? "–" : duration(ttlMs - ageMs)),
+  );
+}
+
+/** @param {Folder} folder */
+function nothingHere(folder) {
+  const { session, store, prefix } = folder;
+  if (prefix)
+    return empty(
+      "search",
+      "No keys with this prefix",
+      "Shorten the prefix, or try the other store. Upper and lower case differ.",
+    );
+  const create = mayWrite(session, prefix) && button("Create a key", () => editKey(folder), { symbol: "plus" });
+  const advice = "Keys appear here as soon as they are written. A slash in a name makes a folder.";
+  return empty("folder", `The ${store.name} is empty`, advice, create);
+}

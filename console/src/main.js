@@ -1,0 +1,75 @@
+// The console's entry point.
+//
+// 1. An API key comes from the sign-in form or from the URL's fragment, and becomes a session.
+// 2. The fragment then selects one of the session's screens.
+// 3. A screen loads its data until its signal is aborted. Signing out aborts everything, and drops the API key.
+/** @import { ScreenId, Session } from "./session.js" */
+import { clusterScreen } from "./cluster.js";
+import { div, h, render, span } from "./dom.js";
+import { printable, words } from "./format.js";
+import { icon } from "./icons.js";
+import { keysScreen } from "./keys.js";
+import { currentRoute, href, takeApiKey } from "./route.js";
+import { signInPage } from "./sign-in.js";
+import { restartable } from "./tasks.js";
+import { tenantsScreen } from "./tenants.js";
+import { badge, brand, button, moveThroughRows, toasts } from "./widgets.js";
+
+/** @typedef {{element: HTMLElement, show?: (parameters: URLSearchParams) => void}} Screen */
+
+/** @type {Record<ScreenId, (session: Session, signal: AbortSignal) => Screen>} */
+const SCREENS = { keys: keysScreen, tenants: tenantsScreen, cluster: clusterScreen };
+const nextPage = restartable(new AbortController().signal);
+
+/** @param {{apiKey?: string, reason?: string}} start */
+function showSignIn(start) {
+  const signal = nextPage();
+  document.title = "Sign in · InsiDB";
+  document.body.replaceChildren(signInPage(start, (session) => signal.aborted || showConsole(session)));
+  document.querySelector("input")?.focus();
+}
+
+/** @param {Session} session */
+function showConsole(session) {
+  const signal = nextPage();
+  const nextScreen = restartable(signal);
+  const nav = h("nav", { "aria-label": "Screens" });
+  const main = h("main", { tabindex: -1, onkeydown: moveThroughRows });
+  /** @type {{id: ScreenId, screen: Screen} | undefined} */
+  let current;
+
+  function follow() {
+    const route = currentRoute();
+    const id = session.screens.find((screen) => screen === route.screen) ?? session.screens[0];
+    if (current?.id !== id) {
+      current = { id, screen: SCREENS[id](session, nextScreen()) };
+      main.replaceChildren(current.screen.element);
+      document.title = `${words(id)} · InsiDB`;
+      const link = (/** @type {ScreenId} */ to) =>
+        h("a", { href: href(to), "aria-current": to === id && "page" }, icon(to), words(to));
+      render(nav, session.screens.map(link));
+    }
+    current.screen.show?.(route.parameters);
+  }
+
+  function signOut() {
+    history.replaceState(null, "", location.pathname);
+    showSignIn({});
+  }
+
+  session.client.onUnauthorized = () => {
+    if (!signal.aborted) showSignIn({ reason: "Your API key has expired or was revoked. Sign in with a valid key." });
+  };
+  const who = session.name !== session.role && span("name", printable(session.name));
+  const account = div("account", who, badge(words(session.role)), button("Sign out", signOut, { kind: "quiet" }));
+  document.body.replaceChildren(h("header", { class: "top" }, div("top-row", brand(), nav, account)), main, toasts);
+  toasts.replaceChildren();
+  addEventListener("hashchange", follow, { signal });
+  follow();
+}
+
+addEventListener("hashchange", () => {
+  const apiKey = takeApiKey();
+  if (apiKey !== undefined) showSignIn({ apiKey });
+});
+showSignIn({ apiKey: takeApiKey() });

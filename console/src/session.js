@@ -1,0 +1,69 @@
+// Finds out whose API key it is, and so which screens it may see. A tenant's key is not tried on an admin route while
+// the cluster is available, because that would be an event in the audit log.
+import { ApiError, Client, hasCode } from "./client.js";
+
+/** @typedef {"keys" | "tenants" | "cluster"} ScreenId */
+
+/**
+ * @typedef {object} Session
+ * @property {Client} client
+ * @property {string} name
+ * @property {"tenant" | "observer" | "admin" | "root" | "operator"} role `operator` if the cluster could not tell which.
+ * @property {[ScreenId, ...ScreenId[]]} screens
+ * @property {Rights} rights
+ */
+
+/** @type {Rights} */
+const NO_RIGHTS = { read: [], write: [] };
+const REFUSED =
+  "The node does not accept this API key. Check that it is complete, and has not expired or been revoked.";
+
+/** @type {(apiKey: string) => Promise<Session>} */
+export async function openSession(apiKey) {
+  if (!/^[!-~]+$/.test(apiKey)) throw new Error(REFUSED);
+  const client = new Client(apiKey);
+  try {
+    return await identify(client);
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    if (error.status === 401) throw new Error(REFUSED, { cause: error });
+    // A node without a quorum still reports the cluster's status, which is when an operator needs it most.
+    if (error.status !== 503 || !(await client.json("admin/cluster/status").catch(() => false))) throw error;
+    return { client, name: "", role: "operator", screens: ["cluster"], rights: NO_RIGHTS };
+  }
+}
+
+/** @type {(client: Client) => Promise<Session>} */
+async function identify(client) {
+  /** @type {[{entity: string}, Limits | undefined, {rights: Rights} | undefined]} */
+  const [{ entity: name }, limits, access] = await Promise.all([
+    client.json("ping"),
+    client.json("limits").catch(ignore("forbidden")),
+    client.json("rights").catch(ignore("forbidden")),
+  ]);
+  const rights = access?.rights ?? NO_RIGHTS;
+  client.rateLimit = limits?.max_limits.rate_per_second_data_limit ?? Infinity;
+  if (client.rateLimit !== Infinity) return { client, name, role: "tenant", screens: ["keys"], rights };
+
+  /** @type {{operators: {name: string, role: "observer" | "admin"}[]} | undefined} */
+  const list = await client.json("admin/operators/list").catch(ignore("route_not_found"));
+  if (limits) return { client, name, role: "root", screens: list ? ["keys", "tenants", "cluster"] : ["keys"], rights };
+  if (!list) throw new Error("An operator's key works only on the private listener. Open the console there.");
+  const role = list.operators.find((operator) => operator.name === name)?.role ?? "observer";
+  return { client, name, role, screens: ["tenants", "cluster"], rights };
+}
+
+/** @type {(code: string) => (error: unknown) => undefined} */
+const ignore = (code) => (error) => {
+  if (!hasCode(error, code)) throw error;
+};
+
+/** @type {(session: Session, key: string) => boolean} */
+export const mayWrite = ({ rights }, key) => rights.write.some((prefix) => key.startsWith(prefix));
+
+/** @type {(session: Session, key: string) => boolean} */
+export const mayRead = (session, key) =>
+  mayWrite(session, key) || session.rights.read.some((prefix) => key.startsWith(prefix));
+
+/** @param {Session} session */
+export const mayAdminister = ({ role }) => role === "admin" || role === "root";

@@ -1,0 +1,147 @@
+// The page of one tenant. It answers "why is this tenant slow, or refused?", and offers the changes that help.
+/** @import { Child } from "./dom.js" */
+/** @import { Session } from "./session.js" */
+import { hasCode } from "./client.js";
+import { div, h, render, span } from "./dom.js";
+import { bytes, count, date, latency, printable, words } from "./format.js";
+import { icon } from "./icons.js";
+import { href } from "./route.js";
+import { mayAdminister } from "./session.js";
+import { keepFresh } from "./tasks.js";
+import {
+  changeExpiry,
+  deleteTenant,
+  editLimits,
+  isExpired,
+  isRevoked,
+  revokeKey,
+  rotateKey,
+  WHEN_FULL,
+} from "./tenant-dialogs.js";
+import { chart, peak, reasons, usageTiles } from "./usage.js";
+import { badge, button, empty, facts, loading, pageHead } from "./widgets.js";
+
+const REFRESH_MS = 5000;
+
+/** @type {Record<string, string>} */
+const ADVICE = {
+  rate_limited: "The tenant exceeded its rate limit. Raise the limit, or slow the client down.",
+  quota_exceeded: "A write did not fit the quota. Raise the quota, or delete keys.",
+  forbidden: "The rights of the API key or alias do not cover the request.",
+  key_expired: "A client still uses an API key that has expired or was revoked.",
+  too_large: "A key, value or response exceeded its maximum size.",
+  invalid: "The request was malformed. The client's error message names the cause.",
+  overloaded: "A node had too many requests in flight.",
+  node_full: "A node ran out of disk space or memory. See the Cluster screen.",
+  unavailable: "The cluster had no leader or no quorum. See the Cluster screen.",
+};
+
+/** @param {Entity} entity */
+export const statusBadge = (entity) => isExpired(entity) && badge(isRevoked(entity) ? "Revoked" : "Expired", "error");
+
+/** @type {(session: Session, id: string, signal: AbortSignal) => HTMLElement} */
+export function tenantPage(session, id, signal) {
+  const { client } = session;
+  const [errors, content] = [div("slot"), div("stack", loading())];
+  const refresh = keepFresh(signal, errors, async () => {
+    try {
+      /** @type {{entity: Entity}} */
+      const { entity } = await client.json("admin/insight/entity", { json: { key_uuid: id }, signal });
+      /** @type {TenantStats} */
+      const stats = await client.json("admin/insight/stats", { query: { key_uuid: entity.key_uuid }, signal });
+      render(content, describe(session, entity, stats.tenants[0], refresh));
+    } catch (error) {
+      if (!hasCode(error, "api_key_not_found")) throw error;
+      const gone = empty("search", "This tenant does not exist", "It may have been deleted. Go back to the list.");
+      render(content, pageHead("Tenant", id), div("card", gone));
+    }
+    return REFRESH_MS;
+  });
+  return div("stack", h("a", { class: "back", href: href("tenants") }, icon("back"), "All tenants"), errors, content);
+}
+
+/** @type {(title: string, ...content: Child[]) => HTMLElement} */
+const panel = (title, ...content) => h("section", { class: "card padded stack" }, h("h2", {}, title), ...content);
+
+/** @type {(session: Session, entity: Entity, traffic: Traffic | undefined, refresh: () => void) => HTMLElement[]} */
+function describe(session, entity, traffic, refresh) {
+  /** @type {(label: string, dialog: typeof editLimits, kind?: "danger") => HTMLElement | false} */
+  const action = (label, dialog, kind) =>
+    mayAdminister(session) && button(label, () => dialog(session.client, entity, refresh), { kind });
+  const limits = entity.usage.max_limits;
+  const limitsPanel = panel(
+    "Limits",
+    facts([
+      ["Value Store quota", bytes(limits.bytes_on_disk ?? 0)],
+      ["Cache quota", bytes(limits.bytes_in_memory ?? 0)],
+      ["Rate limit", `${count(limits.rate_per_second_data_limit ?? 0)} per second`],
+      ["When the Cache is full", WHEN_FULL[limits.cache_when_full ?? "refuse"]],
+    ]),
+    div("actions slot", action("Edit limits", editLimits)),
+  );
+  const keyPanel = panel(
+    "API key",
+    facts([
+      ["Status", statusBadge(entity) || badge("Active", "ok")],
+      ["Aliases", count(entity.aliases.length)],
+      ["Expiry", isRevoked(entity) ? "–" : entity.expires_at ? date(entity.expires_at) : "Never"],
+    ]),
+    div(
+      "actions slot",
+      isExpired(entity)
+        ? action("Reinstate", changeExpiry)
+        : [action("Rotate", rotateKey), action("Change expiry", changeExpiry), action("Revoke", revokeKey, "danger")],
+      action("Delete", deleteTenant, "danger"),
+    ),
+  );
+  return [
+    pageHead(printable(entity.key_name), span("mono", entity.key_uuid)),
+    div("tiles", usageTiles(entity.usage, traffic)),
+    div(
+      "panes",
+      div("stack", trafficPanel(traffic), refusalsPanel(traffic?.total)),
+      div("stack", limitsPanel, keyPanel),
+    ),
+  ];
+}
+
+/** @param {Traffic} [traffic] */
+function trafficPanel(traffic) {
+  const title = "Requests by the minute";
+  if (!traffic?.total.requests)
+    return panel(title, h("p", { class: "muted" }, "This tenant sent no data requests in the last hour."));
+  const { total, minutes = [] } = traffic;
+  const reads = total.hits + total.misses;
+  const legend = span("legend", span("dot accent"), "Served", span("dot error"), "Refused");
+  return panel(
+    title,
+    div(
+      "",
+      div("axis hint", span("", `Peak: ${count(peak(minutes))} a minute`), legend),
+      chart(minutes, "large"),
+      div("axis hint", span("", "1 hour ago"), span("", "30 min"), span("", "now")),
+    ),
+    facts([
+      ["Median latency", latency(total.latency_p50_us)],
+      ["p99 latency", latency(total.latency_p99_us)],
+      ["Hit rate", reads > 0 ? `${Math.floor((100 * total.hits) / reads)} %` : "–"],
+      ["Evictions", count(total.evictions)],
+      ["Received", bytes(total.bytes_in)],
+      ["Sent", bytes(total.bytes_out)],
+    ]),
+  );
+}
+
+/** @param {Counts} [total] */
+function refusalsPanel(total) {
+  const items = reasons(total).map(([reason, number]) =>
+    h(
+      "li",
+      {},
+      div("", h("strong", {}, words(reason)), h("p", { class: "hint" }, ADVICE[reason])),
+      span("number alarming", count(number)),
+    ),
+  );
+  const none = h("p", { class: "muted" }, "No request was refused in the last hour.");
+  return panel("Refusals by reason", items.length > 0 ? h("ul", { class: "reasons" }, items) : none);
+}

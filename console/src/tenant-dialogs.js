@@ -1,0 +1,215 @@
+// The dialogs that create a tenant, and change or end its API key.
+//
+// A dialog that issues a secret keeps one idempotency key while it is open. If a response is lost and the user tries again,
+// the server returns the same secret and does not rotate twice.
+/** @import { Client } from "./client.js" */
+import { hasCode, newIdempotencyKey } from "./client.js";
+import { copy } from "./clipboard.js";
+import { openDialog } from "./dialog.js";
+import { div, h, render } from "./dom.js";
+import { field, quantityField, select } from "./fields.js";
+import { BYTE_UNITS, bytes, date, plural, printable } from "./format.js";
+import { href } from "./route.js";
+import { button, notice, toast } from "./widgets.js";
+
+/** @typedef {(client: Client, entity: Entity, onChange: () => void) => void} TenantDialog */
+
+/** Revoking sets an expiry in the past. A fixed date does not depend on the browser's clock, and can be recognized. */
+const REVOKED_AT = "2000-01-01T00:00:00Z";
+
+/** @type {Record<string, string>} */
+export const WHEN_FULL = { refuse: "Refuse writes", evict: "Evict old keys" };
+
+/** @param {Entity} entity */
+export const isExpired = ({ expires_at: at }) => at !== null && Date.parse(at) <= Date.now();
+
+/** @param {Entity} entity */
+export const isRevoked = ({ expires_at: at }) => at !== null && Date.parse(at) === Date.parse(REVOKED_AT);
+
+/** @type {(client: Client, path: string, json: object) => Promise<Response>} */
+const change = (client, path, json) => client.send(`admin/${path}`, { json, idempotencyKey: newIdempotencyKey() });
+
+/** @param {Entity} entity */
+const nameOf = (entity) => h("strong", {}, printable(entity.key_name));
+
+/** @param {string | null} initial */
+function expiryField(initial) {
+  const input = h("input", { type: "datetime-local", max: "9999-12-31T00:00" });
+  if (initial)
+    input.valueAsNumber = Math.floor(Date.parse(initial) / 60_000 - new Date(initial).getTimezoneOffset()) * 60_000;
+  return {
+    element: field("Expiry", input, "In your local time. Leave it empty for a key that never expires."),
+    value: () => (input.value ? new Date(input.value).toISOString() : null),
+  };
+}
+
+/** @type {(title: string, secret: string, remark: string) => void} */
+function showSecret(title, secret, remark) {
+  const result = h("span", { class: "muted", role: "status" });
+  const copySecret = async () =>
+    render(result, (await copy(secret)) ? "Copied" : "Select the key and copy it yourself.");
+  const body = [
+    notice("warning", "Copy the API key now. It is shown only this once."),
+    h("code", { class: "secret" }, secret),
+    div("copy-row", button("Copy API key", copySecret, { kind: "primary", symbol: "copy" }), result),
+    h("p", { class: "muted" }, remark),
+  ];
+  openDialog({ title, body, dismiss: "Done", loss: "The API key cannot be shown again." });
+}
+
+/** @type {(client: Client, onChange: () => void) => void} */
+export function createTenant(client, onChange) {
+  const idempotencyKey = newIdempotencyKey();
+  const name = h("input", { required: true, spellcheck: "false", autocapitalize: "off" });
+  const expiry = expiryField(null);
+  async function run() {
+    const json = { key_name: name.value, expires_at: expiry.value() ?? undefined };
+    const { key } = await client.json("admin/api/create", { json, idempotencyKey });
+    dialog.close();
+    onChange();
+    showSecret(
+      `API key of ${printable(name.value)}`,
+      key,
+      "The tenant starts with the default limits. Open it to change them.",
+    );
+  }
+  const body = [field("Name", name, "Usually the application that will use the key."), expiry.element];
+  const dialog = openDialog({ title: "New tenant", body, action: { label: "Create", run } });
+}
+
+/** @type {TenantDialog} */
+export function editLimits(client, entity, onChange) {
+  const { usage, max_limits: before } = entity.usage;
+  const disk = quantityField(
+    "Value Store quota",
+    BYTE_UNITS,
+    before.bytes_on_disk ?? 0,
+    `${bytes(usage.bytes_on_disk)} in use`,
+  );
+  const memory = quantityField(
+    "Cache quota",
+    BYTE_UNITS,
+    before.bytes_in_memory ?? 0,
+    `${bytes(usage.bytes_in_memory)} in use`,
+  );
+  const rate = h("input", { type: "number", min: 0, required: true, value: before.rate_per_second_data_limit });
+  const whenFull = select(WHEN_FULL, before.cache_when_full);
+  async function run() {
+    const after = {
+      bytes_on_disk: disk.value(),
+      bytes_in_memory: memory.value(),
+      rate_per_second_data_limit: rate.valueAsNumber,
+      cache_when_full: whenFull.value,
+    };
+    // Unchanged limits are left out, so that another operator's change to them survives.
+    const changed = Object.entries(after).filter(([name, value]) => value !== Reflect.get(before, name));
+    if (changed.length === 0) return;
+    await change(client, "limits/set", { key_uuid: entity.key_uuid, limits: Object.fromEntries(changed) });
+    onChange();
+    toast("Limits saved");
+  }
+  const body = [
+    disk.element,
+    memory.element,
+    field("Rate limit", rate, "Requests per second, for the whole cluster. 0 refuses every data request."),
+    field(
+      "When the Cache is full",
+      whenFull,
+      "With eviction, the next write deletes keys until the Cache fits its quota.",
+    ),
+  ];
+  openDialog({ title: `Limits of ${printable(entity.key_name)}`, body, action: { label: "Save", run } });
+}
+
+/** @type {TenantDialog} */
+export function rotateKey(client, entity, onChange) {
+  const idempotencyKey = newIdempotencyKey();
+  const grace = select({ 0: "Now", 3600000: "In 1 hour", 86400000: "In 1 day", 604800000: "In 7 days" }, "3600000");
+  const aliases = h("input", { type: "checkbox" });
+  async function run() {
+    const json = { key_uuid: entity.key_uuid, grace_ms: Number(grace.value), delete_aliases: aliases.checked };
+    const { key, former_expires_at: end } = await client.json("admin/api/rotate", { json, idempotencyKey });
+    dialog.close();
+    onChange();
+    showSecret(
+      `New API key of ${printable(entity.key_name)}`,
+      key,
+      end ? `The old key works until ${date(end)}.` : "The old key no longer works.",
+    );
+  }
+  const body = [
+    h(
+      "p",
+      {},
+      nameOf(entity),
+      " gets a new secret, and keeps its data and limits. A secret from before an earlier rotation stops working now.",
+    ),
+    field("The old key stops working", grace),
+    h("label", { class: "check" }, aliases, "Delete all aliases too. Do this if the key has leaked."),
+  ];
+  const dialog = openDialog({ title: "Rotate this API key?", body, action: { label: "Rotate key", run } });
+}
+
+/** @type {TenantDialog} */
+export function changeExpiry(client, entity, onChange) {
+  const wasExpired = isExpired(entity);
+  const expiry = expiryField(wasExpired ? null : entity.expires_at);
+  async function run() {
+    await change(client, "api/expiry", { key_uuid: entity.key_uuid, expires_at: expiry.value() });
+    onChange();
+    toast(wasExpired ? "API key reinstated" : "Expiry saved");
+  }
+  const warning =
+    wasExpired &&
+    h(
+      "p",
+      {},
+      "The secret and aliases of ",
+      nameOf(entity),
+      " will work again. If they have leaked, rotate the key right afterwards.",
+    );
+  const action = { label: wasExpired ? "Reinstate key" : "Save", run };
+  openDialog({
+    title: wasExpired ? "Reinstate this API key?" : "Change the expiry",
+    body: [warning, expiry.element],
+    action,
+  });
+}
+
+/** @type {TenantDialog} */
+export function revokeKey(client, entity, onChange) {
+  async function run() {
+    await change(client, "api/expiry", { key_uuid: entity.key_uuid, expires_at: REVOKED_AT });
+    onChange();
+    toast("API key revoked");
+  }
+  const body = h(
+    "p",
+    {},
+    "The API key of ",
+    nameOf(entity),
+    " and its aliases stop working at once. The data is kept, and you can reinstate the key.",
+  );
+  openDialog({ title: "Revoke this API key?", body, action: { label: "Revoke key", destroys: true, run } });
+}
+
+/** @type {TenantDialog} */
+export function deleteTenant(client, entity) {
+  const confirmation = h("input", { required: true, autocomplete: "off", spellcheck: "false", autocapitalize: "off" });
+  async function run() {
+    if (confirmation.value.trim() !== printable(entity.key_name).trim())
+      throw new Error("The name differs. Type it exactly as it is shown above.");
+    await change(client, "api/delete", { key_uuid: entity.key_uuid }).catch((error) => {
+      if (!hasCode(error, "api_key_not_found")) throw error; // A retry finds the key already deleted.
+    });
+    location.hash = href("tenants");
+    toast("Tenant deleted");
+  }
+  const { usage } = entity.usage;
+  const losses = `its API key, ${plural(entity.aliases.length, "alias", "aliases")} and ${bytes(usage.bytes_on_disk + usage.bytes_in_memory)} of data`;
+  const body = [
+    h("p", {}, nameOf(entity), ` will be deleted with ${losses}. This cannot be undone.`),
+    field("Type the tenant's name to confirm", confirmation),
+  ];
+  openDialog({ title: "Delete this tenant?", body, action: { label: "Delete tenant", destroys: true, run } });
+}

@@ -1,0 +1,97 @@
+// The columns of the list of tenants: what each shows, and how it sorts.
+/** @import { Child } from "./dom.js" */
+import { div, h, span } from "./dom.js";
+import { bytes, count, latency, printable } from "./format.js";
+import { href } from "./route.js";
+import { statusBadge } from "./tenant-detail.js";
+import { chart, mainReason, refused } from "./usage.js";
+import { meter } from "./widgets.js";
+
+/** @typedef {Entity & {total?: Counts}} Tenant */
+/** @typedef {"name" | "disk" | "memory" | "requests" | "refused" | "latency"} ColumnId */
+/** @typedef {{column: ColumnId, isReversed: boolean}} Order */
+
+/**
+ * @typedef {object} Column
+ * @property {string} title
+ * @property {(tenant: Tenant) => number} rank The highest comes first. Ties are ordered by name.
+ * @property {(tenant: Tenant, traffic?: Traffic) => Child} cell
+ */
+
+/** @type {(title: string, quota: "bytes_on_disk" | "bytes_in_memory") => Column} */
+const quotaColumn = (title, quota) => ({
+  title,
+  rank: ({ usage }) => usage.usage[quota] / Math.max(1, usage.max_limits[quota] ?? 0),
+  cell({ usage }) {
+    const [used, limit] = [usage.usage[quota], usage.max_limits[quota] ?? 0];
+    return [div("", bytes(used), " ", span("hint", `of ${bytes(limit)}`)), meter(used, limit)];
+  },
+});
+
+/** @type {Record<ColumnId, Column>} */
+export const COLUMNS = {
+  name: {
+    title: "Name",
+    rank: () => 0,
+    cell: (tenant) => [
+      h(
+        "a",
+        { class: "row-link", href: href("tenants", { id: tenant.key_uuid }) },
+        span("name", printable(tenant.key_name)),
+      ),
+      div("hint", span("mono", tenant.key_uuid.slice(0, 8)), " ", statusBadge(tenant)),
+    ],
+  },
+  disk: quotaColumn("Value Store", "bytes_on_disk"),
+  memory: quotaColumn("Cache", "bytes_in_memory"),
+  requests: {
+    title: "Requests",
+    rank: ({ total }) => total?.requests ?? 0,
+    cell: ({ total }, traffic) =>
+      div("with-chart", span("", count(total?.requests ?? 0)), chart(traffic?.minutes ?? [], "small")),
+  },
+  refused: {
+    title: "Refused",
+    rank: ({ total }) => refused(total),
+    cell: ({ total }) => [
+      div(refused(total) > 0 ? "alarming" : "muted", count(refused(total))),
+      div("hint", mainReason(total)),
+    ],
+  },
+  latency: {
+    title: "p99 latency",
+    rank: ({ total }) => total?.latency_p99_us ?? 0,
+    cell: ({ total }) => latency(total?.latency_p99_us),
+  },
+};
+
+const collator = new Intl.Collator("en", { numeric: true });
+
+/** @type {(tenants: Tenant[], order: Order) => Tenant[]} */
+export function sorted(tenants, { column, isReversed }) {
+  const ranked = tenants.map((tenant) => ({ tenant, rank: COLUMNS[column].rank(tenant) }));
+  ranked.sort(
+    (a, b) => (isReversed ? -1 : 1) * (b.rank - a.rank || collator.compare(a.tenant.key_name, b.tenant.key_name)),
+  );
+  return ranked.map(({ tenant }) => tenant);
+}
+
+/** @type {(tenants: Tenant[], charts: Map<string, Traffic>, order: Order, sortBy: (column: ColumnId) => void) => HTMLElement} */
+export function tenantTable(tenants, charts, order, sortBy) {
+  const columns = /** @type {[ColumnId, Column][]} */ (Object.entries(COLUMNS));
+  const direction = (order.column === "name") === order.isReversed ? "descending" : "ascending";
+  const titles = columns.map(([id, { title }]) =>
+    h(
+      "th",
+      { "aria-sort": id === order.column && direction },
+      h("button", { type: "button", onclick: () => sortBy(id) }, title),
+    ),
+  );
+  const rows = tenants.map((tenant) => {
+    const cells = columns.map(([, { title, cell }]) =>
+      h("td", { "data-title": title }, cell(tenant, charts.get(tenant.key_uuid))),
+    );
+    return h("tr", { "data-id": tenant.key_uuid }, cells);
+  });
+  return h("table", { class: "rows tenant-rows" }, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, rows));
+}

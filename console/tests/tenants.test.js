@@ -1,0 +1,118 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { audit, button, confirm, field, link, MARKUP, see, setUp } from "./browser.js";
+
+const world = setUp();
+const names = (page) => page.getByRole("table").getByRole("link").allTextContents();
+const secret = (page) =>
+  page
+    .getByRole("dialog")
+    .getByText(/^insi_/)
+    .textContent();
+const statusOf = (key) => world.cluster.nodes[0].as(key).status("ping");
+
+async function openTenants(t) {
+  const page = await world.signIn(t, world.cluster.root.key);
+  await link(page, "Tenants").click();
+  return page;
+}
+
+test("an operator finds a refused tenant, and raises its quota", async (t) => {
+  const tenant = await world.cluster.tenant("cramped", { bytes_on_disk: 1024, bytes_in_memory: 1_000_001 });
+  const write = { key: "big", value: "x".repeat(2000) };
+  assert.equal(await tenant.status("vs", write), 400);
+  const page = await openTenants(t);
+  await see(page.getByRole("row", { name: "cramped" }), "Quota exceeded");
+  await page.getByRole("img", { name: "at most 1" }).waitFor();
+  await audit(page);
+  await link(page, "cramped").click();
+  await see(page, "A write did not fit the quota");
+  await audit(page);
+  await button(page, "Edit limits").click();
+  await audit(page);
+  await world.cluster.root.call("admin/limits/set", {
+    key_uuid: tenant.id,
+    limits: { rate_per_second_data_limit: 77 },
+  });
+  await field(page, "Value Store quota").fill("1.5");
+  await field(page, "Unit of Value Store quota").selectOption("MiB");
+  await confirm(page, "Save");
+  await see(page, "of 1.5 MiB");
+  const limits = {
+    bytes_on_disk: 1_572_864,
+    bytes_in_memory: 1_000_001,
+    rate_per_second_data_limit: 77,
+    cache_when_full: "refuse",
+  };
+  assert.deepEqual((await tenant.call("limits")).max_limits, limits);
+  assert.equal(await tenant.status("vs", write), 200);
+});
+
+test("a key with markup in its name is created, rotated, revoked, reinstated and deleted", async (t) => {
+  const page = await openTenants(t);
+  await button(page, "New tenant").click();
+  await field(page, "Name").fill(MARKUP);
+  await confirm(page, "Create");
+  const first = await secret(page);
+  assert.equal(await statusOf(first), 200);
+  await audit(page);
+  await confirm(page, "Done");
+  await link(page, MARKUP).click();
+
+  await button(page, "Rotate").click();
+  await field(page, "The old key stops working").selectOption("Now");
+  await confirm(page, "Rotate key");
+  const second = await secret(page);
+  await confirm(page, "Done");
+  assert.deepEqual([await statusOf(first), await statusOf(second)], [401, 200]);
+  await page.getByText(second).waitFor({ state: "detached" });
+
+  await button(page, "Revoke").click();
+  assert.equal(await statusOf(second), 200);
+  await confirm(page, "Revoke key");
+  assert.equal(await statusOf(second), 401);
+  await button(page, "Reinstate").click();
+  await confirm(page, "Reinstate key");
+  assert.equal(await statusOf(second), 200);
+
+  await button(page, "Delete").click();
+  await field(page, "Type the tenant's name to confirm").fill("another");
+  await button(page, "Delete tenant").click();
+  await see(page.getByRole("alert"), "The name differs");
+  await audit(page);
+  await field(page, "Type the tenant's name to confirm").fill(MARKUP);
+  await confirm(page, "Delete tenant");
+  await page.getByRole("heading", { name: "Tenants", exact: true }).waitFor();
+  await link(page, MARKUP).waitFor({ state: "detached" });
+  assert.equal(await statusOf(second), 401);
+});
+
+test("a rotation whose response is lost is not made twice", async (t) => {
+  const tenant = await world.cluster.tenant("unlucky");
+  const page = await openTenants(t);
+  const loseResponse = (route) => route.fetch().then(() => route.abort());
+  await page.route("**/admin/api/rotate", loseResponse, { times: 1 });
+  await link(page, "unlucky").click();
+  await button(page, "Rotate").click();
+  await confirm(page, "Rotate key");
+  // A second rotation would have ended the first secret's grace period.
+  assert.deepEqual([await statusOf(tenant.key), await statusOf(await secret(page))], [200, 200]);
+});
+
+test("a list of more tenants than one request returns is searched, sorted and paged", async (t) => {
+  for (let start = 0; start < 1050; start += 50) {
+    await Promise.all(Array.from({ length: 50 }, (_, i) => world.cluster.tenant(`team-${start + i}`)));
+  }
+  await (await world.cluster.tenant("team-busy")).set("key", "value");
+  const page = await openTenants(t);
+  await field(page, "Search by name or ID").fill("TEAM-");
+  await see(page, /^1–25 of 1,051 tenants$/);
+  assert.deepEqual((await names(page)).slice(0, 3), ["team-busy", "team-0", "team-1"]);
+  await button(page, "Name").click();
+  await button(page, "Next").click();
+  assert.equal((await names(page))[0], "team-25");
+  await button(page, "Name").click();
+  assert.deepEqual((await names(page)).slice(0, 2), ["team-busy", "team-1049"]);
+  await field(page, "Search by name or ID").fill("nobody");
+  await see(page, "No tenant matches");
+});
