@@ -1,0 +1,85 @@
+import httpx
+import pytest
+from servers import Cluster, forward, stand_in
+
+
+@pytest.mark.parametrize("urls", ["", [], "127.0.0.1:8080", "ftp://127.0.0.1", "http://a:b@127.0.0.1", "http://[::"])
+def test_a_wrong_url_is_refused_at_once(connect, urls):
+    with pytest.raises(ValueError, match="URL"):
+        connect(urls, "key")
+
+
+@pytest.mark.parametrize("api_key", ["", "a\nb", "ключ"])
+def test_a_wrong_api_key_is_refused_at_once(connect, dead_url, api_key):
+    with pytest.raises(ValueError, match="API key"):
+        connect(dead_url, api_key)
+
+
+def test_all_nodes_are_tried(connect, node, key, dead_url, fails):
+    db = connect(f"{dead_url}, {node.urls[0]}/db/api/v1/", key)
+    assert db.values.bump("n") == 1
+    assert fails("unreachable", connect(dead_url, key, tries_max=2).values.set, "a", "1").is_retry_safe
+    db.close()
+    fails("closed", db.values.get, "n")
+
+
+def test_a_404_of_a_wrong_url_is_not_a_missing_key(connect, node, key, fails):
+    fails("route_not_found", connect(node.admin_urls, key).values.get, "a")
+    with stand_in(lambda _: httpx.Response(404, html="<h1>Not found</h1>")) as url:
+        fails("unexpected_answer", connect(url, key).values.get, "a")
+    with stand_in(lambda _: httpx.Response(200, html="<h1>Welcome</h1>")) as url:
+        fails("unexpected_answer", connect(url, key).values.set, "a", "1")
+        fails("unexpected_answer", connect(url, key).values.watch)
+
+
+@pytest.mark.parametrize("instead", [None, httpx.Response(502)], ids=["closed", "bad-gateway"])
+def test_a_write_whose_answer_is_lost_is_applied_once(connect, node, key, fails, instead):
+    statuses = []
+
+    def lose_answers(request):
+        response = forward(request, node.urls[0])
+        if "Idempotency-Key" not in request.headers:
+            return response
+        statuses.append(response.status_code)
+        return instead
+
+    with stand_in(lose_answers) as url:
+        assert connect([url, *node.urls], key).values.bump("n") == 1
+        assert connect([url, *node.urls], key).values.setnx("a", "1") == 2
+        assert statuses == [200, 200]
+        db = connect(url, key, tries_max=2)
+        assert not fails("outcome_unknown", db.values.bump, "n").is_retry_safe
+        assert db.values.get("n") == "2"
+        # The lock's token shows that the write was applied.
+        assert db.values.lock("lock", wait_ms=0).revision == db.values.entry("lock").revision
+
+
+def test_a_refused_retry_leaves_the_outcome_unknown(connect, node, key, fails):
+    answers = [None, httpx.Response(429, json={"code": "rate_limited", "detail": "Too many requests"})]
+    with stand_in(lambda request: forward(request, node.urls[0]) if request.method == "GET" else answers.pop(0)) as url:
+        fails("outcome_unknown", connect(url, key).values.set, "a", "1")
+    assert answers == []
+
+
+def test_no_write_goes_to_a_cluster_that_ignores_idempotency_keys(connect, fails):
+    methods = []
+    with stand_in(lambda request: methods.append(request.method) or httpx.Response(200, json={"status": "ok"})) as url:
+        fails("upgrade_unfinished", connect(url, "key").values.bump, "n")
+    assert methods == ["GET"]
+
+
+@pytest.fixture(scope="module")
+def tls_node(tmp_path_factory):
+    with Cluster(tmp_path_factory.mktemp("tls"), tls=True) as node:
+        yield node
+
+
+def test_tls(connect, tls_node, fails):
+    key = tls_node.new_key()
+    error = fails("unreachable", connect(tls_node.urls, key, tries_max=1).ping)
+    assert "CERTIFICATE_VERIFY_FAILED" in error.message
+    db = connect(tls_node.urls, key, ca_file=tls_node.ca_file)
+    with db.values.mirror() as mirror:
+        view = mirror.view()
+        db.values.set("a", "1")
+        assert mirror.changed(view)["a"].value == db.values.get("a") == "1"
