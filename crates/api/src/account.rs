@@ -11,6 +11,7 @@ use crate::{
 
 /// The policy for a write to the Cache that would exceed the API key's `bytes_in_memory`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum CacheWhenFull {
@@ -23,15 +24,16 @@ pub enum CacheWhenFull {
 
 /// New limits. An absent field leaves its limit unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct LimitsPatch {
-    /// As in [`crate::request::LimitsPatch`].
+    /// Quota in the Value Store, in bytes.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub bytes_on_disk: Option<i64>,
-    /// As in [`crate::request::LimitsPatch`].
+    /// Quota in the Cache, in bytes.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub bytes_in_memory: Option<i64>,
-    /// As in [`crate::request::LimitsPatch`].
+    /// Data operations per second.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub rate_per_second_data_limit: Option<i64>,
     /// Whether a write refuses or evicts when the Cache quota is used up.
@@ -41,6 +43,7 @@ pub struct LimitsPatch {
 
 /// Changes an API key's limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct SetLimits {
     /// The API key's secret.
@@ -56,6 +59,7 @@ pub struct SetLimits {
 
 /// Limits; all absent for the root key, which has none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct MaxLimits {
     /// Quotas and rate.
@@ -76,7 +80,7 @@ answer! {
     }
 }
 answer! {
-    /// One API key, as operators see it. The fields are those of [`response::Entity`].
+    /// One API key, as operators see it.
     Entity {
         /// The API key's name.
         key_name: String,

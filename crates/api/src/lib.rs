@@ -11,5 +11,6 @@ pub mod operating;
 pub mod path;
 pub mod request;
 pub mod response;
+pub mod stats;
 pub mod watch;
 pub mod write;

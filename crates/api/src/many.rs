@@ -6,6 +6,7 @@ use crate::request::present;
 
 /// A key with its value, revision and time to live.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Entry {
     /// The key.
@@ -16,6 +17,9 @@ pub struct Entry {
     /// The value in base64 (RFC 4648, section 4), if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_base64: Option<String>,
+    /// The value's length in bytes. It replaces the value in an iterate with `values=false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
     /// The revision at which it was last written.
     pub revision: u64,
     /// The remaining time to live, in milliseconds. Absent if the key never expires.
@@ -25,6 +29,7 @@ pub struct Entry {
 
 /// The response to a get of several keys: one entry for each requested key, in order, from one consistent snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Entries {
     /// `None` for a key that is absent.
@@ -33,38 +38,50 @@ pub struct Entries {
 
 /// One page of the entries whose keys have a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Page {
     /// The entries, in the byte order of their keys.
     pub entries: Vec<Entry>,
-    /// Present if more entries follow. Pass it as `after` to get the next page.
+    /// With a `delimiter`: the prefixes under which further keys lie, in byte order. Each ends with the delimiter.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub folders: Vec<String>,
+    /// Present if more entries or folders follow. Pass it as `after` to get the next page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
 /// The body of an iterate request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Iterate {
-    /// As in [`crate::request::Iterate`].
+    /// The prefix of the keys to list.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// As in [`crate::request::Iterate`].
+    /// How many keys to skip.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
-    /// As in [`crate::request::Iterate`].
+    /// The most keys to return: 1 to 1,000.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
-    /// As in [`crate::request::Iterate`].
+    /// Start after this key.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// Whether to return a [`Page`] of entries instead of only the keys.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub entries: Option<bool>,
+    /// With `entries`: lists keys that have this text after the prefix as folders, and skips their contents.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub delimiter: Option<String>,
+    /// With `entries`: `false` returns the size of each value instead of the value.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub values: Option<bool>,
 }
 
 /// The result of one step of a clear.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Cleared {
     /// How many keys it deleted.
@@ -77,6 +94,7 @@ pub struct Cleared {
 
 /// The response to a successful batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Written {
     /// The store's counter of accepted writes in the caller's scope.
@@ -87,6 +105,7 @@ pub struct Written {
 
 /// The result of one write of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct WriteResult {
     /// bump: the new value.
@@ -101,7 +120,7 @@ impl Entry {
     /// Builds an entry without a value. The caller then sets `value` or `value_base64`.
     #[must_use]
     pub fn new(key: String, revision: u64, ttl_ms: Option<u64>) -> Self {
-        Self { key, value: None, value_base64: None, revision, ttl_ms }
+        Self { key, value: None, value_base64: None, size: None, revision, ttl_ms }
     }
 }
 
@@ -117,7 +136,7 @@ impl Page {
     /// Builds the response from its entries.
     #[must_use]
     pub fn new(entries: Vec<Entry>, next: Option<String>) -> Self {
-        Self { entries, next }
+        Self { entries, folders: Vec::new(), next }
     }
 }
 

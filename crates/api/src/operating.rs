@@ -1,4 +1,4 @@
-//! The responses about reloads, backups and upgrades.
+//! The responses about reloads, backups, upgrades and health.
 
 use serde::{Deserialize, Serialize};
 
@@ -29,18 +29,92 @@ answer! {
     }
 }
 answer! {
-    /// The cluster as one node sees it.
-    ClusterStatus {
-        /// The cluster's nodes and leaders.
-        #[serde(flatten)]
+    /// The expiry of a TLS certificate.
+    Certificate {
+        /// The listener that uses it: `public`, `private` or `peer`.
+        listener: String,
+        /// When it expires, as RFC 3339.
+        expires_at: String,
+    }
+}
+answer! {
+    /// The operational state of one node.
+    NodeHealth {
+        /// The node's id.
+        node: String,
+        /// Whether the node serves both stores.
+        is_ready: bool,
+        /// Whether its last reload of settings and certificates has failed.
+        has_reload_failed: bool,
+        /// The free bytes on the disk of its data directory.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        disk_free_bytes: Option<u64>,
+        /// The size of that disk, in bytes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        disk_size_bytes: Option<u64>,
+        /// Its TLS certificates.
+        certificates: Vec<Certificate>,
+    }
+}
+
+/// How urgent a problem is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Level {
+    /// Requests fail, or the cluster has lost redundancy.
+    Error,
+    /// The problem can become an error.
+    Warning,
+}
+
+answer! {
+    /// A problem that needs an operator.
+    Attention {
+        /// How urgent it is.
+        level: Level,
+        /// The problem, and the next step.
+        message: String,
+        /// The id of the node, if it concerns one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        node: Option<String>,
+    }
+}
+
+/// The cluster as one node sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ClusterStatus {
+    /// The cluster's nodes and leaders.
+    #[serde(flatten)]
+    pub cluster: response::Cluster,
+    /// The nodes that need a restart or an upgrade: a different binary is installed on them, or another node runs a
+    /// later release.
+    #[serde(default)]
+    pub outdated_nodes: Vec<String>,
+    /// The time between scheduled backups, in milliseconds; `null` if the node that answers has no schedule.
+    pub backup_every_ms: Option<u64>,
+    /// The newest scheduled backup; `null` before the first.
+    pub last_backup: Option<LastBackup>,
+    /// The health of each node that has reported it.
+    #[serde(default)]
+    pub health: Vec<NodeHealth>,
+    /// The problems that need an operator, errors first.
+    #[serde(default)]
+    pub attention: Vec<Attention>,
+}
+
+impl ClusterStatus {
+    /// Builds the response without `health` and `attention`.
+    #[must_use]
+    pub fn new(
         cluster: response::Cluster,
-        /// The nodes that need a restart or an upgrade: a different binary is installed on them, or another node runs a
-        /// later release.
-        #[serde(default)]
         outdated_nodes: Vec<String>,
-        /// The time between scheduled backups, in milliseconds; `null` if the node that answers has no schedule.
         backup_every_ms: Option<u64>,
-        /// The newest scheduled backup; `null` before the first.
         last_backup: Option<LastBackup>,
+    ) -> Self {
+        Self { cluster, outdated_nodes, backup_every_ms, last_backup, health: Vec::new(), attention: Vec::new() }
     }
 }

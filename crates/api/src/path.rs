@@ -1,5 +1,5 @@
-//! The paths of the routes, relative to [`BASE`]. The health checks and the metrics are also served without that
-//! prefix.
+//! The paths of the routes, relative to [`BASE`]. The health checks, the metrics and the OpenAPI description are
+//! also served without that prefix.
 
 /// The prefix of every route.
 pub const BASE: &str = "/db/api/v1";
@@ -34,6 +34,8 @@ pub const GET: &str = "/get";
 
 /// The caller's usage and limits.
 pub const LIMITS: &str = "/limits";
+/// The caller's requests, refusals and latency.
+pub const STATS: &str = "/stats";
 /// Returns the caller's name, the node's id and the leader's id.
 pub const PING: &str = "/ping";
 /// Makes an alias.
@@ -69,6 +71,8 @@ pub const ADMIN_ENTITY: &str = "/admin/insight/entity";
 pub const ADMIN_ENTITIES: &str = "/admin/insight/entities";
 /// Returns the API key to which an alias belongs.
 pub const ADMIN_ENTITY_BY_ALIAS: &str = "/admin/insight/entity_by_alias";
+/// The requests, refusals and latency of each tenant.
+pub const ADMIN_STATS: &str = "/admin/insight/stats";
 /// Operations per second.
 pub const ADMIN_OPS: &str = "/admin/metrics/ops";
 /// Streams a backup of the Value Store.
@@ -98,3 +102,5 @@ pub const LIVEZ: &str = "/livez";
 pub const READYZ: &str = "/readyz";
 /// Prometheus metrics; needs no key.
 pub const METRICS: &str = "/metrics";
+/// The OpenAPI description of all routes; needs no key.
+pub const OPENAPI: &str = "/openapi.json";

@@ -43,6 +43,7 @@ macro_rules! body {
     ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
         pub struct $name { $($(#[$field_doc])* pub $field: $type,)* }
     };
 }
@@ -93,6 +94,7 @@ body! {
 
 /// The body of an iterate request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Iterate {
     /// The prefix of the keys to list.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
@@ -110,6 +112,7 @@ pub struct Iterate {
 
 /// Makes an API key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CreateKey {
     /// The API key's name.
     pub key_name: String,
@@ -121,6 +124,7 @@ pub struct CreateKey {
 /// Identifies an API key by exactly one of its secret and its public id. Routes use different field names for the
 /// secret, and all are accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct WhichKey {
     /// The API key's secret.
     #[serde(
@@ -139,6 +143,7 @@ pub struct WhichKey {
 /// New limits. An absent field leaves its limit unchanged. The fields are signed, so that the error for a negative
 /// number can name the field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LimitsPatch {
     /// Quota in the Value Store, in bytes.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
@@ -153,6 +158,7 @@ pub struct LimitsPatch {
 
 /// Changes a key's limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SetLimits {
     /// The API key's secret.
     #[serde(default, deserialize_with = "present", alias = "key", skip_serializing_if = "Option::is_none")]
@@ -167,6 +173,7 @@ pub struct SetLimits {
 
 /// Requests one page of the list of API keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Entities {
     /// How many API keys to skip.
     #[serde(default)]
@@ -178,6 +185,7 @@ pub struct Entities {
 
 /// `POST /admin/cluster/add`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ClusterAdd {
     /// The node's peer address, as `host:port`.
     pub address: String,
@@ -185,6 +193,7 @@ pub struct ClusterAdd {
 
 /// `POST /admin/cluster/remove`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ClusterRemove {
     /// The node's id, as `/admin/cluster/status` shows it.
     pub node: String,
@@ -192,6 +201,7 @@ pub struct ClusterRemove {
 
 /// `POST /admin/cluster/transfer`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ClusterTransfer {
     /// The id of the new leader. The default is the responsive voter, other than the leader, with the most up-to-date
     /// log.

@@ -8,6 +8,7 @@ macro_rules! body {
     ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* }) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
         pub struct $name { $($(#[$field_doc])* pub $field: $type,)* }
     };
 }
@@ -38,6 +39,7 @@ body! {
 
 /// Limits; all absent for the root key, which has none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MaxLimits {
     /// Quota in the Value Store, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -147,6 +149,7 @@ body! {
 
 /// Operations per second, over the last seconds, by route class.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Ops {
     /// Value Store operations per second.
     pub op_vs: f64,
@@ -173,6 +176,7 @@ pub struct Problem {
 
 /// A member's role in its Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "MemberRole"))]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// Accepts writes and replicates them.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The `data` of an `entry`, `set`, `touch` or `delete` event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Change {
     /// The key, if it is UTF-8.

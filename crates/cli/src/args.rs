@@ -7,6 +7,7 @@ use clap::{Args as ClapArgs, CommandFactory, FromArgMatches, Parser, Subcommand}
 use crate::failure::Failure;
 use crate::{
     alias, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators, output, ping, store,
+    top,
 };
 
 const NOTES: &str = "\
@@ -128,6 +129,12 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Limits(limits::Command),
 
+    /// Show the busiest tenants, with their refusals and latency; needs the root key or an operator's key, and
+    /// --admin-url
+    ///
+    /// On a terminal, the table is refreshed every 2 s until Ctrl-C.
+    Top(top::Command),
+
     /// Manage aliases: additional API keys for the same data
     #[command(subcommand)]
     Alias(alias::Command),
@@ -181,6 +188,7 @@ impl Command {
             Self::Values(_)
             | Self::Cache(_)
             | Self::Limits(limits::Command::Show { key: None })
+            | Self::Top(top::Command { own: true, .. })
             | Self::Alias(_)
             | Self::Lock(_)
             | Self::Ping(_)
@@ -189,6 +197,7 @@ impl Command {
             | Self::Completions(_) => Listener::Public,
             Self::Keys(_)
             | Self::Limits(_)
+            | Self::Top(_)
             | Self::Cluster(_)
             | Self::Backup(_)
             | Self::Operators(_)

@@ -34,6 +34,7 @@ mod session;
 mod settings;
 mod size;
 mod store;
+mod top;
 mod transfer;
 mod watch;
 mod writes;

@@ -5,7 +5,9 @@ use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
 use crate::output::Output;
 use crate::settings::Settings;
-use crate::{alias, backup, bench, cluster, completions, keys, limits, lock, login, operators, ping, reload, store};
+use crate::{
+    alias, backup, bench, cluster, completions, keys, limits, lock, login, operators, ping, reload, store, top,
+};
 
 /// The settings, input and output of a command.
 pub(crate) struct Session {
@@ -33,6 +35,7 @@ async fn dispatch(command: Command, session: &mut Session) -> Result<Exit, Failu
         Command::Cache(command) => store::run_cache(command, session).await,
         Command::Keys(command) => keys::run(command, session).await,
         Command::Limits(command) => limits::run(command, session).await,
+        Command::Top(command) => top::run(command, session).await,
         Command::Alias(command) => alias::run(command, session).await,
         Command::Cluster(command) => cluster::run(command, session).await,
         Command::Backup(command) => backup::run(command, session).await,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::{access, account, operating, path, request, response};
+use api::{access, account, operating, path, request, response, stats};
 use reqwest::Method;
 
 use crate::backup::Backup;
@@ -321,6 +321,15 @@ impl Admin {
                 Err(Error::UnexpectedAnswer { node: success.node, status: success.status, reason: "but not in UTF-8" })
             }
         }
+    }
+
+    /// The statistics of the `limit` busiest tenants over the last 1 to 60 `minutes`, summed over the nodes.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn stats(&self, minutes: u32, limit: usize) -> Result<stats::Stats, Error> {
+        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_STATS);
+        self.client.read_json(&call.query("minutes", minutes.to_string()).query("limit", limit.to_string())).await
     }
 
     /// The answering node's operations per second.

@@ -70,6 +70,15 @@ impl Client {
         self.read_json(&Call::new(Listener::Public, Effect::Read, Method::GET, path::LIMITS)).await
     }
 
+    /// The caller's requests, refusals and latency in each of the last 1 to 60 `minutes`, summed over the nodes.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn stats(&self, minutes: u32) -> Result<api::stats::OwnStats, Error> {
+        let call = Call::new(Listener::Public, Effect::Read, Method::GET, path::STATS);
+        self.read_json(&call.query("minutes", minutes.to_string())).await
+    }
+
     /// As [`Client::limits`], and includes the Cache's eviction policy.
     ///
     /// # Errors

@@ -1,14 +1,19 @@
 //! The state that all HTTP requests share.
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use service::{Service, backups::Backups};
 use state::api_keys::Limits;
 
 use crate::{
     cors::Origins,
+    error::Error,
     long_texts::LongTexts,
     request::{body::BodyBounds, id::RequestIds},
+    routes::Listener,
     settings::Settings,
 };
 
@@ -26,6 +31,10 @@ pub struct App {
     pub watches_max: usize,
     /// The origins whose web pages may call the public listener.
     pub cors_origins: Arc<Origins>,
+    /// Whether the public listener serves the console too.
+    pub has_public_console: bool,
+    /// The most tenants that have metrics of their own.
+    pub metrics_tenants_max: usize,
     /// Makes backups.
     pub backups: Arc<Backups>,
     /// The time between scheduled backups, in milliseconds.
@@ -36,4 +45,22 @@ pub struct App {
     pub is_draining: AtomicBool,
     /// Generates request ids.
     pub request_ids: RequestIds,
+}
+
+impl App {
+    /// The readiness checks that need no request to another node.
+    pub(crate) fn check_readiness(&self) -> Result<(), Error> {
+        if self.is_draining.load(Ordering::Relaxed) {
+            return Err(Error::Draining);
+        }
+        self.service.check_cache_vote()?;
+        self.service.callers.check_shares()?;
+        // Check the lease last, so that the result is fresh. Without a lease the node refuses data requests.
+        Ok(self.service.callers.check_lease()?)
+    }
+
+    /// Whether the listener serves the console.
+    pub(crate) fn has_console(&self, listener: Listener) -> bool {
+        listener == Listener::Private || self.has_public_console
+    }
 }

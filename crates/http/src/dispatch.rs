@@ -10,7 +10,7 @@ use crate::{
     error::ConnectionRefusal,
     layers::{self, Admission},
     path::Path,
-    routes::{Listener, routes},
+    routes::{Listener, console_routes, routes},
 };
 
 /// The routes of one listener. It looks up a request's path, and passes the request to `layers::answer`.
@@ -24,7 +24,8 @@ impl Router {
     /// Builds the router for `listener`.
     pub fn new(app: Arc<App>, listener: Listener) -> Self {
         let mut paths = FxHashMap::<String, Path>::default();
-        for route in routes().into_iter().filter(|route| route.listener == listener) {
+        let console = if app.has_console(listener) { console_routes(listener) } else { Vec::new() };
+        for route in routes().into_iter().chain(console).filter(|route| route.listener == listener) {
             paths.entry(route.path.clone()).or_default().add(route);
         }
         Self { app, listener, paths }

@@ -18,6 +18,7 @@ pub(crate) mod operators;
 pub(crate) mod reload;
 pub(crate) mod rights;
 mod secrets;
+pub(crate) mod stats;
 pub(crate) mod watch;
 pub(crate) mod write;
 
@@ -51,6 +52,8 @@ pub(crate) async fn operate(operation: Operation, call: KnownCall<'_>) -> Result
         Operation::Iterate(keyspace, form) => Box::pin(iterate::iterate(call, keyspace, form)),
         Operation::IterateByBody(keyspace, form) => Box::pin(iterate::iterate_by_body(call, keyspace, form)),
         Operation::Limits => Box::pin(account::limits(call)),
+        Operation::Stats => Box::pin(stats::own(call)),
+        Operation::AdminStats => Box::pin(stats::admin(call)),
         Operation::AliasCreate => Box::pin(account::alias_create(call)),
         Operation::AliasDelete => Box::pin(account::alias_delete(call)),
         Operation::AliasList => Box::pin(account::alias_list(call)),
@@ -76,7 +79,7 @@ pub(crate) async fn operate(operation: Operation, call: KnownCall<'_>) -> Result
         Operation::ClusterAdd => Box::pin(cluster::add(call)),
         Operation::ClusterRemove => Box::pin(cluster::remove(call)),
         Operation::ClusterTransfer => Box::pin(cluster::transfer(call)),
-        Operation::Live | Operation::Ready | Operation::Metrics => {
+        Operation::Live | Operation::Ready | Operation::Metrics | Operation::OpenApi | Operation::ConsoleFile(_) => {
             Box::pin(monitoring::serve(call.call.app, operation))
         }
     };

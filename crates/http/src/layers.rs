@@ -40,6 +40,7 @@ use state::api_keys::Role;
 use crate::{
     App, Call, KnownCall,
     audit::Audit,
+    console,
     error::{ConnectionRefusal, Error, unknown_route},
     handlers::{monitoring, operate},
     layers::request_log::RequestEvent,
@@ -134,7 +135,10 @@ async fn admit_and_operate(
     }
     let class = path.map_or(Class::System, Path::class);
     app.service.addresses.take(client, class)?;
-    let row = path.and_then(|path| path.row(&parts.method)).ok_or_else(|| no_row(listener, path, parts))?;
+    let Some(row) = path.and_then(|path| path.row(&parts.method)) else {
+        let redirect = console::redirect(parts).filter(|_| app.has_console(listener));
+        return redirect.ok_or_else(|| no_row(listener, path, parts));
+    };
     if row.permission == Permission::Open {
         return Box::pin(monitoring::serve(app, row.operation)).await;
     }

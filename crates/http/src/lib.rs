@@ -10,19 +10,23 @@
 //! 5. `error` writes all error responses.
 //!
 //! [`long_texts`] parses and encodes large JSON on other threads, so that it does not delay other connections. [`cors`]
-//! lets web pages call the public listener.
+//! lets web pages call the public listener. `console` has the files of the web console.
 
 mod app;
 mod audit;
 mod call;
 mod connection;
+mod console;
 pub mod cors;
 pub mod dispatch;
 pub(crate) mod error;
 pub(crate) mod handlers;
 pub mod layers;
 pub mod long_texts;
+#[cfg(test)]
+mod openapi;
 pub(crate) mod path;
+mod reports;
 pub mod request;
 pub(crate) mod response;
 pub mod routes;

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use service::Class;
 
-use crate::routes::{Listener, Permission, Route};
+use crate::routes::{Listener, Operation, Permission, Route};
 
 /// All rows of one path on one listener.
 #[derive(Debug, Default)]
@@ -24,12 +24,12 @@ impl Path {
 
     /// Whether the path is a health check or `/metrics`, which need no API key.
     pub(crate) fn is_probe(&self) -> bool {
-        self.rows[0].permission == Permission::Open
+        matches!(self.rows[0].operation, Operation::Live | Operation::Ready | Operation::Metrics)
     }
 
-    /// Whether the path belongs to the private listener.
+    /// Whether the path belongs to the private listener, and is not a tenant's route for the console.
     pub(crate) fn is_private(&self) -> bool {
-        self.rows[0].listener == Listener::Private
+        self.rows[0].listener == Listener::Private && self.rows[0].permission != Permission::Tenant
     }
 
     /// The path's text.

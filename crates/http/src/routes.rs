@@ -5,6 +5,8 @@ use axum::http::Method;
 use service::Class;
 use state::ids::Keyspace;
 
+use crate::console;
+
 /// The listener that serves a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listener {
@@ -69,6 +71,7 @@ pub(crate) enum Operation {
     /// An iterate that also accepts its parameters in the body.
     IterateByBody(Keyspace, IterateForm),
     Limits,
+    Stats,
     Ping,
     AliasCreate,
     AliasGrant,
@@ -86,6 +89,7 @@ pub(crate) enum Operation {
     AdminEntity,
     AdminEntities,
     AdminEntityByAlias,
+    AdminStats,
     AdminOps,
     Backup,
     Reload,
@@ -99,6 +103,9 @@ pub(crate) enum Operation {
     Live,
     Ready,
     Metrics,
+    OpenApi,
+    /// The file of the console with this number.
+    ConsoleFile(u8),
 }
 
 /// The name of a standard HTTP method (RFC 9110, RFC 5789). Returns `None` for any other, whose name is arbitrary
@@ -157,13 +164,23 @@ impl Route {
 
 /// Builds the routing table of both listeners.
 pub(crate) fn routes() -> Vec<Route> {
-    let mut routes = [store(Keyspace::Values, path::VS), store(Keyspace::Cache, path::CACHE), system()].concat();
-    routes.extend(existing_clients());
-    let rows = routes.into_iter().map(|(method, path, operation)| row(method, path::BASE, &path, operation));
-    rows.chain(probes()).collect()
+    let rows = current().into_iter().chain(existing_clients());
+    rows.map(|(method, path, operation)| row(method, path::BASE, &path, operation)).chain(probes()).collect()
+}
+
+/// Builds the routes of the console on one listener: its files, and the API below its path.
+pub(crate) fn console_routes(listener: Listener) -> Vec<Route> {
+    let files = console::paths().map(|(number, path)| row(Method::GET, "", &path, Operation::ConsoleFile(number)));
+    let api = current().into_iter().map(|(method, path, operation)| row(method, console::API_BASE, &path, operation));
+    let api = api.filter(|route| listener == Listener::Private || route.listener == Listener::Public);
+    files.chain(api).map(|route| Route { listener, ..route }).collect()
 }
 
 type Row = (Method, String, Operation);
+
+fn current() -> Vec<Row> {
+    [store(Keyspace::Values, path::VS), store(Keyspace::Cache, path::CACHE), system()].concat()
+}
 
 fn store(keyspace: Keyspace, store: &str) -> Vec<Row> {
     let below = |path: &str| format!("{store}{path}");
@@ -193,6 +210,7 @@ fn store(keyspace: Keyspace, store: &str) -> Vec<Row> {
 fn system() -> Vec<Row> {
     [
         (Method::GET, path::LIMITS, Operation::Limits),
+        (Method::GET, path::STATS, Operation::Stats),
         (Method::GET, path::PING, Operation::Ping),
         (Method::GET, path::ALIAS_SET, Operation::AliasCreate),
         (Method::POST, path::ALIAS_SET, Operation::AliasCreate),
@@ -211,6 +229,7 @@ fn system() -> Vec<Row> {
         (Method::POST, path::ADMIN_ENTITY, Operation::AdminEntity),
         (Method::POST, path::ADMIN_ENTITIES, Operation::AdminEntities),
         (Method::POST, path::ADMIN_ENTITY_BY_ALIAS, Operation::AdminEntityByAlias),
+        (Method::GET, path::ADMIN_STATS, Operation::AdminStats),
         (Method::GET, path::ADMIN_OPS, Operation::AdminOps),
         (Method::GET, path::ADMIN_BACKUP, Operation::Backup),
         (Method::POST, path::ADMIN_RELOAD, Operation::Reload),
@@ -227,7 +246,7 @@ fn system() -> Vec<Row> {
 }
 
 /// The legacy paths that older InsiDB clients use.
-fn existing_clients() -> Vec<Row> {
+pub(crate) fn existing_clients() -> Vec<Row> {
     let (values, cache) = (Keyspace::Values, Keyspace::Cache);
     [
         (Method::GET, "/get", Operation::Get(values)),
@@ -251,7 +270,7 @@ fn existing_clients() -> Vec<Row> {
     .to_vec()
 }
 
-/// The probes are at the root, where monitoring tools expect them, and also below the base path like everything else.
+/// The routes that need no key are at the root, where tools expect them, and also below the base path like everything else.
 fn probes() -> impl Iterator<Item = Route> {
     ["", path::BASE].into_iter().flat_map(|base| {
         let private = |path, operation| row(Method::GET, base, path, operation);
@@ -260,6 +279,8 @@ fn probes() -> impl Iterator<Item = Route> {
             private(path::LIVEZ, Operation::Live),
             private(path::READYZ, Operation::Ready),
             private(path::METRICS, Operation::Metrics),
+            private(path::OPENAPI, Operation::OpenApi),
+            public(path::OPENAPI, Operation::OpenApi),
             public(path::LIVEZ, Operation::Live),
             public(path::READYZ, Operation::Ready),
         ]
@@ -292,6 +313,7 @@ fn attributes(operation: Operation) -> (Listener, Class, Permission) {
         Operation::Bump => (Listener::Public, Class::Values, Permission::Tenant),
         Operation::Ping => (Listener::Public, Class::System, Permission::AnyKey),
         Operation::Limits
+        | Operation::Stats
         | Operation::Rights
         | Operation::AliasCreate
         | Operation::AliasGrant
@@ -302,6 +324,7 @@ fn attributes(operation: Operation) -> (Listener, Class, Permission) {
         | Operation::AdminEntity
         | Operation::AdminEntities
         | Operation::AdminEntityByAlias
+        | Operation::AdminStats
         | Operation::AdminOps
         | Operation::OperatorsList
         | Operation::ClusterStatus => (Listener::Private, Class::System, Permission::Observer),
@@ -318,7 +341,9 @@ fn attributes(operation: Operation) -> (Listener, Class, Permission) {
         | Operation::ClusterTransfer => (Listener::Private, Class::System, Permission::Admin),
         // Root only: otherwise an admin could create a new key to outlive its own expiry, or to act under another name.
         Operation::OperatorsCreate | Operation::OperatorsDelete => (Listener::Private, Class::System, Permission::Root),
-        Operation::Live | Operation::Ready | Operation::Metrics => (Listener::Private, Class::System, Permission::Open),
+        Operation::Live | Operation::Ready | Operation::Metrics | Operation::OpenApi | Operation::ConsoleFile(_) => {
+            (Listener::Private, Class::System, Permission::Open)
+        }
     }
 }
 

@@ -53,6 +53,12 @@ pub trait Executor: Send + Sync {
     fn execute(self: Arc<Self>, requests: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>>;
 }
 
+/// Answers other nodes' questions about this node's statistics and health.
+pub trait Reporter: Send + Sync {
+    /// Returns the encoded report, or `None` if this release does not know the question.
+    fn report(self: Arc<Self>, question: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>>;
+}
+
 /// The handlers of peer requests, and this node's interface to the rest of the cluster.
 pub struct PeerService {
     pub(crate) cluster: Arc<Cluster>,
@@ -65,6 +71,8 @@ pub struct PeerService {
     pub(crate) has_highest_level: AtomicBool,
     /// A weak reference, because the executor owns this service.
     pub(crate) executor: OnceLock<Weak<dyn Executor>>,
+    /// A weak reference, for the same reason.
+    pub(crate) reporter: OnceLock<Weak<dyn Reporter>>,
 }
 
 impl PeerService {
@@ -92,6 +100,11 @@ impl PeerService {
     /// Sets the executor of forwarded requests. Only the first call has an effect.
     pub fn execute_with(&self, executor: Weak<dyn Executor>) {
         self.executor.get_or_init(|| executor);
+    }
+
+    /// Sets the source of this node's reports. Only the first call has an effect.
+    pub fn report_with(&self, reporter: Weak<dyn Reporter>) {
+        self.reporter.get_or_init(|| reporter);
     }
 
     /// The client for requests to other nodes.
@@ -140,7 +153,7 @@ impl PeerService {
     }
 
     async fn dispatch(&self, ask: Ask) -> Told {
-        let Self { cluster, leadership, renewals, admin, handshakes, shares, format, executor, .. } = self;
+        let Self { cluster, leadership, renewals, admin, handshakes, shares, format, executor, reporter, .. } = self;
         match ask {
             Ask::Identify => Told::Identity(Identity {
                 cluster_id: Some(cluster.id),
@@ -174,6 +187,10 @@ impl PeerService {
                     replies.map_or(Told::NotLeader(None), |replies| Told::Executed(Opaque(replies)))
                 }
                 None => Told::NotLeader(None),
+            },
+            Ask::Report(Opaque(question)) => match reporter.get().and_then(Weak::upgrade) {
+                Some(reporter) => reporter.report(question).await.map(Opaque).map_or(Told::Unknown, Told::Report),
+                None => Told::Unknown,
             },
             Ask::Watched { keyspace, scopes } => watched::note(cluster, keyspace, scopes).await,
             Ask::Shares(report) => shares.answer(leadership, report).await.unwrap_or_else(|| cluster.not_leader()),

@@ -56,6 +56,7 @@ impl Shared {
             format: Arc::new(format),
             has_highest_level: Default::default(),
             executor: Default::default(),
+            reporter: Default::default(),
             leadership,
             cluster,
         };

@@ -77,6 +77,8 @@ pub enum Ask {
         /// The scopes.
         scopes: Vec<ScopeId>,
     },
+    /// Asks for the node's tenant statistics or its health. It changes nothing.
+    Report(Opaque),
 }
 
 /// A node's reply to an [`Ask`].
@@ -132,9 +134,11 @@ pub enum Told {
     Program(Program),
     /// To [`Ask::Execute`].
     Executed(Opaque),
+    /// To [`Ask::Report`].
+    Report(Opaque),
 }
 
-/// Requests or replies of clients, encoded by the crate that executes them. `Debug` shows only their size.
+/// A request or reply that the crate which handles it has encoded. `Debug` shows only their size.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Opaque(#[serde(with = "serde_bytes")] pub Vec<u8>);
 

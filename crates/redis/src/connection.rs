@@ -114,7 +114,9 @@ impl Serving<'_> {
                 self.pipeline.send().await?;
                 return Err(io::Error::other(MISTAKE));
             }
-            self.pipeline.budget.received(silent_since.elapsed());
+            let now = Instant::now();
+            self.pipeline.budget.received(now - silent_since);
+            self.pipeline.session.meter.received_at = Some(now);
             // Boxed, so that an idle connection does not hold the memory of this future.
             let answered = AssertUnwindSafe(Box::pin(self.answer())).catch_unwind().await;
             let missing_bytes = answered.unwrap_or_else(|_| {

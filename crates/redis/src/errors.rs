@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use resp::reply::Writer;
+use service::stats::Refusal;
 use state::{kv, outcome::Rejection};
 
 /// Why a command failed.
@@ -77,7 +78,7 @@ impl Error {
     /// The error for a command that is larger than `bytes_max`.
     pub(super) fn too_large(bytes_max: usize, value_bytes_max: usize) -> Self {
         Self::invalid(format!(
-            "the command is over {bytes_max} bytes: a value may have {value_bytes_max} bytes (max_value_size), \
+            "{COMMAND_TOO_LARGE} {bytes_max} bytes: a value may have {value_bytes_max} bytes (max_value_size), \
              and a long list of keys must be split"
         ))
     }
@@ -100,6 +101,28 @@ impl Error {
     /// The error itself, or the one that it wraps.
     pub(super) fn cause(&self) -> &Self {
         if let Self::DeleteUnfinished(cause) = self { cause } else { self }
+    }
+
+    /// The reason under which the tenant's statistics count this error, if it is a refusal.
+    pub(super) fn refusal(&self) -> Option<Refusal> {
+        use service::Error as Service;
+        let is_too_large = |text: &str| text.starts_with(COMMAND_TOO_LARGE) || text.ends_with("is too large");
+        Some(match self {
+            // Clients provoke NOSCRIPT on purpose. An expired API key is counted where it is checked.
+            Self::Invalid("NOSCRIPT", _) | Self::NoAuth | Self::WrongPass => return None,
+            Self::Invalid("NOPERM", _) | Self::Service(Service::NotPermitted) => Refusal::Forbidden,
+            Self::Invalid(_, text) if is_too_large(text) => Refusal::TooLarge,
+            Self::Stopped(_) => Refusal::TooLarge,
+            Self::RateLimited => Refusal::RateLimited,
+            Self::DeleteUnfinished(cause) => return cause.refusal(),
+            Self::Contended | Self::Service(Service::Overloaded | Service::Fenced) => Refusal::Overloaded,
+            Self::Service(Service::DiskFull | Service::MemoryFull) => Refusal::NodeFull,
+            Self::Service(Service::Refused { rejection: Rejection::QuotaExceeded { .. }, .. }) => {
+                Refusal::QuotaExceeded
+            }
+            Self::Invalid(..) | Self::Service(Service::Refused { .. } | Service::NotAnInteger) => Refusal::Invalid,
+            Self::Skipped | Self::Service(_) => Refusal::Unavailable,
+        })
     }
 
     /// Whether nothing was done and an immediate retry may succeed.
@@ -171,6 +194,7 @@ impl Error {
     }
 }
 
+const COMMAND_TOO_LARGE: &str = "the command is over";
 const MASTERDOWN: &str = "MASTERDOWN";
 const NOPERM: (&str, &str) = ("NOPERM", "the rights of this API key do not cover that key or pattern");
 

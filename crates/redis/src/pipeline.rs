@@ -14,6 +14,7 @@ use resp::reply::Writer;
 use service::{
     Class,
     admission::{addresses::Client, in_flight::Reservation},
+    stats::Refusal,
 };
 use state::ids::Keyspace;
 use tokio::{
@@ -136,17 +137,20 @@ impl<'a> Pipeline<'a> {
 
     /// Answers with an error. The command may be an `EXEC` that `is_watching` keys.
     fn refuse_for(&mut self, is_watching: bool, error: &Error) {
-        self.count_error(matches!(error.cause(), Error::RateLimited));
+        self.count_error(error.refusal());
         if error.ends_pipeline() {
             self.budget.skip_rest();
         }
         error.write_for(is_watching, &mut Writer::new(&mut self.out, self.session.version));
     }
 
-    fn count_error(&mut self, is_rate_limited: bool) {
+    fn count_error(&mut self, refusal: Option<Refusal>) {
         self.errors += 1;
         self.session.meter.pending.errors += 1;
-        self.redis.service.metrics.observe_redis_error(self.class(), is_rate_limited);
+        self.redis.service.metrics.observe_redis_error(self.class(), refusal == Some(Refusal::RateLimited));
+        if let (Some(caller), Some(refusal)) = (&self.session.caller, refusal) {
+            caller.count_refusal(refusal);
+        }
     }
 
     /// Ends the connection after a command has panicked. The first command without a reply gets an error.

@@ -1,7 +1,7 @@
 //! The statistics that `INFO` reports, kept separately for each scope.
 //!
 //! Each connection counts in its own [`Meter`] without locking, and adds the counts to its scope's totals whenever it
-//! has sent replies.
+//! has sent replies. It adds them to the tenant's [statistics](service::stats) too, which also cover HTTP.
 
 use std::{
     collections::HashMap,
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use service::AnyReader;
+use service::{AnyReader, admission::callers::KnownCaller, stats};
 use state::ids::{Keyspace, ScopeId};
 use tokio::{task::block_in_place, time::Instant};
 
@@ -142,33 +142,39 @@ pub(super) struct Meter {
     /// Traffic that is not in the scope's totals yet.
     pub(super) pending: Traffic,
     /// The totals of the connection's scope. `None` until the client has authenticated.
-    totals: Option<Arc<Mutex<Totals>>>,
+    totals: Option<(Arc<Mutex<Totals>>, Arc<stats::Meter>)>,
+    /// When the newest commands arrived. The latency of a command lasts from then until its reply is sent.
+    pub(super) received_at: Option<Instant>,
 }
 
 impl Meter {
-    /// Attributes the connection and its further traffic to `scope`.
-    pub(super) fn attach(&mut self, statistics: &Statistics, scope: ScopeId) {
-        let totals = statistics.of(scope);
-        if self.totals.as_ref().is_some_and(|before| Arc::ptr_eq(before, &totals)) {
+    /// Attributes the connection and its further traffic to the caller's scope.
+    pub(super) fn attach(&mut self, statistics: &Statistics, caller: &KnownCaller) {
+        let totals = statistics.of(caller.scope());
+        if self.totals.as_ref().is_some_and(|(before, _)| Arc::ptr_eq(before, &totals)) {
             return;
         }
         self.detach();
-        let mut counts = lock(self.totals.insert(totals));
+        let mut counts = lock(&self.totals.insert((totals, caller.meter.clone())).0);
         counts.connected += 1;
         counts.connections += 1;
     }
 
     fn detach(&mut self) {
         self.publish();
-        if let Some(totals) = self.totals.take() {
+        if let Some((totals, _)) = self.totals.take() {
             lock(&totals).connected -= 1;
         }
     }
 
     /// Adds the pending traffic to the scope's totals.
     pub(super) fn publish(&mut self) {
-        if let Some(totals) = &self.totals {
-            lock(totals).traffic.add(mem::take(&mut self.pending));
+        if let Some((totals, tenant)) = &self.totals {
+            let traffic = mem::take(&mut self.pending);
+            let latency = self.received_at.map_or(Duration::ZERO, |at| at.elapsed());
+            tenant.count_requests(traffic.commands, latency, traffic.input_bytes, traffic.output_bytes);
+            tenant.count_lookups(traffic.hits, traffic.misses);
+            lock(totals).traffic.add(traffic);
         }
     }
 }

@@ -222,12 +222,18 @@ settings! {
     trusted_proxies: Vec<IpNet> = Vec::new();
     /// The origins whose web pages may call the public listener, as in ["https://app.example"]. Empty: none.
     cors_origins: Vec<String> = Vec::new();
+    /// Whether the public listener serves the web console too, without the operators' screens. The private listener
+    /// always serves it.
+    public_console: bool = false;
 
     /// The log level: error, warn, info, debug, trace or off. Modules can have their own, as in
     /// "info,server::http=debug". The environment variable RUST_LOG overrides it.
     log_level: String = "info".to_owned();
     /// The log format: "text", "json", or "auto" for text on a terminal and JSON elsewhere.
     log_format: LogFormat = LogFormat::Auto;
+    /// The number of tenants that have Prometheus metrics of their own: those with the most requests at this node in
+    /// the last hour. /metrics needs no key and shows their names. 0: none.
+    metrics_tenants_max: usize = 20;
 }
 
 /// An invalid setting, and where it was set.

@@ -13,7 +13,7 @@ use std::{
 use axum::{body::Body, http::Request, response::Response};
 use consensus::env::Env;
 use host::listen::{Connection, Protocol, Stream, Threads, Times};
-use http::{App, dispatch::Router, routes::Listener};
+use http::{dispatch::Router, routes::Listener};
 use node::{
     Node,
     data_dir::{DataDir, Role},
@@ -137,7 +137,7 @@ impl Embedded {
         options.log_segment_bytes = config.log_segment_bytes.0;
         let node = Node::start(options).await?;
         let reloader = Arc::new(Reloader::new(&config, None, Certificates::default(), None));
-        let app: Arc<App> = Arc::new(server::options::app(&config, &node, &secret, env, metrics, reloader));
+        let app = server::options::app(&config, &node, &secret, env, metrics, reloader);
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
         let redis = Redis::new(app.service.clone(), Threads::new([Handle::current()]));

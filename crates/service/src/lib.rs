@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use self::{
     admission::{addresses::AddressRules, callers::Callers, in_flight::InFlight},
     metrics::Metrics,
+    stats::Stats,
 };
 
 mod access_counts;
@@ -38,6 +39,7 @@ mod messages;
 pub mod metrics;
 mod read;
 mod reclaim;
+pub mod stats;
 mod streams;
 mod ttl;
 pub mod watch;
@@ -105,6 +107,7 @@ pub struct Service {
     /// The running cache group, if any. The node replaces it when a new generation begins.
     cache: Arc<ArcSwapOption<Cache>>,
     cluster: ClusterSide,
+    stats: Arc<Stats>,
     accessed: AccessedKeys,
     reclaimer: reclaim::Reclaimer,
     streams: tokio::sync::watch::Sender<bool>,
@@ -115,8 +118,10 @@ impl Service {
     /// The service of a running node.
     pub fn new(node: &Node, options: Options) -> Self {
         let Options { env, root_keys, addresses, in_flight, bounds, metrics, on_follower } = options;
+        let stats = Arc::new(Stats::new(env.boottime(), env.unix_ms()));
         Self {
-            callers: Callers::new(env.clone(), &root_keys, node),
+            callers: Callers::new(env.clone(), &root_keys, node, stats.clone()),
+            stats,
             env,
             addresses,
             in_flight,

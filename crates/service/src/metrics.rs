@@ -1,5 +1,5 @@
-//! Metrics for Prometheus. Each label has few values and never holds a tenant's name, so the cost of a scrape does not
-//! grow with the number of tenants.
+//! Metrics for Prometheus. Each label has few values, and only a configured number of tenants have metrics of their
+//! own. So the size of a scrape does not grow with the number of tenants.
 
 use std::{
     collections::VecDeque,
@@ -31,10 +31,11 @@ use prometheus_client::{
 };
 use storage::Engine;
 
-pub use self::upkeep::{BackupMetrics, Upkeep};
+pub use self::upkeep::{BackupMetrics, Upkeep, disk_space};
 use crate::{Class, Service};
 
 mod process;
+mod tenants;
 mod upkeep;
 
 /// The window over which operations per second are averaged.
@@ -244,11 +245,12 @@ impl Metrics {
     ///
     /// # Errors
     /// When the state cannot be read.
-    pub fn encode(&self, service: &Service, upkeep: Upkeep<'_>) -> Result<String, crate::Error> {
+    pub fn encode(&self, service: &Service, upkeep: Upkeep<'_>, tenants_max: usize) -> Result<String, crate::Error> {
         self.gauges.update(service)?;
         self.gauges.uptime.set(self.env.monotonic().as_secs_f64());
         let mut page = String::new();
-        [&self.registry, &upkeep.registry(), &process::registry(self.started_unix_s)]
+        let tenants = tenants::registry(service, tenants_max)?;
+        [&self.registry, &upkeep.registry(), &tenants, &process::registry(self.started_unix_s)]
             .into_iter()
             .try_for_each(|registry| text::encode_registry(&mut page, registry))
             .and_then(|()| text::encode_eof(&mut page))

@@ -96,6 +96,8 @@ pub enum PageStart {
     Offset(u64),
     /// After this key, which need not exist. The cost is the same at any depth.
     After(Vec<u8>),
+    /// After all keys that begin with these bytes. The cost does not depend on their number.
+    AfterPrefix(Vec<u8>),
 }
 
 impl Page {

@@ -160,6 +160,13 @@ impl<V: View> Reader<V> {
             PageStart::After(after) => {
                 (KeyRange::prefix_after(&prefix, &layout::value_key(self.keyspace, scope, after)), 0)
             }
+            PageStart::AfterPrefix(skipped) => {
+                let (mut range, skipped) =
+                    (KeyRange::prefix(&prefix), layout::value_key(self.keyspace, scope, skipped));
+                let end = KeyRange::prefix(&skipped).end.expect("a row's key begins with a tag below 0xff");
+                range.start = range.start.max(end);
+                (range, 0)
+            }
         }
     }
 
@@ -230,6 +237,16 @@ impl<V: View> Reader<V> {
     /// The number of a scope's keys that this generation of the Cache has evicted since feature level 6. Costs one row.
     pub fn evicted_keys(&self, scope: ScopeId) -> Result<u64, Fault> {
         Ok(self.load::<EvictedKeys>(&layout::evicted_key(scope))?.unwrap_or_default().0)
+    }
+
+    /// Like [`Reader::evicted_keys`], for each scope that has lost a key.
+    pub fn evicted_keys_by_scope(&self) -> Result<Vec<(ScopeId, u64)>, Fault> {
+        let rows = self.view.scan(KeyRange::prefix_after(&layout::EVICTED_TOTAL_KEY, &layout::EVICTED_TOTAL_KEY));
+        rows.map(|row| {
+            let (key, row) = row?;
+            Ok((ScopeId(layout::row_id(&key)?), layout::decode::<EvictedKeys>(&row)?.0))
+        })
+        .collect()
     }
 
     /// Like [`Reader::evicted_keys`], for all scopes together. The count does not decrease when a scope is deleted.

@@ -13,6 +13,7 @@ mod operators;
 mod reference;
 mod settings;
 mod stores;
+mod top;
 mod writes;
 
 use insidb_harness::{scripted, scripted_tls};

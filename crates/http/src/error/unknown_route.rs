@@ -34,6 +34,9 @@ fn advice(listener: Listener, path: &str) -> Option<String> {
     if route.is_empty() {
         return Some(introduction(listener));
     }
+    if route == "/console" && listener == Listener::Public {
+        return Some(format!("The console is on {}. `public_console` serves it here too", describe(Listener::Private)));
+    }
     if HEALTH_PATHS.contains(&route.as_str()) {
         return Some(format!("The health checks are {LIVEZ} and {READYZ}"));
     }
@@ -62,11 +65,11 @@ fn advice(listener: Listener, path: &str) -> Option<String> {
 fn introduction(listener: Listener) -> String {
     match listener {
         Listener::Public => format!(
-            "This is the public port of InsiDB, which has no web page. Try GET {BASE}/ping with the header \
-             Authorization: Bearer <API key>"
+            "This is the public port of InsiDB, and its console is at /console on the private port. Try GET {BASE}/ping \
+             with the header Authorization: Bearer <API key>"
         ),
         Listener::Private => format!(
-            "This is the private port of InsiDB, which serves {READYZ}, /metrics and the routes under {BASE}/admin. \
+            "This is the private port of InsiDB, which serves /console, {READYZ}, /metrics and the routes under {BASE}/admin. \
              For data, use {}",
             describe(Listener::Public)
         ),

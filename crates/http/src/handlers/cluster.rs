@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use api::{
-    operating::{ClusterStatus, LastBackup},
+    operating::{Certificate, ClusterStatus, LastBackup, NodeHealth},
     request, response,
 };
 use axum::response::Response;
@@ -16,7 +16,15 @@ use peer::message::{Ask, Change, GroupStatus, Status, Told};
 use state::ids::NodeId;
 use tokio::time::Instant;
 
-use crate::{KnownCall, error::Error, response::json::json, timestamp};
+use crate::{
+    KnownCall,
+    error::Error,
+    reports::{self, Health},
+    response::json::json,
+    timestamp,
+};
+
+mod attention;
 
 /// How long to wait for each node's status.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -41,7 +49,8 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
             Ok(_) | Err(_) => (node, None),
         }
     }));
-    let (asked, outdated) = tokio::join!(asked, peer_service.outdated_nodes(STATUS_WAIT_MAX));
+    let (asked, outdated, health) =
+        tokio::join!(asked, peer_service.outdated_nodes(STATUS_WAIT_MAX), reports::health(call.call.app));
     let told: BTreeMap<NodeId, Option<Status>> = asked.into_iter().collect();
     let cache = service.cache();
     let cache_members = cache.as_ref().map(|cache| cache.group.members());
@@ -77,7 +86,18 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
         LastBackup::new(timestamp::format(last.created_unix_ms), age_ms, last.bytes, last.node.to_string())
     });
     let outdated = outdated.iter().map(ToString::to_string).collect();
-    Ok(json(&ClusterStatus::new(cluster, outdated, call.call.app.backup_every_ms, last_backup)))
+    let mut status = ClusterStatus::new(cluster, outdated, call.call.app.backup_every_ms, last_backup);
+    status.attention = attention::find(&status, &health, (service.env.unix_ms() / 1_000).cast_signed());
+    status.health = health.into_iter().map(describe_health).collect();
+    Ok(json(&status))
+}
+
+fn describe_health(Health { node, is_ready, has_reload_failed, disk, certificates }: Health) -> NodeHealth {
+    let certificate = |(listener, unix_s): (String, i64)| {
+        Certificate::new(listener, timestamp::format(unix_s.max(0).unsigned_abs() * 1_000))
+    };
+    let ((free_bytes, size_bytes), certificates) = (disk.unzip(), certificates.into_iter().map(certificate).collect());
+    NodeHealth::new(node.to_string(), is_ready, has_reload_failed, free_bytes, size_bytes, certificates)
 }
 
 /// Finds a node's member in the cache group. Each restart makes a new member, so the group may list several for one
@@ -189,7 +209,8 @@ async fn change(mut call: KnownCall<'_>, change: Change) -> Result<Response, Err
             | Told::Time { .. }
             | Told::FeatureLevel(_)
             | Told::Program(_)
-            | Told::Executed(_) => {
+            | Told::Executed(_)
+            | Told::Report(_) => {
                 return Err(service::Error::OutcomeUnknown.into());
             }
         }

@@ -13,7 +13,10 @@ use crate::{
     KnownCall,
     error::Error,
     request::query::{Query, agree},
-    response::{entries, key_page},
+    response::{
+        entries::{self, Shape},
+        key_page,
+    },
     routes::IterateForm,
 };
 
@@ -39,21 +42,28 @@ async fn respond_page(
     keyspace: Keyspace,
     form: IterateForm,
     query: &Query<'_>,
-    in_body: Iterate,
+    mut in_body: Iterate,
 ) -> Result<Response, Error> {
     let consistency = consistency(query)?;
     let with_entries = agree("entries", query.truth("entries")?, in_body.entries)?.unwrap_or(false);
     // Except on the legacy routes, a tenant must give a prefix to list keys. With `entries=true` it need not, since an
     // export reads everything.
+    let shape = if with_entries && form == IterateForm::Plain {
+        Some(parse_shape(query, &mut in_body)?)
+    } else {
+        note_unused_shape(&mut call, query, &in_body, form)?;
+        None
+    };
     let page = parse_page(query, in_body, form, call.known.is_root() || with_entries)?;
+    if shape.as_ref().is_some_and(|shape| shape.delimiter.is_some()) && matches!(page.start(), PageStart::Offset(1..)) {
+        return Err(Error::invalid("With `delimiter`, page by `after` instead of `offset`"));
+    }
     let staleness = staleness(&call, keyspace, consistency)?;
     let reader = call.call.app.service.reader(keyspace, consistency, call.call.deadline()).await?;
     call.renew_caller()?;
     call.permit_read(page.prefix())?;
-    if with_entries && form == IterateForm::Plain {
-        let mut response =
-            entries::respond(call.call.app, call.scope_in_flight(), reader, (keyspace, call.known.scope(), page))
-                .await?;
+    if let Some(shape) = shape {
+        let mut response = entries::respond(call, reader, keyspace, page, shape).await?;
         add_staleness(&mut response, staleness);
         return Ok(response);
     }
@@ -62,6 +72,30 @@ async fn respond_page(
     let mut response = key_page::respond(call.call.app, request, call.call.deadline()).await?;
     add_staleness(&mut response, staleness);
     Ok(response)
+}
+
+fn parse_shape(query: &Query<'_>, in_body: &mut Iterate) -> Result<Shape, Error> {
+    let delimiter = agree("delimiter", query.text("delimiter")?.map(str::to_owned), in_body.delimiter.take())?;
+    if delimiter.as_ref().is_some_and(String::is_empty) {
+        return Err(Error::invalid("Parameter `delimiter` is empty"));
+    }
+    Ok(Shape { delimiter, has_values: agree("values", query.truth("values")?, in_body.values)?.unwrap_or(true) })
+}
+
+/// Reports `delimiter` and `values` as ignored in a request that lists only keys.
+fn note_unused_shape(
+    call: &mut KnownCall<'_>,
+    query: &Query<'_>,
+    in_body: &Iterate,
+    form: IterateForm,
+) -> Result<(), Error> {
+    for (name, is_in_body) in [("delimiter", in_body.delimiter.is_some()), ("values", in_body.values.is_some())] {
+        // The legacy routes have reported these parameters already.
+        if is_in_body || (form == IterateForm::Plain && query.text(name)?.is_some()) {
+            call.call.payload.note_ignored_parameter(name);
+        }
+    }
+    Ok(())
 }
 
 fn parse_page(query: &Query<'_>, in_body: Iterate, form: IterateForm, may_list_all: bool) -> Result<Page, Error> {

@@ -130,12 +130,13 @@ async fn find(
     call.renew_caller()?;
     call.permit_read(key.as_bytes())?;
     let scope = call.known.scope();
-    let mut stored = reader.get(scope, key)?.ok_or(service::Error::KeyNotFound)?;
+    let mut stored = reader.get(scope, key)?.ok_or_else(|| count_miss(call, service::Error::KeyNotFound))?;
     let mut ttl_ms = None;
     if let Some(slot) = stored.slot() {
         let (service, deadline) = (&call.call.app.service, call.call.deadline());
         let (location, found) = (Location { keyspace, scope, key }, (reader, stored, slot));
-        (stored, ttl_ms) = service.unless_expired(location, consistency, found, deadline).await?;
+        let live = service.unless_expired(location, consistency, found, deadline).await;
+        (stored, ttl_ms) = live.map_err(|error| count_miss(call, error))?;
         // The read may have used a newer view, so check the caller and its rights again.
         call.renew_caller()?;
         call.permit_read(key.as_bytes())?;
@@ -143,7 +144,14 @@ async fn find(
     if keyspace == Keyspace::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
         call.call.app.service.record_access(scope, key);
     }
+    call.known.meter.count_lookups(1, 0);
     Ok(Found { stored, ttl_ms, staleness })
+}
+
+/// Counts a miss if the error says that the key does not exist.
+fn count_miss(call: &KnownCall<'_>, error: service::Error) -> service::Error {
+    call.known.meter.count_lookups(0, matches!(error, service::Error::KeyNotFound).into());
+    error
 }
 
 /// Returns 304 if the conditional headers show that the client has the current revision. Fails with 412 if `If-Match`
@@ -178,9 +186,12 @@ fn not_modified(found: &Found) -> Response {
 
 /// The body of a get. The key may be given in the URL instead.
 #[derive(Default, serde::Deserialize)]
-struct KeyOrKeys {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Get"))]
+pub(crate) struct KeyOrKeys {
+    /// One key.
     #[serde(default, deserialize_with = "api::request::present")]
     key: Option<String>,
+    /// Several keys, which are read from one snapshot.
     #[serde(default, deserialize_with = "api::request::present")]
     keys: Option<Vec<String>>,
 }

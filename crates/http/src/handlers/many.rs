@@ -114,6 +114,8 @@ pub(super) async fn get(
         let read = keys.iter().zip(&found.stored).filter(|(_, stored)| stored.is_some());
         read.for_each(|(key, _)| app.service.record_access(call.known.scope(), key));
     }
+    let hits = found.stored.iter().flatten().filter(|stored| !stored.has_expired(now_ms)).count();
+    call.known.meter.count_lookups(hits as u64, (keys.len() - hits) as u64);
     let bytes = found.bytes;
     let write = move || {
         let live = |stored: &Stored| !stored.has_expired(now_ms);

@@ -192,7 +192,8 @@ fn request<'a>(call: &'a mut KnownCall<'_>, keyspace: Keyspace) -> WriteRequest<
         deadline: call.call.deadline(),
         caller: &mut call.known,
         keyspace,
-        follows_redirects: true,
+        // The console's policy forbids requests to another node.
+        follows_redirects: !call.call.uri.path().starts_with(crate::console::API_BASE),
         hold: None,
     }
 }

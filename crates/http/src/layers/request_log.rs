@@ -1,11 +1,14 @@
 //! Logs and counts each request exactly once, whatever its outcome.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use api::code::Reason;
+use api::code::{Code, Reason};
 use axum::{http::request::Parts, response::Response};
 use hyper::body::Body as _;
-use service::{Class, admission::callers::KnownCaller};
+use service::{Class, admission::callers::KnownCaller, stats::Refusal};
 use state::ids::ApiKeyId;
 
 use crate::{
@@ -31,8 +34,8 @@ pub(crate) struct RequestEvent<'a> {
     class: Class,
     path: Option<&'a Path>,
     parts: &'a Parts,
-    /// The id of the request's API key, once it is authenticated.
-    caller: Option<ApiKeyId>,
+    /// The caller, once it is authenticated.
+    caller: Option<Arc<KnownCaller>>,
     /// The request's audit record, if its route is audited.
     pub(crate) audit: Option<Box<Audit>>,
     start: Instant,
@@ -52,16 +55,30 @@ impl<'a> RequestEvent<'a> {
         Self { app, id, class, path, parts, caller: None, audit: None, start, answered: false }
     }
 
-    pub(crate) fn note_caller(&mut self, known: &KnownCaller) {
-        self.caller = Some(known.caller.id);
+    pub(crate) fn note_caller(&mut self, known: &Arc<KnownCaller>) {
+        self.caller = Some(known.clone());
         if let Some(audit) = &mut self.audit {
             audit.note_caller(known);
         }
     }
 
+    fn caller_id(&self) -> Option<ApiKeyId> {
+        self.caller.as_ref().map(|known| known.caller.id)
+    }
+
+    /// Counts a data request in its tenant's statistics.
+    fn count_for_tenant(&self, code: Option<Reason>, took: Duration, body_bytes: u64, bytes_out: Option<u64>) {
+        let Some(known) = self.caller.as_ref().filter(|_| self.class != Class::System) else { return };
+        let bytes_in = body_bytes + self.parts.uri.query().map_or(0, str::len) as u64;
+        known.meter.count_requests(1, took, bytes_in, bytes_out.unwrap_or(0));
+        if let Some(refusal) = code.and_then(refusal) {
+            known.count_refusal(refusal);
+        }
+    }
+
     fn record_audit(&self, route: &str, status: u16) {
         if let Some(audit) = &self.audit {
-            audit.record(route, status, self.caller, self.id.text());
+            audit.record(route, status, self.caller_id(), self.id.text());
         }
     }
 
@@ -72,15 +89,15 @@ impl<'a> RequestEvent<'a> {
         let code = response.extensions().get::<Reason>().copied();
         let took = self.start.elapsed();
         self.app.service.metrics.observe_request(self.class, status.as_u16(), code, took);
+        let (bytes_in, bytes_out) = (payload.bytes_read(), response.body().size_hint().exact());
+        self.count_for_tenant(code, took, bytes_in, bytes_out);
         let code = code.map(Reason::as_str);
         let method = standard_method(&self.parts.method).unwrap_or("other");
         let route = self.path.map_or("unknown", Path::text);
-        let bytes_in = payload.bytes_read();
         let ignored_fields = payload.ignored().and_then(|ignored| ignored.loggable());
         let ignored_fields = ignored_fields.as_deref();
-        let bytes_out = response.body().size_hint().exact();
         let duration_us = micros(took);
-        let caller = self.caller.as_ref().map(tracing::field::display);
+        let caller = self.caller.as_ref().map(|known| tracing::field::display(&known.caller.id));
         let status = status.as_u16();
         self.record_audit(route, status);
         if status == 500 {
@@ -106,10 +123,11 @@ impl Drop for RequestEvent<'_> {
         }
         let took = self.start.elapsed();
         self.app.service.metrics.observe_request(self.class, ABANDONED_STATUS, None, took);
+        self.count_for_tenant(None, took, 0, None);
         let method = standard_method(&self.parts.method).unwrap_or("other");
         let route = self.path.map_or("unknown", Path::text);
         let duration_us = micros(took);
-        let caller = self.caller.as_ref().map(tracing::field::display);
+        let caller = self.caller.as_ref().map(|known| tracing::field::display(&known.caller.id));
         let (request_id, traceparent) = (self.id.text(), self.id.traceparent());
         self.record_audit(route, ABANDONED_STATUS);
         tracing::info!(
@@ -117,6 +135,22 @@ impl Drop for RequestEvent<'_> {
             method, route, status = ABANDONED_STATUS, duration_us, caller, request_id, traceparent, "request"
         );
     }
+}
+
+/// The reason under which a tenant's statistics count an error. `None` for the results of a valid request, such as a
+/// missing key, and for an invalid API key.
+fn refusal(code: Reason) -> Option<Refusal> {
+    Some(match (code, code.status()) {
+        (Reason::Code(Code::DiskQuotaExceeded | Code::MemoryQuotaExceeded), _) => Refusal::QuotaExceeded,
+        (Reason::Code(Code::KeyTooLarge | Code::ValueTooLarge) | Reason::AnswerTooLarge, _) => Refusal::TooLarge,
+        (Reason::Code(Code::Overloaded) | Reason::TooManyWatches, _) => Refusal::Overloaded,
+        (Reason::Code(Code::DiskFull | Code::MemoryFull), _) => Refusal::NodeFull,
+        (_, 307 | 401 | 404 | 409 | 412) => return None,
+        (_, 403) => Refusal::Forbidden,
+        (_, 429) => Refusal::RateLimited,
+        (_, 500..) => Refusal::Unavailable,
+        (_, _) => Refusal::Invalid,
+    })
 }
 
 fn micros(took: Duration) -> u64 {

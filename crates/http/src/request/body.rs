@@ -119,7 +119,7 @@ impl Payload {
     }
 
     /// Notes a URL parameter that the route ignores.
-    pub(super) fn note_ignored_parameter(&mut self, name: &str) {
+    pub(crate) fn note_ignored_parameter(&mut self, name: &str) {
         self.ignored.get_or_insert_default().add_parameter(name);
     }
 

@@ -82,7 +82,7 @@ fn letters(name: &str) -> impl Iterator<Item = u8> {
 }
 
 /// The parameters that an operation's handler reads.
-fn known(operation: Operation) -> &'static [&'static str] {
+pub(crate) fn known(operation: Operation) -> &'static [&'static str] {
     match operation {
         Operation::Get(_) | Operation::GetByBody(_) | Operation::GetRaw(_) => &["key", "consistency"],
         Operation::Set(_) | Operation::SetIfAbsent(_) => {
@@ -96,11 +96,15 @@ fn known(operation: Operation) -> &'static [&'static str] {
         Operation::Watch(_) => &["prefix", "exact", "values", "snapshot", "after"],
         Operation::Clear(_) => &["up_to_revision"],
         Operation::Iterate(_, form) | Operation::IterateByBody(_, form) => match form {
-            IterateForm::Plain => &["prefix", "offset", "limit", "after", "consistency", "entries"],
+            IterateForm::Plain => {
+                &["prefix", "offset", "limit", "after", "consistency", "entries", "delimiter", "values"]
+            }
             IterateForm::LegacyArray | IterateForm::LegacyData => {
                 &["prefix", "offset", "limit", "after", "consistency"]
             }
         },
+        Operation::Stats => &["minutes"],
+        Operation::AdminStats => &["minutes", "limit", "key_uuid"],
         Operation::Batch(_)
         | Operation::Limits
         | Operation::Ping
@@ -132,6 +136,8 @@ fn known(operation: Operation) -> &'static [&'static str] {
         | Operation::ClusterTransfer
         | Operation::Live
         | Operation::Ready
-        | Operation::Metrics => &[],
+        | Operation::Metrics
+        | Operation::OpenApi
+        | Operation::ConsoleFile(_) => &[],
     }
 }

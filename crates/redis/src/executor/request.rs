@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
-use service::admission::in_flight::Reservation;
+use service::{admission::in_flight::Reservation, stats::Refusal};
 use state::ids::Keyspace;
 
 use crate::{commands::script::Invocation, errors::Error, load::Load, session::Watched, words::Words};
@@ -102,8 +102,8 @@ pub(crate) struct Response {
     pub(crate) selected: Option<Keyspace>,
     /// The position in the store's log of the messages that the steps have published.
     pub(crate) published: Option<u64>,
-    /// How many of the replies are errors.
-    pub(crate) errors: u64,
+    /// One item for each reply that is an error, with the reason if it counts as a refusal.
+    pub(crate) errors: Vec<Option<Refusal>>,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
     /// The memory that large replies take on this node.
@@ -130,7 +130,7 @@ impl Response {
             let is_watching = request.steps.get(self.ends.len()).is_some_and(Step::is_watching);
             error.write_for(is_watching, &mut Writer::new(&mut self.replies, request.version));
             self.ends.push(self.replies.len());
-            self.errors += 1;
+            self.errors.push(error.refusal());
         }
     }
 }

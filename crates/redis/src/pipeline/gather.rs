@@ -274,7 +274,7 @@ impl Pipeline<'_> {
             order.advance(&mut self.out);
             start = end;
         }
-        (0..errors).for_each(|_| self.count_error(false));
+        errors.into_iter().for_each(|refusal| self.count_error(refusal));
         self.unread.extend(reserved);
         self.session.database = selected.unwrap_or(self.session.database);
         self.session.meter.pending.hits += hits;

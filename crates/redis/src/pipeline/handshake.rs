@@ -85,7 +85,7 @@ impl Pipeline<'_> {
                 "this API key has another scope than the subscriptions: unsubscribe first".to_owned(),
             ));
         }
-        self.session.meter.attach(&self.redis.statistics, caller.scope());
+        self.session.meter.attach(&self.redis.statistics, &caller);
         self.session.caller = Some(caller);
         Ok(())
     }

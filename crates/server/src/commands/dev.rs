@@ -11,7 +11,7 @@ use super::{
     Failure, dev_cluster,
     init::{PRIVATE, PUBLIC},
     prepare_data_dir,
-    shell::{insic_exports, quoted},
+    shell::{console_url, insic_exports, quoted},
 };
 use crate::{
     backups::Schedule,
@@ -62,7 +62,8 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     let key_path = dir.join(secret::ROOT_KEY_FILE);
     let key_path = std::path::absolute(&key_path).with_context(|| format!("cannot find {}", key_path.display()))?;
     let schemes = [&certificates.public, &certificates.private].map(|tls| if tls.is_some() { "https" } else { "http" });
-    let announce = move |addresses: &ListenAddresses| announcement(addresses, schemes, &key_path.to_string_lossy());
+    let announce =
+        move |addresses: &ListenAddresses| announcement(addresses, schemes, &key_path.to_string_lossy(), &root_key);
     server::run(Start {
         config,
         source: None,
@@ -78,9 +79,10 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
 }
 
 /// The banner: the addresses, and commands to paste. `schemes` are those of the public and the private listener.
-fn announcement(addresses: &ListenAddresses, schemes: [&str; 2], key_path: &str) -> String {
+fn announcement(addresses: &ListenAddresses, schemes: [&str; 2], key_path: &str, root_key: &str) -> String {
     let ListenAddresses { public, private, resp, .. } = addresses;
     let (public, private) = (format!("{}://{public}", schemes[0]), format!("{}://{private}", schemes[1]));
+    let console = console_url(&private, root_key);
     let exports = insic_exports(&public, &private, key_path);
     let key = format!("\"Authorization: Bearer $(cat {})\"", quoted(key_path));
     let url = format!("{public}{}{}", api::path::BASE, api::path::VS);
@@ -103,6 +105,7 @@ fn announcement(addresses: &ListenAddresses, schemes: [&str; 2], key_path: &str)
   private listener  {private}
   Redis clients     {redis}
   root key          {key_path}
+  console           {console}
 
 Try it:
 

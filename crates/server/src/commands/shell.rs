@@ -1,4 +1,6 @@
-//! Command lines to paste into a shell.
+//! Command lines to paste into a shell, and the link to the console.
+
+use std::io::{self, IsTerminal};
 
 /// Quotes a path or URL as one word of a POSIX shell, unless it needs no quotes.
 pub(crate) fn quoted(word: &str) -> String {
@@ -11,6 +13,16 @@ pub(crate) fn quoted(word: &str) -> String {
 pub(crate) fn insic_exports(public_urls: &str, private_urls: &str, key_path: &str) -> String {
     let [public, private, key] = [public_urls, private_urls, key_path].map(quoted);
     format!("export INSIDB_URL={public} INSIDB_ADMIN_URL={private} INSIDB_API_KEY=$(cat {key})")
+}
+
+/// The console's URL. On a terminal it has the root key in its fragment, which signs the browser in and is not sent to the
+/// server. Other output may end in a log, and does not get the key.
+pub(crate) fn console_url(private_url: &str, root_key: &str) -> String {
+    if !io::stdout().is_terminal() {
+        return format!("{private_url}/console/");
+    }
+    // Terminals leave a last `=` out of a link.
+    format!("{private_url}/console/#key={}", root_key.replace('=', "%3D").replace('+', "%2B"))
 }
 
 #[cfg(test)]

@@ -57,6 +57,7 @@ impl Config {
             ("answer_bytes_in_flight_max", self.answer_bytes_in_flight_max.0 as u64, answer_bytes_max, u64::MAX),
             ("connections_max", self.connections_max as u64, 1, 1_000_000),
             ("scans_max", self.scans_max as u64, 1, 256),
+            ("metrics_tenants_max", self.metrics_tenants_max as u64, 0, 10_000),
             ("watches_max", self.watches_max as u64, 1, 1_000_000),
             ("new_key_rate_per_second", self.new_key_rate_per_second, 1, limit_max),
             ("new_key_bytes_on_disk", self.new_key_bytes_on_disk.0, 0, limit_max),

@@ -60,7 +60,7 @@ pub(crate) fn app(
     env: Arc<dyn Env>,
     metrics: Metrics,
     reloader: Arc<Reloader>,
-) -> App {
+) -> Arc<App> {
     let rates = AddressRates {
         values: config.address_rate_values,
         cache: config.address_rate_cache,
@@ -105,7 +105,7 @@ pub(crate) fn app(
             OnFollowerWrite::Redirect => OnFollower::Refuse,
         },
     };
-    App {
+    let app = Arc::new(App {
         request_ids: RequestIds::new(&*env),
         service: Arc::new(Service::new(node, options)),
         // The other half of the processors stays free for short requests.
@@ -118,11 +118,15 @@ pub(crate) fn app(
         },
         watches_max: config.watches_max,
         cors_origins: reloader.cors_origins(),
+        has_public_console: config.public_console,
+        metrics_tenants_max: config.metrics_tenants_max,
         backups,
         backup_every_ms: config.backup_every.map(|every| every.as_millis() as u64),
         settings: reloader,
         is_draining: false.into(),
-    }
+    });
+    app.service.peer_service().report_with(Arc::<App>::downgrade(&app));
+    app
 }
 
 /// Builds the options of the node.

@@ -20,6 +20,9 @@ async fn sample_and_sweep(service: &Service) {
     for tick in 0_u64.. {
         ticks.tick().await;
         service.metrics.sample();
+        if let Err(error) = service.sample_stats() {
+            tracing::warn!(?error, "the tenants' statistics lack evictions");
+        }
         service.addresses.sweep();
         if tick % SWEEP_TICKS == 0 {
             service.callers.sweep();

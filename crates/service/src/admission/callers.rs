@@ -10,7 +10,7 @@
 //!
 //! The token buckets ([`Buckets`]) are kept outside the cache, one per scope. So an API key shares its bucket with its
 //! aliases, and keeps the bucket when its limits change. The same holds for the scope's in-flight usage
-//! ([`ScopeInFlight`]).
+//! ([`ScopeInFlight`]) and its statistics ([`Meter`]).
 
 use std::{
     collections,
@@ -39,7 +39,11 @@ use storage::disk::DiskEngine;
 use subtle::{Choice, ConstantTimeEq};
 use tokio::time::sleep;
 
-use crate::{Error, admission::in_flight::ScopeInFlight};
+use crate::{
+    Error,
+    admission::in_flight::ScopeInFlight,
+    stats::{Meter, Refusal, Stats},
+};
 
 /// The maximum length of an API key, in bytes. A longer key is rejected without being hashed.
 pub const KEY_BYTES_MAX: usize = 256;
@@ -78,6 +82,8 @@ pub struct KnownCaller {
     pub kind: Kind,
     /// The hash of the API key that the caller presented.
     pub hash: ApiKeyHash,
+    /// The statistics of the caller's scope on this node.
+    pub meter: Arc<Meter>,
     /// The token bucket of the caller's scope. Only tenants have a rate limit.
     bucket: Option<Arc<Bucket>>,
     /// The in-flight usage of the caller's scope on this node. `None` for the root key and for operators.
@@ -99,6 +105,14 @@ impl KnownCaller {
     /// The in-flight usage of the caller's scope on this node. `None` for the root key and for operators.
     pub fn scope_in_flight(&self) -> Option<&Arc<ScopeInFlight>> {
         self.scope_in_flight.as_ref()
+    }
+
+    /// Counts a refused request, and logs the scope's first refusal of this kind in a minute.
+    pub fn count_refusal(&self, refusal: Refusal) {
+        if self.meter.count_refusal(refusal) {
+            let Entity { id, name, .. } = &self.caller.entity;
+            tracing::warn!(key_uuid = %id, key_name = ?name, reason = refusal.name(), "a tenant's request was refused");
+        }
     }
 
     /// Takes one token for a data operation.
@@ -149,17 +163,19 @@ pub struct Callers {
     rates: Arc<Buckets>,
     /// The in-flight usage of each scope. Locked for a request only when its entry in `known` is created.
     in_flight: Mutex<collections::HashMap<ScopeId, Arc<ScopeInFlight>>>,
+    stats: Arc<Stats>,
 }
 
 impl Callers {
     /// Starts with an empty cache. Each of `root_keys` is accepted as the root key, and there must be at least one.
-    pub fn new(env: Arc<dyn Env>, root_keys: &[String], node: &Node) -> Self {
+    pub fn new(env: Arc<dyn Env>, root_keys: &[String], node: &Node, stats: Arc<Stats>) -> Self {
         let root_hashes: Vec<_> = root_keys.iter().map(|key| hash_api_key(key)).collect();
         let hash = root_hashes[0];
         let root = KnownCaller {
             caller: root_caller(),
             kind: Kind::Root,
             hash,
+            meter: stats.meter(ScopeId::ROOT),
             bucket: None,
             scope_in_flight: None,
             control_version: 0,
@@ -173,6 +189,7 @@ impl Callers {
             lease: node.lease(),
             rates: node.rates(),
             in_flight: Mutex::default(),
+            stats,
         }
     }
 
@@ -246,7 +263,11 @@ impl Callers {
     }
 
     fn refuse_expired(&self, known: &KnownCaller) -> Result<(), Error> {
-        if known.caller.has_expired(|| self.env.unix_ms()) { Err(Error::Unauthorized) } else { Ok(()) }
+        if known.caller.has_expired(|| self.env.unix_ms()) {
+            known.count_refusal(Refusal::KeyExpired);
+            return Err(Error::Unauthorized);
+        }
+        Ok(())
     }
 
     /// The caller that represents the root key.
@@ -268,10 +289,19 @@ impl Callers {
         let known = if let Some(caller) = state.caller(&hash)? {
             let bucket = Some(self.rates.bucket(caller.entity.scope));
             let scope_in_flight = Some(self.in_flight().entry(caller.entity.scope).or_default().clone());
-            KnownCaller { caller, kind: Kind::Tenant, hash, bucket, scope_in_flight, control_version }
+            let meter = self.stats.meter(caller.entity.scope);
+            KnownCaller { caller, kind: Kind::Tenant, hash, meter, bucket, scope_in_flight, control_version }
         } else if let Some(operator) = state.operator(&hash)? {
             let (kind, caller) = (Kind::Operator(operator.role), operator_caller(operator));
-            KnownCaller { caller, kind, hash, bucket: None, scope_in_flight: None, control_version }
+            KnownCaller {
+                caller,
+                kind,
+                hash,
+                meter: Arc::default(),
+                bucket: None,
+                scope_in_flight: None,
+                control_version,
+            }
         } else {
             self.known.pin().remove(&hash);
             return Err(Error::Unauthorized);

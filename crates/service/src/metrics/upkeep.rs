@@ -96,9 +96,9 @@ impl Upkeep<'_> {
         );
         gauge("scheduled_backup_interval_seconds", "Between scheduled backups", seconds(self.backup_every_ms));
         gauge("scheduled_backup_timestamp_seconds", "Of the cluster's newest one", seconds(self.last_backup_unix_ms));
-        if let Ok(disk) = rustix::fs::statvfs(self.data_dir) {
-            gauge("disk_free_bytes", "Free on the disk of the data directory", disk.f_bavail * disk.f_frsize);
-            gauge("disk_size_bytes", "Size of that disk", disk.f_blocks * disk.f_frsize);
+        if let Some((free_bytes, size_bytes)) = disk_space(self.data_dir) {
+            gauge("disk_free_bytes", "Free on the disk of the data directory", free_bytes);
+            gauge("disk_size_bytes", "Size of that disk", size_bytes);
         }
         let (build, expiries) = (Family::<Label, Gauge>::default(), Family::<Label, Gauge>::default());
         build.get_or_create(&[("version", env!("CARGO_PKG_VERSION"))]).set(1);
@@ -109,4 +109,10 @@ impl Upkeep<'_> {
         registry.register("certificate_expiry_timestamp_seconds", "When the certificate in use ends", expiries);
         registry
     }
+}
+
+/// The free bytes and the size of the disk that holds `dir`.
+pub fn disk_space(dir: &Path) -> Option<(u64, u64)> {
+    let disk = rustix::fs::statvfs(dir).ok()?;
+    Some((disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
 }

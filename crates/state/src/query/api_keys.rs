@@ -73,6 +73,17 @@ impl<V: View> Reader<V> {
         Ok(found)
     }
 
+    /// The scope, id and name of every entity key. Reads one row for each.
+    pub fn entity_names(&self) -> Result<Vec<(ScopeId, ApiKeyId, String)>, Fault> {
+        let rows = self.view.scan(KeyRange::prefix(&layout::ENTITY_PREFIX));
+        rows.map(|row| {
+            let (key, row) = row?;
+            let EntityRow { scope, name, .. } = layout::decode(&row)?;
+            Ok((scope, ApiKeyId(layout::row_id(&key)?), name))
+        })
+        .collect()
+    }
+
     /// The scopes whose keys in the Cache may be evicted. Reads two rows for each.
     pub fn evicting_scopes(&self) -> Result<Vec<ScopeId>, Fault> {
         let mut scopes = Vec::new();

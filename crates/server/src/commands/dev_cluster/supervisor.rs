@@ -17,7 +17,7 @@ use super::{
     watch::all_vote,
 };
 use crate::{
-    commands::shell::{insic_exports, quoted},
+    commands::shell::{console_url, insic_exports, quoted},
     config::Environment,
     secret,
     server::{addresses::ADDRESSES_FILE, signals::Signals},
@@ -167,7 +167,7 @@ impl<'a> Supervisor<'a> {
 
     /// The banner: the addresses, and commands to paste.
     fn announcement(&self) -> String {
-        let Cluster { dir, nodes, .. } = &self.cluster;
+        let Cluster { dir, nodes, root_key, .. } = &self.cluster;
         let mut said = format!("InsiDB is ready, with {} nodes.\n\n", nodes.len());
         for (node, addresses) in self.nodes.iter().zip(nodes) {
             let pid = node.process.as_ref().map_or(0, Process::pid);
@@ -185,9 +185,11 @@ impl<'a> Supervisor<'a> {
         let exports = insic_exports(&urls(|node| node.public), &urls(|node| node.private), &key_path.to_string_lossy());
         let path = format!("{}{}", api::path::BASE, api::path::VS);
         let (first, last) = (nodes[0].public, nodes[nodes.len() - 1].public);
+        let console = console_url(&format!("http://{}", nodes[0].private), root_key);
         let own = std::process::id();
         said += &format!(
             "  root key  {shown}
+  console   {console}
 
 Try it. Any node serves any request, and insic switches to another node when one is down:
 

@@ -1,0 +1,88 @@
+//! The statistics of tenants' data requests, over HTTP and the Redis protocol.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::answer::answer;
+
+/// The most minutes that the statistics reach back.
+pub const MINUTES_MAX: u32 = 60;
+/// The most tenants in one response.
+pub const TENANTS_MAX: usize = 20_000;
+/// The most tenants whose single minutes one response has.
+pub const DETAILED_TENANTS_MAX: usize = 100;
+
+/// The counts of one tenant over some time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Counts {
+    /// HTTP data requests and Redis commands, refused ones included.
+    pub requests: u64,
+    /// The bytes of the requests, without HTTP headers.
+    pub bytes_in: u64,
+    /// The bytes of the responses, without HTTP headers and streamed bodies.
+    pub bytes_out: u64,
+    /// Reads of a key that existed.
+    pub hits: u64,
+    /// Reads of a key that did not exist.
+    pub misses: u64,
+    /// Keys that the Cache has evicted.
+    pub evictions: u64,
+    /// Refused requests by reason. Reasons that did not occur are absent, and later releases may add reasons.
+    pub refusals: BTreeMap<String, u64>,
+    /// The median latency in microseconds, rounded up to a power of two. Absent without requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latency_p50_us: Option<u64>,
+    /// The 99th percentile of the latency in microseconds, rounded up to a power of two. Absent without requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latency_p99_us: Option<u64>,
+}
+
+answer! {
+    /// The statistics of one API key and its aliases.
+    TenantStats {
+        /// The API key's name.
+        key_name: String,
+        /// The API key's public id.
+        key_uuid: String,
+        /// The sum of the requested minutes.
+        total: Counts,
+        /// Each minute, oldest first. The last one is still running. Absent in a list of the busiest tenants.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        minutes: Vec<Counts>,
+    }
+}
+answer! {
+    /// The time and the nodes that statistics cover.
+    Coverage {
+        /// The length of the covered time, which includes the running minute.
+        seconds: u64,
+        /// The number of nodes in the cluster.
+        nodes: u64,
+        /// The number of nodes whose counts are included.
+        nodes_answered: u64,
+    }
+}
+answer! {
+    /// The caller's statistics.
+    OwnStats {
+        /// The counts.
+        #[serde(flatten)]
+        tenant: TenantStats,
+        /// The time and the nodes that the counts cover.
+        #[serde(flatten)]
+        coverage: Coverage,
+    }
+}
+answer! {
+    /// The statistics of several tenants.
+    Stats {
+        /// The tenants, ordered by their requests, most first.
+        tenants: Vec<TenantStats>,
+        /// The time and the nodes that the counts cover.
+        #[serde(flatten)]
+        coverage: Coverage,
+    }
+}

@@ -1,0 +1,25 @@
+//! Lists the console's files, so that `src/console.rs` can embed them.
+
+use std::{env, error::Error, fmt::Write, fs, path::Path};
+
+fn main() -> Result<(), Box<dyn Error>> {
+    println!("cargo::rerun-if-changed=console");
+    let mut names = Vec::new();
+    for entry in fs::read_dir("console")? {
+        names.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+    names.sort();
+    let mut files = String::new();
+    for name in names {
+        let media_type = match name.rsplit_once('.') {
+            Some((_, "html")) => "text/html; charset=utf-8",
+            Some((_, "js")) => "text/javascript; charset=utf-8",
+            Some((_, "css")) => "text/css; charset=utf-8",
+            Some((_, "svg")) => "image/svg+xml",
+            _ => continue,
+        };
+        let bytes = format!(r#"include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/console/", {name:?}))"#);
+        writeln!(files, "File {{ name: {name:?}, media_type: {media_type:?}, bytes: {bytes} }},")?;
+    }
+    Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join("console.rs"), format!("&[{files}]"))?)
+}

@@ -1,0 +1,162 @@
+//! Says in sentences what needs an operator. The thresholds follow the alerts in `deploy/monitoring`.
+
+use api::{
+    operating::{
+        Attention, ClusterStatus,
+        Level::{self, Error, Warning},
+    },
+    response::{Cluster, ClusterMember, ClusterNode, Role},
+};
+
+use crate::reports::Health;
+
+const DISK_FULL_BYTES: u64 = 256 << 20;
+const DISK_LOW_PERCENT: u64 = 15;
+const CERTIFICATE_DAYS_MIN: i64 = 14;
+/// A member that lacks more log entries than this is not merely busy.
+const LAG_ENTRIES_MAX: u64 = 10_000;
+
+type Problem = (Level, String);
+
+/// The problems of a cluster, errors first.
+pub(super) fn find(status: &ClusterStatus, health: &[Health], now_unix_s: i64) -> Vec<Attention> {
+    let problems = groups(&status.cluster).chain(backup(status));
+    let mut found: Vec<_> = problems.map(|(level, message)| Attention::new(level, message, None)).collect();
+    for node in &status.cluster.nodes {
+        let mut problems = replication(node);
+        if status.outdated_nodes.contains(&node.node) {
+            problems.push((Warning, "runs an outdated program. Upgrade it, or restart it.".to_owned()));
+        }
+        let health = health.iter().filter(|health| health.node.to_string() == node.node);
+        problems.extend(health.flat_map(|health| upkeep(health, now_unix_s)));
+        let at = if node.address.is_empty() { String::new() } else { format!(" at {}", node.address) };
+        found.extend(problems.into_iter().map(|(level, predicate)| {
+            Attention::new(level, format!("Node {}{at} {predicate}", node.node), Some(node.node.clone()))
+        }));
+    }
+    found.sort_by_key(|attention| attention.level);
+    found
+}
+
+fn members(node: &ClusterNode) -> [(&'static str, Option<&ClusterMember>); 2] {
+    [("Value Store", Some(&node.values)), ("Cache", node.cache.as_ref())]
+}
+
+fn groups(cluster: &Cluster) -> impl Iterator<Item = Problem> {
+    ["Value Store", "Cache"].into_iter().enumerate().filter_map(|(group, name)| {
+        let roles = cluster.nodes.iter().filter_map(|node| Some((members(node)[group].1?.role, node.reachable)));
+        let voters: Vec<_> = roles.filter(|(role, _)| *role != Role::Learner).collect();
+        let answering = voters.iter().filter(|(_, is_reachable)| *is_reachable).count();
+        let message = if !voters.is_empty() && 2 * answering <= voters.len() {
+            let voters = voters.len();
+            format!("The {name} has no majority: {answering} of {voters} voters answer. Bring the other nodes back.")
+        } else if voters.iter().all(|(role, _)| *role != Role::Leader) {
+            format!("The {name} has no leader. If this lasts for more than a few seconds, read the nodes' logs.")
+        } else {
+            return None;
+        };
+        Some((Error, message))
+    })
+}
+
+fn backup(status: &ClusterStatus) -> Option<Problem> {
+    let is_overdue = status.last_backup.as_ref()?.age_ms > status.backup_every_ms?.saturating_mul(2);
+    is_overdue.then(|| (Error, "The last backup is more than two intervals old. The leader's log says why.".to_owned()))
+}
+
+/// The problems of a node in the Raft groups, as the ends of sentences about it.
+fn replication(node: &ClusterNode) -> Vec<Problem> {
+    if !node.reachable {
+        return vec![(Error, "does not answer. Start it, or replace it if it is lost.".to_owned())];
+    }
+    let lagging = members(node).into_iter().filter_map(|(name, member)| {
+        let lag = member?.lag.filter(|lag| *lag > LAG_ENTRIES_MAX)?;
+        Some((Warning, format!("is {lag} log entries behind in the {name}. Check its disk and network.")))
+    });
+    lagging.collect()
+}
+
+/// The problems that a node reports itself, as the ends of sentences about it.
+fn upkeep(health: &Health, now_unix_s: i64) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    if !health.is_ready {
+        problems.push((Error, "runs but does not serve. If it is not starting or stopping, read its log.".to_owned()));
+    }
+    if health.has_reload_failed {
+        problems.push((Warning, "has refused its new settings or certificate. Run `insid check-config`.".to_owned()));
+    }
+    if let Some((free, _)) =
+        health.disk.filter(|(free, size)| *free < DISK_FULL_BYTES.max(size / 100 * DISK_LOW_PERCENT))
+    {
+        let level = if free < DISK_FULL_BYTES { Error } else { Warning };
+        problems.push((level, format!("has only {} MiB of free disk space. Enlarge the disk.", free >> 20)));
+    }
+    for (listener, expires_unix_s) in &health.certificates {
+        let (level, when) = match (expires_unix_s - now_unix_s).div_euclid(86_400) {
+            ..0 => (Error, "has expired".to_owned()),
+            0 | 1 => (Error, "expires within two days".to_owned()),
+            days @ 2..CERTIFICATE_DAYS_MIN => (Warning, format!("expires in {days} days")),
+            CERTIFICATE_DAYS_MIN.. => continue,
+        };
+        problems.push((level, format!("has a {listener} certificate that {when}. Renew it.")));
+    }
+    problems
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::{Value, json};
+    use state::ids::NodeId;
+
+    use super::*;
+
+    fn messages(nodes: &[(&str, bool)], backup_age_ms: u64, health: &[Health]) -> Vec<String> {
+        let node = |(id, (role, reachable)): (u64, &(&str, bool))| {
+            let member = json!({"role": role, "incarnation": 0, "generation": 0});
+            json!({"node": NodeId(id).to_string(), "address": "", "reachable": reachable, "values": member, "cache": member})
+        };
+        let status = json!({
+            "node": "", "cache_generation": 1, "nodes": (1..).zip(nodes).map(node).collect::<Vec<Value>>(),
+            "backup_every_ms": 10, "last_backup": {"created": "", "age_ms": backup_age_ms, "bytes": 1, "node": ""},
+        });
+        let found = find(&serde_json::from_value(status).unwrap(), health, 0);
+        let first_sentence = |it: &Attention| format!("{:?}: {}", it.level, it.message.split('.').next().unwrap());
+        found.iter().map(first_sentence).map(|text| text.replace("000000000000000", "")).collect()
+    }
+
+    #[test]
+    fn lost_nodes_leaders_and_backups_are_errors() {
+        assert_eq!(messages(&[("leader", true), ("voter", true), ("voter", true)], 20, &[]), [""; 0]);
+        assert_eq!(
+            messages(&[("leader", true), ("voter", false)], 21, &[]),
+            [
+                "Error: The Value Store has no majority: 1 of 2 voters answer",
+                "Error: The Cache has no majority: 1 of 2 voters answer",
+                "Error: The last backup is more than two intervals old",
+                "Error: Node 2 does not answer",
+            ]
+        );
+        assert_eq!(messages(&[("voter", true)], 0, &[])[0], "Error: The Value Store has no leader");
+    }
+
+    #[test]
+    fn disks_and_certificates_are_reported_before_they_fail() {
+        let days = [("public", 13), ("private", 14), ("peer", -1)];
+        let health = Health {
+            node: NodeId(1),
+            is_ready: true,
+            has_reload_failed: false,
+            disk: Some((1 << 30, 100 << 30)),
+            certificates: days.map(|(listener, days)| (listener.to_owned(), days * 86_400)).to_vec(),
+        };
+        assert_eq!(
+            messages(&[("leader", true)], 0, &[health]),
+            [
+                "Error: Node 1 has a peer certificate that has expired",
+                "Warning: Node 1 has only 1024 MiB of free disk space",
+                "Warning: Node 1 has a public certificate that expires in 13 days",
+            ]
+        );
+    }
+}

@@ -1,0 +1,98 @@
+//! Collects statistics and health reports from all nodes, and answers the same questions from other nodes.
+
+use std::{sync::Arc, time::Duration};
+
+use consensus::env;
+use futures_util::{FutureExt, future::BoxFuture};
+use node::peer_service::Reporter;
+use peer::message::{Ask, Opaque, Told};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use service::{
+    metrics::disk_space,
+    stats::{Report, Selection},
+};
+use state::ids::NodeId;
+
+use crate::App;
+
+/// How long to wait for the other nodes.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// A question to another node. The order of variants and fields is a format.
+#[derive(Serialize, Deserialize)]
+enum Question {
+    /// Answered with a [`Report`].
+    Stats(Selection),
+    /// Answered with a [`Health`].
+    Health,
+}
+
+/// A node's operational state. The order of fields is a format.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Health {
+    pub(crate) node: NodeId,
+    pub(crate) is_ready: bool,
+    pub(crate) has_reload_failed: bool,
+    /// The free bytes and the size of the data directory's disk.
+    pub(crate) disk: Option<(u64, u64)>,
+    /// When each listener's certificate expires, in seconds since the Unix epoch.
+    pub(crate) certificates: Vec<(String, i64)>,
+}
+
+/// The sum of the nodes' statistics, and the number of nodes that it includes.
+pub(crate) async fn stats(app: &App, selection: Selection) -> Result<(Report, usize), service::Error> {
+    let question = Question::Stats(selection.clone());
+    let (sum, others) = tokio::join!(own_stats(app, selection), ask_others(app, &question));
+    let (mut sum, nodes) = (sum?, 1 + others.len());
+    others.into_iter().for_each(|report| sum.merge(report));
+    Ok((sum, nodes))
+}
+
+/// The health of the nodes that answer, in the order of their ids.
+pub(crate) async fn health(app: &App) -> Vec<Health> {
+    let mut nodes: Vec<Health> = ask_others(app, &Question::Health).await;
+    nodes.push(own_health(app));
+    nodes.sort_by_key(|health| health.node);
+    nodes.dedup_by_key(|health| health.node);
+    nodes
+}
+
+/// The answers of the other nodes. Nodes of an earlier release give none.
+async fn ask_others<T: DeserializeOwned>(app: &App, question: &Question) -> Vec<T> {
+    let ask = Ask::Report(Opaque(encode(question)));
+    let answers = app.service.peer_service().ask_others(&ask, WAIT_MAX).await;
+    let decode = |told| if let Told::Report(Opaque(bytes)) = told { postcard::from_bytes(&bytes).ok() } else { None };
+    answers.into_iter().filter_map(decode).collect()
+}
+
+async fn own_stats(app: &App, selection: Selection) -> Result<Report, service::Error> {
+    let service = app.service.clone();
+    env::blocking(&*app.service.env, move || service.report_stats(&selection)).await
+}
+
+fn own_health(app: &App) -> Health {
+    let certificates = app.settings.certificate_expiries().into_iter();
+    Health {
+        node: app.service.peer_service().status().node,
+        is_ready: app.check_readiness().is_ok(),
+        has_reload_failed: app.settings.has_reload_failed(),
+        disk: disk_space(&app.backups.data_dir),
+        certificates: certificates.map(|(listener, unix_s)| (listener.to_owned(), unix_s)).collect(),
+    }
+}
+
+fn encode(message: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(message).expect("text and numbers always serialize")
+}
+
+impl Reporter for App {
+    fn report(self: Arc<Self>, question: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>> {
+        async move {
+            Some(match postcard::from_bytes(&question).ok()? {
+                Question::Stats(selection) => encode(&own_stats(&self, selection).await.ok()?),
+                Question::Health => encode(&own_health(&self)),
+            })
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,57 @@
+//! The metrics of the busiest tenants.
+
+use std::sync::atomic::AtomicU64;
+
+use prometheus_client::{
+    metrics::{counter::Counter, family::Family, gauge::Gauge},
+    registry::{Registry, Unit},
+};
+
+use crate::{Error, Service, stats::Refusal};
+
+type Labels = Vec<(&'static str, String)>;
+
+/// The counters of the `tenants_max` tenants with the most requests at this node in the last hour.
+pub(super) fn registry(service: &Service, tenants_max: usize) -> Result<Registry, Error> {
+    let mut registry = Registry::with_prefix("insidb_tenant");
+    if tenants_max == 0 {
+        return Ok(registry);
+    }
+    let mut family = |name, help| {
+        let family = Family::<Labels, Counter>::default();
+        registry.register(name, help, family.clone());
+        family
+    };
+    let families = [
+        family("requests", "Data requests and Redis commands"),
+        family("received_bytes", "Bytes of requests"),
+        family("sent_bytes", "Bytes of responses"),
+        family("hits", "Reads that found their key"),
+        family("misses", "Reads that did not find their key"),
+        family("evicted_keys", "Keys that the Cache has evicted"),
+    ];
+    let refusals = family("refusals", "Refused requests");
+    let latency = Family::<Labels, Gauge<f64, AtomicU64>>::default();
+    registry.register_with_unit("latency", "In this minute and the one before", Unit::Seconds, latency.clone());
+    let names = service.tenant_names()?;
+    for (scope, ever, recently) in service.stats.busiest_meters(tenants_max) {
+        let Some((id, name)) = names.get(&scope) else { continue };
+        let (labels, ever) = (vec![("key_uuid", id.to_string()), ("key_name", name.clone())], ever.describe());
+        let values = [ever.requests, ever.bytes_in, ever.bytes_out, ever.hits, ever.misses, ever.evictions];
+        for (family, value) in families.iter().zip(values) {
+            family.get_or_create(&labels).inc_by(value);
+        }
+        let with = |name, value: &str| [&labels[..], &[(name, value.to_owned())]].concat();
+        // Reasons at zero are listed too, so that `increase()` sees a first refusal.
+        for reason in Refusal::ALL.map(Refusal::name) {
+            refusals.get_or_create(&with("reason", reason)).inc_by(ever.refusals.get(reason).copied().unwrap_or(0));
+        }
+        let recently = recently.describe();
+        for (percentile, us) in [("50", recently.latency_p50_us), ("99", recently.latency_p99_us)] {
+            if let Some(us) = us {
+                latency.get_or_create(&with("percentile", percentile)).set(us as f64 / 1e6);
+            }
+        }
+    }
+    Ok(registry)
+}

@@ -1,0 +1,179 @@
+//! The counters of one tenant.
+
+use std::{
+    array,
+    sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+
+/// The positions of the counters. They are part of a message between nodes.
+const BYTES_IN: usize = 0;
+const BYTES_OUT: usize = 1;
+const HITS: usize = 2;
+const MISSES: usize = 3;
+const EVICTIONS: usize = 4;
+const REFUSALS: usize = 5;
+const LATENCIES: usize = REFUSALS + Refusal::ALL.len();
+const COUNTERS: usize = LATENCIES + LATENCY_BUCKETS;
+
+/// The first latency bucket ends at this many microseconds, and each further one at twice the one before.
+const LATENCY_LEAST_US: u64 = 64;
+/// The last bucket ends at 8.4 s, and also takes all slower requests.
+const LATENCY_BUCKETS: usize = 18;
+
+/// Why a tenant's request was refused. A missing key or a failed condition is a result, not a refusal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// The rate limit of the API key or of the client's address is exceeded.
+    RateLimited,
+    /// The write would exceed a quota.
+    QuotaExceeded,
+    /// The API key's rights do not cover the key.
+    Forbidden,
+    /// The API key, or its former secret, has expired.
+    KeyExpired,
+    /// A key, value, request or reply exceeds a bound.
+    TooLarge,
+    /// The request is malformed, or does not fit the stored value.
+    Invalid,
+    /// The node, or the tenant's share of it, is overloaded.
+    Overloaded,
+    /// The node's disk or the Cache's memory is full.
+    NodeFull,
+    /// There is no leader or no quorum, or the outcome is unknown.
+    Unavailable,
+}
+
+impl Refusal {
+    /// All reasons, in the order of their declaration.
+    pub const ALL: [Self; 9] = [
+        Self::RateLimited,
+        Self::QuotaExceeded,
+        Self::Forbidden,
+        Self::KeyExpired,
+        Self::TooLarge,
+        Self::Invalid,
+        Self::Overloaded,
+        Self::NodeFull,
+        Self::Unavailable,
+    ];
+
+    /// The reason's name in responses, metrics and the log.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::RateLimited => "rate_limited",
+            Self::QuotaExceeded => "quota_exceeded",
+            Self::Forbidden => "forbidden",
+            Self::KeyExpired => "key_expired",
+            Self::TooLarge => "too_large",
+            Self::Invalid => "invalid",
+            Self::Overloaded => "overloaded",
+            Self::NodeFull => "node_full",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+/// The running counters of one scope.
+#[derive(Debug, Default)]
+pub struct Meter {
+    counters: [AtomicU64; COUNTERS],
+    /// One bit for each kind of refusal that has occurred in this minute.
+    refused: AtomicU32,
+}
+
+impl Meter {
+    /// Counts requests that each took `latency`, and the bytes of all of them.
+    pub fn count_requests(&self, requests: u64, latency: Duration, bytes_in: u64, bytes_out: u64) {
+        let us = latency.as_secs().saturating_mul(1_000_000).saturating_add(latency.subsec_micros().into());
+        let bucket = (u64::BITS - (us.saturating_sub(1) / LATENCY_LEAST_US).leading_zeros()) as usize;
+        self.add(LATENCIES + bucket.min(LATENCY_BUCKETS - 1), requests);
+        self.add(BYTES_IN, bytes_in);
+        self.add(BYTES_OUT, bytes_out);
+    }
+
+    /// Counts reads that found their key, and reads that did not.
+    pub fn count_lookups(&self, hits: u64, misses: u64) {
+        self.add(HITS, hits);
+        self.add(MISSES, misses);
+    }
+
+    /// Counts a refusal. Returns whether it is the first of its kind in this minute.
+    pub(crate) fn count_refusal(&self, refusal: Refusal) -> bool {
+        self.add(REFUSALS + refusal as usize, 1);
+        let bit = 1 << refusal as u32;
+        self.refused.fetch_or(bit, Relaxed) & bit == 0
+    }
+
+    pub(super) fn count_evictions(&self, keys: u64) {
+        self.add(EVICTIONS, keys);
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        Counts(array::from_fn(|at| self.counters[at].load(Relaxed)))
+    }
+
+    pub(super) fn end_minute(&self) -> Counts {
+        self.refused.store(0, Relaxed);
+        self.counts()
+    }
+
+    fn add(&self, counter: usize, amount: u64) {
+        if amount > 0 {
+            self.counters[counter].fetch_add(amount, Relaxed);
+        }
+    }
+}
+
+/// A reading of a [`Meter`], or the difference between two.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts([u64; COUNTERS]);
+
+impl Counts {
+    /// The number of requests.
+    pub fn requests(&self) -> u64 {
+        self.0[LATENCIES..].iter().sum()
+    }
+
+    /// The sum of consecutive periods.
+    pub fn sum(periods: &[Self]) -> Self {
+        Self(array::from_fn(|at| periods.iter().map(|counts| counts.0[at]).sum()))
+    }
+
+    /// The counts as the HTTP API reports them.
+    pub fn describe(&self) -> api::stats::Counts {
+        let mut described = api::stats::Counts::default();
+        described.requests = self.requests();
+        (described.bytes_in, described.bytes_out) = (self.0[BYTES_IN], self.0[BYTES_OUT]);
+        (described.hits, described.misses) = (self.0[HITS], self.0[MISSES]);
+        described.evictions = self.0[EVICTIONS];
+        let refusals = Refusal::ALL.into_iter().zip(&self.0[REFUSALS..]).filter(|(_, count)| **count > 0);
+        described.refusals = refusals.map(|(refusal, count)| (refusal.name().to_owned(), *count)).collect();
+        (described.latency_p50_us, described.latency_p99_us) = (self.latency_us(50), self.latency_us(99));
+        described
+    }
+
+    /// The end of the bucket that holds this percentile of the latency.
+    fn latency_us(&self, percentile: u64) -> Option<u64> {
+        let (rank, mut requests) = ((self.requests() * percentile).div_ceil(100).max(1), 0);
+        let bucket = self.0[LATENCIES..].iter().position(|count| {
+            requests += count;
+            requests >= rank
+        });
+        bucket.map(|bucket| LATENCY_LEAST_US << bucket)
+    }
+
+    pub(super) fn since(&self, earlier: &Self) -> Self {
+        Self(array::from_fn(|at| self.0[at].saturating_sub(earlier.0[at])))
+    }
+
+    /// Adds the counts of another node for the same period.
+    pub(super) fn merge(&mut self, other: &Self) {
+        // Every replica sees every eviction.
+        let evictions = self.0[EVICTIONS].max(other.0[EVICTIONS]);
+        self.0.iter_mut().zip(other.0).for_each(|(sum, count)| *sum += count);
+        self.0[EVICTIONS] = evictions;
+    }
+}
