@@ -70,9 +70,12 @@ export async function startCluster(nodeCount = 1, settings = {}) {
   process.on("exit", () => child.kill());
   let output = "";
   for (const stream of [child.stdout, child.stderr]) stream.on("data", (data) => (output += data));
-  const signInUrl = await until("insid dev to print the console's URL", () => {
+  await until("insid dev to start", () => {
     if (child.exitCode !== null) throw new Error(`insid dev has exited:\n${output}`);
-    return /(http:\S+\/console\/#key=\S+)\s/.exec(output)?.[1];
+    return output.includes("/console/");
+  }).catch((error) => {
+    child.kill();
+    throw error;
   });
 
   const rootKey = readFileSync(join(dir, "root.key"), "utf8").trim();
@@ -90,7 +93,6 @@ export async function startCluster(nodeCount = 1, settings = {}) {
   return {
     nodes,
     root,
-    signInUrl,
     async tenant(name, limits) {
       const { key, key_uuid: id } = await root.call("admin/api/create", { key_name: name });
       if (limits) await root.call("admin/limits/set", { key_uuid: id, limits });

@@ -6,8 +6,8 @@ const world = setUp(1, { INSIDB_PUBLIC_CONSOLE: "true" });
 const screens = (page) => page.getByRole("navigation", { name: "Screens" }).getByRole("link").allTextContents();
 const operator = async (name, role) => (await world.cluster.root.call("admin/operators/create", { name, role })).key;
 
-test("the URL of insid dev signs in, and the key is kept only in memory", async (t) => {
-  const page = await world.open(t, world.cluster.signInUrl);
+test("a key in the fragment signs in, leaves the address bar, and is kept only in memory", async (t) => {
+  const page = await world.signIn(t, world.cluster.root.key);
   assert.equal(page.response.headers()["content-security-policy"], POLICY);
   await see(page, "The Value Store is empty");
   assert.equal(page.url(), world.cluster.nodes[0].console);
