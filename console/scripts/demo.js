@@ -47,11 +47,8 @@ export async function seed(cluster) {
       ["vs", diskMib * diskShare * MIB],
       ["cache", memoryMib * memoryShare * MIB],
     ]) {
-      await tenant.fill(
-        Math.round(bytes / (16 * KIB)),
-        (i) => ({ key: `products/${i}`, value: "x".repeat(16 * KIB - 16) }),
-        store,
-      );
+      const product = (i) => ({ key: `products/${i}`, value: "x".repeat(16 * KIB - 16) });
+      await tenant.fill(Math.round(bytes / (16 * KIB)), product, store, 100);
     }
     const limits = { bytes_on_disk: diskMib * MIB, bytes_in_memory: memoryMib * MIB, rate_per_second_data_limit: rate };
     await cluster.root.call("admin/limits/set", { key_uuid: tenant.id, limits });

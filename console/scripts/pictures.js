@@ -26,7 +26,7 @@ try {
   await sendTraffic(tenants, 60 * Number(options.minutes));
   browser = await launch();
 
-  const keys = await open(tenants[0].key, 790);
+  const keys = await open(tenants[0].key, 810);
   await link(keys, "config/").click();
   await link(keys, "checkout").click();
   await Promise.all(["payment_methods", "Live", "of 16 MiB"].map((text) => see(keys, text)));

@@ -2,7 +2,7 @@
 /** @import { Child } from "./dom.js" */
 /** @import { Session } from "./session.js" */
 import { div, h, render, span } from "./dom.js";
-import { bytes, date, duration, plural, words } from "./format.js";
+import { bytes, day, duration, plural, words } from "./format.js";
 import { keepFresh } from "./tasks.js";
 import { badge, facts, loading, meter, notice, pageHead, tile } from "./widgets.js";
 
@@ -53,7 +53,7 @@ function summary({
 }) {
   const reachable = nodes.filter((node) => node.reachable).length;
   const name = (/** @type {string | null | undefined} */ id) => (id ? span("mono name", id) : span("alarming", "None"));
-  const schedule = everyMs === null ? "No schedule: set backup_every" : `Scheduled every ${duration(everyMs)}`;
+  const schedule = everyMs === null ? "No schedule is set" : `Scheduled every ${duration(everyMs)}`;
   return [
     tile(
       "Nodes",
@@ -74,20 +74,21 @@ function summary({
 function membership(member, isReachable) {
   if (!member) return span("muted", "Not a member");
   if (member.role === "leader") return badge("Leader", isReachable ? "accent" : undefined);
-  const lag =
-    typeof member.lag !== "number"
-      ? "lag unknown"
-      : member.lag > 0
-        ? `${plural(member.lag, "entry", "entries")} behind`
-        : "no lag";
-  return [span("hint", lag), " ", badge(words(member.role))];
+  const role = badge(words(member.role));
+  if (member.lag) return [span("hint", `${plural(member.lag, "entry", "entries")} behind`), " ", role];
+  return [span("hint", isReachable && member.lag === 0 ? "no lag" : "lag unknown"), " ", role];
 }
 
 /** @param {Health} [health] */
 function disk(health) {
   const [free, size] = [health?.disk_free_bytes, health?.disk_size_bytes];
-  if (free === undefined || size === undefined) return "–";
-  return [bytes(free), " ", span("hint", `of ${bytes(size)}`), meter(size - free, size)];
+  if (free === undefined || !size) return "–";
+  return [
+    bytes(free),
+    " ",
+    span("hint", `· ${Math.floor(100 - (100 * free) / size)} % used`),
+    meter(size - free, size),
+  ];
 }
 
 /** @param {Health} [health] */
@@ -99,7 +100,7 @@ function certificates(health) {
     return div(
       hasEnded ? "alarming" : "",
       span("hint", `${words(listener)}, ${hasEnded ? "ended" : "until"} `),
-      date(end),
+      day(end),
     );
   });
 }

@@ -38,6 +38,7 @@ export function openDialog({ title, body, action, dismiss = action ? "Cancel" : 
     try {
       if ((await action.run()) !== "stay") close();
     } catch (error) {
+      if (!dialog.open) openDialog({ title, body: failure(error) }); // Closing does not stop a request.
       render(errors, failure(error));
       errors.scrollIntoView({ block: "nearest" });
     }

@@ -65,11 +65,14 @@ export function duration(ms) {
  */
 export function latency(us) {
   if (us === undefined) return "–";
-  return us < 1000 ? `≤ ${us} µs` : `≤ ${short.format(us / 1000)} ms`;
+  return us < 1000 ? `≤ ${us} µs` : `≤ ${us < 10_000 ? short.format(us / 1000) : count(Math.ceil(us / 1000))} ms`;
 }
 
 /** @param {string} rfc3339 */
 export const date = (rfc3339) => dates.format(new Date(rfc3339));
+
+/** @param {string} rfc3339 */
+export const day = (rfc3339) => new Date(rfc3339).toLocaleDateString("en-GB", { dateStyle: "medium" });
 
 /**
  * Turns a code such as `rate_limited` into words.

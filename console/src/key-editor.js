@@ -59,6 +59,7 @@ export function editKey(folder, entry) {
     dialog.submit.textContent = theirs ? "Overwrite their value" : "Create the key again";
     dialog.submit.classList.toggle("danger", theirs !== undefined);
     conflict.focus();
+    dialog.submit.scrollIntoView({ block: "nearest" });
   }
 
   const dialog = openDialog({

@@ -47,6 +47,8 @@ export function keysScreen(session, signal) {
   let listView = { refresh() {}, redraw() {} };
   let refreshKey = () => {};
   let typing = 0;
+  /** @type {string | undefined} The prefix that came from the search box, where the user may have typed on since. */
+  let searched;
 
   render(
     tiles,
@@ -65,10 +67,10 @@ export function keysScreen(session, signal) {
 
   function onSearch() {
     clearTimeout(typing);
-    typing = setTimeout(
-      () => signal.aborted || location.replace(folder?.link(search.input.value) ?? "#"),
-      TYPING_PAUSE_MS,
-    );
+    typing = setTimeout(() => {
+      searched = search.input.value;
+      if (folder && !signal.aborted) location.replace(folder.link(searched));
+    }, TYPING_PAUSE_MS);
   }
 
   /** @type {(id: StoreId, prefix: string) => Folder} */
@@ -84,7 +86,8 @@ export function keysScreen(session, signal) {
       linkToKey: (key) => opened.link(mayRead(session, folderOf(key)) ? folderOf(key) : key, key),
       refresh: () => [listView.refresh, refreshKey, refreshUsage].forEach((refresh) => refresh()),
     };
-    if (document.activeElement !== search.input) search.input.value = prefix;
+    if (prefix !== searched) search.input.value = prefix;
+    searched = undefined;
     render(head, folderHead(opened));
     render(stores, storeLinks(opened));
     render(crumbs, breadcrumbs(opened));

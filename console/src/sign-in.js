@@ -44,6 +44,6 @@ export function signInPage({ apiKey, reason }, onSession) {
     errors,
     submit,
   );
-  const note = h("p", { class: "hint" }, "The key stays in this tab's memory. Reloading the page signs you out.");
+  const note = h("p", { class: "hint" }, "The key stays in this tab's memory. A reload signs you out.");
   return h("main", { class: "sign-in" }, brand(), form, note);
 }

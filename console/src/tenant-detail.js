@@ -99,7 +99,7 @@ function describe(session, entity, traffic, refresh) {
     div("tiles", usageTiles(entity.usage, traffic)),
     div(
       "panes",
-      div("stack", trafficPanel(traffic), refusalsPanel(traffic?.total)),
+      div("stack", refusalsPanel(traffic?.total), trafficPanel(traffic)),
       div("stack", limitsPanel, keyPanel),
     ),
   ];

@@ -18,6 +18,7 @@ const EVENTS_PER_SECOND_MAX = 2000;
 /** @type {(store: Store, prefix: string, signal: AbortSignal, watcher: Watcher) => Promise<void>} */
 export async function watch(store, prefix, signal, { onChange, onState }) {
   while (!signal.aborted) {
+    await visible();
     const connection = new AbortController();
     const disconnect = () => connection.abort();
     // A browser has only six connections to a host for all its tabs, so a hidden tab gives its connection back.
@@ -35,7 +36,6 @@ export async function watch(store, prefix, signal, { onChange, onState }) {
     disconnect();
     if (!signal.aborted) onState(isFlooded);
     await sleep(RECONNECT_MS, signal);
-    await visible();
   }
 }
 

@@ -18,7 +18,7 @@ export function launch() {
   const paths = names.flatMap((name) => process.env.PATH.split(delimiter).map((dir) => join(dir, name)));
   const executablePath = process.env.CHROMIUM ?? paths.find(existsSync);
   if (!executablePath) throw new Error("Chromium is not on PATH. Install chromium-headless-shell, or set CHROMIUM.");
-  return chromium.launch({ executablePath });
+  return chromium.launch({ executablePath, args: ["--font-render-hinting=none"] });
 }
 
 /** A page in a fresh profile. `page.faults` lists its exceptions, policy violations and requests to other hosts. */
@@ -43,7 +43,7 @@ export async function newPage(browser, url, options) {
     ),
   );
   if (process.env.CONSOLE_FROM_DISK) {
-    await page.route(/^http:\/\/[^/]+\/console\/[\w.-]*$/, (route) => {
+    await page.route(/^https?:\/\/[^/]+\/console\/[\w.-]*$/, (route) => {
       const name = new URL(route.request().url()).pathname.split("/").at(-1) || "index.html";
       return route.fulfill({
         path: join(REPOSITORY, "console/src", name),

@@ -43,9 +43,9 @@ function caller(node, key) {
     status: async (path, json) => (await send(path, json)).status,
     set: (name, value, more) => call("vs", { key: name, value, ...more }),
     get: async (name, store = "vs") => (await call(`${store}/get`, { keys: [name] })).entries[0],
-    async fill(count, entryAt, store = "vs") {
-      for (let start = 0; start < count; start += 1000) {
-        const writes = Array.from({ length: Math.min(1000, count - start) }, (_, i) => ({
+    async fill(count, entryAt, store = "vs", batchSize = 1000) {
+      for (let start = 0; start < count; start += batchSize) {
+        const writes = Array.from({ length: Math.min(batchSize, count - start) }, (_, i) => ({
           op: "set",
           ...entryAt(start + i),
         }));

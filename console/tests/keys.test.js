@@ -123,6 +123,10 @@ test("changes appear as they happen, and the keyboard keeps its place", async (t
   await tenant.call("vs", { key: "k1" }, "DELETE");
   await see(page, "This key does not exist");
   await link(page, "k1").waitFor({ state: "detached" });
+
+  await tenant.fill(6000, (i) => ({ key: `flood/${i}`, value: "" }));
+  await tenant.set("k1", "after the flood");
+  await see(shownValue(page), "after the flood");
 });
 
 test("markup stays text, and the copied curl command is safe and has no secret", async (t) => {

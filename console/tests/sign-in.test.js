@@ -18,6 +18,10 @@ test("a key in the fragment signs in, leaves the address bar, and is kept only i
   await audit(page);
   assert.deepEqual(await page.context().storageState({ indexedDB: true }), { cookies: [], origins: [] });
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+  await link(page, "Cluster").click();
+  await see(page, "serves this console");
+  await audit(page);
+  await page.goBack();
   await page.goBack();
   assert.equal(page.url(), world.cluster.nodes[0].console);
   await page.reload();
