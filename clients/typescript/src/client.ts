@@ -1,0 +1,89 @@
+import { Store, ValueStore } from "./store.js";
+import { Transport, type ClientOptions } from "./transport.js";
+
+/** The response of `GET /ping`. */
+export interface Ping {
+  status: string;
+  /** The name of the caller's API key. */
+  entity: string;
+  node: string;
+  leader: string;
+  uptime: string;
+  feature_level: number;
+}
+
+/** The response of `GET /limits`. The root key has no limits. */
+export interface Limits {
+  usage: { bytes_on_disk: number; bytes_in_memory: number };
+  max_limits: {
+    bytes_on_disk?: number;
+    bytes_in_memory?: number;
+    rate_per_second_data_limit?: number;
+    cache_when_full?: "refuse" | "evict";
+  };
+}
+
+/** The data requests of an API key in some period. */
+export interface Counts {
+  requests: number;
+  bytes_in: number;
+  bytes_out: number;
+  hits: number;
+  misses: number;
+  evictions: number;
+  /** The number of refusals for each reason that occurred. */
+  refusals: Record<string, number>;
+  latency_p50_us?: number;
+  latency_p99_us?: number;
+}
+
+/** The response of `GET /stats`. */
+export interface Stats {
+  key_name: string;
+  key_uuid: string;
+  total: Counts;
+  /** Oldest first. The last item is the running minute. */
+  minutes: Counts[];
+  /** The time that `total` covers. */
+  seconds: number;
+  nodes: number;
+  nodes_answered: number;
+}
+
+/** A client of one cluster. It connects at its first call, and needs no closing. */
+export class InsiDB {
+  /** The durable Value Store. */
+  readonly values: ValueStore;
+  /** The in-memory Cache. */
+  readonly cache: Store;
+  readonly #transport: Transport;
+
+  /**
+   * `urls` names the public listeners of the nodes, as an array or separated by commas. An undefined argument throws
+   * `invalid_argument`, so environment variables can be passed as they are.
+   */
+  constructor(urls: string | readonly string[] | undefined, apiKey: string | undefined, options: ClientOptions = {}) {
+    this.#transport = new Transport(urls, apiKey, options);
+    this.values = new ValueStore(this.#transport, "/vs");
+    this.cache = new Store(this.#transport, "/cache");
+  }
+
+  /** Checks the connection and the API key. */
+  ping(): Promise<Ping> {
+    return this.#get("/ping", "entity");
+  }
+
+  /** The API key's usage, quotas and rate limit. */
+  limits(): Promise<Limits> {
+    return this.#get("/limits", "usage");
+  }
+
+  /** The API key's requests, refusals and latency in the last 1 to 60 minutes. */
+  stats(minutes = 60): Promise<Stats> {
+    return this.#get(`/stats?minutes=${encodeURIComponent(minutes)}`, "total");
+  }
+
+  async #get<T>(path: string, field: string): Promise<T> {
+    return (await this.#transport.send<T>({ method: "GET", path, field })).body;
+  }
+}
