@@ -1,0 +1,18 @@
+#!/usr/bin/env bash
+# Checks a real node against openapi.json with schemathesis. Arguments go to `schemathesis run`, such as `--seed 7`.
+# The node is $INSID, by default the debug build.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+target=$(cd "$here/../../../.." && realpath -m "${CARGO_TARGET_DIR:-target}")
+insid=$(realpath -m "${INSID:-$target/debug/insid}")
+[ -x "$insid" ] || { echo "test.sh: $insid is missing; run cargo build, or set INSID" >&2; exit 2; }
+
+venv=$target/openapi-check
+if ! cmp -s "$here/requirements.txt" "$venv/installed.txt"; then
+    python3 -m venv --clear "$venv"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check -r "$here/requirements.txt"
+    cp "$here/requirements.txt" "$venv/installed.txt"
+fi
+"$venv/bin/ruff" check --no-cache --line-length 120 --select B,E,F,I,SIM,UP "$here"
+"$venv/bin/ruff" format --no-cache --line-length 120 --check "$here"
+exec "$venv/bin/python" -B "$here/run.py" "$insid" "$@"
