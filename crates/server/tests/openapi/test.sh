@@ -13,6 +13,7 @@ if ! cmp -s "$here/requirements.txt" "$venv/installed.txt"; then
     "$venv/bin/pip" install --quiet --disable-pip-version-check -r "$here/requirements.txt"
     cp "$here/requirements.txt" "$venv/installed.txt"
 fi
-"$venv/bin/ruff" check --no-cache --line-length 120 --select B,E,F,I,SIM,UP "$here"
-"$venv/bin/ruff" format --no-cache --line-length 120 --check "$here"
+cd "$here"
+"$venv/bin/ruff" check --no-cache --line-length 120 --select B,E,F,I,SIM,UP .
+"$venv/bin/ruff" format --no-cache --line-length 120 --check .
 exec "$venv/bin/python" -B "$here/run.py" "$insid" "$@"
