@@ -7,10 +7,10 @@
 use std::{
     collections::BTreeMap,
     mem,
-    ops::Bound,
     sync::{Arc, OnceLock},
 };
 
+use rustc_hash::FxHashMap;
 use tokio::{runtime::Handle, sync::Notify};
 
 /// The state machine's thread wakes at most this many cursors itself. More are left to a task.
@@ -50,12 +50,14 @@ pub(crate) struct Waiter {
     runtime: Handle,
 }
 
-type ByBytes = BTreeMap<Arc<[u8]>, Arc<Waiter>>;
+type ByBytes = FxHashMap<Arc<[u8]>, Arc<Waiter>>;
 
 /// The waiters of one history.
 #[derive(Default)]
 pub(crate) struct Waiters {
-    prefixes: ByBytes,
+    /// The prefixes by their length. A change costs one lookup for each length, which is less than a search in one ordered
+    /// map of many prefixes.
+    prefixes: BTreeMap<usize, ByBytes>,
     keys: ByBytes,
 }
 
@@ -72,6 +74,7 @@ impl Waiters {
         if waiter.revision.get().is_none() && Arc::strong_count(&waiter) == 2 {
             let (waiters, bytes) = self.of(filter);
             waiters.remove(bytes);
+            self.drop_empty(bytes.len());
         }
     }
 
@@ -79,29 +82,30 @@ impl Waiters {
     pub(crate) fn take_matching(&mut self, key: &[u8], revision: u64, woken: &mut Vec<Arc<Waiter>>) {
         let first = woken.len();
         woken.extend(self.keys.remove(key));
-        // Any prefix of `key` that is not the greatest entry up to `rest` is also a prefix of what the two share.
-        let mut rest = key;
-        while let Some((greatest, _)) =
-            self.prefixes.range::<[u8], _>((Bound::Unbounded, Bound::Included(rest))).next_back()
-        {
-            let shared = greatest.iter().zip(rest).take_while(|(a, b)| a == b).count();
-            rest = &rest[..shared];
-            if shared == greatest.len() {
-                woken.extend(self.prefixes.remove(rest));
-            }
-        }
+        let take = |length: &usize, prefixes: &mut ByBytes| {
+            woken.extend(prefixes.remove(&key[..*length]));
+            prefixes.is_empty()
+        };
+        self.prefixes.extract_if(..=key.len(), take).for_each(drop);
         woken[first..].iter().for_each(|waiter| waiter.set(revision));
     }
 
     /// Removes all waiters, as if the change at `revision` matched each.
     pub(crate) fn take_all(&mut self, revision: u64) -> Vec<Arc<Waiter>> {
         let Self { prefixes, keys } = mem::take(self);
-        prefixes.into_values().chain(keys.into_values()).inspect(|waiter| waiter.set(revision)).collect()
+        let prefixes = prefixes.into_values().flat_map(ByBytes::into_values);
+        prefixes.chain(keys.into_values()).inspect(|waiter| waiter.set(revision)).collect()
+    }
+
+    fn drop_empty(&mut self, length: usize) {
+        if self.prefixes.get(&length).is_some_and(ByBytes::is_empty) {
+            self.prefixes.remove(&length);
+        }
     }
 
     fn of<'a>(&mut self, filter: &'a Filter) -> (&mut ByBytes, &'a Arc<[u8]>) {
         match filter {
-            Filter::Prefix(prefix) => (&mut self.prefixes, prefix),
+            Filter::Prefix(prefix) => (self.prefixes.entry(prefix.len()).or_default(), prefix),
             Filter::Exact(key) => (&mut self.keys, key),
         }
     }
