@@ -17,6 +17,7 @@ use crate::routes::{Listener, Operation, Permission, Route, existing_clients, ro
 
 mod operations;
 mod parameters;
+mod rules;
 mod schemas;
 
 const INTRODUCTION: &str = "A multi-tenant key-value service with a durable Value Store (`vs`) and an in-memory Cache \

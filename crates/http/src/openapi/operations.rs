@@ -43,6 +43,13 @@ impl Described<'_> {
         Self { body: Some(json!({"required": is_required, "content": content})), ..self }
     }
 
+    /// Replaces the body's schema by one that `rules.rs` derives from it.
+    fn narrowed_to(mut self, name: &str) -> Self {
+        let schema = json!({"$ref": format!("#/components/schemas/{name}Request")});
+        self.body.as_mut().unwrap()["content"]["application/json"]["schema"] = schema;
+        self
+    }
+
     fn takes_bytes(self) -> Self {
         let content = json!({"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}});
         Self { body: Some(json!({"content": content})), ..self }
@@ -126,7 +133,11 @@ pub(super) fn describe(operation: Operation, schemas: &mut Schemas) -> Described
             to("Get one or many keys").may_take::<KeyOrKeys>().reads().gives_either::<response::Data, many::Entries>()
         }
         Set(_) => to("Set a value").takes::<write::Set>().writes().gives_nothing(),
-        SetIfAbsent(_) => to("Set a value if the key does not exist").takes::<write::Set>().writes().gives_nothing(),
+        SetIfAbsent(_) => to("Set a value if the key does not exist")
+            .takes::<write::Set>()
+            .narrowed_to("SetIfAbsent")
+            .writes()
+            .gives_nothing(),
         CompareAndSwap(_) => to("Compare and swap").takes::<write::CompareAndSwap>().writes().gives_nothing(),
         Delete(_) => to("Delete a key").may_take::<write::Delete>().writes().gives_nothing(),
         Touch(_) => to("Change a key's expiry").takes::<write::Touch>().writes().gives_nothing().fails(&[404]),
@@ -141,7 +152,8 @@ pub(super) fn describe(operation: Operation, schemas: &mut Schemas) -> Described
         Watch(_) => to("Stream the changes under a prefix").gives_events(),
         Iterate(_, form) => to("List keys").lists(form),
         IterateByBody(_, form) => {
-            to("List keys, with the parameters in the body").may_take::<many::Iterate>().lists(form)
+            let listing = to("List keys, with the parameters in the body").may_take::<many::Iterate>().lists(form);
+            if form == IterateForm::Plain { listing } else { listing.narrowed_to("LegacyIterate") }
         }
         Limits => to("Get the caller's usage and limits").gives::<account::Limits>(),
         Stats => to("Get the caller's statistics").gives::<stats::OwnStats>(),

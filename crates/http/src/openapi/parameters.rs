@@ -8,10 +8,16 @@ use api::{
 use serde_json::{Map, Value, json};
 use state::bounds::PAGE_KEYS_MAX;
 
+use super::rules::{BASE64, CONDITIONS};
 use crate::{
     request::parameters::known,
     routes::{IterateForm, Operation, routes},
 };
+
+const UUID: &str = "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}";
+
+/// A request header: its name, its description, and the pattern of its values.
+type Header = (&'static str, &'static str, &'static str);
 
 /// References to the parameters of an operation.
 pub(super) fn of(operation: Operation) -> Vec<Value> {
@@ -24,9 +30,13 @@ pub(super) fn all() -> Map<String, Value> {
 }
 
 fn described(operation: Operation) -> impl Iterator<Item = (String, Value)> {
-    let in_url = known(operation).iter().map(move |name| in_url(operation, name));
-    in_url.chain(request_headers(operation).iter().map(|(name, description)| {
-        let schema = json!({"type": "string"});
+    // setnx reads these only to refuse them.
+    let is_refused = move |name| {
+        matches!(operation, Operation::SetIfAbsent(_)) && (CONDITIONS.contains(&name) || name == "keep_ttl")
+    };
+    let in_url = known(operation).iter().filter(move |name| !is_refused(name)).map(move |name| in_url(operation, name));
+    in_url.chain(request_headers(operation).iter().map(|(name, description, pattern)| {
+        let schema = json!({"type": "string", "pattern": pattern});
         ((*name).to_owned(), json!({"name": name, "in": "header", "description": description, "schema": schema}))
     }))
 }
@@ -35,7 +45,8 @@ fn described(operation: Operation) -> impl Iterator<Item = (String, Value)> {
 fn in_url(operation: Operation, name: &str) -> (String, Value) {
     use Operation::{AdminStats, DeleteRaw, Get, GetRaw, Iterate, IterateByBody, PutRaw, Watch};
     let (text, flag) = (json!({"type": "string"}), json!({"type": "boolean"}));
-    let (filled, count) = (json!({"type": "string", "minLength": 1}), json!({"type": "integer", "minimum": 0}));
+    let (filled, count) =
+        (json!({"type": "string", "minLength": 1}), json!({"type": "integer", "minimum": 0, "maximum": u64::MAX}));
     let up_to = |max: u64| json!({"type": "integer", "minimum": 1, "maximum": max});
     let is_legacy = matches!(operation, Iterate(_, form) | IterateByBody(_, form) if form != IterateForm::Plain);
     let (prefix, schema, description) = match (name, operation) {
@@ -51,7 +62,7 @@ fn in_url(operation: Operation, name: &str) -> (String, Value) {
         ("if_revision", _) => ("", count, "Write only if the key has this revision, or with 0 if it does not exist"),
         ("if_value" | "old_value", _) => ("", text, "Write only if the key has this value"),
         ("if_value_base64" | "old_value_base64", _) => {
-            ("", text, "Write only if the key has this value, given in base64")
+            ("", json!({"type": "string", "pattern": BASE64}), "Write only if the key has this value, given in base64")
         }
         ("up_to_revision", _) => ("", count, "Keys written after this revision are kept"),
         ("prefix", _) => ("", text, "The prefix of the keys"),
@@ -60,7 +71,11 @@ fn in_url(operation: Operation, name: &str) -> (String, Value) {
         ("values", _) => ("", flag, "`false` leaves the values out"),
         ("after", Watch(_)) => ("watch_", count, "Resume after this revision"),
         ("after", _) => ("", text, "Start after this key or folder"),
-        ("offset" | "limit", _) if is_legacy => ("legacy_", json!({"type": "integer"}), "Below 1 means the default"),
+        ("offset" | "limit", _) if is_legacy => (
+            "legacy_",
+            json!({"type": "integer", "minimum": i64::MIN, "maximum": u64::MAX}),
+            "Below 1 means the default",
+        ),
         ("offset", _) => ("", count, "The number of keys to skip"),
         ("limit", AdminStats) => {
             ("stats_", up_to(TENANTS_MAX as u64), "The most tenants to return. The default is 100")
@@ -69,9 +84,11 @@ fn in_url(operation: Operation, name: &str) -> (String, Value) {
         ("entries", _) => ("", flag, "Whether to return entries instead of only keys"),
         ("delimiter", _) => ("", filled, "With `entries=true`: the text that ends the name of a folder"),
         ("minutes", _) => ("", up_to(MINUTES_MAX.into()), "How many minutes to cover. The default is 60"),
-        ("key_uuid", _) => {
-            ("", filled, "Up to 100 ids of API keys, separated by commas. They are returned with each minute")
-        }
+        ("key_uuid", _) => (
+            "",
+            json!({"type": "string", "pattern": format!("^{UUID}(,{UUID}){{0,99}}$")}),
+            "Up to 100 ids of API keys, separated by commas. They are returned with each minute",
+        ),
         _ => panic!("describe the parameter `{name}`"),
     };
     let is_required = prefix == "required_";
@@ -80,17 +97,22 @@ fn in_url(operation: Operation, name: &str) -> (String, Value) {
     (format!("{prefix}{name}"), parameter)
 }
 
-fn request_headers(operation: Operation) -> &'static [(&'static str, &'static str)] {
+fn request_headers(operation: Operation) -> &'static [Header] {
     use Operation::*;
-    const ONCE: (&str, &str) = ("Idempotency-Key", "1 to 64 printable ASCII characters that make a retry safe");
-    const IF: (&str, &str) = ("If-Match", "Revisions in quotes, or `*`. It applies if the key is in the URL");
-    const UNLESS: (&str, &str) = ("If-None-Match", IF.1);
+    const ONCE: Header =
+        ("Idempotency-Key", "1 to 64 printable ASCII characters that make a retry safe", "^[!-~]([ -~]{0,62}[!-~])?$");
+    const IF: Header = (
+        "If-Match",
+        "Revisions in quotes, or `*`. It applies if the key is in the URL",
+        r#"^(\*|(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*)$"#,
+    );
+    const UNLESS: Header = ("If-None-Match", IF.1, IF.2);
     match operation {
         Get(_) | GetByBody(_) | GetRaw(_) => &[IF, UNLESS],
         Set(_) | Delete(_) | Touch(_) | Bump | PutRaw(_) | DeleteRaw(_) => &[ONCE, IF, UNLESS],
         SetIfAbsent(_) | CompareAndSwap(_) | Batch(_) => &[ONCE],
         AliasCreate | AliasGrant | AdminCreate | AdminRotate | OperatorsCreate => &[ONCE],
-        Watch(_) => &[("Last-Event-ID", "The `id` of the last event that the client has received")],
+        Watch(_) => &[("Last-Event-ID", "The `id` of the last event that the client has received", "^[0-9]{0,19}$")],
         _ => &[],
     }
 }

@@ -1,0 +1,130 @@
+//! Adds the rules that handlers check after parsing to the schemas of requests. `crates/server/tests/openapi` compares
+//! them with a running server.
+
+use api::{
+    access::GRACE_MS_MAX,
+    write::{KEYS_MAX, TTL_MS_MAX},
+};
+use serde_json::{Map, Value, json};
+use state::bounds::{KEY_NAME_BYTES_MAX, PAGE_KEYS_MAX};
+
+/// Standard base64, with its padding.
+pub(super) const BASE64: &str = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$";
+pub(super) const CONDITIONS: [&str; 3] = ["if_revision", "if_value", "if_value_base64"];
+/// The request fields in which `null` has a meaning. All others refuse it.
+const NULLABLE: [(&str, &str); 2] = [("Touch", "ttl_ms"), ("SetExpiry", "expires_at")];
+
+/// Restricts the schemas of all requests, and adds those that have no Rust type of their own.
+pub(super) fn restrict(mut schemas: Map<String, Value>) -> Map<String, Value> {
+    for (name, schema) in &mut schemas {
+        for (field, property) in fields(schema) {
+            if !NULLABLE.contains(&(name, field)) {
+                refuse_null(property);
+            }
+            extend(property, range(name, field));
+        }
+        extend(schema, required(name));
+    }
+    let (mut setnx, mut legacy) = (schemas["Set"].clone(), schemas["Iterate"].clone());
+    for field in CONDITIONS {
+        (setnx["properties"][field], schemas["CompareAndSwap"]["properties"][field]) = (json!(false), json!(false));
+    }
+    setnx["properties"]["keep_ttl"] = json!(false);
+    let Value::Object(listed) = &mut legacy["properties"] else { unreachable!("it is a struct") };
+    listed.retain(|field, _| ["prefix", "after", "offset"].contains(&field.as_str()));
+    listed.insert("limit".to_owned(), json!({"type": "integer", "minimum": 0, "maximum": u64::MAX}));
+    schemas.extend([("SetIfAbsent".to_owned(), setnx), ("LegacyIterate".to_owned(), legacy)]);
+    // The fields that accept other names are described by their main one.
+    schemas["WhichKey"]["properties"]["key"]["description"] =
+        json!("The secret. Also accepted as `api_key` and `root_api_key`.");
+    schemas["BatchWrite"] = batch_write(&schemas);
+    schemas.remove("Op");
+    schemas
+}
+
+/// A write of a batch has the body of its single operation, an `op`, and no other field.
+fn batch_write(schemas: &Map<String, Value>) -> Value {
+    let bodies = [
+        ("set", "Set"),
+        ("setnx", "SetIfAbsent"),
+        ("cas", "CompareAndSwap"),
+        ("delete", "Delete"),
+        ("bump", "Bump"),
+        ("touch", "Touch"),
+        ("check", "Delete"),
+    ];
+    let write = |(op, body): (&str, &str)| {
+        let mut write = schemas[body].clone();
+        write["properties"].as_object_mut().unwrap().retain(|_, field| *field != false);
+        write["properties"]["op"] = json!({"const": op});
+        let mut required = write["required"].as_array().cloned().unwrap_or_else(|| vec![json!("key")]);
+        required.push(json!("op"));
+        extend(&mut write, json!({"title": op, "required": required, "additionalProperties": false}));
+        write.as_object_mut().unwrap().remove("description");
+        if op == "check" {
+            extend(&mut write, one_of(&CONDITIONS));
+        }
+        write
+    };
+    json!({"description": "One write of a batch.", "oneOf": bodies.map(write)})
+}
+
+fn one_of(names: &[&str]) -> Value {
+    json!({"oneOf": names.iter().map(|name| json!({"required": [name]})).collect::<Vec<_>>()})
+}
+
+fn required(body: &str) -> Value {
+    let either = |field: &str| one_of(&[field, &format!("{field}_base64")]);
+    let filled = |field: &str| json!({"required": [field], "properties": {field: {"minItems": 1}}});
+    match body {
+        "Set" => json!({"required": ["key"], "allOf": [either("value")]}),
+        "CompareAndSwap" => json!({"required": ["key"], "allOf": [either("old_value"), either("new_value")]}),
+        "Bump" => json!({"required": ["key", "value"]}),
+        "Touch" => json!({"required": ["key", "ttl_ms"]}),
+        "Batch" => json!({"required": ["writes"]}),
+        "Clear" => json!({"required": ["prefix"]}),
+        "WhichKey" | "Rotate" | "SetRights" => one_of(&["key", "key_uuid"]),
+        "SetExpiry" => json!({"required": ["expires_at"], "allOf": [one_of(&["key", "key_uuid"])]}),
+        "SetLimits" => one_of(&["api_key", "key_uuid"]),
+        "GrantAlias" | "Rights" => json!({"anyOf": [filled("read"), filled("write")]}),
+        _ => Value::Null,
+    }
+}
+
+fn range(body: &str, field: &str) -> Value {
+    match (body, field) {
+        (_, "key_name") => json!({"minLength": 1, "maxLength": KEY_NAME_BYTES_MAX}),
+        (_, "ttl_ms") => json!({"minimum": 1, "maximum": TTL_MS_MAX}),
+        (_, "grace_ms") => json!({"maximum": GRACE_MS_MAX}),
+        (_, "if_revision" | "up_to_revision" | "offset") => json!({"maximum": u64::MAX}),
+        (_, "limit") => json!({"minimum": 1, "maximum": PAGE_KEYS_MAX}),
+        (_, "writes") => json!({"minItems": 1, "maxItems": KEYS_MAX}),
+        (_, "keys") => json!({"minItems": 1, "maxItems": KEYS_MAX, "items": {"type": "string", "minLength": 1}}),
+        (_, "expires_at") => json!({"format": "date-time"}),
+        (_, "node") => json!({"pattern": "^[0-9a-f]{16}$"}),
+        (_, "key" | "delimiter") | ("Clear", "prefix") => json!({"minLength": 1}),
+        ("Bump", "value") => json!({"pattern": "^[+-]?[0-9]+$"}),
+        ("LimitsPatch", "bytes_on_disk" | "bytes_in_memory" | "rate_per_second_data_limit") => json!({"minimum": 0}),
+        _ if field.ends_with("_base64") => json!({"contentEncoding": "base64", "pattern": BASE64}),
+        _ => Value::Null,
+    }
+}
+
+pub(super) fn fields(schema: &mut Value) -> impl Iterator<Item = (&String, &mut Value)> {
+    schema.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten()
+}
+
+pub(super) fn refuse_null(field: &mut Value) {
+    if let Some(kind) = field.get("type").and_then(|kinds| kinds.get(0)).cloned() {
+        field["type"] = kind;
+    }
+    if let Some(choices) = field.as_object_mut().unwrap().remove("anyOf") {
+        extend(field, choices[0].clone());
+    }
+}
+
+fn extend(schema: &mut Value, more: Value) {
+    if let Value::Object(more) = more {
+        schema.as_object_mut().unwrap().extend(more);
+    }
+}
