@@ -2,7 +2,7 @@
 _default:
     @just --list
 
-# Format, lints, docs and tests, as CI runs them: both stages, or `gate` or `long`.
+# Format, lints, docs and tests, as CI runs them: all stages, or `gate`, `long` or `web`.
 test *STAGE:
     ./test.sh {{STAGE}}
 
@@ -11,7 +11,7 @@ test-deploy *CHECKS:
     deploy/install-tools.sh
     deploy/test.sh {{CHECKS}}
 
-# Static archive, Debian package, list of components and checksums in a new directory, signed with a minisign key.
+# Static archive, Debian package, clients, list of components and checksums in a new directory, signed with a minisign key.
 release KEY DIR="target/dist" PROGRAMS="":
     deploy/release.sh {{quote(KEY)}} {{quote(DIR)}} {{quote(PROGRAMS)}}
 

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# What a change must pass, here and in CI: the gate, and then the long runs. `./test.sh gate` and `./test.sh long` run one stage.
+# What a change must pass, here and in CI: the gate, the long runs, and the console and clients. `./test.sh gate`,
+# `./test.sh long` and `./test.sh web` run one stage.
 # Needs cargo and a C compiler.
 #
 # Cargo compiles a dependency again for each set of features. So each step selects the whole workspace with its dev-dependencies
@@ -66,15 +67,30 @@ gate() {
     echo "The gate has passed after $SECONDS s."
 }
 
+# The console, the clients for TypeScript and Python, and the OpenAPI description, against the programs that the gate has built.
+web() {
+    if ! type npm python3 chromium-headless-shell >/dev/null 2>&1; then
+        testing/skip.sh web "npm, python3 or chromium-headless-shell is not installed"
+        return
+    fi
+    cargo build --workspace --bins --examples --locked
+    for part in console clients/typescript clients/python crates/server/tests/openapi; do
+        "$part/test.sh"
+        echo "$part has passed after $SECONDS s."
+    done
+}
+
 case ${1:-all} in
 gate) gate ;;
 long)
     has_nextest || { echo "test.sh: the long runs alone need cargo-nextest; without it the gate includes them" >&2; exit 2; }
     run_tests "$long_runs"
     ;;
+web) web ;;
 all)
     gate
     if has_nextest; then run_tests "$long_runs"; fi
+    web
     ;;
-*) echo "usage: ./test.sh [gate | long]" >&2; exit 2 ;;
+*) echo "usage: ./test.sh [gate | long | web]" >&2; exit 2 ;;
 esac

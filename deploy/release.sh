@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Makes a release for this machine's architecture: an archive, the Debian package, the list of components, checksums and
-# their signature. With PROGRAMS_DIR it builds nothing, and packs the insid and insic that it finds there.
+# Makes a release for this machine's architecture: an archive, the Debian package, the clients for TypeScript and Python, the
+# list of components, checksums and their signature. With PROGRAMS_DIR it builds nothing, and packs the insid and insic that it finds there.
 set -euo pipefail
 [[ $# = [23] ]] || { echo "usage: $0 MINISIGN_SECRET_KEY NEW_DIR [PROGRAMS_DIR]" >&2; exit 2; }
 key=$(realpath -e "$1") out=$(realpath -m "$2") programs=${3:+$(realpath -e "$3")}
 [ ! -e "$out" ] || { echo "$out exists: name a new directory" >&2; exit 2; }
 # A missing tool should not be noticed only after the build.
-{ cargo deb --version && minisign -v; } >/dev/null
+{ cargo deb --version && minisign -v && npm --version; } >/dev/null
 
 cd "$(dirname "$0")/.."
 umask 022
@@ -38,10 +38,12 @@ if [[ $(readelf --dynamic "$work/$name"/*) = *NEEDED* ]]; then
 fi
 
 mkdir -p "$out"
-cp -r README.md CHANGELOG.md LICENSE config docs deploy/restore-drill.sh "$work/$name"
+cp -r README.md CHANGELOG.md LICENSE openapi.json config docs deploy/restore-drill.sh "$work/$name"
 deploy/components.py licenses >"$work/$name/THIRD-PARTY-LICENSES"
 tar -C "$work" --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
 deploy/debian/build.sh "$programs" "$out/" >/dev/null
+clients/typescript/pack.sh "$out" >/dev/null
+clients/python/pack.sh "$out" >/dev/null
 deploy/components.py cyclonedx >"$out/$name.cdx.json"
 
 cd "$out"

@@ -2,6 +2,7 @@
 . deploy/checks/assert.sh
 
 shellcheck .ci/run .ci/*.sh testing/*.sh deploy/*.sh deploy/{container,debian}/*.sh deploy/debian/{postinst,prerm,postrm}
+shellcheck console/test.sh clients/*/*.sh crates/server/tests/openapi/test.sh
 shellcheck --shell bash deploy/checks/*.sh
 ruff check --no-cache --config crates/server/tests/redis/clients/pyproject.toml deploy
 mypy --strict --cache-dir /dev/null deploy

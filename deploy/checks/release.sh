@@ -6,7 +6,7 @@ deploy/release.sh "$WORK/insidb.key" "$WORK/release" "$PROGRAMS"
 cd "$WORK/release" || exit
 
 minisign -V -p ../insidb.pub -m SHA256SUMS
-for kind in tar.gz deb cdx.json; do
+for kind in tar.gz deb tgz whl cdx.json; do
     prints "*.$kind: OK*" sha256sum --check SHA256SUMS
 done
 echo >>SHA256SUMS
