@@ -1,5 +1,7 @@
 //! Lists the console's files, so that `src/console.rs` can embed them.
 
+#![allow(clippy::disallowed_methods, reason = "Cargo passes the output directory in the environment")]
+
 use std::{env, error::Error, fmt::Write, fs, path::Path};
 
 fn main() -> Result<(), Box<dyn Error>> {
