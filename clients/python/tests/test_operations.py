@@ -16,6 +16,7 @@ def test_set_get_and_delete(store):
     entry = store.entry("a")
     assert (entry.key, entry.value, entry.data, entry.revision, entry.ttl_ms) == ("a", "1", b"1", revision, None)
     assert store.get_many(["b", "a"]) == [None, entry]
+    assert store.get_many([]) == []
     store.delete("a")
     store.delete("a")
     assert store.get("a") is store.get_bytes("a") is store.entry("a") is None
@@ -56,7 +57,7 @@ def test_bytes(store, fails):
     data = bytes(range(256))
     store.set("a", data)
     assert store.get_bytes("a") == data
-    fails("not_text", store.get, "a")
+    assert "get_bytes" in fails("not_text", store.get, "a").message
     fails("not_text", lambda: store.entry("a").value)
     assert store.cas("a", data, b"\xff")
     store.set("a", b"text", if_value=b"\xff")

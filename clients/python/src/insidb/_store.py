@@ -32,7 +32,14 @@ class AsyncStore:
         With `stale`, a node answers from its replica without asking the leader.
         """
         read = self._read("/get", {"key": key}, lambda answer: str(answer["data"]), stale)
-        return await _unless("key_not_found", read)
+        try:
+            return await _unless("key_not_found", read)
+        except InsiDBError as error:
+            if error.code != "not_text":
+                raise
+            # The server's message recommends HTTP routes.
+            message = "The value is not UTF-8 text. Read it with get_bytes"
+            raise InsiDBError(error.code, message, status=error.status, headers=error.headers) from None
 
     async def get_bytes(self, key: str, *, stale: bool = False) -> bytes | None:
         """The value as bytes, or `None` if the key is missing."""
@@ -51,7 +58,8 @@ class AsyncStore:
         def parse(answer: Any) -> list[Entry | None]:
             return [None if fields is None else read_entry(fields) for fields in answer["entries"]]
 
-        return await self._read("/get", {"keys": list(keys)}, parse, stale)
+        listed = list(keys)
+        return await self._read("/get", {"keys": listed}, parse, stale) if listed else []
 
     async def set(
         self,
