@@ -1,8 +1,10 @@
 import subprocess
+import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from servers import INSIC, environment, wait_for
+from servers import INSIC, environment, forward, stand_in, wait_for
 
 from insidb import Batch, InsiDBError
 
@@ -80,3 +82,28 @@ def test_insic_lock_and_the_client_exclude_each_other(db, node, key, fails, tmp_
         insic.communicate()
         assert insic.returncode == 0
         assert waiting.result().revision > held.revision
+
+
+@pytest.mark.parametrize("has_written", [False, True])
+def test_a_node_that_hangs_does_not_stretch_a_short_wait(connect, node, key, db, fails, has_written):
+    db.values.set("l", "taken")
+    hangs, resume = threading.Event(), threading.Event()
+
+    def answer(request):
+        if hangs.is_set():
+            resume.wait()
+            return None
+        return forward(request, node.urls[0])
+
+    with stand_in(answer) as url:
+        waiter = connect([url, *node.urls], key, timeout_ms=60_000)
+        # A client's first write begins with a ping.
+        if has_written:
+            waiter.values.set("other", "")
+        hangs.set()
+        begun = time.monotonic()
+        try:
+            fails("lock_held", waiter.values.lock, "l", wait_ms=100)
+        finally:
+            resume.set()
+        assert time.monotonic() - begun < 30

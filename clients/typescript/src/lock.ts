@@ -18,6 +18,8 @@ const POLL_PAUSE_MS_MIN = 20;
 const POLL_PAUSE_MS_MAX = 500;
 /** How long to poll after the nodes have refused a watch. Other watches may end meanwhile. */
 const POLL_TIME_MS = 30_000;
+/** The time that a node gets for a try even when the wait is over. */
+const TRY_MS_MIN = 3000;
 
 export interface LockOptions {
   /** How long the lock stays taken if its holder dies. Default: 60,000. */
@@ -28,6 +30,9 @@ export interface LockOptions {
   signal?: AbortSignal;
 }
 
+/** Creates the lock's key with `token`. Returns its revision, or null if the key exists. */
+type Create = (token: string, ttlMs: number, bounds: Bounds) => Promise<number | null>;
+
 /** Touches the lock's key, on the condition that it holds `token`. */
 type Renew = (token: string, ttlMs: number, bounds?: Bounds) => Promise<unknown>;
 
@@ -35,6 +40,7 @@ interface Claim {
   store: Store;
   key: string;
   ttlMs: number;
+  create: Create;
   renew: Renew;
 }
 
@@ -129,19 +135,22 @@ async function wasMine(write: Promise<unknown>): Promise<boolean> {
 }
 
 /** Takes the lock as soon as nobody holds it. Fails with `lock_held` after `waitMs`. */
-export async function acquire(store: Store, key: string, renew: Renew, options: LockOptions): Promise<Lock> {
+export async function acquire(target: Omit<Claim, "ttlMs">, options: LockOptions): Promise<Lock> {
   checkOptions(options, ["ttlMs", "waitMs", "signal"]);
   const { ttlMs = 60_000, waitMs = Infinity, signal } = options;
   checkAtLeast("ttlMs", ttlMs, 1);
   checkAtLeast("waitMs", waitMs, 0);
+  const deadline = performance.now() + waitMs;
   const stop = new AbortController();
   const cancels = [schedule(waitMs, () => stop.abort()), onAbort(signal, () => stop.abort())];
-  const chances = releases(store, key, stop.signal);
+  const chances = releases(target.store, target.key, stop.signal);
   try {
     for (;;) {
       signal?.throwIfAborted();
       const isLastTry = waitMs === 0 || stop.signal.aborted;
-      const lock = await tryLock({ store, key, ttlMs, renew });
+      // A node that hangs must not stretch a short wait to the client's whole time limit.
+      const timeoutMs = Math.max(Math.ceil(deadline - performance.now()), TRY_MS_MIN);
+      const lock = await tryLock({ ...target, ttlMs }, { timeoutMs });
       if (lock) return lock;
       if (isLastTry) {
         throw new InsiDBError("lock_held", "Another client holds the lock. Try again later", { isRetrySafe: true });
@@ -154,11 +163,11 @@ export async function acquire(store: Store, key: string, renew: Renew, options: 
   }
 }
 
-async function tryLock(claim: Claim): Promise<Lock | null> {
-  const { store, key, ttlMs, renew } = claim;
+async function tryLock(claim: Claim, bounds: Bounds): Promise<Lock | null> {
+  const { store, key, ttlMs, create, renew } = claim;
   const token = randomToken();
   let begun = performance.now();
-  const revision = await store.setnx(key, token, { ttlMs }).catch(async (error: unknown) => {
+  const revision = await create(token, ttlMs, bounds).catch(async (error: unknown) => {
     if (!hasCode(error, "outcome_unknown")) throw error;
     // The token is unique, so the value shows whether the write was applied. If it is applied later, the key just
     // expires.

@@ -235,8 +235,10 @@ export class ValueStore extends Store {
 
   /** Takes the lock `key` as soon as nobody holds it. Fails with `lock_held` if that takes longer than `waitMs`. */
   lock(key: string, options: LockOptions = {}): Promise<Lock> {
+    const create = async (value: string, ttlMs: number, bounds: Bounds) =>
+      (await nullOn(["key_exists"], this.write({ op: "setnx", key, value }, { ttlMs }, bounds)))?.revision ?? null;
     const renew = (token: string, ttlMs: number, bounds?: Bounds) =>
       this.write({ op: "touch", key, ttlMs }, { ifValue: token }, bounds);
-    return acquire(this, key, renew, options);
+    return acquire({ store: this, key, create, renew }, options);
   }
 }

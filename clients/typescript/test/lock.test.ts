@@ -6,7 +6,7 @@ import { InsiDB, type InsiDBError, type Lock } from "insidb";
 import { Cluster, INSIC, PACKAGE, until } from "./cluster.js";
 import { nextOf } from "./iteration.js";
 import { cleanEnv, run } from "./process.js";
-import { proxy } from "./servers.js";
+import { proxy, serve } from "./servers.js";
 
 const cluster = await Cluster.start({ env: { INSIDB_WATCHES_MAX: "4" } });
 after(() => cluster.stop());
@@ -136,4 +136,12 @@ test("the client and insic lock exclude each other", async (t) => {
   insic.stdin.end();
   assert.deepEqual(await exit, [0, null]);
   assert(await (await waiting).release());
+});
+
+test("a node that hangs does not stretch a short wait to the time limit of a try", { timeout: 60_000 }, async (t) => {
+  const { key, db } = await cluster.tenant();
+  await db.values.set("l", "taken");
+  const hung = await serve(t, () => {});
+  const { values } = new InsiDB([hung, ...cluster.urls], key, { timeoutMs: 600_000 });
+  await assert.rejects(values.lock("l", { waitMs: 100 }), { code: "lock_held" });
 });

@@ -21,6 +21,8 @@ _RENEWALS = 3
 _POLL_SECONDS = 0.5
 # How long to poll after the nodes have refused a watch. Other watches may end meanwhile.
 _WATCH_AGAIN_SECONDS = 30.0
+# The time that a node gets for a try even when the wait is over.
+_TRY_SECONDS_MIN = 3.0
 _NOT_MINE = ("value_differs", "key_not_found")
 
 
@@ -104,7 +106,7 @@ async def acquire(transport: Transport, key: str, ttl_ms: int, wait_ms: int | No
     deadline = math.inf if wait_ms is None else time.monotonic() + wait_ms / 1000
     waiter = _Waiter(transport, key)
     try:
-        while not (lock := await _try(transport, key, ttl_ms)):
+        while not (lock := await _try(transport, key, ttl_ms, deadline)):
             if time.monotonic() >= deadline:
                 raise InsiDBError("lock_held", "Another client holds the lock. Try again later", is_retry_safe=True)
             await waiter.wait(deadline)
@@ -120,10 +122,13 @@ async def acquire(transport: Transport, key: str, ttl_ms: int, wait_ms: int | No
     return lock
 
 
-async def _try(transport: Transport, key: str, ttl_ms: int) -> AsyncLock | None:
+async def _try(transport: Transport, key: str, ttl_ms: int, deadline: float) -> AsyncLock | None:
     token, begun = uuid.uuid4().hex, time.monotonic()
+    # A node that hangs must not stretch a short wait to the client's whole time limit.
+    timeout = min(max(deadline - begun, _TRY_SECONDS_MIN), transport.timeout_seconds)
+    fields = {"key": key, "value": token, "ttl_ms": ttl_ms}
     try:
-        taken_at = await transport.write("POST", "/vs/setnx", {"key": key, "value": token, "ttl_ms": ttl_ms}, revision)
+        taken_at = await transport.write("POST", "/vs/setnx", fields, revision, timeout_seconds=timeout)
     except InsiDBError as error:
         if error.code == "key_exists":
             return None

@@ -93,7 +93,8 @@ class Transport:
         if not (key and key.isascii() and key.isprintable() and key == key.strip()):
             raise ValueError("idempotency_key must be printable ASCII, without spaces around it")
         if not self._has_write_level:
-            level = await self.call(Call("GET", "/ping"), lambda answer: int(answer.json().get("feature_level", 1)))
+            ping = Call("GET", "/ping", timeout_seconds=timeout_seconds)
+            level = await self.call(ping, lambda answer: int(answer.json().get("feature_level", 1)))
             if level < _WRITE_LEVEL:
                 message = f"The cluster has feature level {level}, and writes need {_WRITE_LEVEL}. Upgrade all nodes"
                 raise InsiDBError("upgrade_unfinished", message, is_retry_safe=True)
