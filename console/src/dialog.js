@@ -3,6 +3,8 @@
 import { div, h, render } from "./dom.js";
 import { button, failure, notice } from "./widgets.js";
 
+const SLOW_MS = 5000;
+
 /**
  * @typedef {object} Action
  * @property {string} label
@@ -35,6 +37,8 @@ export function openDialog({ title, body, action, dismiss = action ? "Cancel" : 
     isBusy = true;
     submit.ariaDisabled = "true";
     render(errors);
+    const waiting = notice("warning", "Still waiting for the node. Closing this dialog does not stop the request.");
+    const timer = setTimeout(() => render(errors, waiting), SLOW_MS);
     try {
       if ((await action.run()) !== "stay") close();
     } catch (error) {
@@ -42,6 +46,8 @@ export function openDialog({ title, body, action, dismiss = action ? "Cancel" : 
       render(errors, failure(error));
       errors.scrollIntoView({ block: "nearest" });
     }
+    clearTimeout(timer);
+    waiting.remove();
     isBusy = false;
     submit.ariaDisabled = null;
   }

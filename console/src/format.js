@@ -81,11 +81,11 @@ export const day = (rfc3339) => new Date(rfc3339).toLocaleDateString("en-GB", { 
 export const words = (code) => code.charAt(0).toUpperCase() + code.slice(1).replaceAll("_", " ");
 
 /**
- * Shortens a very long name, and escapes the characters that could make it look like another name.
+ * Shortens a very long name, and escapes the characters that could make it look like another name, such as a final space.
  * @param {string} name
  */
 export function printable(name) {
   const shown = name.length > NAME_CHARS_MAX ? `${name.slice(0, NAME_CHARS_MAX)}…` : name;
   const escape = (/** @type {string} */ char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  return shown.replace(/[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu, escape);
+  return shown.replace(/[\p{Cc}\p{Bidi_Control}\u200b\ufeff]|^\s|\s$/gu, escape);
 }

@@ -57,12 +57,18 @@ function showSecret(title, secret, remark) {
   openDialog({ title, body, dismiss: "Done", loss: "The API key cannot be shown again." });
 }
 
-/** @type {(client: Client, onChange: () => void) => void} */
-export function createTenant(client, onChange) {
+/** @type {(client: Client, isTaken: (name: string) => boolean, onChange: () => void) => void} */
+export function createTenant(client, isTaken, onChange) {
   const idempotencyKey = newIdempotencyKey();
   const name = h("input", { required: true, spellcheck: "false", autocapitalize: "off" });
   const expiry = expiryField(null);
+  let checkedName = "";
   async function run() {
+    // Each name is checked once. After a lost response, the list may hold the tenant that this dialog has created.
+    const isNewName = name.value !== checkedName;
+    checkedName = name.value;
+    if (isNewName && isTaken(name.value))
+      throw new Error("A tenant with this name exists. Choose another name, or press Create again to have two.");
     const json = { key_name: name.value, expires_at: expiry.value() ?? undefined };
     const { key } = await client.json("admin/api/create", { json, idempotencyKey });
     dialog.close();
@@ -104,6 +110,8 @@ export function editLimits(client, entity, onChange) {
     // Unchanged limits are left out, so that another operator's change to them survives.
     const changed = Object.entries(after).filter(([name, value]) => value !== Reflect.get(before, name));
     if (changed.length === 0) return;
+    if (changed.some(([, value]) => typeof value === "number" && !Number.isSafeInteger(value)))
+      throw new Error("A limit is too large. Enter a quota below 8,192 TiB, and a rate limit of at most 15 digits.");
     await change(client, "limits/set", { key_uuid: entity.key_uuid, limits: Object.fromEntries(changed) });
     onChange();
     toast("Limits saved");

@@ -50,7 +50,8 @@ function tenantList(session) {
   );
   sorter.ariaLabel = "Order";
   sorter.onchange = () => sortBy(/** @type {ColumnId} */ (sorter.value));
-  const create = () => createTenant(client, () => refreshList());
+  const isTaken = (/** @type {string} */ name) => tenants?.some((tenant) => tenant.key_name === name) ?? false;
+  const create = () => createTenant(client, isTaken, () => refreshList());
   const head = pageHead(
     "Tenants",
     "Usage now, and traffic in the last hour",

@@ -202,3 +202,11 @@ test("the console uses at most a fifth of its key's rate", async (t) => {
   ]);
   assert.ok(requests >= 5 && elapsedMs >= (requests - 1) * 500, `${requests} requests in ${elapsedMs} ms`);
 });
+
+test("a space at either end of a name is visible", async (t) => {
+  const tenant = await world.cluster.tenant("app");
+  for (const key of [" ", " a", "a", "a ", "a b"]) await tenant.set(key, "");
+  const page = await world.signIn(t, tenant.key);
+  await link(page, "a b").waitFor();
+  assert.deepEqual(await names(page), ["\\u0020", "\\u0020a", "a", "a\\u0020", "a b"]);
+});

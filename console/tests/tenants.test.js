@@ -116,3 +116,35 @@ test("a list of more tenants than one request returns is searched, sorted and pa
   await field(page, "Search by name or ID").fill("nobody");
   await see(page, "No tenant matches");
 });
+
+test("a second tenant of the same name needs a confirmation", async (t) => {
+  await world.cluster.tenant("twin");
+  const page = await openTenants(t);
+  await page.getByRole("searchbox").fill("twin");
+  await link(page, "twin").waitFor();
+  await button(page, "New tenant").click();
+  await field(page, "Name").fill("twin");
+  await button(page, "Create").click();
+  await see(page, "A tenant with this name exists");
+  await world.cluster.root.call("admin/insight/entity", { key_uuid: "twin" }); // An ambiguous name would fail.
+  await confirm(page, "Create");
+  assert.equal(await statusOf(await secret(page)), 200);
+});
+
+test("the limits dialog explains a huge number, and a node that is slow to answer", async (t) => {
+  await world.cluster.tenant("vast");
+  const page = await openTenants(t);
+  await page.getByRole("searchbox").fill("vast");
+  await link(page, "vast").click();
+  await button(page, "Edit limits").click();
+  await field(page, "Value Store quota").fill("1e30");
+  await button(page, "Save").click();
+  await see(page, "A limit is too large");
+
+  const held = new Promise((resolve) => void page.route("**/limits/set*", resolve));
+  await field(page, "Value Store quota").fill("2");
+  await button(page, "Save").click();
+  await see(page, "Still waiting for the node");
+  await (await held).continue();
+  await see(page, "of 2 GiB");
+});
