@@ -28,6 +28,8 @@ pub struct Reset;
 pub struct Cursor {
     history: Arc<History>,
     filter: Filter,
+    /// Whether it selects only [plain](Change::is_plain) changes.
+    is_plain: bool,
     /// The revision at which the cursor began.
     began_at: u64,
     /// The revision up to which it has examined the changes.
@@ -42,7 +44,12 @@ impl Cursor {
     /// A cursor for the changes after `revision`.
     pub fn new(history: Arc<History>, filter: Filter, revision: u64) -> Self {
         history.cursors.fetch_add(1, Relaxed);
-        Self { history, filter, began_at: revision, revision, held: None, waiter: None }
+        Self { history, filter, is_plain: false, began_at: revision, revision, held: None, waiter: None }
+    }
+
+    /// Selects only [plain](Change::is_plain) changes from now on.
+    pub fn select_plain(&mut self) {
+        self.is_plain = true;
     }
 
     /// Returns the next events, and stops once they have `bytes_max`. There may be none, although the cursor is not
@@ -64,7 +71,7 @@ impl Cursor {
         }
         let (mut events, mut bytes) = (Vec::new(), 0);
         for change in ring.after(self.revision).ok_or(Reset)?.take(SCANNED_MAX) {
-            if self.filter.matches(change.key.as_bytes()) {
+            if self.filter.matches(change.key.as_bytes()) && (!self.is_plain || change.is_plain()) {
                 if bytes >= bytes_max {
                     break;
                 }

@@ -31,6 +31,7 @@ pub mod peer_service;
 mod program;
 pub mod rate_limit;
 mod rate_shares;
+mod reaper;
 pub mod recover;
 mod renewal;
 pub mod restore;

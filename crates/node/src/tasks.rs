@@ -30,6 +30,7 @@ use crate::{
     peer_service::PeerService,
     rate_limit::{Buckets, NodeShares},
     rate_shares::{holder::ShareHolder, leader::ShareAllocator},
+    reaper,
     renewal::{holder::Renewer, leader::Renewals},
     scope_cleanup,
     shutdown_reason::{End, ShutdownSender},
@@ -149,6 +150,7 @@ impl Tasks {
         self.spawn(scope_cleanup::run(cluster.values.clone(), cluster.cache.clone()));
         self.spawn(feature_level::raise(cluster.clone(), peer_service.format.clone()));
         self.spawn(watched::run(cluster.clone()));
+        self.spawn(reaper::run(cluster.values.clone(), cluster.cache.clone()));
         self.spawn(expiry::of_values(cluster.values.clone()));
         self.spawn(expiry::of_cache(cluster.cache.clone()));
         let joining = join::join(cluster.clone(), peer_service.clone(), options.peer.join.clone());

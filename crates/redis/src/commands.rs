@@ -17,25 +17,35 @@ use tokio::time::Instant;
 use super::{
     Redis,
     errors::Error,
+    lines::Waiter,
     pubsub::{Kind, Topic},
     session::Session,
     transaction::Transaction,
     views::Abort,
 };
 
+mod algebra;
+mod bits;
+pub(super) mod blocking;
 mod client;
 mod counters;
 pub(super) mod delete;
 mod describe;
 mod expiry;
+mod hashes;
 mod keys;
+mod lists;
 mod lookup;
 mod many;
+mod members;
 mod options;
 pub(super) mod publish;
 mod scan;
 pub(super) mod script;
 mod server;
+mod sets;
+mod sorted_ranges;
+mod sorted_sets;
 mod strings;
 mod table;
 pub(super) mod transactions;
@@ -56,6 +66,8 @@ pub(super) struct Call<'a> {
     pub(super) out: &'a mut Vec<u8>,
     /// The deadline for the command's reply.
     pub(super) deadline: Instant,
+    /// The blocked client, if the command is an attempt of its pop.
+    pub(super) waiter: Option<Waiter>,
 }
 
 impl Call<'_> {
@@ -113,11 +125,8 @@ impl Call<'_> {
 /// The maximum size of one reply, in bytes. The limit is raised to twice `value_bytes_max` if that is larger.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 
-/// Parses a key. It must be UTF-8, because the HTTP API serves the same keys as text.
+/// Parses a key.
 pub(super) fn key(bytes: &[u8], bytes_max: usize) -> Result<Key, Error> {
-    if std::str::from_utf8(bytes).is_err() {
-        return Err(Error::invalid("Keys are UTF-8 text, and this one is not".to_owned()));
-    }
     Ok(Key::new(bytes, bytes_max)?)
 }
 
@@ -156,6 +165,8 @@ pub(super) enum Handler {
     Write(AsWrite, CommandFn),
     /// Runs a handler that may scan all keys, and so may be slow.
     Scan(CommandFn),
+    /// Runs the handler inside `EXEC` or a script, where it does not wait. A standalone command uses `Pipeline::pop`.
+    Blocking(CommandFn),
     /// Runs a Lua script, which may be slow.
     Script,
     /// Compiles a Lua script for this node's cache.
@@ -210,8 +221,8 @@ pub(super) struct Command {
     access: Access,
     /// The flags that `COMMAND INFO` reports besides `readonly` and `write`, separated by spaces.
     flags: &'static str,
-    /// The positions of the first and last key among the arguments, and the step between keys. A last position of -1
-    /// means the final argument.
+    /// The positions of the first and last key among the arguments, and the step between keys. A negative last
+    /// position counts from the end.
     keys: (i8, i8, i8),
     pub(super) handler: Handler,
 }
@@ -258,8 +269,10 @@ impl Command {
             _ if matches!(self.handler, Handler::Publish) => rights.may_write(args[1]),
             (_, table::NONE) => !self.writes() || rights.may_write(b""),
             _ if self.name == "copy" => rights.may_read(args[1]) && rights.may_write(args[2]),
+            // The transaction checks the sources when it reads them.
+            _ if self.name.ends_with("store") => rights.may_write(args[1]),
             (_, (first, last, step)) => {
-                let last = usize::try_from(last).unwrap_or(args.len() - 1);
+                let last = usize::try_from(last).unwrap_or_else(|_| args.len() - usize::from(last.unsigned_abs()));
                 let mut keys = args[first.unsigned_abs().into()..=last].iter().step_by(step.unsigned_abs().into());
                 keys.all(|key| if self.writes() { rights.may_write(key) } else { rights.may_read(key) })
             }
@@ -276,6 +289,7 @@ impl Command {
             Handler::Run(run)
             | Handler::Write(_, run)
             | Handler::Scan(run)
+            | Handler::Blocking(run)
             | Handler::Delete(run)
             | Handler::Flush(run)
             | Handler::Replicas(run)

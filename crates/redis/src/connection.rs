@@ -123,7 +123,12 @@ impl Serving<'_> {
                 self.pipeline.abandon();
                 Ok(0)
             })?;
-            has_read_ahead = self.pipeline.budget.skips_rest() && Box::pin(self.read_ahead()).await?;
+            has_read_ahead = !self.pipeline.early_input.is_empty();
+            if has_read_ahead {
+                self.input.extend(std::mem::take(&mut self.pipeline.early_input));
+            } else {
+                has_read_ahead = self.pipeline.budget.skips_rest() && Box::pin(self.read_ahead()).await?;
+            }
             self.pipeline.send().await?;
             if self.pipeline.is_over || *self.shutdown.borrow() {
                 return Ok(());

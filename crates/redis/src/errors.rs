@@ -40,6 +40,14 @@ impl Error {
     pub(super) const OVERFLOW: Self = Self::text("increment or decrement would overflow");
     pub(super) const NO_SUCH_KEY: Self = Self::text("no such key");
     pub(super) const REPLY_TOO_LARGE: Self = Self::text("the reply would be over 16 MiB: ask for less at a time");
+    pub(super) const WRONG_TYPE: Self = Self::Invalid(WRONGTYPE.0, Cow::Borrowed(WRONGTYPE.1));
+    pub(super) const TOO_MANY_CHANGES: Self = Self::Stopped(
+        "too many members: a command, transaction or script changes at most 100000, with three times max_value_size; \
+         nothing was done. Work in smaller ranges, or page with HSCAN, SSCAN or ZSCAN",
+    );
+    pub(super) const WALK_TOO_LONG: Self = Self::Stopped(
+        "reading the members took too long; nothing was done. Work in smaller ranges, or page with HSCAN, SSCAN or ZSCAN",
+    );
     pub(super) const TOO_MUCH_AT_ONCE: Self =
         Self::text("too many keys or bytes for one command or transaction: send several");
     pub(super) const TOO_MANY_DELETES: Self = Self::Stopped(
@@ -61,7 +69,8 @@ impl Error {
     pub(super) const SCRIPT_REPLY_TOO_LARGE: Self =
         Self::Stopped("the script's reply would be over 16 MiB; nothing was done");
 
-    const fn text(text: &'static str) -> Self {
+    /// `-ERR` with a fixed text.
+    pub(super) const fn text(text: &'static str) -> Self {
         Self::Invalid("ERR", Cow::Borrowed(text))
     }
 
@@ -117,9 +126,10 @@ impl Error {
             Self::DeleteUnfinished(cause) => return cause.refusal(),
             Self::Contended | Self::Service(Service::Overloaded | Service::Fenced) => Refusal::Overloaded,
             Self::Service(Service::DiskFull | Service::MemoryFull) => Refusal::NodeFull,
-            Self::Service(Service::Refused { rejection: Rejection::QuotaExceeded { .. }, .. }) => {
-                Refusal::QuotaExceeded
-            }
+            Self::Service(Service::Refused {
+                rejection: Rejection::QuotaExceeded { .. } | Rejection::TooManyMembers { .. },
+                ..
+            }) => Refusal::QuotaExceeded,
             Self::Invalid(..) | Self::Service(Service::Refused { .. } | Service::NotAnInteger) => Refusal::Invalid,
             Self::Skipped | Self::Service(_) => Refusal::Unavailable,
         })
@@ -196,6 +206,7 @@ impl Error {
 
 const COMMAND_TOO_LARGE: &str = "the command is over";
 const MASTERDOWN: &str = "MASTERDOWN";
+const WRONGTYPE: (&str, &str) = ("WRONGTYPE", "Operation against a key holding the wrong kind of value");
 const NOPERM: (&str, &str) = ("NOPERM", "the rights of this API key do not cover that key or pattern");
 
 fn describe_service(error: &service::Error) -> (&'static str, Cow<'static, str>) {
@@ -236,6 +247,8 @@ fn describe_rejection(rejection: &Rejection) -> (&'static str, Cow<'static, str>
             let text = format!("quota exceeded: {used_bytes} of {quota_bytes} bytes are used; nothing was done");
             ("OOM", text.into())
         }
+        Rejection::WrongType => (WRONGTYPE.0, WRONGTYPE.1.into()),
+        Rejection::TooManyMembers { .. } => ("OOM", format!("{rejection}; nothing was done").into()),
         Rejection::NotAnInteger => ("ERR", "value is not an integer or out of range".into()),
         Rejection::SumOutOfRange => ("ERR", "increment or decrement would overflow".into()),
         rejection => ("ERR", format!("{rejection}; nothing was done").into()),

@@ -9,7 +9,8 @@
 //! 5. Reads run on the node that received them, and single writes go straight into the log. The `executor` runs all
 //!    other commands on the store's leader, and commits the transactions of many connections together.
 //!
-//! `pubsub` serves subscribers. `session` holds the state of one connection. `errors` defines the error replies.
+//! `collection` has the operations on hashes, sets, sorted sets and lists, and `lines` the order of blocked clients.
+//! `oneshot` executes commands that arrive over HTTP. `pubsub` serves subscribers. `session` holds the state of one connection. `errors` defines the error replies.
 
 use std::sync::{
     Arc,
@@ -22,6 +23,7 @@ use service::{
     admission::in_flight::{Reservation, ScopeInFlight},
 };
 
+mod collection;
 mod commands;
 mod connection;
 mod cursors;
@@ -31,7 +33,9 @@ mod errors;
 mod executor;
 mod glob;
 mod integer;
+mod lines;
 mod load;
+mod oneshot;
 mod pipeline;
 mod pubsub;
 mod session;
@@ -54,7 +58,8 @@ pub struct Redis {
     hubs: pubsub::Hubs,
     cursors: cursors::Cursors,
     scripts: commands::script::Scripts,
-    script_permits: load::ScriptPermits,
+    permits: load::Permits,
+    lines: lines::Lines,
     statistics: statistics::Statistics,
     connections: AtomicU64,
 }
@@ -70,11 +75,13 @@ impl Redis {
             queues: executor::Queues::default(),
             hubs: pubsub::Hubs::default(),
             cursors: cursors::Cursors::default(),
-            script_permits: load::ScriptPermits::default(),
+            permits: load::Permits::default(),
+            lines: lines::Lines::default(),
             statistics: statistics::Statistics::default(),
             connections: AtomicU64::new(0),
         });
         redis.service.peer_service().execute_with(Arc::<Self>::downgrade(&redis));
+        redis.service.execute_with(Arc::<Self>::downgrade(&redis));
         redis
     }
 

@@ -17,6 +17,8 @@ use super::{Redis, errors::Error, time_budget::last_moment};
 
 /// How many scripts run at once on a node.
 const SCRIPTS_AT_ONCE: usize = 4;
+/// How many scans of one tenant run at once on a node.
+const TENANT_SCANS_AT_ONCE: usize = 8;
 /// The time that a script must have left when it is submitted, to wait for its turn and to run.
 const SCRIPT_TIME_MIN: Duration = Duration::from_millis(100);
 /// The time that a script must have left when it starts. After a failover, many scripts are waiting.
@@ -28,7 +30,7 @@ pub(super) enum Load {
     /// Briefly.
     #[default]
     Light,
-    /// As long as a scan of all keys takes.
+    /// As long as a scan of all keys, or of a large collection, takes.
     Scan,
     /// As long as a script may take.
     Script,
@@ -54,28 +56,29 @@ impl Load {
     }
 }
 
-/// Limits how many scripts run on the node. Each tenant gets at most one of the permits, in order of arrival.
-pub(super) struct ScriptPermits {
-    node: Arc<Semaphore>,
-    tenants: Mutex<HashMap<ScopeId, Weak<Semaphore>>>,
+/// Limits how many scripts run on the node, and how many scripts and scans of each tenant. Permits are given in order of
+/// arrival.
+pub(super) struct Permits {
+    scripts: Arc<Semaphore>,
+    tenants: Mutex<HashMap<(ScopeId, bool), Weak<Semaphore>>>,
 }
 
-impl Default for ScriptPermits {
+impl Default for Permits {
     fn default() -> Self {
-        Self { node: Arc::new(Semaphore::new(SCRIPTS_AT_ONCE)), tenants: Mutex::default() }
+        Self { scripts: Arc::new(Semaphore::new(SCRIPTS_AT_ONCE)), tenants: Mutex::default() }
     }
 }
 
-impl ScriptPermits {
-    fn of_tenant(&self, scope: ScopeId) -> Arc<Semaphore> {
+impl Permits {
+    fn of_tenant(&self, scope: ScopeId, is_script: bool) -> Arc<Semaphore> {
         let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
-        tenants.get(&scope).and_then(Weak::upgrade).unwrap_or_else(|| {
+        tenants.get(&(scope, is_script)).and_then(Weak::upgrade).unwrap_or_else(|| {
             // Prune only when the map would have to grow, so that the cost is amortized.
             if tenants.len() == tenants.capacity() {
                 tenants.retain(|_, permits| permits.strong_count() > 0);
             }
-            let permits = Arc::new(Semaphore::new(1));
-            tenants.insert(scope, Arc::downgrade(&permits));
+            let permits = Arc::new(Semaphore::new(if is_script { 1 } else { TENANT_SCANS_AT_ONCE }));
+            tenants.insert((scope, is_script), Arc::downgrade(&permits));
             permits
         })
     }
@@ -83,7 +86,7 @@ impl ScriptPermits {
 
 /// The right to compute for long. Dropping it lets the next command start.
 pub(super) struct Permit {
-    _tenant: Option<OwnedSemaphorePermit>,
+    _tenant: OwnedSemaphorePermit,
     _node: OwnedSemaphorePermit,
 }
 
@@ -92,11 +95,11 @@ impl Redis {
     pub(super) async fn permit(&self, load: Load, scope: ScopeId, deadline: Instant) -> Result<Permit, Error> {
         let acquire = async |permits: Arc<Semaphore>| permits.acquire_owned().await.expect("it is never closed");
         let permit = async {
-            if load == Load::Script {
-                let tenant = acquire(self.script_permits.of_tenant(scope)).await;
-                Permit { _tenant: Some(tenant), _node: acquire(self.script_permits.node.clone()).await }
-            } else {
-                Permit { _tenant: None, _node: acquire(self.service.in_flight.scans.clone()).await }
+            let is_script = load == Load::Script;
+            let of_node = if is_script { &self.permits.scripts } else { &self.service.in_flight.scans };
+            Permit {
+                _tenant: acquire(self.permits.of_tenant(scope, is_script)).await,
+                _node: acquire(of_node.clone()).await,
             }
         };
         timeout_at(load.latest_start(deadline), permit).await.map_err(|_| service::Error::Overloaded.into())

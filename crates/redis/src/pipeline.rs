@@ -4,7 +4,7 @@
 //! 2. A command that uses keys takes a token of the rate limit, and waits briefly if there is none.
 //! 3. Consecutive commands that use keys are [gathered](gather), and executed together.
 //! 4. A read runs at once if nothing is gathered, and if this node need not ask the leader for it.
-//! 5. Scans and [deletes of many keys](delete) run alone, after the gathered commands.
+//! 5. Scans, [deletes of many keys](delete) and [blocking pops](pop) run alone, after the gathered commands.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -41,6 +41,7 @@ mod delete;
 mod gather;
 mod handshake;
 mod multi;
+mod pop;
 mod read;
 mod scripts;
 mod submit;
@@ -64,7 +65,9 @@ pub(super) struct Pipeline<'a> {
     pub(super) session: Session,
     /// The commands since `MULTI`, while a transaction is open.
     queue: Option<Queue>,
-    client: Client,
+    pub(super) client: Client,
+    /// Input that has arrived while a command was blocked.
+    pub(super) early_input: Vec<u8>,
     views: Views,
     /// Replies that have not been sent.
     pub(super) out: Vec<u8>,
@@ -95,6 +98,7 @@ impl<'a> Pipeline<'a> {
             session,
             queue: None,
             client,
+            early_input: Vec::new(),
             views: Views::default(),
             out: Vec::new(),
             unread: Vec::new(),
@@ -198,6 +202,9 @@ impl<'a> Pipeline<'a> {
             self.gather(Step::Single(self.publication(args)?), Kind::Other(Load::Light)).await;
             return Ok(());
         }
+        if let Handler::Blocking(_) = command.handler {
+            return Box::pin(self.pop(args)).await;
+        }
         if let Some(kind) = self.kind_to_gather(command, args)? {
             self.gather(Step::Single(Part::Command(Words::new(args))), kind).await;
             return Ok(());
@@ -243,7 +250,7 @@ impl<'a> Pipeline<'a> {
             Handler::Delete(_) => Box::pin(self.delete(args)).await,
             Handler::Flush(_) => Box::pin(self.flush(args)).await,
             Handler::Census(topic) => Box::pin(self.census(topic, args)).await,
-            Handler::Write(..) | Handler::Script | Handler::Publish | Handler::Connection(_) => {
+            Handler::Write(..) | Handler::Blocking(_) | Handler::Script | Handler::Publish | Handler::Connection(_) => {
                 unreachable!("it is dispatched elsewhere")
             }
         }
@@ -294,7 +301,7 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Takes a slot among the requests in flight and a token of the rate limit. Waits briefly for them.
-    async fn admit(&mut self) -> Result<(), Error> {
+    pub(super) async fn admit(&mut self) -> Result<(), Error> {
         if self.budget.skips_rest() {
             return Err(Error::Skipped);
         }

@@ -66,6 +66,8 @@ pub(super) struct Expiring {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Totals {
     pub(super) connected: u64,
+    /// Connections that wait in a blocking pop.
+    pub(super) blocked: u64,
     /// Connections that have authenticated, the closed ones included.
     pub(super) connections: u64,
     pub(super) traffic: Traffic,
@@ -145,6 +147,8 @@ pub(super) struct Meter {
     totals: Option<(Arc<Mutex<Totals>>, Arc<stats::Meter>)>,
     /// When the newest commands arrived. The latency of a command lasts from then until its reply is sent.
     pub(super) received_at: Option<Instant>,
+    /// Whether the commands came with one HTTP request, which is not counted as a connection.
+    is_request: bool,
 }
 
 impl Meter {
@@ -160,9 +164,21 @@ impl Meter {
         counts.connections += 1;
     }
 
+    /// Attributes the traffic of one HTTP request to the caller's scope.
+    pub(super) fn attach_request(&mut self, statistics: &Statistics, caller: &KnownCaller) {
+        (self.totals, self.is_request) = (Some((statistics.of(caller.scope()), caller.meter.clone())), true);
+    }
+
+    /// Counts the connection as blocked, until the result is dropped.
+    pub(super) fn count_blocked(&self) -> Option<CountedBlocked> {
+        let totals = self.totals.as_ref()?.0.clone();
+        lock(&totals).blocked += 1;
+        Some(CountedBlocked(totals))
+    }
+
     fn detach(&mut self) {
         self.publish();
-        if let Some((totals, _)) = self.totals.take() {
+        if let Some((totals, _)) = self.totals.take().filter(|_| !self.is_request) {
             lock(&totals).connected -= 1;
         }
     }
@@ -176,6 +192,15 @@ impl Meter {
             tenant.count_lookups(traffic.hits, traffic.misses);
             lock(totals).traffic.add(traffic);
         }
+    }
+}
+
+/// One connection in [`Totals::blocked`].
+pub(super) struct CountedBlocked(Arc<Mutex<Totals>>);
+
+impl Drop for CountedBlocked {
+    fn drop(&mut self) {
+        lock(&self.0).blocked -= 1;
     }
 }
 

@@ -7,6 +7,7 @@
 use std::{
     collections::{BTreeMap, btree_map},
     ops::Bound,
+    sync::Arc,
     time::Duration,
 };
 
@@ -14,68 +15,33 @@ use service::Service;
 use state::{
     api_keys::{Caller, WhenFull},
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
+    collection::Edit,
     command::Write,
     ids::{Keyspace, ScopeId},
     kv::{Key, Page, PageStart, Value},
     listing::{Listed, Range},
-    query::Stored,
     rights::Rights,
 };
 
 use super::{
+    collection::Work,
     errors::Error,
-    store::{self, Seen},
+    store::Seen,
     time_budget::delete_time,
     views::{Abort, KeyPage, Views},
 };
 
 mod batch;
+mod collections;
 mod commit;
+mod entry;
 mod limits;
 
-pub(super) use self::batch::Batch;
-use self::batch::Effects;
+pub(super) use self::{batch::Batch, entry::Entry};
+use self::{batch::Effects, entry::Content};
 
 /// A transaction that deletes this many keys gets more time, and may list more keys.
 pub(super) const BULK_KEYS_MIN: usize = 1_000;
-
-/// A key's value and expiry, as a transaction sees them.
-#[derive(Clone, Debug)]
-pub(super) struct Entry {
-    content: Content,
-    /// In milliseconds of the store's time; none if it never expires.
-    pub(super) expires_at_ms: Option<u64>,
-}
-
-#[derive(Clone, Debug)]
-enum Content {
-    /// A value of the view.
-    Stored(Stored),
-    /// A value of the view that a row refers to without holding it, so that reading many values takes no memory.
-    InView {
-        bytes: usize,
-    },
-    New(Value),
-}
-
-impl Entry {
-    pub(super) fn value(&self) -> &[u8] {
-        match &self.content {
-            Content::Stored(stored) => stored.value(),
-            Content::InView { .. } => &[],
-            Content::New(value) => value.as_bytes(),
-        }
-    }
-
-    fn value_bytes(&self) -> usize {
-        if let Content::InView { bytes } = self.content { bytes } else { self.value().len() }
-    }
-
-    fn of(stored: Stored) -> Self {
-        let expires_at_ms = store::expires_at_ms(&stored);
-        Self { content: Content::Stored(stored), expires_at_ms }
-    }
-}
 
 /// A key that the transaction has read or written.
 #[derive(Default)]
@@ -90,6 +56,10 @@ struct Row {
     was_read: bool,
     /// Whether a command has deleted the key, or found it absent when it tried to.
     was_deleted: bool,
+    /// Whether a collection was moved from or to the key, so that `before` no longer tells its expiry in the log.
+    was_renamed: bool,
+    /// The changes that lead to the entry, if that is a collection.
+    edit: Option<Box<Edit>>,
 }
 
 /// Where a transaction found a key's former entry.
@@ -112,7 +82,7 @@ struct Before {
 
 impl Before {
     fn of(entry: &Entry) -> Self {
-        Self { value_bytes: entry.value_bytes(), expires_at_ms: entry.expires_at_ms }
+        Self { value_bytes: entry.content_bytes(), expires_at_ms: entry.expires_at_ms }
     }
 }
 
@@ -121,8 +91,10 @@ impl Before {
 enum Change {
     #[default]
     None,
+    /// It has moved a collection from or to the key, and that write is already fixed.
+    Renamed,
     Expiry,
-    /// It has set or deleted the key.
+    /// It has set or deleted the key, or changed its members.
     Value,
 }
 
@@ -138,7 +110,7 @@ impl Row {
             Some(entry) => (Base::Batch, entry.clone()),
             None => {
                 let stored = views.get(store, scope, key)?;
-                (Base::View(Seen::of(stored.as_ref())), stored.map(Entry::of).map(Entry::into_small))
+                (Base::View(Seen::of(stored.as_ref())), stored.map(Entry::of).transpose()?.map(Entry::into_small))
             }
         };
         Ok(Self { base, before: entry.as_ref().map(Before::of), entry, ..Self::default() })
@@ -157,8 +129,12 @@ pub(super) struct Transaction<'a> {
     service: &'a Service,
     /// The store that commands read and write now.
     pub(super) database: Keyspace,
-    /// Whether the transaction may delete more than [`BULK_KEYS_MIN`] keys.
-    has_extra_time: bool,
+    /// Whether the transaction may delete more than [`BULK_KEYS_MIN`] keys, or use many members.
+    pub(super) has_extra_time: bool,
+    /// Its work on members, once it has opened a collection.
+    work: Option<Arc<Work>>,
+    /// The renames of collections, each after the writes that it depends on. They precede the writes of the rows.
+    renames: Vec<Write>,
     /// The stores of the watched keys.
     watched: Vec<Keyspace>,
     /// The deadline of the running script.
@@ -193,6 +169,8 @@ impl<'a> Transaction<'a> {
             service,
             database,
             has_extra_time: false,
+            work: None,
+            renames: Vec::new(),
             watched: Vec::new(),
             script_deadline: None,
             added_bytes: 0,
@@ -278,7 +256,7 @@ impl<'a> Transaction<'a> {
         let mut entry = match self.rows().get(key) {
             Some(row) => row.entry.clone(),
             None if batch.is_none() => {
-                let entry = views.get(place.0, place.1, key)?.map(Entry::of);
+                let entry = views.get(place.0, place.1, key)?.map(Entry::of).transpose()?;
                 entry.inspect(|_| self.record_access(key))
             }
             None => {
@@ -298,11 +276,28 @@ impl<'a> Transaction<'a> {
         Ok(entry)
     }
 
+    /// Reads a key that must not hold a collection.
+    pub(super) fn get_string(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
+        match self.get(key)? {
+            Some(entry) if entry.members().is_some() => Err(Error::WRONG_TYPE.into()),
+            entry => Ok(entry),
+        }
+    }
+
     /// Records a read of the Cache, if the scope allows eviction.
     fn record_access(&self, key: &Key) {
         if self.database == Keyspace::Cache && self.caller.entity.cache_when_full == WhenFull::Evict {
             self.service.record_access(self.scope(), key);
         }
+    }
+
+    /// The type of a key that a listing has returned. This is neither an access nor a condition of the commit.
+    pub(super) fn peek_type(&mut self, key: &Key) -> Result<Option<&'static str>, Abort> {
+        if let Some(row) = self.rows().get(key) {
+            return Ok(row.entry.as_ref().map(Entry::type_name));
+        }
+        let stored = self.views.get(self.database, self.scope(), key)?;
+        Ok(stored.map(|stored| stored.summary().map_or("string", |summary| summary.kind.name())))
     }
 
     /// The key's version in the view, for `WATCH`.
@@ -398,9 +393,10 @@ impl<'a> Transaction<'a> {
         if self.deleted_keys > BULK_KEYS_MIN && !self.has_extra_time { Err(Abort::NeedsTime) } else { Ok(()) }
     }
 
-    /// The time that the transaction gets beyond the usual budget, for the keys that it has deleted.
+    /// The time that the transaction gets beyond the usual budget, for the keys that it has deleted and the members that it
+    /// has used.
     pub(super) fn extra_time(&self) -> Duration {
-        delete_time(self.deleted_keys)
+        delete_time(self.deleted_keys + self.work.as_ref().map_or(0, |work| work.weight()))
     }
 
     fn has_passed(&self, expires_at_ms: Option<u64>) -> Result<bool, Abort> {

@@ -9,6 +9,7 @@
 use service::{AnyReader, Consistency, Service};
 use state::{
     Fault,
+    collection::Source,
     ids::{Keyspace, ScopeId, Slot},
     kv::{Invalid, Key, Page},
     listing::{Budget, Listed, Listing},
@@ -36,7 +37,7 @@ pub(super) enum Abort {
     NeedsOwnTurn,
     /// It writes to another store than its turn does.
     OtherStore,
-    /// It deletes many keys, and its connection does not wait long enough for that.
+    /// It deletes many keys or uses many members, and its connection does not wait long enough for that.
     NeedsTime,
 }
 
@@ -224,6 +225,11 @@ impl Views {
             }
             _ => Ok(Some(stored)),
         }
+    }
+
+    /// Where the members of the scope's collections are read.
+    pub(super) fn source(&self, keyspace: Keyspace, scope: ScopeId) -> Result<Source<'_>, Abort> {
+        Ok(Source { rows: self.view(keyspace)?.reader.rows(), scope })
     }
 
     /// The scope's usage. Keys that have just expired may still count, as in Redis.

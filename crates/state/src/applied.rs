@@ -19,7 +19,7 @@ pub const FEATURE_LEVEL_REDIS: u32 = 4;
 /// Adds rights, key rotation, operators, records of backups, and writes guarded by a listing of keys.
 pub const FEATURE_LEVEL_ACCESS: u32 = 5;
 /// Adds atomic deletes of many keys, eviction by age, changes of an API key's expiry, commands that followers forward
-/// to the leader, and published messages.
+/// to the leader, published messages, collections, and keys that are not UTF-8.
 pub const FEATURE_LEVEL_BULK: u32 = 6;
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_BULK;
@@ -64,7 +64,8 @@ fn at_once<S: Serializer>(bytes: &storage::Bytes, serializer: S) -> Result<S::Ok
 /// Sums over all scopes of one keyspace. They are updated with every change, so reading them costs one row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
-    /// The sum of the sizes of the stored keys and values, in bytes. Expired keys count until they are removed.
+    /// The sum of the sizes of the stored keys and values, in bytes. Expired keys count until they are removed. In the
+    /// Cache, so do the members of removed collections.
     pub bytes: u64,
     /// The number of stored keys, including expired ones that are not removed yet.
     pub keys: u64,

@@ -7,12 +7,14 @@ use storage::{Bytes, KeyRange, View};
 use crate::{
     applied::Totals,
     hash::StateHash,
-    ids::{ScopeId, Slot},
+    ids::{Keyspace, ScopeId, Slot},
     layout::{self, Deadline, RequestList, RequestRecord},
     outcome::Fault,
     query::Reader,
-    usage::{Account, Usage, size_bytes},
+    usage::{Account, Usage},
 };
+
+mod collections;
 
 /// The result of scanning all rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +34,9 @@ impl<V: View> Reader<V> {
     /// [`Fault::Unbalanced`] if a scope's account or indexes disagree with its rows.
     pub fn recount(&self) -> Result<Recount, Fault> {
         let usage = self.recount_usage()?;
+        let unreaped_bytes = Some(self.check_collections()?).filter(|_| self.keyspace() == Keyspace::Cache);
         let totals = Totals {
-            bytes: usage.values().map(|usage| usage.bytes).sum(),
+            bytes: usage.values().map(|usage| usage.bytes).chain(unreaped_bytes).sum(),
             keys: usage.values().map(|usage| usage.keys).sum(),
             entities: self.view().scan(KeyRange::prefix(&layout::ENTITY_PREFIX)).count() as u64,
         };
@@ -63,7 +66,7 @@ impl<V: View> Reader<V> {
             let stored = layout::decode_value(&row)?;
             let (scope, key) = (ScopeId(layout::row_id(&key)?), layout::client_key(&key)?);
             let sum = usage.entry(scope).or_default();
-            sum.bytes += size_bytes(key, stored.value);
+            sum.bytes += stored.size_bytes(key);
             sum.keys += 1;
             sum.revision = sum.revision.max(stored.revision);
             if let Some(at_ms) = stored.indexed_at_ms() {

@@ -52,6 +52,16 @@ pub const DELETE_KEY_BYTES_MAX: usize = 16 * 1_048_576;
 pub const BULK_LISTING_ROWS_MAX: usize = DELETE_KEYS_MAX + LISTING_ROWS_MAX;
 /// [`LISTING_BYTES_MAX`] for a guarded write that deletes many keys.
 pub const BULK_LISTING_BYTES_MAX: usize = 64 * 1_048_576;
+/// A collection's members get rows of their own once they take more than this in its head. Changing it requires a new
+/// feature level.
+pub const INLINE_BYTES_MAX: usize = 1_024;
+/// A scope may have one member with rows, unreaped ones included, for this many bytes of its quota. Changing it or the
+/// next two requires a new feature level.
+pub const QUOTA_BYTES_PER_MEMBER: u64 = 8;
+/// A scope may have this many members with rows, however small its quota is.
+pub const MEMBERS_MAX_LEAST: u64 = 100_000;
+/// A scope's collections cannot grow while its unreaped bytes exceed both its quota and this.
+pub const UNREAPED_BYTES_MAX_LEAST: u64 = 64 * 1_048_576;
 /// How long an idempotency record is kept.
 pub const REQUEST_KEPT_MS: u64 = 600_000;
 /// An idempotency record is dropped early once its scope's revision has grown by more than this.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use crate::{
+    collection::Summary,
     ids::ScopeId,
     kv::{Key, Value},
 };
@@ -17,12 +18,21 @@ pub struct Change {
     pub key: Key,
     /// What happened to it.
     pub effect: Effect,
+    /// Whether the key held a value before or holds one now, as opposed to a collection.
+    pub concerns_value: bool,
     /// The scope's revision after this change.
     pub revision: u64,
     /// The scope's revision before the batch of this change. A batch is the changes of one atomic command.
     pub before_batch: u64,
     /// Whether this is the last change of its batch.
     pub ends_batch: bool,
+}
+
+impl Change {
+    /// Whether readers see it who know only keys in UTF-8 that hold values. To them an [`Effect::Edit`] is a delete.
+    pub fn is_plain(&self) -> bool {
+        self.concerns_value && str::from_utf8(self.key.as_bytes()).is_ok()
+    }
 }
 
 /// What happened to a key. Times are in milliseconds of the store's time.
@@ -32,6 +42,15 @@ pub enum Effect {
     Set {
         /// The value.
         value: Value,
+        /// When the key expires, if it does.
+        expires_at_ms: Option<u64>,
+        /// Whether the key had the same expiry before.
+        keeps_expiry: bool,
+    },
+    /// It became a collection, or its members changed.
+    Edit {
+        /// The collection after the change.
+        summary: Summary,
         /// When the key expires, if it does.
         expires_at_ms: Option<u64>,
         /// Whether the key had the same expiry before.
@@ -102,10 +121,22 @@ pub(crate) struct Mark {
 impl Recorder {
     /// Records a change as a batch of its own, if the scope is watched.
     #[inline]
-    pub(crate) fn change(&mut self, scope: ScopeId, revision: u64, key: &Key, effect: impl FnOnce() -> Effect) {
+    pub(crate) fn change(
+        &mut self,
+        scope: ScopeId,
+        revision: u64,
+        (key, concerns_value): (&Key, bool),
+        effect: impl FnOnce() -> Effect,
+    ) {
         if self.is_watched.is_some() && self.watches(scope) {
-            let change =
-                Change { key: key.clone(), effect: effect(), revision, before_batch: revision - 1, ends_batch: true };
+            let change = Change {
+                key: key.clone(),
+                effect: effect(),
+                concerns_value,
+                revision,
+                before_batch: revision - 1,
+                ends_batch: true,
+            };
             self.recorded.changes.push((scope, change));
         }
     }

@@ -168,6 +168,14 @@ pub enum Cleanup {
     },
     /// Removes the record of the scope, once it is empty in both stores (`values` group).
     Finish(ScopeId),
+    /// Removes up to `rows_max` rows of the collections that have ended in a scope, which need not be deleted. Needs
+    /// feature level 6, like collections.
+    Reap {
+        /// The scope.
+        scope: ScopeId,
+        /// The most rows to remove in this step.
+        rows_max: u32,
+    },
 }
 
 /// A change to the cache group's registry. Rule numbers refer to "The volatile group" in `ARCHITECTURE.md`.

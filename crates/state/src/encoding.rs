@@ -32,6 +32,7 @@ use crate::{
         FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
         FEATURE_LEVEL_REDIS,
     },
+    collection::Edit,
     command::{
         Accessed, Admin, AdminOnce, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry,
         Fence, Flush, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Write, Writes,
@@ -90,6 +91,14 @@ enum WriteForm<'a> {
     DeleteUpTo(Cow<'a, Key>, u64),
     Add(Cow<'a, Key>, i64),
     Publish(Cow<'a, Key>, Cow<'a, Value>, u64),
+    Edit(
+        Cow<'a, Key>,
+        #[serde(deserialize_with = "decode_edit")] Cow<'a, Box<Edit>>,
+        Cow<'a, Condition>,
+        Option<Expiry>,
+    ),
+    /// The new key, and the old one.
+    Rename(Cow<'a, Key>, Cow<'a, Key>),
 }
 
 /// An [`Outcome`].
@@ -150,6 +159,8 @@ impl Writes {
 
 fn write_level(write: &Write) -> u32 {
     let own = match write {
+        // Earlier releases would apply such a key, and then fail to list it.
+        Write::Put { key, .. } | Write::Add { key, .. } if !is_text(key.as_bytes()) => FEATURE_LEVEL_BULK,
         Write::Put { expiry: None, .. }
         | Write::Delete { .. }
         | Write::Add { counter: Counter::Clamped { condition: Condition::Always, ttl_ms: None }, .. } => {
@@ -161,13 +172,17 @@ fn write_level(write: &Write) -> u32 {
         | Write::Check { .. }
         | Write::DeleteUpTo { .. } => FEATURE_LEVEL_EXPIRY,
         Write::Add { counter: Counter::Signed, .. } => FEATURE_LEVEL_REDIS,
-        Write::Publish { .. } => FEATURE_LEVEL_BULK,
+        Write::Publish { .. } | Write::Edit { .. } | Write::Rename { .. } => FEATURE_LEVEL_BULK,
     };
     match write.condition() {
         None | Some(Condition::Always | Condition::Absent | Condition::ValueIs(_) | Condition::RevisionIs(_)) => own,
         Some(Condition::RevisionAmong(_) | Condition::RevisionNotAmong(_)) => own.max(FEATURE_LEVEL_EXPIRY),
         Some(Condition::Unchanged { .. }) => own.max(FEATURE_LEVEL_REDIS),
     }
+}
+
+fn is_text(key: &[u8]) -> bool {
+    key.is_ascii() || str::from_utf8(key).is_ok()
 }
 
 impl Serialize for Command {
@@ -265,6 +280,10 @@ fn decode_writes<'de, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'
     deserializer.deserialize_seq(WritesVisitor).map(Cow::Owned)
 }
 
+fn decode_edit<'de, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'a, Box<Edit>>, D::Error> {
+    Edit::decode(deserializer).map(Cow::Owned)
+}
+
 impl Serialize for Write {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         use Cow::Borrowed;
@@ -283,6 +302,10 @@ impl Serialize for Write {
             Self::Touch { condition, ttl_ms, .. } => WriteForm::Touch(key, Borrowed(condition), *ttl_ms),
             Self::Check { condition, .. } => WriteForm::Check(key, Borrowed(condition)),
             Self::DeleteUpTo { revision, .. } => WriteForm::DeleteUpTo(key, *revision),
+            Self::Edit { edit, condition, expiry, .. } => {
+                WriteForm::Edit(key, Borrowed(edit), Borrowed(condition), *expiry)
+            }
+            Self::Rename { from, .. } => WriteForm::Rename(key, Borrowed(from)),
             Self::Publish { payload, after, .. } => WriteForm::Publish(key, Borrowed(payload), *after),
         };
         form.serialize(serializer)
@@ -310,6 +333,10 @@ impl<'de> Deserialize<'de> for Write {
             }
             WriteForm::Check(key, condition) => Self::Check { key: own(key), condition: own(condition) },
             WriteForm::DeleteUpTo(key, revision) => Self::DeleteUpTo { key: own(key), revision },
+            WriteForm::Edit(key, edit, condition, expiry) => {
+                Self::Edit { key: own(key), edit: own(edit), condition: own(condition), expiry }
+            }
+            WriteForm::Rename(key, from) => Self::Rename { key: own(key), from: own(from) },
             WriteForm::Publish(channel, payload, after) => {
                 Self::Publish { channel: own(channel), payload: own(payload), after }
             }

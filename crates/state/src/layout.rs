@@ -30,6 +30,9 @@
 //! | `1c` | scope, or nothing for all scopes together | [`EvictedKeys`] |
 //! | `20` | period (8 bytes, big-endian), request's id (16 bytes) | [`AdminRecord`] |
 //! | `21` | alias's id | [`AliasName`], if it has one |
+//! | `22` | scope, collection's id, and more: see [`members`] | a member of a large collection |
+//! | `23` | scope, collection's id | [`Unreaped`](members::Unreaped) |
+//! | `24` | scope | [`MemberCounts`](members::MemberCounts) |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value`] describes the encoding of a client's value.
@@ -39,10 +42,12 @@ use storage::{Bytes, KeyRange, Read};
 pub(crate) use self::records::*;
 use crate::{
     api_keys::Operator,
+    collection::{Head, Summary},
     ids::{ApiKeyHash, ApiKeyId, Keyspace, RequestId, ScopeId, Slot},
     outcome::Fault,
 };
 
+pub(crate) mod members;
 mod records;
 
 const TAG_APPLIED: u8 = 0x00;
@@ -371,6 +376,8 @@ const NO_FLAGS: u8 = 0;
 const EXPIRES: u8 = 1;
 /// The key expires, and the deadline index lists it under an earlier time. Needs feature level 6.
 const EXTENDED: u8 = EXPIRES | 4;
+/// The value is a collection's [`Head`]. It combines with the other flags. Needs feature level 6.
+const COLLECTION: u8 = 2;
 
 /// The size of the header of a value that never expires.
 pub(crate) const VALUE_HEADER_BYTES: usize = 10;
@@ -386,10 +393,28 @@ pub(crate) struct StoredValue<'a> {
     pub(crate) expires_at_ms: Option<u64>,
     /// The earlier deadline under which the index still lists the key, if its expiry was extended.
     pub(crate) extended_from_ms: Option<u64>,
+    /// Whether `value` is the head of a collection.
+    pub(crate) is_collection: bool,
     pub(crate) value: &'a [u8],
 }
 
-impl StoredValue<'_> {
+impl<'a> StoredValue<'a> {
+    /// A value that has no revision yet.
+    pub(crate) fn new(value: &'a [u8], expires_at_ms: Option<u64>) -> Self {
+        Self { revision: 0, expires_at_ms, extended_from_ms: None, is_collection: false, value }
+    }
+
+    /// The type and size of a collection.
+    pub(crate) fn summary(&self) -> Option<Summary> {
+        self.is_collection.then(|| Head::split(self.value).expect("it was decoded with the row").0.summary)
+    }
+
+    /// The size of the key and its content, as `docs/api.md` section 4 counts it.
+    #[inline]
+    pub(crate) fn size_bytes(&self, key: &[u8]) -> u64 {
+        key.len() as u64 + self.summary().map_or(self.value.len() as u64, |summary| summary.bytes)
+    }
+
     /// The time under which the deadline index lists the key.
     pub(crate) fn indexed_at_ms(&self) -> Option<u64> {
         self.extended_from_ms.or(self.expires_at_ms)
@@ -399,10 +424,10 @@ impl StoredValue<'_> {
 /// Encodes a client's value: version (1 byte), flags (1), revision (8, little-endian), the deadline if [`EXPIRES`] is
 /// set (8, little-endian), the earlier deadline if the flags are [`EXTENDED`] (8, little-endian), then the value's bytes.
 pub(crate) fn encode_value(stored: StoredValue<'_>) -> Vec<u8> {
-    let StoredValue { revision, expires_at_ms, extended_from_ms, value } = stored;
+    let StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, value } = stored;
     let mut row = Vec::with_capacity(VALUE_HEADER_BYTES + 2 * EXPIRY_BYTES + value.len());
     let flags = expires_at_ms.map_or(NO_FLAGS, |_| extended_from_ms.map_or(EXPIRES, |_| EXTENDED));
-    row.extend_from_slice(&[VALUE_VERSION, flags]);
+    row.extend_from_slice(&[VALUE_VERSION, flags | if is_collection { COLLECTION } else { NO_FLAGS }]);
     row.extend_from_slice(&revision.to_le_bytes());
     if let Some(at_ms) = expires_at_ms {
         row.extend_from_slice(&at_ms.to_le_bytes());
@@ -417,8 +442,10 @@ pub(crate) fn encode_value(stored: StoredValue<'_>) -> Vec<u8> {
 /// Decodes a row that [`encode_value`] wrote.
 pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let cut_short = || damaged("a value", "its header is cut short");
-    let (flags, mut rest) = match row {
-        [VALUE_VERSION, flags @ (NO_FLAGS | EXPIRES | EXTENDED), rest @ ..] => (*flags, rest),
+    let (flags, is_collection, mut rest) = match row {
+        [VALUE_VERSION, flags, rest @ ..] if matches!(flags & !COLLECTION, NO_FLAGS | EXPIRES | EXTENDED) => {
+            (flags & !COLLECTION, flags & COLLECTION != 0, rest)
+        }
         [version, flags, ..] => {
             let detail = format!("it has version {version} and flags {flags:#04x}, unknown to this program");
             return Err(damaged("a value", detail));
@@ -433,7 +460,15 @@ pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let revision = number()?;
     let expires_at_ms = if flags == NO_FLAGS { None } else { Some(number()?) };
     let extended_from_ms = if flags == EXTENDED { Some(number()?) } else { None };
-    Ok(StoredValue { revision, expires_at_ms, extended_from_ms, value: rest })
+    if is_collection {
+        Head::split(rest)?;
+    }
+    Ok(StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, value: rest })
+}
+
+/// Whether a row that [`decode_value`] accepts holds a collection.
+pub(crate) fn is_collection(row: &[u8]) -> bool {
+    row[1] & COLLECTION != 0
 }
 
 /// Builds the fault for a row that cannot be decoded.

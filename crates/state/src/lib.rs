@@ -18,6 +18,7 @@ pub mod apply;
 pub mod audit;
 pub mod bounds;
 pub mod changes;
+pub mod collection;
 pub mod command;
 pub mod encoding;
 #[cfg(any(test, feature = "testing"))]

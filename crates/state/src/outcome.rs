@@ -100,11 +100,11 @@ pub enum Done {
         /// The scope.
         scope: ScopeId,
     },
-    /// One step of a scope's removal was applied.
+    /// One step of a scope's removal, or of reaping, was applied.
     Purged {
         /// How many rows it removed.
         rows: u32,
-        /// Whether no row of the scope is left in this keyspace.
+        /// Whether no row is left for further steps.
         done: bool,
     },
     /// The process is registered.
@@ -220,6 +220,17 @@ pub enum Rejection {
     /// The cluster already has the maximum number of operators.
     #[error("too many operators")]
     TooManyOperators,
+    /// The key holds a collection instead of a value, a value instead of a collection, or another type of collection.
+    #[error("the key holds another type")]
+    WrongType,
+    /// The scope's large collections have too many members, or too many of its removed ones are not reaped yet.
+    #[error(
+        "the API key's large collections may have {members_max} members, and removed ones count until they are freed"
+    )]
+    TooManyMembers {
+        /// The bound.
+        members_max: u64,
+    },
 }
 
 /// A failure to apply a command. The state may be wrong afterwards, so the node stops.

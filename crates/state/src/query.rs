@@ -12,10 +12,14 @@ use crate::{
     applied::{Applied, Totals},
     apply,
     bounds::{DELETIONS_PAGE_MAX, EXPIRIES_PAGE_MAX},
+    collection::Summary,
     command::{LastBackup, Writes},
     ids::{Keyspace, ScopeId, Slot},
     kv::{Key, Page, PageStart},
-    layout::{self, CacheStart, EvictedKeys, StoredValue},
+    layout::{
+        self, CacheStart, EvictedKeys, StoredValue,
+        members::{self, MemberCounts},
+    },
     outcome::{Fault, WritesOutcome},
     registry::RegistryState,
     usage::Account,
@@ -37,9 +41,34 @@ impl Stored {
         layout::decode_value(&self.0).expect("it was decoded when it was found")
     }
 
-    /// The value.
+    /// The value. It is empty if the key holds a collection.
     pub fn value(&self) -> &[u8] {
-        self.parts().value
+        let stored = self.parts();
+        if stored.is_collection { &[] } else { stored.value }
+    }
+
+    /// Whether the key holds a collection instead of a value.
+    pub fn is_collection(&self) -> bool {
+        layout::is_collection(&self.0)
+    }
+
+    /// Whether readers see it under `key` who know only keys in UTF-8 that hold values.
+    pub fn is_plain(&self, key: &[u8]) -> bool {
+        !self.is_collection() && str::from_utf8(key).is_ok()
+    }
+
+    /// The type and size of the key's collection, if it holds one.
+    pub fn summary(&self) -> Option<Summary> {
+        self.parts().summary()
+    }
+
+    /// The bytes that the value or the members count against the quota.
+    pub fn content_bytes(&self) -> u64 {
+        self.parts().size_bytes(&[])
+    }
+
+    pub(crate) fn head(&self) -> Option<&[u8]> {
+        self.is_collection().then(|| self.parts().value)
     }
 
     /// The scope's revision at which the key was last written.
@@ -252,6 +281,21 @@ impl<V: View> Reader<V> {
     /// Like [`Reader::evicted_keys`], for all scopes together. The count does not decrease when a scope is deleted.
     pub fn evicted_keys_total(&self) -> Result<u64, Fault> {
         Ok(self.load::<EvictedKeys>(&layout::EVICTED_TOTAL_KEY)?.unwrap_or_default().0)
+    }
+
+    /// The scopes that have rows of removed collections, each with the bytes that those members had.
+    pub fn unreaped(&self) -> Result<Vec<(ScopeId, u64)>, Fault> {
+        let scopes = self.member_counts()?.into_iter().map(|(scope, counts)| (scope, counts.unreaped_bytes));
+        Ok(scopes.filter(|(_, bytes)| *bytes > 0).collect())
+    }
+
+    pub(crate) fn member_counts(&self) -> Result<Vec<(ScopeId, MemberCounts)>, Fault> {
+        let rows = self.view.scan(KeyRange::prefix(&members::COUNTS_PREFIX));
+        rows.map(|row| {
+            let (key, row) = row?;
+            Ok((ScopeId(layout::row_id(&key)?), layout::decode(&row)?))
+        })
+        .collect()
     }
 
     /// The cluster's newest scheduled backup.

@@ -51,7 +51,7 @@ impl Rights {
             (Self::Prefixes { write, .. }, Write::Check { key, .. }) => {
                 !write.is_empty() && self.may_read(key.as_bytes())
             }
-            (Self::Prefixes { .. }, _) => self.may_write(asked.key().as_bytes()),
+            (Self::Prefixes { .. }, _) => asked.keys().all(|key| self.may_write(key.as_bytes())),
         }
     }
 

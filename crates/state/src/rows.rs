@@ -155,6 +155,12 @@ impl<T: Transaction> Rows<T> {
         Ok(())
     }
 
+    /// Applies a change of one scope's unreaped bytes to the totals.
+    pub(crate) fn count_unreaped(&mut self, scope: ScopeId, bytes: i64) -> Result<(), Fault> {
+        self.totals.bytes = self.totals.bytes.checked_add_signed(bytes).ok_or(Fault::Unbalanced { scope })?;
+        Ok(())
+    }
+
     /// Counts a new entity key in the totals.
     pub(crate) fn count_entity_made(&mut self) {
         self.totals.entities += 1;

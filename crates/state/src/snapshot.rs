@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::import::Import;
 pub use self::{
     contents::{Contents, contents},
-    entries::{Entry, visit_entries},
+    entries::{Content, Entry, visit_entries},
     export::Export,
 };
 use crate::{

@@ -44,11 +44,6 @@ impl Account {
     }
 }
 
-/// The size of a key and its value, as `docs/api.md` section 4 counts it.
-pub(crate) fn size_bytes(key: &[u8], value: &[u8]) -> u64 {
-    key.len() as u64 + value.len() as u64
-}
-
 impl Usage {
     /// Accounts for a key whose size changes from `old_bytes` to `new_bytes`, where `None` means that the key does not
     /// exist. Refused if the usage grows and then exceeds the quota. A scope over its quota may still shrink.

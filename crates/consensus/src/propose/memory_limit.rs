@@ -96,11 +96,13 @@ fn bytes_of(write: &Write) -> u64 {
     let key_bytes = write.key().as_bytes().len() as u64;
     match write {
         Write::Put { value, .. } => key_bytes + value.as_bytes().len() as u64,
+        Write::Edit { edit, .. } => key_bytes + edit.weight_bytes() as u64,
         Write::Add { .. } => key_bytes + COUNTER_BYTES_MAX,
         Write::Delete { .. }
         | Write::Touch { .. }
         | Write::Check { .. }
         | Write::DeleteUpTo { .. }
+        | Write::Rename { .. }
         | Write::Publish { .. } => 0,
     }
 }
@@ -115,12 +117,18 @@ fn growth_bytes<V: View>(command: &Writes, state: &Reader<V>) -> Result<u64, Fau
         let key = write.key();
         let stored = state.get(command.scope, key)?;
         let key_bytes = key.as_bytes().len() as u64;
-        let before = stored.as_ref().map_or(0, |stored| key_bytes + stored.value().len() as u64);
+        let before = stored.as_ref().map_or(0, |stored| key_bytes + stored.content_bytes());
         let earlier = sizes.get(key).map(|(_, after)| *after);
         let after = match write {
             Write::Add { delta, .. } if earlier.is_none() => key_bytes + sum_bytes(stored.as_ref(), *delta),
             Write::Add { .. } | Write::Put { .. } | Write::Delete { .. } => bytes_of(write),
-            Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } | Write::Publish { .. } => continue,
+            Write::Edit { edit, .. } => key_bytes + edit.bytes_after,
+            // A rename adds at most the difference between the lengths of two keys.
+            Write::Touch { .. }
+            | Write::Check { .. }
+            | Write::DeleteUpTo { .. }
+            | Write::Publish { .. }
+            | Write::Rename { .. } => continue,
         };
         sizes.insert(key, (before, if is_atomic { after } else { after.max(earlier.unwrap_or(before)) }));
     }

@@ -38,7 +38,7 @@ fn add_as_write(name: &[u8], delta: i64, value_bytes_max: usize) -> Result<Optio
 
 fn add(call: &mut Call<'_>, key: &[u8], delta: i64) -> Result<(), Abort> {
     let key = call.key(key)?;
-    let old = call.transaction.get(&key)?;
+    let old = call.transaction.get_string(&key)?;
     let value = old.as_ref().map_or(Ok(0), |old| integer::argument(old.value()))?;
     let sum = value.checked_add(delta).ok_or(Error::OVERFLOW)?;
     let value = call.value(sum.to_string())?;
@@ -48,7 +48,7 @@ fn add(call: &mut Call<'_>, key: &[u8], delta: i64) -> Result<(), Abort> {
 
 pub(super) fn increment_by_fraction(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, delta) = (call.key(args[1])?, Decimal::parse(args[2]).ok_or(Error::NOT_A_FLOAT)?);
-    let old = call.transaction.get(&key)?;
+    let old = call.transaction.get_string(&key)?;
     let value = old.as_ref().map_or(&b"0"[..], |old| old.value());
     let sum = Decimal::parse(value).ok_or(Error::NOT_A_FLOAT)?.plus(delta);
     let sum = sum.ok_or_else(|| Error::invalid("increment would produce NaN or Infinity".to_owned()))?.to_text();

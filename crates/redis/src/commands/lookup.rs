@@ -93,7 +93,18 @@ fn unknown(args: Args<'_>) -> Error {
         repeated += &format!("'{}' ", cut(arg, REPEATED_BYTES_MAX - repeated.len()));
     }
     let name = cut(args[0], REPEATED_BYTES_MAX);
-    Error::invalid(format!("unknown command '{name}', with args beginning with: {repeated}"))
+    let advice =
+        if is_left_out(&name.to_ascii_lowercase()) { "(docs/redis.md lists what InsiDB leaves out)" } else { "" };
+    Error::invalid(format!("unknown command '{name}', with args beginning with: {repeated}{advice}"))
+}
+
+/// Whether Redis has this command for streams, HyperLogLog, geo, functions, or the expiry of fields.
+fn is_left_out(name: &str) -> bool {
+    const NAMES: &str = "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange \
+        xsetid xtrim pfadd pfcount pfmerge geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
+        georadiusbymember_ro geosearch geosearchstore function fcall fcall_ro hexpire hexpireat hexpiretime hpexpire \
+        hpexpireat hpexpiretime httl hpttl hpersist hgetex hsetex";
+    NAMES.split(' ').any(|known| known == name)
 }
 
 #[cfg(test)]

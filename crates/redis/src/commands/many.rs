@@ -8,7 +8,7 @@ pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     call.reply().array(args.len() - 1);
     for key in &args[1..] {
         let entry = call.transaction.get(&call.key(key)?)?;
-        call.bytes_or_null(entry.as_ref().map(|entry| entry.value()))?;
+        call.bytes_or_null(entry.as_ref().filter(|entry| entry.members().is_none()).map(|entry| entry.value()))?;
         call.check_reply_bytes(start)?;
     }
     Ok(())

@@ -7,7 +7,7 @@ use crate::{
     time_budget::last_moment,
     views::Abort,
 };
-use state::kv::PageStart;
+use state::kv::{Key, PageStart};
 use tokio::time::Instant;
 
 use super::{Args, Call, is};
@@ -17,7 +17,7 @@ const PAGE_KEYS: u32 = 1_000;
 /// The default `COUNT` of `SCAN`.
 const COUNT_DEFAULT: usize = 10;
 /// One `SCAN` call stops after examining about this many keys, whatever its `COUNT`.
-const LOOKS_MAX: usize = 10_000;
+pub(super) const LOOKS_MAX: usize = 10_000;
 /// The number of pages that one `SCAN` call searches for a cursor that this node has not cached.
 const SEARCH_PAGES_MAX: usize = 50;
 
@@ -58,23 +58,23 @@ impl Call<'_> {
     }
 }
 
-/// The options of `SCAN`.
-struct Scan<'a> {
-    pattern: &'a [u8],
-    count: usize,
-    /// False if `TYPE` names a type other than `string`. No key matches then.
-    has_type: bool,
+/// The options of `SCAN`, and of the scans of collections.
+pub(super) struct Scan<'a> {
+    pub(super) pattern: &'a [u8],
+    pub(super) count: usize,
+    /// The type that the keys must have.
+    pub(super) type_name: Option<&'a [u8]>,
 }
 
 impl<'a> Scan<'a> {
-    fn parse(options: Args<'a>) -> Result<Self, Error> {
-        let mut scan = Self { pattern: b"*", count: COUNT_DEFAULT, has_type: true };
+    pub(super) fn parse(options: Args<'a>) -> Result<Self, Error> {
+        let mut scan = Self { pattern: b"*", count: COUNT_DEFAULT, type_name: None };
         for option in options.chunks(2) {
             let [name, value] = option else { return Err(Error::SYNTAX) };
             if is(name, "MATCH") {
                 scan.pattern = value;
             } else if is(name, "TYPE") {
-                scan.has_type = is(value, "string");
+                scan.type_name = Some(value);
             } else if is(name, "COUNT") {
                 let count = integer::argument(value)?;
                 scan.count = usize::try_from(count).ok().filter(|count| *count > 0).ok_or(Error::SYNTAX)?;
@@ -91,7 +91,7 @@ impl<'a> Scan<'a> {
 /// more keys follow.
 pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let cursor = cursor(args[1])?;
-    let Scan { pattern, count, has_type } = Scan::parse(&args[2..])?;
+    let Scan { pattern, count, type_name } = Scan::parse(&args[2..])?;
     let prefix = glob::literal_prefix(pattern);
     let Some(mut start) = place_of(call, cursor, prefix)? else { return call.write_page(cursor, &[]) };
     let (mut found, mut looked_at) = (Vec::new(), 0);
@@ -99,7 +99,11 @@ pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
         let wanted = count.saturating_sub(found.len()).clamp(COUNT_DEFAULT, PAGE_KEYS as usize) as u32;
         let (keys, last) = call.transaction.keys(prefix, start, wanted)?;
         looked_at += wanted as usize;
-        found.extend(call.transaction.matching(pattern, keys)?.into_iter().filter(|_| has_type));
+        for key in call.transaction.matching(pattern, keys)? {
+            if type_name.map_or(Ok(true), |name| has_type(call, &key, name))? {
+                found.push(key);
+            }
+        }
         let Some(last) = last else { break 0 };
         if found.len() >= count || looked_at >= LOOKS_MAX || call.is_late() {
             break cursor_behind(call, prefix, last)?;
@@ -109,8 +113,12 @@ pub(super) fn scan(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     call.write_page(next, &found)
 }
 
+fn has_type(call: &mut Call<'_>, key: &[u8], name: &[u8]) -> Result<bool, Abort> {
+    Ok(call.transaction.peek_type(&Key::new(key, usize::MAX)?)?.is_some_and(|found| is(name, found)))
+}
+
 /// Parses a cursor. As in Redis, an empty string means 0.
-fn cursor(text: &[u8]) -> Result<u64, Error> {
+pub(super) fn cursor(text: &[u8]) -> Result<u64, Error> {
     let is_number = text.iter().all(u8::is_ascii_digit);
     let number = if text.is_empty() { Some(0) } else { std::str::from_utf8(text).ok().and_then(|it| it.parse().ok()) };
     number.filter(|_| is_number).ok_or_else(|| Error::invalid("invalid cursor".to_owned()))

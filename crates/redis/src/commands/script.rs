@@ -200,7 +200,7 @@ fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
         for flag in flags.split(',').filter(|flag| !flag.is_empty()) {
             match flag {
                 "no-writes" => is_readonly = true,
-                "allow-oom" | "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
+                "allow-oom" | "allow-stale" | "no-cluster" | "allow-cross-slot-keys" | "allow-key-locking" => {}
                 _ => return Err(Error::invalid(format!("Unexpected flag in script shebang: {flag}"))),
             }
         }

@@ -148,9 +148,8 @@ fn server(call: &mut Call<'_>) -> Result<String, Error> {
 }
 
 fn clients(call: &mut Call<'_>) -> Result<String, Error> {
-    let connected = call.redis.statistics.totals(call.transaction.scope()).connected;
-    // Blocking commands such as `BLPOP` are not supported, so no client is ever blocked.
-    Ok(scope_lines(call, &[("connected_clients", connected), ("blocked_clients", 0)]))
+    let totals = call.redis.statistics.totals(call.transaction.scope());
+    Ok(scope_lines(call, &[("connected_clients", totals.connected), ("blocked_clients", totals.blocked)]))
 }
 
 fn memory(call: &mut Call<'_>) -> Result<String, Error> {

@@ -15,7 +15,7 @@ use crate::{errors::Error, integer, store, views::Abort};
 const STRING_BYTES_MAX: i64 = 512 << 20;
 
 pub(super) fn get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
-    let entry = call.transaction.get(&call.key(args[1])?)?;
+    let entry = call.transaction.get_string(&call.key(args[1])?)?;
     call.bytes_or_null(entry.as_ref().map(|entry| entry.value()))
 }
 
@@ -23,7 +23,12 @@ pub(super) fn set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, value) = (call.key(args[1])?, call.value(args[2])?);
     let options = Options::of_set(&args[3..])?;
     let needs_old = options.returns_old || options.condition != Condition::Always || options.expiry == Expiry::Kept;
-    let old = if needs_old { call.transaction.get(&key)? } else { None };
+    let needs_string = options.returns_old || matches!(options.condition, Condition::Equals(_) | Condition::Differs(_));
+    let old = match (needs_string, needs_old) {
+        (true, _) => call.transaction.get_string(&key)?,
+        (false, true) => call.transaction.get(&key)?,
+        (false, false) => None,
+    };
     let expires_at_ms = match options.expiry {
         Expiry::Unsaid | Expiry::Removed => None,
         Expiry::Kept => old.as_ref().and_then(|old| old.expires_at_ms),
@@ -113,14 +118,14 @@ fn unit_of_set(args: Args<'_>) -> (Unit, &'static str) {
 
 pub(super) fn get_and_set(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (key, value) = (call.key(args[1])?, call.value(args[2])?);
-    let old = call.transaction.get(&key)?;
+    let old = call.transaction.get_string(&key)?;
     call.transaction.put(key, value, None)?;
     call.bytes_or_null(old.as_ref().map(|old| old.value()))
 }
 
 pub(super) fn get_and_delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
-    let old = call.transaction.get(&key)?;
+    let old = call.transaction.get_string(&key)?;
     call.transaction.delete(&key)?;
     call.bytes_or_null(old.as_ref().map(|old| old.value()))
 }
@@ -129,7 +134,7 @@ pub(super) fn get_and_delete(call: &mut Call<'_>, args: Args<'_>) -> Result<(), 
 pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
     let options = Options::of_getex(&args[2..])?;
-    let Some(entry) = call.transaction.get(&key)? else { return call.bytes_or_null(None) };
+    let Some(entry) = call.transaction.get_string(&key)? else { return call.bytes_or_null(None) };
     match options.expiry {
         Expiry::Unsaid | Expiry::Kept => {}
         Expiry::Removed if entry.expires_at_ms.is_none() => {}
@@ -144,7 +149,7 @@ pub(super) fn get_and_expire(call: &mut Call<'_>, args: Args<'_>) -> Result<(), 
 
 pub(super) fn append(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
-    let old = call.transaction.get(&key)?;
+    let old = call.transaction.get_string(&key)?;
     let (value, expires_at_ms) = old.as_ref().map_or((&b""[..], None), |old| (old.value(), old.expires_at_ms));
     let value = call.value([value, args[2]].concat())?;
     let length = value.as_bytes().len();
@@ -153,13 +158,13 @@ pub(super) fn append(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
 }
 
 pub(super) fn length(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
-    let entry = call.transaction.get(&call.key(args[1])?)?;
+    let entry = call.transaction.get_string(&call.key(args[1])?)?;
     call.integer(entry.map_or(0, |entry| entry.value().len()))
 }
 
 pub(super) fn get_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let (start, end) = (integer::argument(args[2])?, integer::argument(args[3])?);
-    let entry = call.transaction.get(&call.key(args[1])?)?;
+    let entry = call.transaction.get_string(&call.key(args[1])?)?;
     let value = entry.as_ref().map_or(&b""[..], |entry| entry.value());
     call.reply().bytes(range(value, start, end));
     Ok(())
@@ -181,7 +186,7 @@ pub(super) fn set_range(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort
     if offset < 0 {
         return Err(Error::invalid("offset is out of range".to_owned()).into());
     }
-    let old = call.transaction.get(&key)?;
+    let old = call.transaction.get_string(&key)?;
     let (value, expires_at_ms) = old.as_ref().map_or((&b""[..], None), |old| (old.value(), old.expires_at_ms));
     if part.is_empty() {
         return call.integer(value.len());
@@ -216,6 +221,9 @@ pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort
     let Some(entry) = call.transaction.get(&key)? else { return call.integer(0) };
     let holds = match condition {
         None => true,
+        Some(_) if entry.members().is_some() => {
+            return Err(Error::text("Key should be of string type if conditions are specified").into());
+        }
         Some((name, value)) if is(name, "IFEQ") => entry.value() == value,
         Some((name, value)) if is(name, "IFNE") => entry.value() != value,
         Some(_) => return Err(Error::invalid("Invalid condition. Use IFEQ or IFNE".to_owned()).into()),
@@ -228,7 +236,7 @@ pub(super) fn delete_if(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort
 
 pub(super) fn delete_if_equal(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let key = call.key(args[1])?;
-    let is_equal = call.transaction.get(&key)?.is_some_and(|entry| entry.value() == args[2]);
+    let is_equal = call.transaction.get_string(&key)?.is_some_and(|entry| entry.value() == args[2]);
     if is_equal {
         call.transaction.delete(&key)?;
     }

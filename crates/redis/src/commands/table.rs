@@ -3,8 +3,9 @@
 use super::{
     Access::{self, Nothing, Reads, Writes},
     AsWrite, Command, CommandFn,
-    Handler::{self, Connection, Scan, Session},
-    Special, client, counters, delete, describe, expiry, keys, many, scan, script, server, strings, transactions,
+    Handler::{self, Blocking, Connection, Scan, Session},
+    Special, algebra, bits, blocking, client, counters, delete, describe, expiry, hashes, keys, lists, many, members,
+    scan, script, server, sets, sorted_ranges, sorted_sets, strings, transactions,
 };
 use crate::pubsub::{
     Kind::{Channel, Pattern},
@@ -12,12 +13,13 @@ use crate::pubsub::{
 };
 
 /// Commands whose second argument names a subcommand.
-pub(super) const WITH_SUBCOMMANDS: &[&str] = &["client", "command", "config", "memory", "pubsub", "script"];
+pub(super) const WITH_SUBCOMMANDS: &[&str] = &["client", "command", "config", "memory", "object", "pubsub", "script"];
 
 pub(super) const NONE: (i8, i8, i8) = (0, 0, 0);
 const ONE: (i8, i8, i8) = (1, 1, 1);
 const TWO: (i8, i8, i8) = (1, 2, 1);
 const ALL: (i8, i8, i8) = (1, -1, 1);
+const BEFORE_LAST: (i8, i8, i8) = (1, -2, 1);
 const PAIRS: (i8, i8, i8) = (1, -1, 2);
 
 const fn run(function: CommandFn) -> Handler {
@@ -84,6 +86,11 @@ pub(super) static COMMANDS: &[Command] = &[
     row("strlen", 2, Reads, "fast", ONE, run(strings::length)),
     row("getrange", 4, Reads, "", ONE, run(strings::get_range)),
     row("setrange", 4, Writes, "denyoom", ONE, run(strings::set_range)),
+    row("getbit", 3, Reads, "fast", ONE, run(bits::get)),
+    row("setbit", 4, Writes, "denyoom", ONE, run(bits::set)),
+    row("bitcount", -2, Reads, "", ONE, run(bits::count)),
+    row("bitfield", -2, Writes, "denyoom", ONE, run(bits::fields)),
+    row("bitfield_ro", -2, Reads, "fast", ONE, run(bits::fields)),
     row("delex", -2, Writes, "fast", ONE, run(strings::delete_if)),
     row("delifeq", 3, Writes, "fast", ONE, run(strings::delete_if_equal)),
 
@@ -106,6 +113,9 @@ pub(super) static COMMANDS: &[Command] = &[
     row("renamenx", 3, Writes, "fast", TWO, run(keys::rename_if_absent)),
     row("copy", -3, Writes, "denyoom", TWO, run(keys::copy)),
     row("randomkey", 1, Reads, "", NONE, Scan(keys::random)),
+    row("object", -2, Nothing, "", NONE, run(client::no_subcommand)),
+    row("object|help", 2, Nothing, "loading stale", NONE, run(describe::help)),
+    row("object|encoding", 3, Reads, "", (2, 2, 1), run(keys::encoding)),
     row("memory", -2, Nothing, "", NONE, run(client::no_subcommand)),
     row("memory|help", 2, Nothing, "loading stale", NONE, run(describe::help)),
     row("memory|usage", -3, Reads, "", (2, 2, 1), run(keys::memory_usage)),
@@ -121,6 +131,90 @@ pub(super) static COMMANDS: &[Command] = &[
     row("keys", 2, Reads, "", NONE, Scan(scan::keys)),
     row("scan", -2, Reads, "", NONE, Scan(scan::scan)),
     row("flushdb", -1, Writes, "", NONE, Handler::Flush(delete::flush)),
+
+    row("hset", -4, Writes, "denyoom fast", ONE, run(hashes::set)),
+    row("hmset", -4, Writes, "denyoom fast", ONE, run(hashes::set)),
+    row("hsetnx", 4, Writes, "denyoom fast", ONE, run(hashes::set_if_absent)),
+    row("hget", 3, Reads, "fast", ONE, run(hashes::get)),
+    row("hmget", -3, Reads, "fast", ONE, run(hashes::get_many)),
+    row("hgetall", 2, Reads, "", ONE, run(hashes::all)),
+    row("hkeys", 2, Reads, "", ONE, run(hashes::all)),
+    row("hvals", 2, Reads, "", ONE, run(hashes::all)),
+    row("hdel", -3, Writes, "fast", ONE, run(members::remove)),
+    row("hexists", 3, Reads, "fast", ONE, run(members::contains)),
+    row("hincrby", 4, Writes, "denyoom fast", ONE, run(hashes::increment)),
+    row("hincrbyfloat", 4, Writes, "denyoom fast", ONE, run(hashes::increment_by_fraction)),
+    row("hlen", 2, Reads, "fast", ONE, run(members::length)),
+    row("hstrlen", 3, Reads, "fast", ONE, run(hashes::value_length)),
+    row("hrandfield", -2, Reads, "", ONE, run(members::random)),
+    row("hscan", -3, Reads, "", ONE, run(members::scan)),
+
+    row("sadd", -3, Writes, "denyoom fast", ONE, run(sets::add)),
+    row("srem", -3, Writes, "fast", ONE, run(members::remove)),
+    row("smembers", 2, Reads, "", ONE, run(sets::all)),
+    row("sismember", 3, Reads, "fast", ONE, run(members::contains)),
+    row("smismember", -3, Reads, "fast", ONE, run(sets::contains_each)),
+    row("scard", 2, Reads, "fast", ONE, run(members::length)),
+    row("spop", -2, Writes, "fast", ONE, run(sets::pop)),
+    row("srandmember", -2, Reads, "", ONE, run(members::random)),
+    row("smove", 4, Writes, "fast", TWO, run(sets::move_member)),
+    row("sscan", -3, Reads, "", ONE, run(members::scan)),
+    row("sunion", -2, Reads, "", ALL, run(algebra::of_sets)),
+    row("sinter", -2, Reads, "", ALL, run(algebra::of_sets)),
+    row("sdiff", -2, Reads, "", ALL, run(algebra::of_sets)),
+    row("sunionstore", -3, Writes, "denyoom", ALL, run(algebra::store_sets)),
+    row("sinterstore", -3, Writes, "denyoom", ALL, run(algebra::store_sets)),
+    row("sdiffstore", -3, Writes, "denyoom", ALL, run(algebra::store_sets)),
+
+    row("zadd", -4, Writes, "denyoom fast", ONE, run(sorted_sets::add)),
+    row("zincrby", 4, Writes, "denyoom fast", ONE, run(sorted_sets::add)),
+    row("zrem", -3, Writes, "fast", ONE, run(members::remove)),
+    row("zscore", 3, Reads, "fast", ONE, run(sorted_sets::score)),
+    row("zmscore", -3, Reads, "fast", ONE, run(sorted_sets::score)),
+    row("zcard", 2, Reads, "fast", ONE, run(members::length)),
+    row("zrank", -3, Reads, "fast", ONE, run(sorted_sets::rank)),
+    row("zrevrank", -3, Reads, "fast", ONE, run(sorted_sets::rank)),
+    row("zrandmember", -2, Reads, "", ONE, run(members::random)),
+    row("zscan", -3, Reads, "", ONE, run(members::scan)),
+    row("zpopmin", -2, Writes, "fast", ONE, run(sorted_sets::pop)),
+    row("zpopmax", -2, Writes, "fast", ONE, run(sorted_sets::pop)),
+    row("bzpopmin", -3, Writes, "blocking fast", BEFORE_LAST, Blocking(blocking::pop)),
+    row("bzpopmax", -3, Writes, "blocking fast", BEFORE_LAST, Blocking(blocking::pop)),
+    row("zcount", 4, Reads, "fast", ONE, run(sorted_ranges::count)),
+    row("zlexcount", 4, Reads, "fast", ONE, run(sorted_ranges::count)),
+    row("zrange", -4, Reads, "", ONE, run(sorted_ranges::range)),
+    row("zrevrange", -4, Reads, "", ONE, run(sorted_ranges::range)),
+    row("zrangebyscore", -4, Reads, "", ONE, run(sorted_ranges::range)),
+    row("zrevrangebyscore", -4, Reads, "", ONE, run(sorted_ranges::range)),
+    row("zrangebylex", -4, Reads, "", ONE, run(sorted_ranges::range)),
+    row("zrevrangebylex", -4, Reads, "", ONE, run(sorted_ranges::range)),
+    row("zrangestore", -5, Writes, "denyoom", TWO, run(sorted_ranges::store)),
+    row("zremrangebyrank", 4, Writes, "", ONE, run(sorted_ranges::remove)),
+    row("zremrangebyscore", 4, Writes, "", ONE, run(sorted_ranges::remove)),
+    row("zremrangebylex", 4, Writes, "", ONE, run(sorted_ranges::remove)),
+    row("zunionstore", -4, Writes, "denyoom movablekeys", ONE, run(algebra::store_sorted_sets)),
+    row("zinterstore", -4, Writes, "denyoom movablekeys", ONE, run(algebra::store_sorted_sets)),
+
+    row("lpush", -3, Writes, "denyoom fast", ONE, run(lists::push)),
+    row("rpush", -3, Writes, "denyoom fast", ONE, run(lists::push)),
+    row("lpushx", -3, Writes, "denyoom fast", ONE, run(lists::push)),
+    row("rpushx", -3, Writes, "denyoom fast", ONE, run(lists::push)),
+    row("lpop", -2, Writes, "fast", ONE, run(lists::pop)),
+    row("rpop", -2, Writes, "fast", ONE, run(lists::pop)),
+    row("llen", 2, Reads, "fast", ONE, run(members::length)),
+    row("lrange", 4, Reads, "", ONE, run(lists::range)),
+    row("lindex", 3, Reads, "", ONE, run(lists::get)),
+    row("lset", 4, Writes, "denyoom", ONE, run(lists::set)),
+    row("linsert", 5, Writes, "denyoom", ONE, run(lists::insert)),
+    row("lrem", 4, Writes, "", ONE, run(lists::remove)),
+    row("ltrim", 4, Writes, "", ONE, run(lists::trim)),
+    row("lpos", -3, Reads, "", ONE, run(lists::position)),
+    row("rpoplpush", 3, Writes, "denyoom", TWO, run(lists::move_element)),
+    row("lmove", 5, Writes, "denyoom", TWO, run(lists::move_element)),
+    row("blpop", -3, Writes, "blocking", BEFORE_LAST, Blocking(blocking::pop)),
+    row("brpop", -3, Writes, "blocking", BEFORE_LAST, Blocking(blocking::pop)),
+    row("brpoplpush", 4, Writes, "denyoom blocking", TWO, Blocking(blocking::move_element)),
+    row("blmove", 6, Writes, "denyoom blocking", TWO, Blocking(blocking::move_element)),
 
     row("eval", -3, Nothing, "noscript stale skip_monitor no_mandatory_keys movablekeys", NONE, Handler::Script),
     row("evalsha", -3, Nothing, "noscript stale skip_monitor no_mandatory_keys movablekeys", NONE, Handler::Script),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use service::{admission::in_flight::Reservation, stats::Refusal};
 use state::ids::Keyspace;
 
-use crate::{commands::script::Invocation, errors::Error, load::Load, session::Watched, words::Words};
+use crate::{commands::script::Invocation, errors::Error, lines::Waiter, load::Load, session::Watched, words::Words};
 
 /// Consecutive commands of one connection.
 #[derive(Clone, Serialize, Deserialize)]
@@ -58,6 +58,11 @@ pub(crate) enum Part {
         words: Words,
         receivers: usize,
     },
+    /// One attempt of a blocking pop. It replies null if it must wait.
+    Pop {
+        words: Words,
+        waiter: Waiter,
+    },
 }
 
 impl Step {
@@ -81,7 +86,7 @@ impl Step {
 impl Part {
     fn bytes(&self) -> usize {
         match self {
-            Self::Command(words) | Self::Publish { words, .. } => words.bytes(),
+            Self::Command(words) | Self::Publish { words, .. } | Self::Pop { words, .. } => words.bytes(),
             Self::Script(invocation) => invocation.bytes(),
             Self::Answered(reply) => reply.len(),
         }
@@ -140,7 +145,7 @@ impl Response {
 pub(crate) enum Failure {
     /// The next step writes to the other store.
     OtherStore,
-    /// The next step deletes many keys.
+    /// The next step deletes many keys, or uses many members.
     NeedsTime,
     NoLeader,
     NoQuorum,

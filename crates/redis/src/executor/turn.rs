@@ -147,7 +147,7 @@ impl Turn {
             request.published_before,
         );
         let (out, version, deadline) = (&mut response.replies, request.version, job.deadline);
-        let mut call = Call { redis, session: None, version, transaction, out, deadline };
+        let mut call = Call { redis, session: None, version, transaction, out, deadline, waiter: None };
         let done = match step {
             Step::Single(part) => run_part(&mut call, part),
             Step::Exec { parts, watched } => transactions::execute(&mut call, parts, watched, run_part),
@@ -224,6 +224,11 @@ impl Turn {
 fn run_part(call: &mut Call<'_>, part: &Part) -> Result<(), Abort> {
     match part {
         Part::Command(words) => {
+            let args = words.args();
+            Command::find(&args)?.run_with_others(call, &args)
+        }
+        Part::Pop { words, waiter } => {
+            call.waiter = Some(*waiter);
             let args = words.args();
             Command::find(&args)?.run_with_others(call, &args)
         }

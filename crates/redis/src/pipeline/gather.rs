@@ -267,13 +267,19 @@ impl Pipeline<'_> {
     }
 
     fn take_replies(&mut self, response: Response, order: &mut Order) {
-        let Response { replies, ends, selected, errors, hits, misses, reserved, failure: _, published: _ } = response;
         let mut start = 0;
-        for end in ends {
-            self.out.extend_from_slice(&replies[start..end]);
+        for end in &response.ends {
+            self.out.extend_from_slice(&response.replies[start..*end]);
             order.advance(&mut self.out);
-            start = end;
+            start = *end;
         }
+        self.count_response(response);
+    }
+
+    /// Takes over all of a response but its replies.
+    pub(super) fn count_response(&mut self, response: Response) {
+        let Response { selected, errors, hits, misses, reserved, replies: _, ends: _, failure: _, published: _ } =
+            response;
         errors.into_iter().for_each(|refusal| self.count_error(refusal));
         self.unread.extend(reserved);
         self.session.database = selected.unwrap_or(self.session.database);

@@ -18,7 +18,7 @@ impl Pipeline<'_> {
     /// Runs a light command. Most find the view that they need, and do not wait.
     pub(super) async fn read(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Error> {
         self.views.keep_newer();
-        match self.read_once(run, args) {
+        match self.read_once(run, args, Load::Light) {
             Ok(()) => Ok(()),
             Err(abort) => Box::pin(self.read_after(abort, Load::Light, run, args)).await,
         }
@@ -47,17 +47,26 @@ impl Pipeline<'_> {
     }
 
     /// Takes the views that an aborted command needs, and runs it again until it has a reply.
-    async fn read_after(&mut self, mut abort: Abort, load: Load, run: CommandFn, args: Args<'_>) -> Result<(), Error> {
+    async fn read_after(
+        &mut self,
+        mut abort: Abort,
+        mut load: Load,
+        run: CommandFn,
+        args: Args<'_>,
+    ) -> Result<(), Error> {
         let begin_by = load.latest_attempt(self.budget.deadline());
         loop {
-            if let Err(error) = self.provide(abort, begin_by).await {
+            if matches!(abort, Abort::NeedsTime) && load == Load::Light {
+                load = Load::Scan;
+            } else if let Err(error) = self.provide(abort, begin_by).await {
                 self.views.clear();
                 if !error.is_transient() || Instant::now() + PAUSE >= begin_by {
                     return Err(error);
                 }
                 sleep(PAUSE).await;
             }
-            let done = if load == Load::Light { self.read_once(run, args) } else { self.scan_once(run, args).await };
+            let done =
+                if load == Load::Light { self.read_once(run, args, load) } else { self.scan_once(run, args).await };
             let Err(next) = done else { return Ok(()) };
             abort = next;
         }
@@ -72,16 +81,17 @@ impl Pipeline<'_> {
 
     async fn scan_once(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Abort> {
         let _permit = self.redis.permit(Load::Scan, self.scope()?, self.budget.deadline()).await?;
-        block_in_place(|| self.read_once(run, args))
+        block_in_place(|| self.read_once(run, args, Load::Scan))
     }
 
-    fn read_once(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Abort> {
+    fn read_once(&mut self, run: CommandFn, args: Args<'_>, load: Load) -> Result<(), Abort> {
         let Self { redis, session, views, out, .. } = self;
         // The handler may change the session, so the caller is moved out of it meanwhile.
         let known = session.caller.take().ok_or(Error::NoAuth)?;
         let (start, version, deadline) = (out.len(), session.version, self.budget.deadline());
-        let transaction = Transaction::new(&redis.service, views, &known.caller, session.database);
-        let mut call = Call { redis, session: Some(session), version, transaction, out, deadline };
+        let mut transaction = Transaction::new(&redis.service, views, &known.caller, session.database);
+        transaction.has_extra_time = load != Load::Light;
+        let mut call = Call { redis, session: Some(session), version, transaction, out, deadline, waiter: None };
         let done = run(&mut call, args);
         let Transaction { database, hits, misses, .. } = call.transaction;
         drop(call);

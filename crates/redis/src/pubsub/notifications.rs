@@ -28,8 +28,10 @@ pub(super) fn events(effect: &Effect) -> &'static [&'static str] {
     match effect {
         Effect::Set { expires_at_ms: Some(_), keeps_expiry: false, .. } => &["set", "expire"],
         Effect::Set { .. } => &["set"],
-        Effect::Touch { expires_at_ms: Some(_) } => &["expire"],
-        Effect::Touch { expires_at_ms: None } => &[],
+        Effect::Touch { expires_at_ms: Some(_) } | Effect::Edit { expires_at_ms: Some(_), keeps_expiry: false, .. } => {
+            &["expire"]
+        }
+        Effect::Touch { expires_at_ms: None } | Effect::Edit { .. } => &[],
         Effect::Delete(Removal::Requested) => &["del"],
         Effect::Delete(Removal::Expired) => &["expired"],
         Effect::Delete(Removal::Evicted) => &["evicted"],

@@ -41,8 +41,10 @@ impl<'a> Transaction<'a> {
         self.database = database;
         let now_ms = self.now_ms()?;
         let rows = mem::take(self.rows());
-        let mut effects = Effects { writes: Vec::with_capacity(rows.len()), ..Effects::default() };
-        let (mut keys, mut bytes) = (0, 0);
+        let mut effects = Effects { writes: mem::take(&mut self.renames), ..Effects::default() };
+        effects.writes.reserve_exact(rows.len());
+        let renames = effects.writes.iter().map(|write| write.weight_bytes() + WRITE_OVERHEAD_BYTES);
+        let (mut keys, mut bytes) = (effects.writes.len(), renames.sum::<usize>());
         for (key, row) in rows {
             // Deletes have bounds of their own.
             let is_counted = !(row.was_deleted && row.entry.is_none());
@@ -60,6 +62,9 @@ impl<'a> Transaction<'a> {
         for message in self.messages.drain(..) {
             (keys, bytes) = (keys + 1, bytes + message.weight_bytes() + WRITE_OVERHEAD_BYTES);
             effects.writes.push(message);
+        }
+        if self.work.is_some() && bytes > bytes_max {
+            return Err(Error::TOO_MANY_CHANGES.into());
         }
         if keys > KEYS_MAX || (keys > 1 && bytes > bytes_max) {
             return Err(Error::TOO_MUCH_AT_ONCE.into());
@@ -80,6 +85,10 @@ impl<'a> Transaction<'a> {
         self.database = batch.store;
         let rows = mem::take(self.rows());
         if rows.len() > KEYS_MAX {
+            return Err(Abort::NeedsOwnTurn);
+        }
+        if !self.renames.is_empty() {
+            // The rows no longer have the conditions of the renamed keys.
             return Err(Abort::NeedsOwnTurn);
         }
         let writes = rows.into_iter().filter_map(|(key, row)| row.into_check(key)).collect();
@@ -115,30 +124,32 @@ impl Row {
     fn growth_bytes(&self, key: &Key) -> i64 {
         let size = |value_bytes: usize| (key.as_bytes().len() + value_bytes) as i64;
         let before = self.before.map_or(0, |before| size(before.value_bytes));
-        self.entry.as_ref().map_or(0, |entry| size(entry.value_bytes())) - before
+        self.entry.as_ref().map_or(0, |entry| size(entry.content_bytes())) - before
     }
 
-    fn into_check(self, key: Key) -> Option<Write> {
+    pub(super) fn into_check(self, key: Key) -> Option<Write> {
         matches!(self.base, Base::View(_)).then(|| Write::Check { key, condition: self.condition() })
     }
 
     /// The write for this row. A key that was created and deleted again needs only a check.
-    fn into_write(self, key: Key, now_ms: u64) -> Option<Write> {
+    pub(super) fn into_write(self, key: Key, now_ms: u64) -> Option<Write> {
         let was_absent = matches!(self.base, Base::View(_)) && self.before.is_none();
-        if self.change == Change::None || (self.entry.is_none() && was_absent) {
+        if self.change <= Change::Renamed || (self.entry.is_none() && was_absent) {
             return self.into_check(key);
         }
         let condition = self.condition();
         let Some(Entry { content, expires_at_ms }) = self.entry else { return Some(Write::Delete { key, condition }) };
         let ttl_ms = expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms).max(1));
-        Some(match content {
-            Content::New(value) if self.change == Change::Value => {
-                // A time to live counts from the commit, so it would extend the key's life a little with each write.
-                let is_kept = self.was_read && self.before.is_some_and(|before| before.expires_at_ms == expires_at_ms);
-                let expiry = ttl_ms.map(|ttl_ms| if is_kept { Expiry::Kept } else { Expiry::After(ttl_ms) });
-                Write::Put { key, value, condition, expiry }
+        // A time to live counts from the commit, so it would extend the key's life a little with each write.
+        let had_expiry = self.before.is_some_and(|before| before.expires_at_ms == expires_at_ms);
+        let is_kept = self.was_read && !self.was_renamed && had_expiry;
+        let expiry = ttl_ms.map(|ttl_ms| if is_kept { Expiry::Kept } else { Expiry::After(ttl_ms) });
+        Some(match (content, self.edit) {
+            (Content::New(value), _) if self.change == Change::Value => Write::Put { key, value, condition, expiry },
+            (Content::Collection(_), Some(edit)) => Write::Edit { key, edit, condition, expiry },
+            (Content::New(_) | Content::Stored(_) | Content::InView { .. } | Content::Collection(_), _) => {
+                Write::Touch { key, condition, ttl_ms }
             }
-            Content::New(_) | Content::Stored(_) | Content::InView { .. } => Write::Touch { key, condition, ttl_ms },
         })
     }
 }

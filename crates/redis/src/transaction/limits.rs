@@ -2,13 +2,11 @@
 
 use tokio::time::Instant;
 
-use super::{Content, Entry, Row, Transaction};
+use super::{Row, Transaction};
 use crate::{errors::Error, glob, views::Abort};
 
 /// The memory of a row beside its key and its value.
 const ROW_OVERHEAD_BYTES: usize = 128;
-/// A row keeps a value of the view up to this size, to spare a second lookup.
-const KEPT_VALUE_BYTES_MAX: usize = 128;
 /// The rows are measured again when this much has been added. Overwrites and deletes are not tracked in between.
 const ADDED_BYTES_MAX: usize = 4 << 20;
 /// Bytes of a pattern that are matched between two checks of the deadline.
@@ -27,10 +25,14 @@ impl Transaction<'_> {
             return Ok(());
         }
         self.added_bytes = 0;
-        let value_bytes = |row: &Row| row.entry.as_ref().map_or(0, |entry| entry.value().len());
+        let value_bytes = |row: &Row| {
+            row.entry.as_ref().map_or(0, |entry| entry.value().len())
+                + row.edit.as_ref().map_or(0, |edit| edit.weight_bytes())
+        };
         let rows = self.values.iter().chain(&self.cache);
         let bytes: usize = rows.map(|(key, row)| ROW_OVERHEAD_BYTES + key.as_bytes().len() + value_bytes(row)).sum();
-        let message_bytes: usize = self.messages.iter().map(|write| ROW_OVERHEAD_BYTES + write.weight_bytes()).sum();
+        let message_bytes: usize =
+            self.messages.iter().chain(&self.renames).map(|write| ROW_OVERHEAD_BYTES + write.weight_bytes()).sum();
         if bytes + message_bytes <= bytes_max { Ok(()) } else { Err(Error::TRANSACTION_TOO_LARGE) }
     }
 
@@ -44,7 +46,7 @@ impl Transaction<'_> {
 
     /// The keys that match a pattern. Matching a long key against a long pattern can take minutes, so this obeys a
     /// script's deadline. Outside a script it has no time limit.
-    pub(crate) fn matching(&self, pattern: &[u8], mut keys: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, Abort> {
+    pub(crate) fn matching<T: AsRef<[u8]>>(&self, pattern: &[u8], mut keys: Vec<T>) -> Result<Vec<T>, Abort> {
         let (mut bytes, mut result) = (0, Ok(()));
         let mut may_continue = || {
             bytes += pattern.len();
@@ -53,16 +55,8 @@ impl Transaction<'_> {
             }
             result.is_ok()
         };
-        keys.retain(|key| may_continue() && glob::matches_while(pattern, key, &mut may_continue));
+        keys.retain(|key| may_continue() && glob::matches_while(pattern, key.as_ref(), &mut may_continue));
         result?;
         Ok(keys)
-    }
-}
-
-impl Entry {
-    /// An entry of the view as a row keeps it. A long value stays in the view.
-    pub(super) fn into_small(self) -> Self {
-        let bytes = self.value().len();
-        if bytes <= KEPT_VALUE_BYTES_MAX { self } else { Self { content: Content::InView { bytes }, ..self } }
     }
 }

@@ -8,7 +8,7 @@
 
 use storage::{Bytes, KeyRange, Transaction};
 
-use super::requests;
+use super::{reap, requests};
 use crate::{
     bounds::PURGE_BYTES_MAX,
     command::Cleanup,
@@ -16,7 +16,7 @@ use crate::{
     layout::{self, Deadline, Deletion},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
-    usage::{Opened, size_bytes},
+    usage::Opened,
 };
 
 pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, cleanup: &Cleanup) -> Result<Done, Abort> {
@@ -24,6 +24,10 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, clea
         (Cleanup::CloseScope(scope), Keyspace::Cache) => close(rows, *scope),
         (Cleanup::Purge { scope, rows_max }, Keyspace::Values | Keyspace::Cache) => {
             purge(rows, keyspace, *scope, *rows_max)
+        }
+        (Cleanup::Reap { scope, rows_max }, Keyspace::Values | Keyspace::Cache) => {
+            let (rows, done) = reap::step(rows, keyspace, *scope, *rows_max)?;
+            Ok(Done::Purged { rows, done })
         }
         (Cleanup::Finish(scope), Keyspace::Values) => finish(rows, *scope),
         (Cleanup::CloseScope(_), Keyspace::Values) | (Cleanup::Finish(_), Keyspace::Cache) => {
@@ -54,7 +58,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
         return Ok(Done::Purged { rows: 0, done: true });
     }
     let Step { taken, done } = next_step(rows, keyspace, scope, &deletion.cursor, rows_max)?;
-    let done = done && requests::delete_all(rows, scope, rows_max)?;
+    let mut done = done && requests::delete_all(rows, scope, rows_max)?;
     let removed = u32::try_from(taken.len()).expect("a step takes at most rows_max rows, which is a u32");
     let opened = Opened::find(rows, scope)?;
     match opened {
@@ -62,7 +66,8 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
             for (key, value) in &taken {
                 let client_key = layout::client_key(key)?;
                 let stored = layout::decode_value(value)?;
-                opened.account.usage.replace(scope, Some(size_bytes(client_key, stored.value)), None, None)?;
+                opened.account.usage.replace(scope, Some(stored.size_bytes(client_key)), None, None)?;
+                reap::release(rows, keyspace, scope, stored)?;
                 if let Some(at_ms) = stored.indexed_at_ms() {
                     rows.remove_deadline(Deadline { scope, at_ms, key: client_key });
                 }
@@ -73,6 +78,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
             }
             let (keys, values): (Vec<_>, Vec<_>) = taken.into_iter().unzip();
             rows.remove_sorted(&keys, values.iter().map(|value| &**value));
+            done = done && reap::step(rows, keyspace, scope, rows_max)?.1;
             if done { opened.remove(rows)? } else { opened.store(rows)? }
         }
         None if taken.is_empty() => {} // a scope that the cache never saw

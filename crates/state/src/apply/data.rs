@@ -201,12 +201,15 @@ impl OpenScope {
             check_caller(rows.read(), keyspace, scope, command.api_key, command.control_index)?;
             self.checked = Some(command.api_key);
         }
+        let quota_bytes = account.quota_bytes(keyspace, command.quota_bytes);
         Ok(Writer {
             keyspace,
             scope,
             now_ms: self.now_ms,
             position: self.first_revision + self.index,
-            quota_bytes: account.quota_bytes(keyspace, command.quota_bytes),
+            quota_bytes,
+            member_quota_bytes: quota_bytes,
+            has_savepoint: false,
             usage: account.usage,
             settled: account.usage,
             excess_bytes: 0,
@@ -237,7 +240,7 @@ impl OpenScope {
                 writer.usage = writer.settled;
                 let room = match (is_done, writer.eviction.evicts()) {
                     (false, _) => Freed::Partly,
-                    (true, true) => writer.evict(rows, writer.excess_bytes, writes.iter().map(Write::key))?,
+                    (true, true) => writer.evict(rows, writer.excess_bytes, writes.iter().flat_map(Write::keys))?,
                     (true, false) => Freed::Impossible,
                 };
                 match room {

@@ -31,7 +31,7 @@ use crate::{
     layout::{self, EvictedKeys, EvictionCursor},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
-    usage::{Opened, size_bytes},
+    usage::Opened,
 };
 
 /// The value at which a key's access count saturates.
@@ -233,7 +233,7 @@ impl Writer {
         let mut bytes = self.usage.bytes;
         for key in spared {
             if let Some(row) = rows.get(&layout::value_key(self.keyspace, self.scope, key))? {
-                bytes -= size_bytes(key, layout::decode_value(&row)?.value);
+                bytes -= layout::decode_value(&row)?.size_bytes(key);
             }
         }
         Ok(bytes)

@@ -20,7 +20,7 @@ use crate::{
     layout::{self, Deadline, ExpiryCursor, StoredValue},
     outcome::{Done, Fault},
     rows::{Abort, Rows},
-    usage::{Opened, size_bytes},
+    usage::Opened,
 };
 
 pub(super) fn apply<T: Transaction>(
@@ -83,10 +83,11 @@ impl Writer {
             if let Some(at_ms) = stored.expires_at_ms.filter(|at_ms| !layout::has_passed(*at_ms, self.now_ms)) {
                 rows.add_deadline(Deadline { at_ms, ..deadline })?;
                 row.rewrite(rows, StoredValue { extended_from_ms: None, ..stored });
-                bytes += size_bytes(deadline.key, stored.value);
+                bytes += (deadline.key.len() + stored.value.len()) as u64;
                 continue;
             }
             bytes += self.count_end(rows, &key, stored, Removal::Expired)?;
+            self.release(rows, Some(stored))?;
             if has_access_counts {
                 self.remove_access_count(rows, &key)?;
             }

@@ -16,7 +16,7 @@ use crate::{
     layout::{self, Deadline, StoredValue},
     outcome::{Fault, Rejection},
     rows::{Abort, Rows},
-    usage::{Usage, size_bytes},
+    usage::Usage,
 };
 
 /// Applies the writes of one command to one scope.
@@ -28,6 +28,10 @@ pub(super) struct Writer {
     /// The position of the log entry, for published messages.
     pub(super) position: u64,
     pub(super) quota_bytes: Option<u64>,
+    /// The quota from which the bounds on members follow. Unlike `quota_bytes`, it stays set during atomic writes.
+    pub(super) member_quota_bytes: Option<u64>,
+    /// Whether the caller rolls the writes back if one is refused.
+    pub(super) has_savepoint: bool,
     pub(super) usage: Usage,
     /// The usage to restore if the writes are refused. It reflects expiries and evictions, but none of the writes.
     pub(super) settled: Usage,
@@ -49,6 +53,8 @@ impl Writer {
             now_ms,
             position: 0,
             quota_bytes: None,
+            member_quota_bytes: None,
+            has_savepoint: false,
             usage,
             settled: usage,
             excess_bytes: 0,
@@ -69,19 +75,20 @@ impl Writer {
         match write {
             Write::Put { value, condition, expiry, .. } => {
                 row.check(condition)?;
-                let expires_at_ms = match expiry {
-                    None => None,
-                    Some(Expiry::After(ttl_ms)) => Some(self.after(*ttl_ms)),
-                    Some(Expiry::Kept) => row.expires_at_ms()?,
-                };
+                let expires_at_ms = self.deadline(&row, *expiry)?;
                 self.put(rows, key, row, (value.as_bytes(), || value.clone()), expires_at_ms)?;
             }
+            Write::Edit { edit, condition, expiry, .. } => {
+                row.check(condition)?;
+                self.edit(rows, key, &row, edit, self.deadline(&row, *expiry)?)?;
+            }
+            Write::Rename { from, .. } => self.rename(rows, from, key, &row)?,
             Write::Delete { condition, .. } => {
                 row.check(condition)?;
                 self.delete(rows, key, row, Removal::Requested)?;
             }
             Write::Add { delta, counter: Counter::Signed, .. } => {
-                let sum = add(row.stored()?.map(|stored| stored.value), *delta)?;
+                let sum = add(row.value()?, *delta)?;
                 return self.store_sum(rows, key, row, sum, None);
             }
             Write::Add { delta, counter: Counter::Clamped { condition, ttl_ms }, .. } => {
@@ -127,6 +134,15 @@ impl Writer {
         }
     }
 
+    /// The deadline that `expiry` gives the key.
+    fn deadline(&self, row: &Target, expiry: Option<Expiry>) -> Result<Option<u64>, Fault> {
+        match expiry {
+            None => Ok(None),
+            Some(Expiry::After(ttl_ms)) => Ok(Some(self.after(ttl_ms))),
+            Some(Expiry::Kept) => row.expires_at_ms(),
+        }
+    }
+
     fn after(&self, ttl_ms: u64) -> u64 {
         self.now_ms.saturating_add(ttl_ms)
     }
@@ -139,7 +155,7 @@ impl Writer {
         delta: i64,
         ttl_ms: Option<u64>,
     ) -> Result<Option<i64>, Abort> {
-        let sum = bump(row.stored()?.map(|stored| stored.value), delta)?;
+        let sum = bump(row.value()?, delta)?;
         self.store_sum(rows, key, row, sum, ttl_ms)
     }
 
@@ -171,17 +187,35 @@ impl Writer {
         (value, shared): (&[u8], impl FnOnce() -> Value),
         expires_at_ms: Option<u64>,
     ) -> Result<(), Abort> {
+        let effect = |keeps_expiry| Effect::Set { value: shared(), expires_at_ms, keeps_expiry };
+        self.replace(rows, key, &row, StoredValue::new(value, expires_at_ms), effect)?;
+        if row.is_collection() {
+            self.release(rows, row.stored()?)?;
+        }
+        Ok(())
+    }
+
+    /// Stores a value or a head under the next revision. `effect` is told whether the key keeps its expiry. The caller
+    /// releases a collection that this replaces.
+    #[inline]
+    pub(super) fn replace<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        key: &Key,
+        row: &Target,
+        new: StoredValue<'_>,
+        effect: impl FnOnce(bool) -> Effect,
+    ) -> Result<(), Abort> {
         let stored = row.stored()?;
-        let new_bytes = size_bytes(key.as_bytes(), value);
-        let old_bytes = stored.map(|stored| size_bytes(key.as_bytes(), stored.value));
-        self.usage.replace(self.scope, old_bytes, Some(new_bytes), self.quota_bytes)?;
+        let old_bytes = stored.map(|stored| stored.size_bytes(key.as_bytes()));
+        self.usage.replace(self.scope, old_bytes, Some(new.size_bytes(key.as_bytes())), self.quota_bytes)?;
         self.advance()?;
-        let keeps_expiry = stored.and_then(|stored| stored.expires_at_ms) == expires_at_ms;
-        let effect = || Effect::Set { value: shared(), expires_at_ms, keeps_expiry };
-        rows.recorder.change(self.scope, self.usage.revision, key, effect);
+        let keeps_expiry = stored.and_then(|stored| stored.expires_at_ms) == new.expires_at_ms;
+        let concerns_value = !new.is_collection || stored.is_some_and(|stored| !stored.is_collection);
+        rows.recorder.change(self.scope, self.usage.revision, (key, concerns_value), || effect(keeps_expiry));
         let extended_from_ms =
-            self.schedule(rows, key, stored.and_then(|stored| stored.indexed_at_ms()), expires_at_ms)?;
-        let new = StoredValue { revision: self.usage.revision, expires_at_ms, extended_from_ms, value };
+            self.schedule(rows, key, stored.and_then(|stored| stored.indexed_at_ms()), new.expires_at_ms)?;
+        let new = StoredValue { revision: self.usage.revision, extended_from_ms, ..new };
         rows.replace(&row.key, row.stored.as_deref(), &layout::encode_value(new));
         if self.eviction.evicts() && row.stored.is_some() {
             evict::count_access(rows, self.scope, key)?;
@@ -199,7 +233,8 @@ impl Writer {
         let stored = row.stored()?.ok_or(Rejection::KeyAbsent)?;
         let expires_at_ms = ttl_ms.map(|ttl_ms| self.after(ttl_ms));
         self.advance()?;
-        rows.recorder.change(self.scope, self.usage.revision, key, || Effect::Touch { expires_at_ms });
+        rows.recorder
+            .change(self.scope, self.usage.revision, (key, !stored.is_collection), || Effect::Touch { expires_at_ms });
         let extended_from_ms = self.schedule(rows, key, stored.indexed_at_ms(), expires_at_ms)?;
         row.rewrite(rows, StoredValue { expires_at_ms, extended_from_ms, ..stored });
         Ok(())
@@ -210,6 +245,21 @@ impl Writer {
         rows: &mut Rows<T>,
         key: &Key,
         row: Target,
+        why: Removal,
+    ) -> Result<(), Abort> {
+        self.unlink(rows, key, &row, why)?;
+        if row.is_collection() {
+            self.release(rows, row.stored()?)?;
+        }
+        Ok(())
+    }
+
+    /// Removes a key's own row, and leaves the rows of its members.
+    pub(super) fn unlink<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        key: &Key,
+        row: &Target,
         why: Removal,
     ) -> Result<(), Abort> {
         let Some(stored) = row.stored()? else { return Ok(()) };
@@ -229,10 +279,10 @@ impl Writer {
         stored: StoredValue<'_>,
         why: Removal,
     ) -> Result<u64, Abort> {
-        let old_bytes = size_bytes(key.as_bytes(), stored.value);
+        let old_bytes = stored.size_bytes(key.as_bytes());
         self.usage.replace(self.scope, Some(old_bytes), None, self.quota_bytes)?;
         self.advance()?;
-        rows.recorder.change(self.scope, self.usage.revision, key, || Effect::Delete(why));
+        rows.recorder.change(self.scope, self.usage.revision, (key, !stored.is_collection), || Effect::Delete(why));
         Ok(old_bytes)
     }
 
@@ -305,6 +355,18 @@ impl Target {
         self.stored.as_deref().map(layout::decode_value).transpose()
     }
 
+    fn is_collection(&self) -> bool {
+        self.stored.as_deref().is_some_and(layout::is_collection)
+    }
+
+    /// The key's value. A collection is refused.
+    fn value(&self) -> Result<Option<&[u8]>, Abort> {
+        match self.stored()? {
+            Some(stored) if stored.is_collection => Err(Rejection::WrongType.into()),
+            stored => Ok(stored.map(|stored| stored.value)),
+        }
+    }
+
     /// Returns the key's deadline, or `None` if the key does not exist or never expires.
     pub(super) fn expires_at_ms(&self) -> Result<Option<u64>, Fault> {
         Ok(self.stored()?.and_then(|stored| stored.expires_at_ms))
@@ -321,6 +383,7 @@ impl Target {
         let (holds, rejection) = match condition {
             Condition::Always => return Ok(None),
             Condition::Absent => (stored.is_none(), Rejection::KeyExists),
+            Condition::ValueIs(_) if self.is_collection() => (false, Rejection::WrongType),
             Condition::ValueIs(expected) => {
                 (stored.is_some_and(|stored| stored.value == expected.as_bytes()), Rejection::ValueDiffers)
             }

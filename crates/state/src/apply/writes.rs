@@ -104,6 +104,10 @@ fn prepare<T: Transaction>(
         }
         let target = writer.target(rows, write.key())?;
         is_first_absent.get_or_insert(target.into_row().is_none());
+        if let Write::Rename { from, .. } = write {
+            writer.target(rows, from)?;
+        }
     }
+    writer.has_savepoint = true;
     Ok((rows.savepoint(), is_first_absent == Some(true)))
 }

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::kv::{Key, Value};
+use crate::{
+    collection::Edit,
+    kv::{Key, Value},
+};
 
 /// One write to one key. Its bytes are defined in [`encoding`](crate::encoding).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +68,24 @@ pub enum Write {
         payload: Value,
         /// As [`Message::after`](crate::changes::Message::after).
         after: u64,
+    },
+    /// Creates a collection, or changes its members. Needs feature level 6.
+    Edit {
+        /// The key.
+        key: Key,
+        /// The changes.
+        edit: Box<Edit>,
+        /// The write is refused unless this holds.
+        condition: Condition,
+        /// When the key expires; `None` if it never does.
+        expiry: Option<Expiry>,
+    },
+    /// Moves a collection and its expiry to another key, which it replaces. Needs feature level 6.
+    Rename {
+        /// The new key.
+        key: Key,
+        /// The key of the collection.
+        from: Key,
     },
 }
 
@@ -137,8 +158,16 @@ impl Write {
             | Self::Touch { key, .. }
             | Self::Check { key, .. }
             | Self::DeleteUpTo { key, .. }
+            | Self::Edit { key, .. }
+            | Self::Rename { key, .. }
             | Self::Publish { channel: key, .. } => key,
         }
+    }
+
+    /// The keys that it may change or check: [`Write::key`], and the source of a [`Write::Rename`].
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+        let from = if let Self::Rename { from, .. } = self { Some(from) } else { None };
+        std::iter::once(self.key()).chain(from)
     }
 
     /// Its condition, unless that always holds.
@@ -148,8 +177,12 @@ impl Write {
             | Self::Delete { condition, .. }
             | Self::Add { counter: Counter::Clamped { condition, .. }, .. }
             | Self::Touch { condition, .. }
+            | Self::Edit { condition, .. }
             | Self::Check { condition, .. } => condition,
-            Self::Add { counter: Counter::Signed, .. } | Self::DeleteUpTo { .. } | Self::Publish { .. } => return None,
+            Self::Add { counter: Counter::Signed, .. }
+            | Self::DeleteUpTo { .. }
+            | Self::Publish { .. }
+            | Self::Rename { .. } => return None,
         };
         if matches!(condition, Condition::Always) { None } else { Some(condition) }
     }
@@ -158,6 +191,8 @@ impl Write {
     pub fn weight_bytes(&self) -> usize {
         let value_bytes = match self {
             Self::Put { value, .. } | Self::Publish { payload: value, .. } => value.as_bytes().len(),
+            Self::Edit { edit, .. } => edit.weight_bytes(),
+            Self::Rename { from, .. } => from.as_bytes().len(),
             Self::Delete { .. }
             | Self::Add { .. }
             | Self::Touch { .. }

@@ -68,7 +68,8 @@ fn value(input: &[u8]) {
         assert_eq!(&*layout::encode_value(stored), input, "a value's row is what it was");
     }
     for expires_at_ms in [None, Some(9)] {
-        let stored = StoredValue { revision: 7, expires_at_ms, extended_from_ms: None, value: input };
+        let stored =
+            StoredValue { revision: 7, expires_at_ms, extended_from_ms: None, is_collection: false, value: input };
         let row = layout::encode_value(stored);
         assert_eq!(layout::decode_value(&row).expect("what was encoded is decoded"), stored);
     }
@@ -112,17 +113,25 @@ fn seeds() -> Vec<Vec<u8>> {
         layout::encode(&RequestCursor { index: 8 }),
         layout::encode(&CachePolicy { when_full: WhenFull::Evict }),
         layout::encode(&RegistryState::default()),
-        layout::encode_value(StoredValue { revision: 9, expires_at_ms: None, extended_from_ms: None, value: b"value" }),
+        layout::encode_value(StoredValue {
+            revision: 9,
+            expires_at_ms: None,
+            extended_from_ms: None,
+            is_collection: false,
+            value: b"value",
+        }),
         layout::encode_value(StoredValue {
             revision: 9,
             expires_at_ms: Some(5),
             extended_from_ms: None,
+            is_collection: false,
             value: b"value",
         }),
         layout::encode_value(StoredValue {
             revision: 9,
             expires_at_ms: Some(5),
             extended_from_ms: Some(3),
+            is_collection: false,
             value: b"v",
         }),
     ];

@@ -105,7 +105,13 @@ fn formats_stand_as_they_are() {
     assert_eq!(encode(&FenceRow { control_index: 300 })[..], [1, 0xac, 2]);
     assert_eq!(value_key(Keyspace::Values, ScopeId(id(7)), b"k"), [[0x10].as_slice(), &[7; 16], b"k"].concat());
     assert_eq!(value_key(Keyspace::Cache, ScopeId(id(7)), b"k"), [[0x11].as_slice(), &[7; 16], b"k"].concat());
-    let stored = StoredValue { revision: 0x0102, expires_at_ms: None, extended_from_ms: None, value: b"v" };
+    let stored = StoredValue {
+        revision: 0x0102,
+        expires_at_ms: None,
+        extended_from_ms: None,
+        is_collection: false,
+        value: b"v",
+    };
     assert_eq!(encode_value(stored)[..], [1, 0, 2, 1, 0, 0, 0, 0, 0, 0, b'v']);
     let expires = StoredValue { expires_at_ms: Some(0x0304), ..stored };
     assert_eq!(encode_value(expires)[..], [1, 1, 2, 1, 0, 0, 0, 0, 0, 0, 4, 3, 0, 0, 0, 0, 0, 0, b'v']);
@@ -123,11 +129,16 @@ fn formats_stand_as_they_are() {
 
 #[test]
 fn a_value_of_a_later_version_is_refused() {
-    let row =
-        encode_value(StoredValue { revision: 1, expires_at_ms: Some(5), extended_from_ms: None, value: b"value" });
+    let row = encode_value(StoredValue {
+        revision: 1,
+        expires_at_ms: Some(5),
+        extended_from_ms: None,
+        is_collection: false,
+        value: b"value",
+    });
     for changed in 0..2 {
         let mut later = row.to_vec();
-        later[changed] ^= 2;
+        later[changed] ^= 8;
         assert!(decode_value(&later).unwrap_err().to_string().contains("unknown"));
     }
     for end in 0..VALUE_HEADER_BYTES + EXPIRY_BYTES {
@@ -138,7 +149,7 @@ fn a_value_of_a_later_version_is_refused() {
 proptest! {
     #[test]
     fn values_come_back(revision in any::<u64>(), expires_at_ms in any::<Option<u64>>(), value in vec(any::<u8>(), 0..64)) {
-        let stored = StoredValue { revision, expires_at_ms, extended_from_ms: None, value: &value };
+        let stored = StoredValue { revision, expires_at_ms, extended_from_ms: None, is_collection: false, value: &value };
         let row = encode_value(stored);
         prop_assert_eq!(decode_value(&row).unwrap(), stored);
     }

@@ -1,22 +1,108 @@
 //! Extracts one tenant's keys from a snapshot.
 
-use std::io;
+use std::{collections::HashMap, io, mem};
 
 use super::{Error, import::Import, invalid};
 use crate::{
+    collection::{Head, Kind, Member},
     ids::{ApiKeyId, Keyspace, ScopeId},
-    layout::{self, EntityRow},
+    layout::{self, EntityRow, members},
 };
 
-/// A key and its value in a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A part of a collection ends once it has this many members or bytes.
+const PART_MEMBERS: usize = 1_000;
+const PART_BYTES: usize = 1 << 20;
+
+/// A key in a snapshot, with its value or with some of its members.
+#[derive(Clone, Copy)]
 pub struct Entry<'a> {
     /// The key.
     pub key: &'a [u8],
-    /// Its value.
-    pub value: &'a [u8],
+    /// What it holds.
+    pub content: Content<'a>,
     /// The key's deadline, in the store's time.
     pub expires_at_ms: Option<u64>,
+}
+
+/// What an [`Entry`] holds.
+#[derive(Clone, Copy)]
+pub enum Content<'a> {
+    /// A value.
+    Value(&'a [u8]),
+    /// A part of a collection. The parts of one key are consecutive, and a list's elements are in order.
+    Members {
+        /// The type.
+        kind: Kind,
+        /// At least one member.
+        members: &'a [Member<'a>],
+        /// Whether an earlier part has come before.
+        continues: bool,
+    },
+}
+
+/// A collection whose members come in later rows.
+struct Large {
+    key: Vec<u8>,
+    kind: Kind,
+    length: u64,
+    expires_at_ms: Option<u64>,
+    visited: u64,
+}
+
+/// The large collections by their ids, and the members that were read but not yet visited.
+#[derive(Default)]
+struct Collections {
+    large: HashMap<u64, Large>,
+    part: Vec<Member<'static>>,
+    part_bytes: usize,
+}
+
+impl Collections {
+    /// Visits the key of a row, unless its members come later.
+    fn read_key<E: From<Error>>(
+        &mut self,
+        (key, row): (&[u8], &[u8]),
+        mut visit: impl FnMut(Entry<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let stored = layout::decode_value(row).map_err(Error::from)?;
+        let (key, expires_at_ms) = (layout::client_key(key).map_err(Error::from)?, stored.expires_at_ms);
+        if !stored.is_collection {
+            return visit(Entry { key, content: Content::Value(stored.value), expires_at_ms });
+        }
+        let head = Head::decode(stored.value).map_err(Error::from)?;
+        let (kind, length) = (head.summary.kind, head.summary.length);
+        if let Some(id) = head.id {
+            self.large.insert(id, Large { key: key.to_vec(), kind, length, expires_at_ms, visited: 0 });
+            return Ok(());
+        }
+        let mut members: Vec<_> =
+            head.inline().map(|(name, value)| Member { name: name.into(), value: value.into() }).collect();
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        visit(Entry { key, content: Content::Members { kind, members: &members, continues: false }, expires_at_ms })
+    }
+
+    /// Adds the member of a row to the current part, and visits the part once it is full or the last.
+    fn read_member<E: From<Error>>(
+        &mut self,
+        (key, row): (&[u8], &[u8]),
+        mut visit: impl FnMut(Entry<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let (scope, id) = members::owner(key).map_err(Error::from)?;
+        // The rows of a removed collection belong to no key.
+        let Some(large) = self.large.get_mut(&id) else { return Ok(()) };
+        let collection = members::Collection { scope, id, kind: large.kind };
+        let Some(name) = collection.name(key).map_err(Error::from)? else { return Ok(()) };
+        self.part.push(Member { name: name.to_vec().into(), value: row.to_vec().into() });
+        self.part_bytes += name.len() + row.len();
+        let visited = large.visited + self.part.len() as u64;
+        if visited < large.length && self.part.len() < PART_MEMBERS && self.part_bytes < PART_BYTES {
+            return Ok(());
+        }
+        let (part, continues) = (mem::take(&mut self.part), mem::replace(&mut large.visited, visited) > 0);
+        self.part_bytes = 0;
+        let content = Content::Members { kind: large.kind, members: &part, continues };
+        visit(Entry { key: &large.key, content, expires_at_ms: large.expires_at_ms })
+    }
 }
 
 /// Selects API keys by calling `is_wanted` with their id and name, and returns the ids of all matches. If exactly one
@@ -38,6 +124,7 @@ pub fn visit_entries<E: From<Error>>(
     if is_wanted(ApiKeyId::ROOT, "root") {
         wanted.push((ApiKeyId::ROOT, ScopeId::ROOT));
     }
+    let mut collections = Collections::default();
     // The rows of API keys sort before all values, so the selection is complete at the first value.
     for row in import {
         let (key, row) = row?;
@@ -50,10 +137,13 @@ pub fn visit_entries<E: From<Error>>(
         } else if key.starts_with(&layout::values_prefix(Keyspace::Values)) {
             let [(_, scope)] = wanted[..] else { break };
             if key.starts_with(&layout::scope_prefix(Keyspace::Values, scope)) {
-                let stored = layout::decode_value(&row).map_err(Error::from)?;
-                let (value, expires_at_ms) = (stored.value, stored.expires_at_ms);
-                visit(Entry { key: layout::client_key(&key).map_err(Error::from)?, value, expires_at_ms })?;
+                collections.read_key((&key, &row), &mut visit)?;
             }
+        } else if key.starts_with(&members::MEMBER_PREFIX)
+            && let [(_, scope)] = wanted[..]
+            && members::owner(&key).map_err(Error::from)?.0 == scope
+        {
+            collections.read_member((&key, &row), &mut visit)?;
         }
     }
     Ok(wanted.into_iter().map(|(id, _)| id).collect())

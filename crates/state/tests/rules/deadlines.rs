@@ -21,7 +21,7 @@ const SCOPE: ScopeId = ScopeId::ROOT;
 const MEMBERSHIP: Position = Position { term: 1, index: 1 };
 
 #[derive(Clone, Debug)]
-enum Step {
+pub(crate) enum Step {
     Set(char, Option<u64>),
     Touch(char, Option<u64>),
     Delete(char),
@@ -31,21 +31,21 @@ enum Step {
     RaiseLevel,
 }
 
-struct Store<E: Engine> {
-    machine: StateMachine<E>,
+pub(crate) struct Store<E: Engine> {
+    pub(crate) machine: StateMachine<E>,
     index: u64,
-    now_ms: u64,
+    pub(crate) now_ms: u64,
 }
 
 impl<E: Engine> Store<E> {
-    fn new(mut machine: StateMachine<E>) -> Self {
+    pub(crate) fn new(mut machine: StateMachine<E>) -> Self {
         let mut transaction = machine.begin();
         transaction.apply(MEMBERSHIP, Payload::Membership(b"members")).unwrap();
         transaction.commit().unwrap();
         Self { machine, index: MEMBERSHIP.index, now_ms: 1 }
     }
 
-    fn apply(&mut self, command: Command) -> Outcome {
+    pub(crate) fn apply(&mut self, command: Command) -> Outcome {
         self.index += 1;
         let batch = Batch { time_unix_ms: self.now_ms, commands: vec![command] };
         let mut transaction = self.machine.begin();
@@ -54,7 +54,7 @@ impl<E: Engine> Store<E> {
         outcomes.remove(0)
     }
 
-    fn step(&mut self, step: &Step) {
+    pub(crate) fn step(&mut self, step: &Step) {
         let (key, condition) = (|name: &char| parse_key(&name.to_string()), Condition::Always);
         let write = match step {
             Step::Set(name, ttl_ms) => {

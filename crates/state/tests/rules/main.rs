@@ -5,6 +5,7 @@
 
 mod bounds;
 mod changes;
+mod collections;
 mod deadlines;
 mod engine;
 mod eviction;

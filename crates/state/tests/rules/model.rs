@@ -166,7 +166,9 @@ impl Tenant {
                 self.revision += 1;
             }
             Write::Check { condition, .. } => self.check(key, condition)?,
-            Write::Publish { .. } => unreachable!("no command of the model publishes"),
+            Write::Publish { .. } | Write::Edit { .. } | Write::Rename { .. } => {
+                unreachable!("this model has only values")
+            }
             Write::DeleteUpTo { revision, .. } => {
                 if self.live.get(key).is_some_and(|entry| entry.revision <= *revision) {
                     self.delete(key);

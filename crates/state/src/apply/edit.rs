@@ -1,0 +1,155 @@
+//! Applies the writes to collections: changes of members, and the move to another key.
+
+use storage::{Bytes, Transaction};
+
+use super::{
+    reap,
+    writer::{Target, Writer},
+};
+use crate::{
+    bounds::{MEMBERS_MAX_LEAST, QUOTA_BYTES_PER_MEMBER, UNREAPED_BYTES_MAX_LEAST},
+    changes::{Effect, Removal},
+    collection::{Edit, Head, MemberRows},
+    kv::Key,
+    layout::{StoredValue, members::MemberCounts},
+    outcome::{Fault, Rejection},
+    rows::{Abort, Rows, Savepoint},
+};
+
+/// The state's rows, with a savepoint before the first change. Edits of inline collections so need none.
+struct Guarded<'a, T: Transaction> {
+    rows: &'a mut Rows<T>,
+    needs_savepoint: bool,
+    savepoint: Option<Savepoint<T>>,
+}
+
+impl<T: Transaction> MemberRows for Guarded<'_, T> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
+        self.rows.get(key)
+    }
+
+    fn change(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        if self.needs_savepoint && self.savepoint.is_none() {
+            self.savepoint = Some(self.rows.savepoint());
+        }
+        match new {
+            Some(new) => self.rows.replace(key, old, new),
+            None => self.rows.remove(key, old.unwrap_or_default()),
+        }
+    }
+}
+
+impl Writer {
+    /// Changes members. An edit that leaves none is refused, because the proposer deletes the key instead.
+    pub(super) fn edit<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        key: &Key,
+        row: &Target,
+        edit: &Edit,
+        expires_at_ms: Option<u64>,
+    ) -> Result<(), Abort> {
+        let mut guarded = Guarded { rows, needs_savepoint: !self.has_savepoint, savepoint: None };
+        let done = self.edit_guarded(&mut guarded, key, row, edit, expires_at_ms);
+        if let (Err(_), Some(savepoint)) = (&done, guarded.savepoint) {
+            rows.rollback(savepoint);
+        }
+        done
+    }
+
+    fn edit_guarded<T: Transaction>(
+        &mut self,
+        guarded: &mut Guarded<'_, T>,
+        key: &Key,
+        row: &Target,
+        edit: &Edit,
+        expires_at_ms: Option<u64>,
+    ) -> Result<(), Abort> {
+        let mut head = match row.stored()? {
+            _ if edit.is_new => Head::new(edit.kind),
+            Some(stored) if stored.is_collection => Head::decode(stored.value)?,
+            Some(_) => return Err(Rejection::WrongType.into()),
+            None => return Err(Rejection::KeyAbsent.into()),
+        };
+        let (before, row_members_before) = (head.summary, head.row_members());
+        if before.kind != edit.kind {
+            return Err(Rejection::WrongType.into());
+        }
+        for (name, value) in edit.changes() {
+            head.change(guarded, (self.scope, self.usage.revision + 1), name, value)?;
+        }
+        head.first = edit.first;
+        if head.summary.length == 0 {
+            return Err(Rejection::KeyAbsent.into());
+        }
+        let rows = &mut *guarded.rows;
+        let added_members = head.row_members().wrapping_sub(row_members_before).cast_signed();
+        if head.id.is_some() && (added_members > 0 || head.summary.bytes > before.bytes) {
+            self.check_member_bounds(reap::counts(rows, self.scope)?, added_members)?;
+        }
+        self.store_head(rows, key, row, &head.encode(), expires_at_ms)?;
+        if edit.is_new {
+            self.release(rows, row.stored()?)?;
+        }
+        Ok(reap::count(rows, self.keyspace, self.scope, added_members, 0)?)
+    }
+
+    /// Bounds the rows, which cost more memory and disk than their bytes count against the quota.
+    fn check_member_bounds(&self, counts: MemberCounts, added_members: i64) -> Result<(), Rejection> {
+        let Some(quota_bytes) = self.member_quota_bytes else { return Ok(()) };
+        let members_max = (quota_bytes / QUOTA_BYTES_PER_MEMBER).max(MEMBERS_MAX_LEAST);
+        let is_within = counts.members.saturating_add_signed(added_members) <= members_max
+            && counts.unreaped_bytes <= quota_bytes.max(UNREAPED_BYTES_MAX_LEAST);
+        if is_within { Ok(()) } else { Err(Rejection::TooManyMembers { members_max }) }
+    }
+
+    /// Moves the collection at `from` to the key `to`, with its expiry. Its members' rows stay as they are.
+    pub(super) fn rename<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        from: &Key,
+        to: &Key,
+        row: &Target,
+    ) -> Result<(), Abort> {
+        let source = self.target(rows, from)?;
+        let moved = source.stored()?.ok_or(Rejection::KeyAbsent)?;
+        if !moved.is_collection {
+            return Err(Rejection::WrongType.into());
+        }
+        if from == to {
+            return Ok(());
+        }
+        // Only the net effect of both steps must fit the quota.
+        let replaced_bytes = row.stored()?.map_or(0, |stored| stored.size_bytes(to.as_bytes()));
+        let freed_bytes = moved.size_bytes(from.as_bytes()) + replaced_bytes;
+        let mut usage = self.usage;
+        usage.replace(self.scope, Some(freed_bytes), Some(moved.size_bytes(to.as_bytes())), self.quota_bytes)?;
+        let quota_bytes = self.quota_bytes.take();
+        self.unlink(rows, from, &source, Removal::Requested)?;
+        self.store_head(rows, to, row, moved.value, moved.expires_at_ms)?;
+        self.quota_bytes = quota_bytes;
+        Ok(self.release(rows, row.stored()?)?)
+    }
+
+    fn store_head<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        key: &Key,
+        row: &Target,
+        head: &[u8],
+        expires_at_ms: Option<u64>,
+    ) -> Result<(), Abort> {
+        let new = StoredValue { is_collection: true, ..StoredValue::new(head, expires_at_ms) };
+        let summary = Head::split(head)?.0.summary;
+        self.replace(rows, key, row, new, |keeps_expiry| Effect::Edit { summary, expires_at_ms, keeps_expiry })
+    }
+
+    /// Queues the rows of a collection for reaping, after its head was removed or replaced.
+    pub(super) fn release<T: Transaction>(
+        &self,
+        rows: &mut Rows<T>,
+        old: Option<StoredValue<'_>>,
+    ) -> Result<(), Fault> {
+        old.map_or(Ok(()), |old| reap::release(rows, self.keyspace, self.scope, old))
+    }
+}

@@ -1,0 +1,109 @@
+//! Removes the rows of collections that have ended, in bounded steps.
+//!
+//! No head refers to those rows any more, and their quota was refunded. In the Cache their bytes stay in the totals, and
+//! so count against the node's memory, until they are removed.
+
+use storage::{KeyRange, Transaction};
+
+use crate::{
+    bounds::PURGE_BYTES_MAX,
+    collection::Head,
+    ids::{Keyspace, ScopeId},
+    layout::{
+        self, Deletion, StoredValue,
+        members::{self, Collection, MemberCounts, PREFIX_BYTES, Unreaped},
+    },
+    outcome::Fault,
+    rows::Rows,
+};
+
+/// Queues the members' rows, if `old` is the head of a collection that has any.
+#[inline]
+pub(super) fn release<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    scope: ScopeId,
+    old: StoredValue<'_>,
+) -> Result<(), Fault> {
+    if old.is_collection
+        && let (Head { id: Some(id), summary, .. }, _) = Head::split(old.value)?
+    {
+        rows.store(&members::unreaped_key(scope, id), &Unreaped { kind: summary.kind, cursor: Vec::new() })?;
+        count(rows, keyspace, scope, 0, summary.bytes.cast_signed())?;
+    }
+    Ok(())
+}
+
+/// Removes up to `rows_max` of the scope's unreaped rows. Returns their number, and whether none is left.
+pub(super) fn step<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    scope: ScopeId,
+    rows_max: u32,
+) -> Result<(u32, bool), Fault> {
+    let (mut removed, mut removed_bytes) = (0, 0);
+    let mut queue = KeyRange::prefix(&members::unreaped_prefix(scope));
+    while counts(rows, scope)?.unreaped_bytes > 0 {
+        let (queue_key, row) = rows.scan(queue.clone()).next().ok_or(Fault::Unbalanced { scope })??;
+        let Unreaped { kind, cursor } = layout::decode(&row)?;
+        let collection = Collection { scope, id: members::owner(&queue_key)?.1, kind };
+        let range = KeyRange { start: collection.join(&[&cursor]).into(), ..KeyRange::prefix(&collection.join(&[])) };
+        let (mut keys, mut values, mut is_done) = (Vec::new(), Vec::new(), true);
+        for row in rows.scan(range) {
+            if removed >= rows_max || removed_bytes >= PURGE_BYTES_MAX {
+                is_done = false;
+                break;
+            }
+            let (key, value) = row?;
+            (removed, removed_bytes) = (removed + 1, removed_bytes + key.len() + value.len());
+            keys.push(key);
+            values.push(value);
+        }
+        rows.remove_sorted(&keys, values.iter().map(|value| &**value));
+        let (mut members, mut bytes) = (0, 0);
+        for (key, value) in keys.iter().zip(&values) {
+            if let Some(name) = collection.name(key)? {
+                (members, bytes) = (members + 1, bytes + kind.member_bytes(name, value).cast_signed());
+            }
+        }
+        count(rows, keyspace, scope, -members, -bytes)?;
+        if !is_done {
+            if let Some(last) = keys.last() {
+                let cursor = last[PREFIX_BYTES..].iter().take(Deletion::CURSOR_BYTES_MAX).copied().collect();
+                rows.store(&queue_key, &Unreaped { kind, cursor })?;
+            }
+            return Ok((removed, false));
+        }
+        rows.remove(&queue_key, &row);
+        queue.start = queue_key;
+    }
+    Ok((removed, true))
+}
+
+pub(super) fn counts<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<MemberCounts, Fault> {
+    Ok(rows.load(&members::counts_key(scope))?.unwrap_or_default())
+}
+
+/// Adds to the scope's [`MemberCounts`].
+pub(super) fn count<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    scope: ScopeId,
+    members: i64,
+    unreaped_bytes: i64,
+) -> Result<(), Fault> {
+    if (members, unreaped_bytes) == (0, 0) {
+        return Ok(());
+    }
+    let key = members::counts_key(scope);
+    let row = rows.get(&key)?;
+    let before: MemberCounts = row.as_deref().map(layout::decode).transpose()?.unwrap_or_default();
+    let sums = before.members.checked_add_signed(members).zip(before.unreaped_bytes.checked_add_signed(unreaped_bytes));
+    match sums.ok_or(Fault::Unbalanced { scope })? {
+        (0, 0) => rows.remove(&key, row.as_deref().unwrap_or_default()),
+        (members, unreaped_bytes) => {
+            rows.replace(&key, row.as_deref(), &layout::encode(&MemberCounts { members, unreaped_bytes }));
+        }
+    }
+    if keyspace == Keyspace::Cache { rows.count_unreaped(scope, unreaped_bytes) } else { Ok(()) }
+}

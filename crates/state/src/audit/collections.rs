@@ -1,0 +1,90 @@
+//! Checks the heads of collections against their members.
+
+use std::collections::BTreeMap;
+
+use storage::{KeyRange, View};
+
+use crate::{
+    collection::{Head, Summary},
+    ids::ScopeId,
+    layout::{
+        self,
+        members::{self, Collection, MemberCounts, Unreaped},
+    },
+    outcome::Fault,
+    query::Reader,
+};
+
+impl<V: View> Reader<V> {
+    /// Checks that each head agrees with its members, that each member's row belongs to one head or awaits reaping, and
+    /// that the scopes' counts are right. Returns the unreaped bytes.
+    pub(super) fn check_collections(&self) -> Result<u64, Fault> {
+        let (mut counts, mut owned_rows) = (BTreeMap::<ScopeId, MemberCounts>::new(), 0);
+        for row in self.view().scan(KeyRange::prefix(&layout::values_prefix(self.keyspace()))) {
+            let (key, row) = row?;
+            let (scope, stored) = (ScopeId(layout::row_id(&key)?), layout::decode_value(&row)?);
+            if !stored.is_collection {
+                continue;
+            }
+            let head = Head::decode(stored.value)?;
+            let (kind, mut found) = (head.summary.kind, Head::new(head.summary.kind).summary);
+            head.inline().for_each(|(name, value)| add(&mut found, name, value));
+            if let Some(id) = head.id {
+                owned_rows += self.add_rows(Collection { scope, id, kind }, &mut found, true)?;
+                counts.entry(scope).or_default().members += found.length;
+            }
+            if found != head.summary || found.length == 0 {
+                return Err(Fault::Unbalanced { scope });
+            }
+        }
+        for row in self.view().scan(KeyRange::prefix(&members::UNREAPED_PREFIX)) {
+            let (key, row) = row?;
+            let ((scope, id), Unreaped { kind, .. }) = (members::owner(&key)?, layout::decode(&row)?);
+            let mut found = Head::new(kind).summary;
+            owned_rows += self.add_rows(Collection { scope, id, kind }, &mut found, false)?;
+            let sum = counts.entry(scope).or_default();
+            (sum.members, sum.unreaped_bytes) = (sum.members + found.length, sum.unreaped_bytes + found.bytes);
+            if found.length == 0 {
+                return Err(Fault::Unbalanced { scope });
+            }
+        }
+        if self.view().scan(KeyRange::prefix(&members::MEMBER_PREFIX)).count() != owned_rows {
+            return Err(layout::damaged("the members of collections", "some belong to no collection, or to two"));
+        }
+        let unreaped_bytes = counts.values().map(|counts| counts.unreaped_bytes).sum();
+        for (scope, kept) in self.member_counts()? {
+            if counts.remove(&scope) != Some(kept) {
+                return Err(Fault::Unbalanced { scope });
+            }
+        }
+        counts.into_keys().next().map_or(Ok(unreaped_bytes), |scope| Err(Fault::Unbalanced { scope }))
+    }
+
+    /// Adds a collection's members to `found`, and returns the number of its rows.
+    fn add_rows(&self, collection: Collection, found: &mut Summary, checks_index: bool) -> Result<usize, Fault> {
+        let (mut rows, mut expected_rows) = (0, 0);
+        for row in self.view().scan(KeyRange::prefix(&collection.join(&[]))) {
+            let (key, value) = row?;
+            rows += 1;
+            let Some(name) = collection.name(&key)? else { continue };
+            add(found, name, &value);
+            expected_rows += 1;
+            for key in collection.index_keys(name, &value).filter(|_| checks_index) {
+                expected_rows += 1;
+                if !layout::contains(self.view(), &key)? {
+                    return Err(Fault::Unbalanced { scope: collection.scope });
+                }
+            }
+        }
+        if checks_index && rows != expected_rows {
+            Err(Fault::Unbalanced { scope: collection.scope })
+        } else {
+            Ok(rows)
+        }
+    }
+}
+
+fn add(sum: &mut Summary, name: &[u8], value: &[u8]) {
+    sum.length += 1;
+    sum.bytes += sum.kind.member_bytes(name, value);
+}

@@ -1,0 +1,92 @@
+//! The changes that one transaction makes to one collection.
+
+use std::{fmt, iter};
+
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
+use serde_bytes::Bytes;
+
+use super::Kind;
+
+/// Changes of members, in the order in which they take effect. It is valid only under the condition that the collection
+/// is the one that the proposer has read. The order of the fields is the format of the log.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Edit {
+    /// The collection's type.
+    pub kind: Kind,
+    /// Whether the changes begin with an empty collection, which replaces whatever the key holds.
+    pub is_new: bool,
+    /// The position of a list's first element after the changes.
+    pub first: i64,
+    /// The bytes of the members after the changes. Only the leader's check of free memory uses it.
+    pub bytes_after: u64,
+    /// Each change as a name and a value, or no value for a removal.
+    #[serde(with = "serde_bytes")]
+    changes: Vec<u8>,
+}
+
+impl Edit {
+    /// An edit without changes.
+    pub fn new(kind: Kind, is_new: bool) -> Self {
+        Self { kind, is_new, first: 0, bytes_after: 0, changes: Vec::new() }
+    }
+
+    /// Whether it has no change.
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
+    /// The size of the changes. It is at least the bytes by which they raise the usage.
+    pub fn weight_bytes(&self) -> usize {
+        self.changes.len()
+    }
+
+    /// Appends the changes of a later edit, which does not begin a new collection.
+    pub fn append(&mut self, mut later: Self) {
+        self.changes.append(&mut later.changes);
+        (self.first, self.bytes_after) = (later.first, later.bytes_after);
+    }
+
+    /// Adds a change. [`Members::change`](super::Members::change) also makes it visible to the proposer's reads.
+    pub fn push(&mut self, name: &[u8], value: Option<&[u8]>) {
+        let (change, changes) = ((Bytes::new(name), value.map(Bytes::new)), std::mem::take(&mut self.changes));
+        self.changes = postcard::to_extend(&change, changes).expect("bytes always serialize");
+    }
+
+    /// The changes, in order.
+    pub fn changes(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        let mut rest = &self.changes[..];
+        iter::from_fn(move || {
+            let (change, after) = postcard::take_from_bytes(rest).ok()?;
+            rest = after;
+            Some(change)
+        })
+    }
+
+    /// Decodes an edit, and refuses changes that are cut off or do not fit its kind.
+    pub(crate) fn decode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Self>, D::Error> {
+        let edit = Box::<Self>::deserialize(deserializer)?;
+        let mut rest = &edit.changes[..];
+        while !rest.is_empty() {
+            let ((name, value), after): ((&[u8], Option<&[u8]>), _) =
+                postcard::take_from_bytes(rest).map_err(D::Error::custom)?;
+            let fits = match edit.kind {
+                Kind::Hash => true,
+                Kind::Set => value.is_none_or(<[u8]>::is_empty),
+                Kind::SortedSet => value.is_none_or(|score| score.len() == size_of::<u64>()),
+                Kind::List => name.len() == size_of::<i64>(),
+            };
+            if !fits {
+                return Err(D::Error::custom("a member does not fit its collection"));
+            }
+            rest = after;
+        }
+        Ok(edit)
+    }
+}
+
+impl fmt::Debug for Edit {
+    /// Prints no member, because tenants' data must not reach a log.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Edit({}, {} bytes)", self.kind.name(), self.changes.len())
+    }
+}

@@ -1,0 +1,190 @@
+//! The rows of collections that have outgrown their heads.
+//!
+//! A member's key is the tag, the scope, the collection's id (8 bytes, big-endian), a section (1 byte), and then:
+//!
+//! | section | rest of the key | value |
+//! | --- | --- | --- |
+//! | `00` in a sorted set | score, name | empty |
+//! | `01` in a sorted set | score and name, inverted so that they sort in reverse | empty |
+//! | `02` in a list | the member's name | its value |
+//! | `02` otherwise | the hash of the member's name (6 bytes), the name | its value |
+//!
+//! The hash makes a position among the members a small number. So a scan's cursor is valid on any node, and a random
+//! number selects a random member. The engines scan only forwards, which is why section `01` exists. The rows
+//! that count against the quota come last, so a collection has unreaped bytes as long as it has any row.
+
+use serde::{Deserialize, Serialize};
+use storage::KeyRange;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{IdKey, Record, SCOPE_PREFIX_BYTES, damaged, id_key, row_id};
+use crate::{
+    collection::{Kind, Member, Order, position},
+    ids::ScopeId,
+    outcome::Fault,
+};
+
+/// The key prefix of all members.
+pub(crate) const MEMBER_PREFIX: [u8; 1] = [0x22];
+/// The key prefix of all [`Unreaped`] rows.
+pub(crate) const UNREAPED_PREFIX: [u8; 1] = [0x23];
+/// The key prefix of all [`MemberCounts`] rows.
+pub(crate) const COUNTS_PREFIX: [u8; 1] = [0x24];
+
+const ASCENDING: u8 = 0;
+const DESCENDING: u8 = 1;
+const BY_NAME: u8 = 2;
+
+/// The length of the tag, the scope and the id.
+pub(crate) const PREFIX_BYTES: usize = SCOPE_PREFIX_BYTES + size_of::<u64>();
+const CURSOR_BYTES: usize = 6;
+/// In an inverted name, this byte is followed by 0 if it stands for itself, and by itself at the end.
+const ESCAPE: u8 = 0xff;
+
+/// A collection that has ended, and whose rows still exist.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Unreaped {
+    pub(crate) kind: Kind,
+    /// The beginning of the last removed key, after the id. A step resumes there, and so skips the tombstones.
+    pub(crate) cursor: Vec<u8>,
+}
+
+/// The members of a scope that have rows. The record exists while there are any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MemberCounts {
+    /// The members of existing and of unreaped collections.
+    pub(crate) members: u64,
+    /// The bytes that the unreaped members once counted against the quota.
+    pub(crate) unreaped_bytes: u64,
+}
+
+impl Record for Unreaped {
+    const WHAT: &'static str = "a removed collection";
+}
+impl Record for MemberCounts {
+    const WHAT: &'static str = "the count of a scope's members";
+}
+
+/// The key of a scope's [`MemberCounts`].
+pub(crate) fn counts_key(scope: ScopeId) -> IdKey {
+    id_key(COUNTS_PREFIX[0], scope.0.as_bytes())
+}
+
+/// The key prefix of a scope's [`Unreaped`] rows.
+pub(crate) fn unreaped_prefix(scope: ScopeId) -> IdKey {
+    id_key(UNREAPED_PREFIX[0], scope.0.as_bytes())
+}
+
+/// The key of an [`Unreaped`] row.
+pub(crate) fn unreaped_key(scope: ScopeId, id: u64) -> Vec<u8> {
+    [&unreaped_prefix(scope)[..], &id.to_be_bytes()].concat()
+}
+
+/// The scope and the collection's id in the key of a member or of an [`Unreaped`] row.
+pub(crate) fn owner(row_key: &[u8]) -> Result<(ScopeId, u64), Fault> {
+    let id = row_key.get(SCOPE_PREFIX_BYTES..).and_then(<[u8]>::first_chunk);
+    Ok((ScopeId(row_id(row_key)?), u64::from_be_bytes(*id.ok_or_else(too_short)?)))
+}
+
+/// The hash that orders the members. It fits a double, in which some clients keep cursors.
+pub(crate) fn cursor(name: &[u8]) -> u64 {
+    xxh3_64(name) >> (u64::BITS as usize - 8 * CURSOR_BYTES)
+}
+
+/// Identifies the rows of one collection.
+#[derive(Clone, Copy)]
+pub(crate) struct Collection {
+    pub(crate) scope: ScopeId,
+    pub(crate) id: u64,
+    pub(crate) kind: Kind,
+}
+
+impl Collection {
+    /// A key that consists of the collection's prefix and these parts.
+    pub(crate) fn join(self, parts: &[&[u8]]) -> Vec<u8> {
+        let mut key = Vec::with_capacity(PREFIX_BYTES + parts.iter().map(|part| part.len()).sum::<usize>());
+        key.extend_from_slice(&id_key(MEMBER_PREFIX[0], self.scope.0.as_bytes()));
+        key.extend_from_slice(&self.id.to_be_bytes());
+        parts.iter().for_each(|part| key.extend_from_slice(part));
+        key
+    }
+
+    /// The key of the row that holds a member's value.
+    pub(crate) fn key(self, name: &[u8]) -> Vec<u8> {
+        match self.kind {
+            Kind::List => self.join(&[&[BY_NAME], name]),
+            Kind::Hash | Kind::Set | Kind::SortedSet => self.join(&[&[BY_NAME], &cursor_bytes(cursor(name)), name]),
+        }
+    }
+
+    /// The keys of the rows that order a member with this value. Only sorted sets have any.
+    pub(crate) fn index_keys(self, name: &[u8], score: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+        let keys = || [self.join(&[&[ASCENDING], score, name]), self.descending_key(score, Some(name))];
+        (self.kind == Kind::SortedSet).then(keys).into_iter().flatten()
+    }
+
+    /// The rows that a scan in this order reads.
+    pub(crate) fn range(self, order: Order<'_>) -> KeyRange {
+        let (section, start) = match order {
+            Order::Cursor(cursor) if cursor >> (8 * CURSOR_BYTES) > 0 => (BY_NAME, self.join(&[&[BY_NAME + 1]])),
+            Order::Cursor(cursor) => (BY_NAME, self.join(&[&[BY_NAME], &cursor_bytes(cursor)])),
+            Order::Position(first) => (BY_NAME, self.join(&[&[BY_NAME], &position(first)])),
+            Order::Ascending(score, name) => (ASCENDING, self.join(&[&[ASCENDING], &score.value(), name])),
+            Order::Descending(score, name) => (DESCENDING, self.descending_key(&score.value(), name)),
+        };
+        KeyRange { start: start.into(), end: Some(self.join(&[&[section + 1]]).into()) }
+    }
+
+    /// The member that a row of any section stands for.
+    pub(crate) fn member(self, key: &[u8], value: &[u8]) -> Result<Member<'static>, Fault> {
+        let (name, value) = match (self.name(key)?, key[PREFIX_BYTES + 1..].split_at_checked(size_of::<u64>())) {
+            (Some(name), _) => (name.to_vec(), value.to_vec()),
+            (None, Some((score, name))) if key[PREFIX_BYTES] == ASCENDING => (name.to_vec(), score.to_vec()),
+            (None, Some((score, name))) => (restore_name(name), score.iter().map(|byte| !byte).collect()),
+            (None, None) => return Err(too_short()),
+        };
+        Ok(Member { name: name.into(), value: value.into() })
+    }
+
+    /// The member's name, if this is the key of the row that holds its value.
+    pub(crate) fn name(self, key: &[u8]) -> Result<Option<&[u8]>, Fault> {
+        match key.get(PREFIX_BYTES..) {
+            Some([BY_NAME, name @ ..]) if self.kind == Kind::List => Ok(Some(name)),
+            Some([BY_NAME, rest @ ..]) => rest.get(CURSOR_BYTES..).map(Some).ok_or_else(too_short),
+            Some([ASCENDING | DESCENDING, ..]) => Ok(None),
+            Some(_) | None => Err(damaged("a member's key", "it has no known section")),
+        }
+    }
+
+    fn descending_key(self, score: &[u8], name: Option<&[u8]>) -> Vec<u8> {
+        let mut key = self.join(&[&[DESCENDING]]);
+        key.reserve(score.len() + name.map_or(0, <[u8]>::len) + 2);
+        key.extend(score.iter().map(|byte| !byte));
+        for byte in name.into_iter().flatten() {
+            key.push(!byte);
+            key.extend((!byte == ESCAPE).then_some(0));
+        }
+        // The end sorts after any further byte, so that a name follows the longer names that begin with it.
+        key.extend(name.into_iter().flat_map(|_| [ESCAPE, ESCAPE]));
+        key
+    }
+}
+
+fn restore_name(inverted: &[u8]) -> Vec<u8> {
+    let (mut name, mut bytes) = (Vec::with_capacity(inverted.len()), inverted.iter());
+    while let Some(byte) = bytes.next()
+        && (*byte != ESCAPE || bytes.next() == Some(&0))
+    {
+        name.push(!byte);
+    }
+    name
+}
+
+fn cursor_bytes(cursor: u64) -> [u8; CURSOR_BYTES] {
+    let [_, _, bytes @ ..] = cursor.to_be_bytes();
+    bytes
+}
+
+fn too_short() -> Fault {
+    damaged("a member's key", "it is too short")
+}

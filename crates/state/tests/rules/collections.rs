@@ -1,0 +1,218 @@
+//! Compares collections with maps in memory: their members, their orders, their usage, and that no row outlives them.
+
+use std::collections::BTreeMap;
+
+use proptest::{collection::vec, prelude::*, sample::select};
+use state::{
+    collection::{Edit, Kind, Members, Order, Score, Source, position},
+    command::{Cleanup, Command, Condition, Expiry, Mode, Write, Writes},
+    ids::{Keyspace, ScopeId},
+    kv::Key,
+};
+use storage::{Engine, KeyRange, Read};
+
+use crate::{
+    deadlines::{self, Store},
+    host::{DiskHost, Host, MemoryHost},
+    words::parse_key,
+};
+
+const SCOPE: ScopeId = ScopeId::ROOT;
+/// The tags of members, of unreaped collections, and of their counts.
+const TAGS: [u8; 3] = [0x22, 0x23, 0x24];
+
+type Contents = BTreeMap<Vec<u8>, Vec<u8>>;
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// Sets or removes numbered members. A key of another kind is replaced.
+    Edit(char, Kind, Vec<(u8, Option<u8>)>),
+    Rename(char, char),
+    Overwrite(char),
+    Delete(char),
+    Expire(char),
+    Reap(u32),
+    /// Replaces the state by its own snapshot.
+    Install,
+}
+
+fn key(name: char) -> Key {
+    parse_key(&name.to_string())
+}
+
+/// A member's name and value. Some are long, so that collections outgrow their heads.
+fn member(kind: Kind, name: u8, value: u8) -> (Vec<u8>, Vec<u8>) {
+    let bytes = |number: u8| vec![[0, 1, 0xff][usize::from(number % 3)]; [0, 1, 2, 400][usize::from(number / 3 % 4)]];
+    match kind {
+        Kind::Hash => (bytes(name), bytes(value)),
+        Kind::Set => (bytes(name), Vec::new()),
+        Kind::SortedSet => (bytes(name), Score::new(f64::from(value % 4) - 1.5).value().into()),
+        Kind::List => (position(i64::from(name) - 6).into(), bytes(value)),
+    }
+}
+
+struct Model<E: Engine> {
+    store: Store<E>,
+    /// Each key's collection, or `None` for a value of one byte.
+    keys: BTreeMap<char, Option<(Kind, Contents)>>,
+}
+
+impl<E: Engine> Model<E> {
+    fn write(&mut self, write: Write) {
+        self.store.apply(Command::Writes(Writes::of_root([write], Mode::Plain)));
+    }
+
+    fn step(&mut self, step: &Step) {
+        match *step {
+            Step::Edit(name, kind, ref changes) => self.edit(name, kind, changes),
+            Step::Rename(from, to) => {
+                self.write(Write::Rename { key: key(to), from: key(from) });
+                if let Some(Some(moved)) = self.keys.get(&from).cloned() {
+                    self.keys.remove(&from);
+                    self.keys.insert(to, Some(moved));
+                }
+            }
+            Step::Overwrite(name) => {
+                self.store.step(&deadlines::Step::Set(name, None));
+                self.keys.insert(name, None);
+            }
+            Step::Delete(name) => {
+                self.store.step(&deadlines::Step::Delete(name));
+                self.keys.remove(&name);
+            }
+            Step::Expire(name) => {
+                self.store.step(&deadlines::Step::Touch(name, Some(1)));
+                self.store.now_ms += 60_000;
+                self.store.step(&deadlines::Step::Sweep(1));
+                self.keys.remove(&name);
+            }
+            Step::Reap(rows_max) => drop(self.store.apply(Command::Cleanup(Cleanup::Reap { scope: SCOPE, rows_max }))),
+            Step::Install => {
+                let pieces: Vec<_> = self.store.machine.reader().export().map(|piece| Ok(piece.unwrap())).collect();
+                self.store.machine.install(pieces.into_iter()).unwrap();
+            }
+        }
+    }
+
+    /// Makes the changes as a proposer does, checks what it then reads, and applies them.
+    fn edit(&mut self, name: char, kind: Kind, changes: &[(u8, Option<u8>)]) {
+        let reader = self.store.machine.reader();
+        let source = Source { rows: &reader, scope: SCOPE };
+        let old = self.keys.remove(&name).flatten().filter(|(old, _)| *old == kind);
+        let stored = || Members::of(&reader.get(SCOPE, &key(name)).unwrap().unwrap()).unwrap().unwrap();
+        let (mut members, mut edit) =
+            (if old.is_some() { stored() } else { Members::new(kind) }, Edit::new(kind, old.is_none()));
+        let mut contents = old.map(|(_, contents)| contents).unwrap_or_default();
+        for (number, value) in changes {
+            let (name, bytes) = member(kind, *number, value.unwrap_or(0));
+            let existed = members.change(source, &mut edit, &name, value.map(|_| &bytes[..])).unwrap();
+            assert_eq!(
+                existed,
+                if value.is_some() { contents.insert(name, bytes) } else { contents.remove(&name) }.is_some()
+            );
+        }
+        compare(&members, source, kind, &contents);
+        drop(reader);
+        if contents.is_empty() {
+            return self.store.step(&deadlines::Step::Delete(name));
+        }
+        self.write(Write::Edit {
+            key: key(name),
+            edit: edit.into(),
+            condition: Condition::Always,
+            expiry: Some(Expiry::Kept),
+        });
+        self.keys.insert(name, Some((kind, contents)));
+    }
+
+    fn check(&self) {
+        let reader = self.store.machine.reader();
+        let mut bytes = 0;
+        for name in 'a'..='c' {
+            let members = reader.get(SCOPE, &key(name)).unwrap().map(|stored| Members::of(&stored).unwrap());
+            match (members, self.keys.get(&name)) {
+                (None, None) => {}
+                (Some(None), Some(None)) => bytes += 2,
+                (Some(Some(members)), Some(Some((kind, contents)))) => {
+                    compare(&members, Source { rows: &reader, scope: SCOPE }, *kind, contents);
+                    let name_bytes = |name: &[u8]| if *kind == Kind::List { 0 } else { name.len() };
+                    bytes +=
+                        1 + contents.iter().map(|(name, value)| (name_bytes(name) + value.len()).max(1)).sum::<usize>();
+                }
+                (found, expected) => panic!("{name} is {found:?}, and should be {expected:?}"),
+            }
+        }
+        assert_eq!(reader.usage(SCOPE).unwrap().bytes, bytes as u64);
+        reader.recount().unwrap();
+    }
+}
+
+fn compare(members: &Members, source: Source<'_>, kind: Kind, contents: &Contents) {
+    let scan = |order| {
+        let members = members.scan(source, order).map(Result::unwrap);
+        Vec::from_iter(members.map(|member| (member.name.into_owned(), member.value.into_owned())))
+    };
+    let mut expected = Vec::from_iter(contents.clone());
+    assert_eq!((members.summary().kind, members.summary().length), (kind, expected.len() as u64));
+    for (name, value) in contents {
+        assert_eq!(members.get(source, name).unwrap().as_deref(), Some(&value[..]));
+    }
+    if kind == Kind::List {
+        return assert_eq!(scan(Order::Position(i64::MIN)), expected);
+    }
+    let mut found = scan(Order::Cursor(0));
+    found.sort();
+    assert_eq!(found, expected);
+    if kind == Kind::SortedSet {
+        expected.sort_by_key(|(_, score)| score.clone());
+        assert_eq!(scan(Order::Ascending(Score(0), b"")), expected);
+        expected.reverse();
+        assert_eq!(scan(Order::Descending(Score(u64::MAX), None)), expected);
+    }
+}
+
+fn run<H: Host>(keyspace: Keyspace, steps: &[Step]) {
+    let host = H::new();
+    let mut model = Model { store: Store::new(host.open(keyspace)), keys: BTreeMap::new() };
+    model.store.step(&deadlines::Step::RaiseLevel);
+    for step in steps.iter().cloned().chain(('a'..='c').map(Step::Delete)) {
+        model.step(&step);
+        model.check();
+    }
+    while !model.store.machine.reader().unreaped().unwrap().is_empty() {
+        model.step(&Step::Reap(7));
+        model.check();
+    }
+    let view = host.engine().view();
+    assert!(TAGS.iter().all(|tag| view.scan(KeyRange::prefix(&[*tag])).next().is_none()), "rows are left");
+    assert_eq!(model.store.machine.reader().totals().unwrap().bytes, 0);
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let key = || proptest::char::range('a', 'c');
+    let kind = select(&[Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List][..]);
+    let changes = vec((0..12_u8, proptest::option::weighted(0.8, 0..12_u8)), 1..20);
+    // Most edits keep the kind that belongs to their key.
+    let own = |name| [Kind::SortedSet, Kind::Hash, Kind::List][name as usize - 'a' as usize];
+    let edit = (key(), proptest::option::weighted(0.2, kind), changes);
+    let step = prop_oneof![
+        10 => edit.prop_map(move |(name, kind, changes)| Step::Edit(name, kind.unwrap_or(own(name)), changes)),
+        1 => (key(), key()).prop_map(|(from, to)| Step::Rename(from, to)),
+        1 => key().prop_map(Step::Overwrite),
+        1 => key().prop_map(Step::Delete),
+        1 => key().prop_map(Step::Expire),
+        3 => (1..9_u32).prop_map(Step::Reap),
+        1 => Just(Step::Install),
+    ];
+    vec(step, 0..40)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn collections_equal_their_model_and_leave_nothing_behind(steps in steps()) {
+        run::<MemoryHost>(Keyspace::Cache, &steps);
+        run::<DiskHost>(Keyspace::Values, &steps);
+    }
+}
