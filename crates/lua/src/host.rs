@@ -59,6 +59,9 @@ pub(super) type Function = fn(&Arguments<'_>) -> Result<MultiValue>;
 /// The most arguments that the Lua wrapper passes directly. `sandbox.lua` has the same number.
 const DIRECT_MAX: usize = 6;
 
+/// The most values that a function returns, well below what mlua can hold.
+pub(super) const RESULTS_MAX: usize = 5_000;
+
 /// The values that the Lua wrapper passes: the library's state if it has one, the number of arguments, and the
 /// arguments. More than [`DIRECT_MAX`] arguments come in one table.
 pub(super) type Packed<S> = (S, usize, Value, Value, Value, Value, Value, Value);

@@ -24,8 +24,9 @@ use super::{
     host, json,
     limits::{INSTRUCTIONS_PER_CHECK, Limits},
     location::{CallSite, SANDBOX_CHUNK, SCRIPT_CHUNK},
+    msgpack,
     random::{self, Random},
-    strings,
+    strings, structs,
 };
 
 const SANDBOX: &[u8] = include_bytes!("sandbox.lua");
@@ -239,9 +240,11 @@ fn host_table(lua: &Lua, limits: &Arc<Limits>, call_site: &Arc<CallSite>) -> Res
     for (name, functions) in [
         ("bit", bits::FUNCTIONS),
         ("cjson", json::FUNCTIONS),
+        ("cmsgpack", msgpack::FUNCTIONS),
         ("math", random::FUNCTIONS),
         ("redis", api::FUNCTIONS),
         ("string", strings::FUNCTIONS),
+        ("struct", structs::FUNCTIONS),
     ] {
         table.set(name, host::library(lua, limits, functions)?)?;
     }

@@ -23,10 +23,12 @@ mod interpreter;
 mod json;
 mod limits;
 mod location;
+mod msgpack;
 mod numbers;
 mod patterns;
 mod random;
 mod strings;
+mod structs;
 
 /// Executes the commands that a script calls.
 pub trait Commands {

@@ -404,6 +404,8 @@ end
 globals._G = environment
 globals.bit = readonly(wrap_all({}, host.bit))
 globals.cjson = readonly(new_cjson(cjson_settings))
+globals.cmsgpack = readonly(wrap_all({ _NAME = "cmsgpack", _VERSION = "lua-cmsgpack 0.4.0" }, host.cmsgpack))
+globals.struct = readonly(wrap_all({}, host.struct))
 globals.coroutine = readonly(coroutine)
 globals.math = readonly(wrap_all(math, host.math))
 globals.redis = readonly(redis)
