@@ -126,6 +126,10 @@ pub enum Reason {
     IdempotencyKeyReused,
     /// The API key already has `watches_max` open watches on this node.
     TooManyWatches,
+    /// The key holds a hash, set, sorted set or list, and the operation needs a value.
+    WrongType,
+    /// A Redis command has replied with an error.
+    CommandFailed,
 }
 
 impl Reason {
@@ -138,6 +142,8 @@ impl Reason {
         Self::NotText,
         Self::IdempotencyKeyReused,
         Self::TooManyWatches,
+        Self::WrongType,
+        Self::CommandFailed,
     ];
 
     /// The code's text.
@@ -151,6 +157,8 @@ impl Reason {
             Self::NotText => "not_text",
             Self::IdempotencyKeyReused => "idempotency_key_reused",
             Self::TooManyWatches => "too_many_watches",
+            Self::WrongType => "wrong_type",
+            Self::CommandFailed => "command_failed",
         }
     }
 
@@ -158,8 +166,8 @@ impl Reason {
     pub const fn status(self) -> u16 {
         match self {
             Self::Code(code) => code.status(),
-            Self::RevisionDiffers => 409,
-            Self::AnswerTooLarge | Self::NotText => 400,
+            Self::RevisionDiffers | Self::WrongType => 409,
+            Self::AnswerTooLarge | Self::NotText | Self::CommandFailed => 400,
             Self::PreconditionFailed => 412,
             Self::IdempotencyKeyReused => 422,
             Self::TooManyWatches => 429,

@@ -18,6 +18,10 @@ pub const LAST_EVENT_ID: &str = "last-event-id";
 pub const IDEMPOTENT_REPLAYED: &str = "idempotent-replayed";
 /// Names of the body's fields, URL parameters and conditional headers that the route has ignored.
 pub const IGNORED_FIELDS: &str = "x-insidb-ignored-fields";
+/// Without `types=all`: how many collections and binary keys the entries leave out. Absent if there are none.
+pub const LEFT_OUT: &str = "x-insidb-left-out";
+/// In a request with Redis commands: `base64` asks for the strings of the replies in base64.
+pub const UPSTASH_ENCODING: &str = "upstash-encoding";
 /// The request's id, on every answer and in the log.
 pub const REQUEST_ID: &str = "x-request-id";
 /// With "Disk usage limit exceeded": bytes in use.
@@ -46,6 +50,7 @@ pub const IN_RESPONSES: &[&str] = &[
     FAILED_WRITE,
     IDEMPOTENT_REPLAYED,
     IGNORED_FIELDS,
+    LEFT_OUT,
     REQUEST_ID,
     CURRENT_DISK_USAGE,
     DISK_USAGE_LIMIT,

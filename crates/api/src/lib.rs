@@ -9,6 +9,7 @@ pub mod header;
 pub mod many;
 pub mod operating;
 pub mod path;
+pub mod redis;
 pub mod request;
 pub mod response;
 pub mod stats;

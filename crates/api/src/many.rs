@@ -9,15 +9,25 @@ use crate::request::present;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Entry {
-    /// The key.
+    /// The key. Absent if it is not UTF-8.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub key: String,
+    /// With `types=all`: the key in base64, if it is not UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_base64: Option<String>,
     /// The value, if it is UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// The value in base64 (RFC 4648, section 4), if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_base64: Option<String>,
-    /// The value's length in bytes. It replaces the value in an iterate with `values=false`.
+    /// With `types=all`: `hash`, `set`, `zset` or `list`, if the key holds a collection instead of a value.
+    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// The number of a collection's members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub length: Option<u64>,
+    /// The bytes of a collection's members, or of the value in an iterate with `values=false`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
     /// The revision at which it was last written.
@@ -46,9 +56,15 @@ pub struct Page {
     /// With a `delimiter`: the prefixes under which further keys lie, in byte order. Each ends with the delimiter.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub folders: Vec<String>,
+    /// With `types=all`: the folders that are not UTF-8, in base64.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub folders_base64: Vec<String>,
     /// Present if more entries or folders follow. Pass it as `after` to get the next page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// Replaces `next` if that is not UTF-8. Pass it as `after_base64`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_base64: Option<String>,
 }
 
 /// The body of an iterate request.
@@ -59,6 +75,9 @@ pub struct Iterate {
     /// The prefix of the keys to list.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
+    /// `prefix` in base64, for any bytes.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub prefix_base64: Option<String>,
     /// How many keys to skip.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
@@ -68,6 +87,9 @@ pub struct Iterate {
     /// Start after this key.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
+    /// `after` in base64, for any bytes.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub after_base64: Option<String>,
     /// Whether to return a [`Page`] of entries instead of only the keys.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub entries: Option<bool>,
@@ -77,6 +99,9 @@ pub struct Iterate {
     /// With `entries`: `false` returns the size of each value instead of the value.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub values: Option<bool>,
+    /// With `entries`: `all` includes collections, and keys that are not UTF-8.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub types: Option<String>,
 }
 
 /// The result of one step of a clear.
@@ -120,7 +145,17 @@ impl Entry {
     /// Builds an entry without a value. The caller then sets `value` or `value_base64`.
     #[must_use]
     pub fn new(key: String, revision: u64, ttl_ms: Option<u64>) -> Self {
-        Self { key, value: None, value_base64: None, size: None, revision, ttl_ms }
+        Self {
+            key,
+            key_base64: None,
+            value: None,
+            value_base64: None,
+            kind: None,
+            length: None,
+            size: None,
+            revision,
+            ttl_ms,
+        }
     }
 }
 
@@ -136,7 +171,7 @@ impl Page {
     /// Builds the response from its entries.
     #[must_use]
     pub fn new(entries: Vec<Entry>, next: Option<String>) -> Self {
-        Self { entries, folders: Vec::new(), next }
+        Self { entries, next, ..Self::default() }
     }
 }
 

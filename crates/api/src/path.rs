@@ -31,6 +31,12 @@ pub const ITERATE: &str = "/iterate";
 pub const ITERATE_ALL: &str = "/iterate/prefix";
 /// After [`VS`] or [`CACHE`]: a get with the key in the body, for keys that are too long for a URL.
 pub const GET: &str = "/get";
+/// Followed by `/0` for the Value Store or `/1` for the Cache: executes one Redis command.
+pub const REDIS: &str = "/redis";
+/// After [`REDIS`] and the database: executes several commands in order.
+pub const PIPELINE: &str = "/pipeline";
+/// After [`REDIS`] and the database: executes several commands as one transaction.
+pub const MULTI_EXEC: &str = "/multi-exec";
 
 /// The caller's usage and limits.
 pub const LIMITS: &str = "/limits";

@@ -19,6 +19,12 @@ pub struct Change {
     /// The value in base64, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_base64: Option<String>,
+    /// With `types=all`: `hash`, `set`, `zset` or `list`, if the key holds a collection instead of a value.
+    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// The number of a collection's members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub length: Option<u64>,
     /// The revision of the change. In an `entry`, the revision at which the key was last written.
     pub revision: u64,
     /// The remaining time to live, in milliseconds. Absent if the key never expires.

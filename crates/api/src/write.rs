@@ -37,6 +37,8 @@ body! {
     Set {
         /// The key.
         key: String,
+        /// The key in base64, in place of `key`.
+        key_base64: String,
         /// Its value.
         value: String,
         /// Its value in base64 (RFC 4648, section 4), in place of `value`.
@@ -58,6 +60,8 @@ body! {
     CompareAndSwap {
         /// The key.
         key: String,
+        /// The key in base64, in place of `key`.
+        key_base64: String,
         /// The value that the key must currently have.
         old_value: String,
         /// `old_value` in base64, for a value that is not UTF-8.
@@ -83,6 +87,8 @@ body! {
     Delete {
         /// The key.
         key: String,
+        /// The key in base64, in place of `key`.
+        key_base64: String,
         /// As in [`Set`].
         if_revision: u64,
         /// As in [`Set`].
@@ -96,6 +102,8 @@ body! {
     Bump {
         /// The key.
         key: String,
+        /// The key in base64, in place of `key`.
+        key_base64: String,
         /// The amount to add, as a decimal integer in a string.
         value: String,
         /// The time to live in milliseconds, if this bump creates the key. An existing key keeps its expiry.
@@ -118,6 +126,9 @@ pub struct Touch {
     /// The key.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// The key in base64, in place of `key`.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub key_base64: Option<String>,
     /// The new time to live, in milliseconds. `Some(None)`, which is JSON `null`, removes the expiry.
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<Option<u64>>,
@@ -133,8 +144,8 @@ pub struct Touch {
 }
 
 impl From<Touch> for BatchWrite {
-    fn from(Touch { key, ttl_ms, if_revision, if_value, if_value_base64 }: Touch) -> Self {
-        Self { key, ttl_ms, if_revision, if_value, if_value_base64, ..Self::default() }
+    fn from(Touch { key, key_base64, ttl_ms, if_revision, if_value, if_value_base64 }: Touch) -> Self {
+        Self { key, key_base64, ttl_ms, if_revision, if_value, if_value_base64, ..Self::default() }
     }
 }
 
@@ -166,6 +177,8 @@ pub struct BatchWrite {
     pub op: Option<Op>,
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub key_base64: Option<String>,
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
@@ -210,6 +223,9 @@ pub struct Clear {
     /// The prefix of the keys to delete. It must not be empty.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
+    /// The prefix in base64, in place of `prefix`.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub prefix_base64: Option<String>,
     /// Keys written after this revision are kept. The default is the current revision.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub up_to_revision: Option<u64>,

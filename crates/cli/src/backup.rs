@@ -11,9 +11,13 @@ use clap::{Args, Subcommand};
 use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use insidb_client::Backup;
 use serde::Serialize;
+use state::{
+    collection::{Kind, Member as Stored},
+    snapshot::{Content, Entry},
+};
 
 use crate::failure::{Exit, Failure};
-use crate::records::Record;
+use crate::records::{Member, Record, Text, Type};
 use crate::session::Session;
 
 const ABOUT: &str = "\
@@ -199,8 +203,7 @@ fn extract(file: &Path, whose: &str, session: &mut Session) -> Result<Exit, Fail
     let out = &mut session.out;
     let mut has_output_failed = false;
     let found = ::backup::visit_entries(open(file)?, whose, |entry| {
-        let key = std::str::from_utf8(entry.key).map_err(io::Error::other)?;
-        out.json(&Record::new(key, entry.value, entry.expires_at_ms)).inspect_err(|_| has_output_failed = true)
+        out.json(&record(entry)).inspect_err(|_| has_output_failed = true)
     });
     let found = found.map_err(|error| match error {
         ::backup::Error::Source(error) if has_output_failed => Failure::Output(error),
@@ -214,6 +217,23 @@ fn extract(file: &Path, whose: &str, session: &mut Session) -> Result<Exit, Fail
             Err(Failure::usage(format!("{whose} is the name of several API keys: {}", several.join(", ")), list))
         }
     }
+}
+
+fn record(Entry { key, content, expires_at_ms }: Entry<'_>) -> Record {
+    let record = Record::new(key, expires_at_ms);
+    let (kind, members, continues) = match content {
+        Content::Value(value) => return record.with_value(value),
+        Content::Members { kind, members, continues } => (kind, members, continues),
+    };
+    let (kind, member): (_, fn(&Stored<'_>) -> Member) = match kind {
+        Kind::Hash => (Type::Hash, |it| Member::Pair(Text::new(&it.name), Text::new(&it.value))),
+        Kind::Set => (Type::Set, |it| Member::One(Text::new(&it.name))),
+        Kind::SortedSet => {
+            (Type::Zset, |it| Member::Pair(Text::new(&it.name), Text::Text(format!("{:?}", it.score().number()))))
+        }
+        Kind::List => (Type::List, |it| Member::One(Text::new(&it.value))),
+    };
+    Record { kind: Some(kind), members: Some(members.iter().map(member).collect()), continues, ..record }
 }
 
 fn check(file: &Path, session: &mut Session) -> Result<Exit, Failure> {

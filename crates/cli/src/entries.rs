@@ -1,9 +1,12 @@
 //! Commands that read entries: mget, `ls --long`, and `get --out`.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use clap::Args;
-use insidb_client::{Entry, Keyspace, Store, request};
+use insidb_client::{
+    Entry, Keyspace, Store,
+    many::{self, Iterate},
+};
 use serde::Serialize;
 use text::duration;
 
@@ -18,9 +21,16 @@ pub(crate) struct Many {
 }
 
 /// An entry as `--json` prints it.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Shown<'a> {
+    #[serde(skip_serializing_if = "str::is_empty")]
     key: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    r#type: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    length: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<&'a str>,
     bytes: usize,
@@ -37,6 +47,24 @@ impl<'a> From<&'a Entry> for Shown<'a> {
             bytes: entry.value.len(),
             revision: entry.revision,
             ttl_ms: entry.ttl.map(|ttl| ttl.as_millis()),
+            ..Self::default()
+        }
+    }
+}
+
+impl<'a> Shown<'a> {
+    fn listed(entry: &'a many::Entry) -> Self {
+        let decoded_bytes = |base64: &String| base64.trim_end_matches('=').len() * 3 / 4;
+        let bytes = entry.value.as_ref().map(String::len).or_else(|| entry.value_base64.as_ref().map(decoded_bytes));
+        Self {
+            key: &entry.key,
+            key_base64: entry.key_base64.as_deref(),
+            r#type: entry.kind.as_deref(),
+            length: entry.length,
+            value: entry.value.as_deref(),
+            bytes: bytes.unwrap_or(entry.size.unwrap_or(0) as usize),
+            revision: entry.revision,
+            ttl_ms: entry.ttl_ms.map(u128::from),
         }
     }
 }
@@ -90,33 +118,36 @@ const PAGE_ENTRIES_MAX: u64 = 1_000;
 
 /// Lists entries page by page, so that only one page is in memory.
 pub(crate) async fn list<S: Keyspace>(store: &Store<S>, listing: Listing, out: &mut Output) -> Result<Exit, Failure> {
-    let Listing { prefix, mut after, entries_max } = listing;
-    let mut left = entries_max;
+    let (mut request, mut left) = (Iterate::default(), listing.entries_max);
+    (request.prefix, request.after, request.types) = (Some(listing.prefix), listing.after, Some("all".to_owned()));
     if !out.json {
         out.line("   BYTES  REVISION      LEFT  KEY")?;
     }
     while left > 0 {
-        let page = request::Iterate {
-            prefix: (!prefix.is_empty()).then(|| prefix.clone()),
-            offset: None,
-            limit: Some(left.min(PAGE_ENTRIES_MAX)),
-            after: after.take(),
-        };
-        let (entries, next) = store.entries(&page).await?.value;
-        for entry in &entries {
+        request.limit = Some(left.min(PAGE_ENTRIES_MAX));
+        let page = store.page(request.clone()).await?.value;
+        for entry in page.entries.iter().map(Shown::listed) {
             if out.json {
-                out.json(&Shown::from(entry))?;
+                out.json(&entry)?;
                 continue;
             }
-            let ttl = entry.ttl.map_or_else(|| "-".to_owned(), duration::show);
-            out.line(&format!("{:>8}  {:>8}  {ttl:>8}  {}", entry.value.len(), entry.revision, entry.key))?;
+            let ttl =
+                entry.ttl_ms.map_or_else(|| "-".to_owned(), |ms| duration::show(Duration::from_millis(ms as u64)));
+            let key = entry.key_base64.map_or_else(|| entry.key.to_owned(), |key| format!("{key} (base64)"));
+            let collection = entry.r#type.zip(entry.length).map(|(kind, length)| format!(" ({kind} of {length})"));
+            out.line(&format!(
+                "{:>8}  {:>8}  {ttl:>8}  {key}{}",
+                entry.bytes,
+                entry.revision,
+                collection.unwrap_or_default()
+            ))?;
         }
         out.flush()?;
-        left -= (entries.len() as u64).min(left);
-        match next {
-            Some(next) => after = Some(next),
-            None => return Ok(Exit::Done),
+        left -= (page.entries.len() as u64).min(left);
+        if page.next.is_none() && page.next_base64.is_none() {
+            return Ok(Exit::Done);
         }
+        (request.after, request.after_base64) = (page.next, page.next_base64);
     }
     out.notice("there may be more: --after the last key, or --all")?;
     Ok(Exit::Done)

@@ -8,63 +8,19 @@
 
 mod cells;
 mod lines;
+mod record;
 mod table;
 
 use std::{
     io::BufRead,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use insidb_client::{Value, request::Object};
-use serde::{Deserialize, Serialize};
+use insidb_client::request::Object;
 
+pub(crate) use self::record::{Member, Record, Text, Type};
 use self::{lines::Lines, table::Table};
 use crate::failure::Failure;
-
-/// A key and its value, in the JSON Lines format.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Record {
-    pub(crate) key: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) value: Option<String>,
-    /// The value in base64, if it is not text.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) value_base64: Option<String>,
-    /// In milliseconds since the Unix epoch; none: it never expires.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) expires_at_ms: Option<u64>,
-}
-
-impl Record {
-    pub(crate) fn new(key: &str, value: &[u8], expires_at_ms: Option<u64>) -> Self {
-        let (value, value_base64) = match std::str::from_utf8(value) {
-            Ok(text) => (Some(text.to_owned()), None),
-            Err(_) => (None, Some(STANDARD.encode(value))),
-        };
-        Self { key: key.to_owned(), value, value_base64, expires_at_ms }
-    }
-
-    /// The value.
-    pub(crate) fn value(&self) -> Result<Value, String> {
-        match (&self.value, &self.value_base64) {
-            (Some(text), None) => Ok(text.as_str().into()),
-            (None, Some(base64)) => {
-                let bytes =
-                    STANDARD.decode(base64).map_err(|error| format!("`value_base64` is not valid base64: {error}"))?;
-                Ok(bytes.into())
-            }
-            _ => Err("exactly one of `value` and `value_base64` must be given".to_owned()),
-        }
-    }
-
-    /// The remaining time to live. `None` if the record has expired, and `Some(None)` if it never expires.
-    pub(crate) fn ttl(&self) -> Option<Option<Duration>> {
-        let Some(at_ms) = self.expires_at_ms else { return Some(None) };
-        at_ms.checked_sub(unix_ms()).filter(|left_ms| *left_ms > 0).map(|left_ms| Some(Duration::from_millis(left_ms)))
-    }
-}
 
 /// The wall clock of this machine.
 #[expect(clippy::disallowed_methods, reason = "a client has no other")]
@@ -149,6 +105,10 @@ fn read_json(lines: &mut Lines) -> Result<Option<Numbered>, Failure> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
+    use std::time::Duration;
+
+    use insidb_client::Value;
 
     use super::*;
 
@@ -239,10 +199,19 @@ mod tests {
         let text = b"Key,Value,Value Base64,expires_at_ms,TTL-ms\na,,/wA=,7,\nb,,,,60000.0\nc,x,,,\n";
         let (all, warnings) = records(text).unwrap();
         let [(_, a), (_, b), (_, c)] = &all[..] else { panic!("{all:?}") };
-        assert_eq!((a, c), (&Record::new("a", b"\xff\0", Some(7)), &Record::new("c", b"x", None)));
+        assert_eq!(
+            (a, c),
+            (
+                &Record::new("a".as_bytes(), Some(7)).with_value(b"\xff\0"),
+                &Record::new("c".as_bytes(), None).with_value(b"x")
+            )
+        );
         assert_eq!((b.value.as_deref(), warnings.len()), (Some(""), 0));
         assert!((before_ms..=unix_ms()).contains(&(b.expires_at_ms.unwrap() - 60_000)));
-        assert_eq!(records(b"key,value_base64\na,/wA=\n").unwrap().0, [(2, Record::new("a", b"\xff\0", None))]);
+        assert_eq!(
+            records(b"key,value_base64\na,/wA=\n").unwrap().0,
+            [(2, Record::new("a".as_bytes(), None).with_value(b"\xff\0"))]
+        );
     }
 
     #[test]
@@ -281,7 +250,7 @@ mod tests {
     #[test]
     fn a_record_says_the_same_when_it_is_read_again() {
         for value in [&b"text"[..], b"\xff\x00", b""] {
-            let record = Record::new("k", value, Some(unix_ms() + 60_000));
+            let record = Record::new("k".as_bytes(), Some(unix_ms() + 60_000)).with_value(value);
             let json = serde_json::to_string(&record).unwrap();
             let again: Record = serde_json::from_str(&json).unwrap();
             assert_eq!(again, record);
@@ -289,6 +258,6 @@ mod tests {
             assert_eq!(again.value().unwrap(), text(value));
             assert!(again.ttl().unwrap().unwrap() > Duration::from_secs(59));
         }
-        assert_eq!(Record::new("k", b"v", Some(1)).ttl(), None);
+        assert_eq!(Record::new("k".as_bytes(), Some(1)).with_value(b"v").ttl(), None);
     }
 }

@@ -63,6 +63,9 @@ fn print(stats: &Stats, out: &mut Output) -> io::Result<()> {
     out.remark(&format!("the last {time}, counted by {nodes_answered} of {nodes} nodes"))
 }
 
+/// Longer names are cut, so that one of them does not make every row wrap.
+const NAME_CHARS_MAX: usize = 32;
+
 fn row(tenant: &TenantStats, seconds: u64) -> [String; 10] {
     let Counts { requests, bytes_in, bytes_out, hits, misses, evictions, refusals, .. } = &tenant.total;
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
@@ -70,8 +73,12 @@ fn row(tenant: &TenantStats, seconds: u64) -> [String; 10] {
     let mut refusals: Vec<_> = refusals.iter().collect();
     refusals.sort_by_key(|(_, count)| Reverse(**count));
     let refusals = refusals.into_iter().map(|(reason, count)| format!("{count} {reason}"));
+    let name = match tenant.key_name.char_indices().nth(NAME_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &tenant.key_name[..end]),
+        None => tenant.key_name.clone(),
+    };
     [
-        tenant.key_name.clone(),
+        name,
         requests.to_string(),
         format!("{:.1}", *requests as f64 / seconds.max(1) as f64),
         HumanBytes(*bytes_in).to_string(),

@@ -46,6 +46,9 @@ pub(crate) struct Command {
     /// Leave the values out
     #[arg(long)]
     no_values: bool,
+    /// Include hashes, sets, sorted sets and lists, and keys that are not UTF-8
+    #[arg(long)]
+    all_types: bool,
     /// The command and its arguments, after `--`
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<String>,
@@ -59,6 +62,9 @@ impl Command {
         }
         if self.snapshot {
             options = options.snapshot();
+        }
+        if self.all_types {
+            options = options.all_types();
         }
         if self.no_values {
             options = options.without_values();
@@ -205,7 +211,11 @@ fn print_change(event: &str, change: &Change, more: bool, out: &mut Output) -> i
         (Some(text), _) => Some(text.to_owned()),
         (None, Some(bytes)) => Some(format!("({} bytes of binary data)", bytes.len())),
         (None, None) if event == "touch" => Some(change.ttl.map_or_else(|| "never".to_owned(), duration::show)),
-        (None, None) => change.reason.clone(),
+        (None, None) => change
+            .collection
+            .as_ref()
+            .map(|(kind, length)| format!("({kind} of {length})"))
+            .or_else(|| change.reason.clone()),
     };
     match detail {
         Some(detail) => out.fields([&revision, event, &key, &detail]),
@@ -221,6 +231,7 @@ fn data(change: &Change, more: bool) -> api::watch::Change {
     let mut data = api::watch::Change::default();
     (data.key, data.key_base64) = fields(&change.key);
     (data.value, data.value_base64) = change.value.as_deref().map(fields).unwrap_or_default();
+    (data.kind, data.length) = change.collection.clone().unzip();
     data.ttl_ms = change.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
     (data.revision, data.reason, data.more) = (change.revision, change.reason.clone(), more);
     data

@@ -42,6 +42,8 @@ pub(crate) struct Call {
     pub(crate) once: Option<String>,
     /// The `Last-Event-ID` of a watch.
     pub(crate) last_event_id: Option<u64>,
+    /// Whether the replies to Redis commands are asked for in base64.
+    pub(crate) wants_base64: bool,
 }
 
 impl Call {
@@ -59,6 +61,7 @@ impl Call {
             skips_unreachable: false,
             once: None,
             last_event_id: None,
+            wants_base64: false,
         }
     }
 

@@ -186,7 +186,7 @@ impl Client {
         self.require_level(account::FEATURES_LEVEL).await
     }
 
-    async fn require_level(&self, level: u32) -> Result<(), Error> {
+    pub(crate) async fn require_level(&self, level: u32) -> Result<(), Error> {
         let once = &self.transport.once;
         let mut has_level = self.has_level(level).await;
         if !has_level && !once.is_level_known() {

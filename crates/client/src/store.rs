@@ -24,6 +24,8 @@ pub trait Keyspace: sealed::Sealed + Send + Sync + 'static {
     const PATH: &str;
     /// The path that precedes [`path::ITERATE_ALL`].
     const ALL_KEYS_PATH: &str;
+    /// The store's number as a Redis database.
+    const DATABASE: u8;
 }
 
 /// The durable Value Store.
@@ -39,10 +41,12 @@ impl sealed::Sealed for Cache {}
 impl Keyspace for Values {
     const PATH: &str = path::VS;
     const ALL_KEYS_PATH: &str = "";
+    const DATABASE: u8 = 0;
 }
 impl Keyspace for Cache {
     const PATH: &str = path::CACHE;
     const ALL_KEYS_PATH: &str = path::CACHE;
+    const DATABASE: u8 = 1;
 }
 
 /// The caller's data in one store. Keys are non-empty text, and values are any bytes. Both may be as large as the node's

@@ -202,6 +202,9 @@ impl Transport {
         if let Some(name) = &call.once {
             request = request.header(api::header::IDEMPOTENCY_KEY, name);
         }
+        if call.wants_base64 {
+            request = request.header(api::header::UPSTASH_ENCODING, "base64");
+        }
         if let Some(revision) = call.last_event_id {
             request = request.header(api::header::LAST_EVENT_ID, revision);
         }

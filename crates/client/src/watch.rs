@@ -39,6 +39,7 @@ pub struct WatchOptions {
     is_exact: bool,
     has_snapshot: bool,
     has_values: bool,
+    has_all_types: bool,
     after: Option<u64>,
     silence_max: Duration,
 }
@@ -49,6 +50,7 @@ impl Default for WatchOptions {
             is_exact: false,
             has_snapshot: false,
             has_values: true,
+            has_all_types: false,
             after: None,
             silence_max: Duration::from_secs(25),
         }
@@ -85,6 +87,12 @@ impl WatchOptions {
     #[must_use]
     pub fn without_values(self) -> Self {
         Self { has_values: false, ..self }
+    }
+
+    /// Includes collections, and keys that are not UTF-8.
+    #[must_use]
+    pub fn all_types(self) -> Self {
+        Self { has_all_types: true, ..self }
     }
 
     /// The time without a byte after which a connection counts as dead. A node sends `alive` every 10 s. Default: 25 s.
@@ -155,6 +163,9 @@ impl<S: Keyspace> Store<S> {
         }
         if !options.has_values {
             call = call.query("values", "false");
+        }
+        if options.has_all_types {
+            call = call.query("types", "all");
         }
         if call.url(transport.public.url(0)).as_str().len() > URL_BYTES_MAX {
             return Err(ConfigError::Url("the prefix is too long for it; watch a shorter prefix").into());

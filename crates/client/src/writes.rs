@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use api::many::{Cleared, Entries, Page, WriteResult, Written};
+use api::many::{Cleared, Entries, Iterate, Page, WriteResult, Written};
 use api::write::{BatchWrite, Clear, Op};
 use api::{header, path, request, response};
 use reqwest::{Method, header::HeaderMap};
@@ -16,6 +16,7 @@ use crate::client::unreadable;
 use crate::entry::Entry;
 use crate::error::Error;
 use crate::options::{Value, WriteOptions, whole_ms};
+use crate::refusal::Refusal;
 use crate::store::{Keyspace, Store, Values};
 
 impl<S: Keyspace> Store<S> {
@@ -103,23 +104,37 @@ impl<S: Keyspace> Store<S> {
     /// Returns the value, revision and remaining time to live of `key`; `None` if the key is missing.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// `wrong_type` if the key holds a collection; see [`Error`].
     pub async fn entry(&self, key: &str) -> Result<Answer<Option<Entry>>, Error> {
-        let answer = self.get_many(&[key]).await?;
+        let (answer, has_left_out) = self.get_entries(&[key]).await?;
+        if has_left_out {
+            return Err(wrong_type(answer.map(|_| ())));
+        }
         Ok(answer.map(|mut entries| entries.pop().flatten()))
     }
 
-    /// Reads up to 1,000 keys from one consistent snapshot; `None` for a key that does not exist.
+    /// Reads up to 1,000 keys from one consistent snapshot; `None` for a key that does not exist, or holds a collection.
     ///
     /// # Errors
     /// `answer_too_large` over 16 MiB; see [`Error`].
     pub async fn get_many<K: AsRef<str> + Sync>(&self, keys: &[K]) -> Result<Answer<Vec<Option<Entry>>>, Error> {
+        Ok(self.get_entries(keys).await?.0)
+    }
+
+    /// Returns the entries, and whether a collection was left out.
+    async fn get_entries<K: AsRef<str> + Sync>(&self, keys: &[K]) -> Result<(Answer<Vec<Option<Entry>>>, bool), Error> {
         #[derive(Serialize)]
         struct Keys<'a> {
             keys: Vec<&'a str>,
         }
         let keys = Keys { keys: keys.iter().map(AsRef::as_ref).collect() };
-        let answer: Answer<Entries> = self.ask(Method::POST, path::GET, &keys).await?;
+        self.client().require_features().await?;
+        let success =
+            self.client().send(&self.read(Method::POST, &format!("{}{}", S::PATH, path::GET)).json(&keys)).await?;
+        let Ok(entries) = serde_json::from_slice::<Entries>(&success.body) else {
+            return Err(unreadable(Effect::Read, success));
+        };
+        let answer = Answer::new(entries, &success.headers);
         let entries = answer.value.entries.iter().map(|entry| entry.clone().map(Entry::read));
         let entries = entries.map(|entry| match entry {
             Some(None) => Err(not_insidbs()),
@@ -127,10 +142,11 @@ impl<S: Keyspace> Store<S> {
             None => Ok(None),
         });
         let entries = entries.collect::<Result<Vec<_>, _>>()?;
-        Ok(answer.map(|_| entries))
+        Ok((answer.map(|_| entries), success.headers.contains_key(header::LEFT_OUT)))
     }
 
-    /// Returns one page of entries, and the `after` of the next page if there is one.
+    /// Returns one page of entries, and the `after` of the next page if there is one. It leaves out collections, and
+    /// keys that are not UTF-8.
     ///
     /// # Errors
     /// As [`Store::iterate`].
@@ -145,6 +161,15 @@ impl<S: Keyspace> Store<S> {
         let entries = answer.value.entries.iter().cloned().map(|entry| Entry::read(entry).ok_or_else(not_insidbs));
         let entries = entries.collect::<Result<Vec<_>, _>>()?;
         Ok(answer.map(|page| (entries, page.next)))
+    }
+
+    /// Returns one page of entries as the HTTP API has it, with all its options: folders, sizes, and `types=all`.
+    ///
+    /// # Errors
+    /// As [`Store::iterate`].
+    pub async fn page(&self, mut page: Iterate) -> Result<Answer<Page>, Error> {
+        page.entries = Some(true);
+        self.ask(Method::POST, path::ITERATE, &page).await
     }
 
     /// Applies all writes or none. [`Unmet`] names the write whose condition does not hold.
@@ -227,6 +252,19 @@ impl<S: Keyspace> Store<S> {
         self.client().require_features().await?;
         self.client().answer(&self.read(method, &format!("{}{route}", S::PATH)).json(body)).await
     }
+}
+
+fn wrong_type(standing: Answer<()>) -> Error {
+    Error::Refused(Box::new(Refusal {
+        status: 409,
+        code: None,
+        detail: "The key holds a hash, set, sorted set or list. Use Redis commands for its members".to_owned(),
+        retry_after: None,
+        usage: None,
+        rate_limit: None,
+        request_id: None,
+        standing,
+    }))
 }
 
 impl Store<Values> {

@@ -1,6 +1,6 @@
 //! The request context that handlers receive after the middleware layers.
 
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 use axum::http::{HeaderMap, Uri};
 use serde::de::DeserializeOwned;
@@ -97,12 +97,12 @@ impl<'a> Call<'a> {
         Instant::now() + self.app.service.bounds.request_time_max
     }
 
-    /// Validates `text` as a data key.
+    /// Validates `bytes` as a data key.
     ///
     /// # Errors
     /// 400 when it is empty or too large.
-    pub(crate) fn key<'t>(&self, text: impl Into<Cow<'t, str>>) -> Result<Key, Error> {
-        Ok(Key::new(text.into().into_owned(), self.app.service.bounds.value_bytes_max)?)
+    pub(crate) fn key(&self, bytes: Vec<u8>) -> Result<Key, Error> {
+        Ok(Key::new(bytes, self.app.service.bounds.value_bytes_max)?)
     }
 
     /// Validates `bytes` as a value.

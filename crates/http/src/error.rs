@@ -81,10 +81,30 @@ pub(crate) enum Error {
     NotText,
     /// The API key has this many open watches on the node, which is `watches_max`.
     TooManyWatches(usize),
+    /// A Redis command has replied with this error.
+    Command(String),
     /// One write of a batch was refused. Holds its index, from 0, and the reason.
     OfWrite(u32, Box<Self>),
     /// An error from the service layer.
     Service(service::Error),
+}
+
+/// The form of an error's body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// One line of text.
+    Text,
+    /// A problem document.
+    Problem,
+    /// A problem document that repeats its detail as `error`, where clients of Upstash's interface look for it.
+    Command,
+}
+
+impl Form {
+    /// The form that a request's headers ask for.
+    pub(crate) fn accepted_by(request: &HeaderMap) -> Self {
+        if wants_problem(request) { Self::Problem } else { Self::Text }
+    }
 }
 
 /// The code and message of an error response.
@@ -136,14 +156,14 @@ impl Error {
         Self::OfWrite(at, Box::new(self))
     }
 
-    /// Builds the response to a request with these headers. `value_bytes_max` is the setting `max_value_size`.
-    pub(crate) fn respond(&self, request: &HeaderMap, value_bytes_max: usize) -> Response {
+    /// Builds the response. `value_bytes_max` is the setting `max_value_size`.
+    pub(crate) fn respond(&self, form: Form, value_bytes_max: usize) -> Response {
         let Described { code, text } = self.describe();
         let status = self.status(code);
         let is_too_large = matches!(code, Reason::Code(Code::KeyTooLarge | Code::ValueTooLarge));
         let max_value_size = is_too_large.then_some(value_bytes_max);
-        let (content_type, body) = if wants_problem(request) {
-            ("application/problem+json", problem(code, status, &text, max_value_size))
+        let (content_type, body) = if form != Form::Text {
+            ("application/problem+json", problem(code, status, &text, max_value_size, form))
         } else {
             ("text/plain; charset=utf-8", text.into_owned().into_bytes())
         };
@@ -212,6 +232,7 @@ impl Error {
             | Self::PreconditionFailed
             | Self::NotText
             | Self::TooManyWatches(_)
+            | Self::Command(_)
             | Self::Service(_) => {}
         }
     }
@@ -241,7 +262,7 @@ fn add_quota(rejection: &Rejection, keyspace: Keyspace, headers: &mut HeaderMap)
 }
 
 /// Encodes an [`api::response::Problem`], extended by the newer codes and by `max_value_size`.
-fn problem(code: Reason, status: StatusCode, detail: &str, max_value_size: Option<usize>) -> Vec<u8> {
+fn problem(code: Reason, status: StatusCode, detail: &str, max_value_size: Option<usize>, form: Form) -> Vec<u8> {
     #[derive(Serialize)]
     struct Problem<'a> {
         r#type: &'a str,
@@ -251,10 +272,20 @@ fn problem(code: Reason, status: StatusCode, detail: &str, max_value_size: Optio
         code: &'a str,
         #[serde(skip_serializing_if = "Option::is_none")]
         max_value_size: Option<usize>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        error: Option<&'a str>,
     }
+    let error = (form == Form::Command).then_some(detail);
     let title = status.canonical_reason().unwrap_or_default();
-    let problem =
-        Problem { r#type: "about:blank", title, status: status.as_u16(), detail, code: code.as_str(), max_value_size };
+    let problem = Problem {
+        r#type: "about:blank",
+        title,
+        status: status.as_u16(),
+        detail,
+        code: code.as_str(),
+        max_value_size,
+        error,
+    };
     serde_json::to_vec(&problem).expect("a struct of text and numbers always serializes")
 }
 
@@ -334,7 +365,7 @@ mod tests {
 ";
         let mut table = String::new();
         for error in errors {
-            let response = error.respond(&HeaderMap::new(), 100);
+            let response = error.respond(Form::Text, 100);
             let Described { code, text } = error.describe();
             assert_eq!(response.headers()[CONTENT_TYPE], "text/plain; charset=utf-8");
             table += &format!("{} {code} {text}", response.status().as_u16());

@@ -9,6 +9,7 @@ pub(crate) mod api_keys;
 pub(crate) mod backup;
 pub(crate) mod clear;
 pub(crate) mod cluster;
+pub(crate) mod commands;
 pub(crate) mod fields;
 pub(crate) mod iterate;
 pub(crate) mod kv;
@@ -46,6 +47,7 @@ pub(crate) async fn operate(operation: Operation, call: KnownCall<'_>) -> Result
         Operation::DeleteRaw(keyspace) => Box::pin(write::delete_raw(call, keyspace)),
         Operation::Clear(keyspace) => Box::pin(clear::clear(call, keyspace)),
         Operation::Watch(keyspace) => Box::pin(watch::watch(call, keyspace)),
+        Operation::Commands(..) => unreachable!("commands take their own tokens, and are dispatched before this"),
         Operation::Bump => Box::pin(write::bump(call)),
         Operation::Ping => Box::pin(account::ping(call)),
         Operation::AdminOps => return Ok(monitoring::admin_ops(&call)),

@@ -33,7 +33,7 @@ use futures_util::{FutureExt, future::Either};
 use hyper::body::Body as _;
 use service::{
     Class,
-    admission::{callers::Kind, in_flight::Reservation},
+    admission::{addresses::Client, callers::Kind, in_flight::Reservation},
 };
 use state::api_keys::Role;
 
@@ -41,12 +41,12 @@ use crate::{
     App, Call, KnownCall,
     audit::Audit,
     console,
-    error::{ConnectionRefusal, Error, unknown_route},
-    handlers::{monitoring, operate},
+    error::{ConnectionRefusal, Error, Form, unknown_route},
+    handlers::{commands, monitoring, operate},
     layers::request_log::RequestEvent,
     path::Path,
     request::{authorization::presented, body::Payload, id::RequestId, parameters},
-    routes::{Listener, Permission, Route, standard_method},
+    routes::{Listener, Operation, Permission, Route, standard_method},
 };
 
 static REQUEST_ID: HeaderName = HeaderName::from_static(header::REQUEST_ID);
@@ -76,7 +76,7 @@ pub(crate) async fn answer(
         Ok(peer) => catch_panic(admit_and_operate(app, listener, path, peer, &parts, &mut payload, &mut event)).await,
         Err(refusal) => Err(Error::Connection(refusal)),
     };
-    let mut response = answered.unwrap_or_else(|error| refuse(app, &error, &parts));
+    let mut response = answered.unwrap_or_else(|error| refuse(app, &error, path, &parts));
     if !payload.settle().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -159,16 +159,21 @@ async fn admit_and_operate(
         parameters::check(query, row.operation, payload)?;
     }
     let call = Call { app, uri: &parts.uri, headers: &parts.headers, payload, audit: event.audit.as_deref_mut() };
-    operate_within_rate(row, KnownCall { call, known }).await
+    operate_within_rate(row, client, KnownCall { call, known }).await
 }
 
 /// Takes a rate limit token and runs the operation. This is not an `async fn`, since a second `await` would enlarge the
 /// future of every request.
 fn operate_within_rate<'a>(
     row: &Route,
+    client: Client,
     call: KnownCall<'a>,
 ) -> impl Future<Output = Result<Response, Error>> + use<'a> {
     let (operation, env) = (row.operation, &*call.call.app.service.env);
+    if let Operation::Commands(database, form) = operation {
+        // Their executor takes a token for each.
+        return Either::Right(commands::execute(call, client, database, form).boxed());
+    }
     if row.class == Class::System || call.known.take_token(boottime_ns(env)).is_ok() {
         return Either::Left(operate(operation, call));
     }
@@ -211,11 +216,12 @@ fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
 }
 
 /// Builds the response for an error. The cause of an internal error goes only to the log.
-fn refuse(app: &App, error: &Error, parts: &Parts) -> Response {
+fn refuse(app: &App, error: &Error, path: Option<&Path>, parts: &Parts) -> Response {
     if let Error::Service(service::Error::Internal(reason)) = error {
         tracing::error!(reason, "request failed");
     }
-    let mut response = error.respond(&parts.headers, app.service.bounds.value_bytes_max);
+    let form = if path.is_some_and(Path::takes_commands) { Form::Command } else { Form::accepted_by(&parts.headers) };
+    let mut response = error.respond(form, app.service.bounds.value_bytes_max);
     if let Error::Service(service::Error::Redirect(base)) = error {
         let rest = parts.uri.path_and_query().map_or("/", |rest| rest.as_str());
         // If the leader's URL is not a valid header value, the 307 has no `Location`.
@@ -249,7 +255,6 @@ fn finish(app: &App, class: Class, id: &RequestId, method: &Method, response: &m
 #[allow(clippy::unwrap_used)]
 mod tests {
     use api::code::{Code, Reason};
-    use axum::http::HeaderMap;
 
     use super::*;
 
@@ -266,7 +271,7 @@ mod tests {
     #[tokio::test]
     async fn a_panic_is_an_internal_error() {
         let panicking = catch_panic(async { panic!("the reason is for the log alone") }).await;
-        let answer = panicking.unwrap_err().respond(&HeaderMap::new(), 1);
+        let answer = panicking.unwrap_err().respond(Form::Text, 1);
         assert_eq!(
             (answer.status().as_u16(), answer.extensions().get::<Reason>()),
             (500, Some(&Code::Internal.into()))

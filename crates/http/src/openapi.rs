@@ -131,6 +131,7 @@ fn problem() -> Value {
                 "description": "The meaning of a code never changes. Later releases may add codes.",
                 "enum": codes().map(Reason::as_str).collect::<Vec<_>>(),
             },
+            "error": {"type": "string", "description": "On the routes of Redis commands: the same as `detail`."},
             "max_value_size": {"type": "integer", "description": "With `key_too_large` and `value_too_large`."},
         },
     })

@@ -27,6 +27,11 @@ impl Path {
         matches!(self.rows[0].operation, Operation::Live | Operation::Ready | Operation::Metrics)
     }
 
+    /// Whether the path takes Redis commands, whose executor takes their tokens and counts them.
+    pub(crate) fn takes_commands(&self) -> bool {
+        matches!(self.rows[0].operation, Operation::Commands(..))
+    }
+
     /// Whether the path belongs to the private listener, and is not a tenant's route for the console.
     pub(crate) fn is_private(&self) -> bool {
         self.rows[0].listener == Listener::Private && self.rows[0].permission != Permission::Tenant

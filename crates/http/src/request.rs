@@ -2,6 +2,7 @@
 
 pub(crate) mod authorization;
 pub mod body;
+pub(crate) mod bytes;
 pub mod id;
 pub(crate) mod idempotency;
 pub(crate) mod ignored;

@@ -47,6 +47,14 @@ pub(crate) enum IterateForm {
     LegacyData,
 }
 
+/// How many Redis commands a request has, and how they are executed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CommandsForm {
+    Single,
+    Pipeline,
+    Transaction,
+}
+
 /// The operation that a route performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "named as in the specification")]
@@ -70,6 +78,7 @@ pub(crate) enum Operation {
     Iterate(Keyspace, IterateForm),
     /// An iterate that also accepts its parameters in the body.
     IterateByBody(Keyspace, IterateForm),
+    Commands(Keyspace, CommandsForm),
     Limits,
     Stats,
     Ping,
@@ -179,7 +188,7 @@ pub(crate) fn console_routes(listener: Listener) -> Vec<Route> {
 type Row = (Method, String, Operation);
 
 fn current() -> Vec<Row> {
-    [store(Keyspace::Values, path::VS), store(Keyspace::Cache, path::CACHE), system()].concat()
+    [store(Keyspace::Values, path::VS), store(Keyspace::Cache, path::CACHE), commands(), system()].concat()
 }
 
 fn store(keyspace: Keyspace, store: &str) -> Vec<Row> {
@@ -205,6 +214,20 @@ fn store(keyspace: Keyspace, store: &str) -> Vec<Row> {
         rows.push((Method::POST, below(path::BUMP), Operation::Bump));
     }
     rows
+}
+
+fn commands() -> Vec<Row> {
+    let forms = [
+        ("", CommandsForm::Single),
+        (path::PIPELINE, CommandsForm::Pipeline),
+        (path::MULTI_EXEC, CommandsForm::Transaction),
+    ];
+    let database = |(number, keyspace)| {
+        forms.map(|(below, form)| {
+            (Method::POST, format!("{}/{number}{below}", path::REDIS), Operation::Commands(keyspace, form))
+        })
+    };
+    [(0, Keyspace::Values), (1, Keyspace::Cache)].map(database).concat()
 }
 
 fn system() -> Vec<Row> {
@@ -308,6 +331,7 @@ fn attributes(operation: Operation) -> (Listener, Class, Permission) {
         | Operation::DeleteRaw(keyspace)
         | Operation::Clear(keyspace)
         | Operation::Watch(keyspace)
+        | Operation::Commands(keyspace, _)
         | Operation::Iterate(keyspace, _)
         | Operation::IterateByBody(keyspace, _) => (Listener::Public, class(keyspace), Permission::Tenant),
         Operation::Bump => (Listener::Public, Class::Values, Permission::Tenant),

@@ -29,7 +29,7 @@ impl AnyReader {
 
     /// Returns the next batch of keys under `prefix` that were last written at or before `revision`. Blocks on disk
     /// reads.
-    pub fn clear_step(&self, scope: ScopeId, prefix: String, revision: u64) -> Result<ClearStep, Error> {
+    pub fn clear_step(&self, scope: ScopeId, prefix: Vec<u8>, revision: u64) -> Result<ClearStep, Error> {
         let mut step = ClearStep { writes: Vec::new(), is_last: true };
         let mut bytes = 0;
         self.visit_entries(scope, &Page::unbounded(prefix, PageStart::Offset(0), u32::MAX), |key, stored| {

@@ -7,7 +7,10 @@
 //!    previously acknowledged writes.
 //! 4. A failure becomes one [`Error`], which says whether the request may have taken effect.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use consensus::{Group, OnFollower, env::Env};
@@ -33,6 +36,7 @@ pub mod admission;
 pub mod backups;
 mod class;
 mod clear;
+mod commands;
 mod error;
 mod leader;
 mod messages;
@@ -47,6 +51,7 @@ mod write;
 
 pub(crate) use access_counts::AccessedKeys;
 pub use class::Class;
+pub use commands::{CommandExecutor, Commands};
 pub use error::Error;
 pub use messages::Messages;
 pub use read::{AnyReader, BothStores, Consistency};
@@ -112,6 +117,7 @@ pub struct Service {
     reclaimer: reclaim::Reclaimer,
     streams: tokio::sync::watch::Sender<bool>,
     watches: watch::WatchCounts,
+    executor: OnceLock<Weak<dyn CommandExecutor>>,
 }
 
 impl Service {
@@ -134,6 +140,7 @@ impl Service {
             reclaimer: reclaim::Reclaimer::default(),
             streams: Default::default(),
             watches: watch::WatchCounts::default(),
+            executor: OnceLock::new(),
         }
     }
 

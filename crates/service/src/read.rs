@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use state::{
     api_keys::Entity,
+    collection::RowSource,
     command::KeyRef,
     ids::{ApiKeyId, ScopeId},
     kv::Page,
@@ -40,6 +41,14 @@ impl AnyReader {
         match self {
             Self::Values(reader) => Ok(reader.get(scope, key)?),
             Self::Cache(reader) => Ok(reader.get(scope, key)?),
+        }
+    }
+
+    /// The rows from which the members of collections are read.
+    pub fn rows(&self) -> &dyn RowSource {
+        match self {
+            Self::Values(reader) => reader,
+            Self::Cache(reader) => reader,
         }
     }
 

@@ -5,28 +5,33 @@
 //!    tenant pushes out a smaller one.
 //! 3. Then the writer's own scope loses keys, if it allows eviction. Below feature level 6 it is the only one that does.
 //! 4. Nothing is evicted for a write that would not fit even then.
+//! 5. An evicted collection frees its memory only when it is reaped. A write waits for that instead of evicting more.
 
 use std::{
     cmp::Reverse,
     sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
 };
 
 use state::{
     api_keys::{Caller, WhenFull},
     applied::FEATURE_LEVEL_BULK,
-    command::{Command, Evict, Reclaim, Writes},
+    command::{Command, Evict, Reclaim, Write, Writes},
     ids::ScopeId,
     outcome::{Done, Outcome, Rejection},
 };
 use tokio::{
     sync::Mutex,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 use super::{Cache, Error, Service, write::quota_in_memory};
 
 /// Eviction frees an extra 1/256 of the stored bytes, so that the next writes are not refused immediately.
 const HEADROOM_DIVISOR: u64 = 256;
+
+/// The pause before a write that waits for reaping is tried again.
+const REAP_PAUSE: Duration = Duration::from_millis(10);
 
 /// Serializes eviction among the requests of this node.
 #[derive(Default)]
@@ -71,23 +76,30 @@ impl Service {
         if quota_in_memory(caller).is_some_and(|quota_bytes| need.growth_bytes > quota_bytes) {
             return Ok(false);
         }
+        let unreaped_bytes: u64 = cache.group.local().unreaped()?.iter().map(|(_, bytes)| bytes).sum();
+        if unreaped_bytes >= need.missing_bytes.max(1) {
+            drop(evicting);
+            sleep(REAP_PAUSE).await;
+            return Ok(true);
+        }
+        let missing_bytes = need.missing_bytes - unreaped_bytes;
         let writes = &command.writes;
         let has_level = self.peer_service().has_level(FEATURE_LEVEL_BULK);
         // The index is read before the scopes, so that the fence of any later change refuses the eviction.
         let control_index = self.control_index();
         let others = if has_level { evicting.current(self)? } else { &[] };
         let victims = victims(cache, caller, others, has_level)?;
-        if victims.iter().map(|victim| victim.bytes_max).sum::<u64>() < need.missing_bytes {
+        if victims.iter().map(|victim| victim.bytes_max).sum::<u64>() < missing_bytes {
             return Ok(false);
         }
         // `missing_bytes` can be 0 despite the refusal: the leader also counts writes in flight, and may have a newer
         // state.
-        let needed_bytes = if need.missing_bytes > 0 { need.missing_bytes } else { need.growth_bytes.max(1) };
+        let needed_bytes = if missing_bytes > 0 { missing_bytes } else { need.growth_bytes.max(1) };
         let headroom_bytes = if has_level { cache.group.local().totals()?.bytes / HEADROOM_DIVISOR } else { 0 };
         let mut freed_bytes = 0;
         for Victim { scope, mut bytes_max } in victims {
             while bytes_max > 0 && freed_bytes < needed_bytes {
-                let spared = writes.iter().filter(|_| scope == caller.entity.scope).map(|write| write.key().clone());
+                let spared = writes.iter().filter(|_| scope == caller.entity.scope).flat_map(Write::keys).cloned();
                 let bytes = bytes_max.min(needed_bytes - freed_bytes + headroom_bytes);
                 let step = Evict { scope, bytes, spared: spared.collect() };
                 let command =

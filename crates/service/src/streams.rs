@@ -67,6 +67,24 @@ impl Service {
         self.feed(keyspace).is_some_and(|now| Arc::ptr_eq(&now, feed))
     }
 
+    /// Cursors for the changes that this node applies from now on, and the feed that they read. Unlike
+    /// [`Service::follow`], this asks no other node. The caller checks the rights.
+    pub async fn follow_locally(
+        &self,
+        (keyspace, scope): (Keyspace, ScopeId),
+        filters: impl Iterator<Item = Filter>,
+    ) -> Result<(Arc<Feed>, Vec<Cursor>), Error> {
+        let feed = self.feed(keyspace).ok_or(Error::NoLeader)?;
+        let revision = || match self.local_reader(keyspace) {
+            Some(AnyReader::Values(reader)) => Ok(reader.usage(scope)?.revision),
+            Some(AnyReader::Cache(reader)) => Ok(reader.usage(scope)?.revision),
+            None => Ok(0),
+        };
+        let history = feed.watch(scope, revision).await?;
+        let revision = feed.revision(revision()?);
+        Ok((feed, filters.map(|filter| Cursor::new(history.clone(), filter, revision)).collect()))
+    }
+
     /// Begins to follow some keys of a scope, after revision `after` or else after all acknowledged writes. The caller
     /// checks the rights.
     pub async fn follow(

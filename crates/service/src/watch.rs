@@ -50,6 +50,8 @@ pub struct WatchRequest {
     pub keyspace: Keyspace,
     /// The keys.
     pub filter: Filter,
+    /// Whether the stream includes collections, and keys that are not UTF-8.
+    pub has_all_types: bool,
     /// Where the stream begins.
     pub start: WatchStart,
     /// The most streams of one API key on this node.
@@ -164,6 +166,7 @@ enum Phase {
 
 struct Snapshot {
     reader: AnyReader,
+    has_all_types: bool,
     revision: u64,
     next: PageStart,
     until: Instant,
@@ -172,13 +175,16 @@ struct Snapshot {
 impl Service {
     /// Opens a stream. It has every write that begins after this returns.
     pub async fn watch(self: &Arc<Self>, request: WatchRequest) -> Result<Watch, WatchError> {
-        let WatchRequest { caller, keyspace, filter, start, watches_max, deadline } = request;
+        let WatchRequest { caller, keyspace, filter, has_all_types, start, watches_max, deadline } = request;
         permit(caller.caller.rights.may_read(filter.as_bytes()))?;
         let counted = Counted::new(self, caller.caller.id, watches_max).ok_or(WatchError::TooMany)?;
         let after = if let WatchStart::After(after) = start { Some(after) } else { None };
         let signal = self.stream_signal();
-        let Following { feed, cursor, reader, revision } =
+        let Following { feed, mut cursor, reader, revision } =
             self.follow((keyspace, caller.scope()), filter.clone(), after, deadline).await?;
+        if !has_all_types {
+            cursor.select_plain();
+        }
         let now = Instant::now();
         let phase = match start {
             WatchStart::Now => Phase::Opening(revision),
@@ -186,7 +192,7 @@ impl Service {
             WatchStart::After(_) => Phase::Unknown,
             WatchStart::Snapshot => {
                 let (next, until) = (PageStart::Offset(0), now + SNAPSHOT_TIME_MAX);
-                Phase::Snapshot(Box::new(Snapshot { reader, revision, next, until }))
+                Phase::Snapshot(Box::new(Snapshot { reader, has_all_types, revision, next, until }))
             }
         };
         Ok(Watch { counted, caller, keyspace, filter, feed, cursor, phase, signal, alive_at: now + ALIVE_INTERVAL })
@@ -269,11 +275,12 @@ impl Watch {
         }
         // A key counts as live until the log's time has passed its expiry. Until then a write may still extend it.
         let (scope, logged_ms) = (self.caller.scope(), snapshot.reader.time_ms()?);
+        let has_all_types = snapshot.has_all_types;
         let (mut events, mut keys, mut bytes, mut last) = (Vec::new(), 0, 0, None);
         let mut visit = |key: &[u8], stored: Stored| {
             (keys, bytes) = (keys + 1, bytes + key.len() + stored.value().len());
             last = (keys == PAGE_KEYS || bytes >= EVENTS_BYTES_MAX).then(|| key.to_vec());
-            if !stored.has_expired(logged_ms) {
+            if !stored.has_expired(logged_ms) && (has_all_types || stored.is_plain(key)) {
                 events.push(WatchEvent::Entry { key: key.to_vec(), ttl_ms: stored.ttl_ms(now_ms), stored });
             }
             Ok::<_, Error>(last.is_none())
@@ -311,7 +318,9 @@ impl Watch {
 
 fn change(event: Event, now_ms: u64) -> WatchEvent {
     let expires_at_ms = match event.change.effect {
-        Effect::Set { expires_at_ms, .. } | Effect::Touch { expires_at_ms } => expires_at_ms,
+        Effect::Set { expires_at_ms, .. } | Effect::Edit { expires_at_ms, .. } | Effect::Touch { expires_at_ms } => {
+            expires_at_ms
+        }
         Effect::Delete(_) => None,
     };
     WatchEvent::Change { event, ttl_ms: expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms).max(1)) }

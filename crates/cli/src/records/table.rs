@@ -129,6 +129,7 @@ impl Table {
             value: (base64.is_empty() || !value.is_empty()).then(|| value.to_owned()),
             value_base64: (!base64.is_empty()).then(|| base64.to_owned()),
             expires_at_ms,
+            ..Record::default()
         })
     }
 

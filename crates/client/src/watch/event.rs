@@ -50,6 +50,8 @@ pub struct Change {
     pub key: Vec<u8>,
     /// The value of a set, unless the watch leaves values out.
     pub value: Option<Vec<u8>>,
+    /// The type and the number of members, if a set leaves the key with a collection.
+    pub collection: Option<(String, u64)>,
     /// The revision of the change. In a snapshot, the revision at which the key was last written.
     pub revision: u64,
     /// The time to live that remained when the node sent the change. `None` if the key does not expire, or was deleted.
@@ -97,12 +99,13 @@ impl Change {
 
     /// `None` if the change is malformed.
     pub(super) fn read(kind: ChangeKind, change: api::watch::Change) -> Option<Self> {
+        let collection = change.kind.clone().zip(change.length);
         let api::watch::Change { key, key_base64, value, value_base64, revision, ttl_ms, reason, .. } = change;
         let bytes = |text: Option<String>, base64: Option<String>| match base64 {
             Some(base64) => STANDARD.decode(base64).ok().map(Some),
             None => Some(text.map(String::into_bytes)),
         };
         let (key, value) = (bytes(key, key_base64)??, bytes(value, value_base64)?);
-        Some(Self { kind, key, value, revision, ttl: ttl_ms.map(Duration::from_millis), reason })
+        Some(Self { kind, key, value, collection, revision, ttl: ttl_ms.map(Duration::from_millis), reason })
     }
 }

@@ -36,6 +36,7 @@ impl Error {
             Self::PreconditionFailed => {
                 Described::new(Reason::PreconditionFailed, "The key is not what If-Match or If-None-Match asks for")
             }
+            Self::Command(error) => Described::new(Reason::CommandFailed, error.clone()),
             Self::NotText => Described::new(
                 Reason::NotText,
                 "The value is not text: get it with GET /vs/raw or /cache/raw, or in base64 with POST /vs/get and `keys`",
@@ -157,6 +158,10 @@ fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
             Code::InvalidParameter,
             format!("There are {} operators already: delete one", state::bounds::OPERATORS_MAX),
         ),
+        Rejection::WrongType => Described::new(
+            Reason::WrongType,
+            "The key holds a hash, set, sorted set or list. Use Redis commands for its members (POST /redis/0 or /redis/1), or overwrite it with set",
+        ),
         // Internal conditions, such as a collision of random ids or a command in the wrong Raft group. A client cannot
         // fix them.
         Rejection::IdInUse
@@ -165,6 +170,7 @@ fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
         | Rejection::WrongGroup
         | Rejection::Fenced
         | Rejection::EvictionUnfinished
+        | Rejection::TooManyMembers { .. }
         | Rejection::MembersChanged => internal(),
     }
 }

@@ -11,12 +11,17 @@ use super::{
     kv::add_revision,
     write::{add_replay, write_many},
 };
-use crate::{KnownCall, error::Error, request::query::agree, response::json::json};
+use crate::{
+    KnownCall,
+    error::Error,
+    request::{bytes::bytes, query::agree},
+    response::json::json,
+};
 
 /// Runs one step. The client passes the returned revision to the next steps, so that keys written since the first step stay.
 pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let body: Clear = call.call.json().await?;
-    let prefix = required("prefix", body.prefix)?;
+    let prefix = required("prefix", bytes("prefix", body.prefix, body.prefix_base64)?)?;
     if prefix.is_empty() {
         return Err(Error::invalid("Field `prefix` must not be empty"));
     }
@@ -24,7 +29,7 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     let app = call.call.app;
     let reader = app.service.reader(keyspace, Consistency::Linearizable, call.call.deadline()).await?;
     call.renew_caller()?;
-    permit(call.known.caller.rights.may_write(prefix.as_bytes()))?;
+    permit(call.known.caller.rights.may_write(&prefix))?;
     let scope = call.known.scope();
     let now = reader.revision(scope)?;
     let revision = up_to_revision.map_or(now, |revision| revision.min(now));

@@ -3,10 +3,6 @@
 use std::str::FromStr;
 
 use api::write::{BatchWrite, Op, TTL_MS_MAX};
-use base64::{
-    Engine as _, alphabet,
-    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
-};
 use state::{
     command::{Condition, Counter, Expiry, Write},
     ids::Keyspace,
@@ -15,14 +11,11 @@ use state::{
 use crate::{
     Call,
     error::Error,
-    request::query::{Query, agree},
+    request::{
+        bytes::bytes,
+        query::{Query, agree},
+    },
 };
-
-/// Accepts base64 with or without padding.
-const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &alphabet::STANDARD,
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
-);
 
 /// Builds a write from its fields. `precondition` comes from `If-Match` or `If-None-Match`.
 ///
@@ -35,8 +28,8 @@ pub(super) fn parse(
     fields: BatchWrite,
     precondition: Option<Condition>,
 ) -> Result<Write, Error> {
-    let BatchWrite { key, ttl_ms, keep_ttl, if_revision, if_value, if_value_base64, .. } = fields;
-    let key = required("key", key)?;
+    let BatchWrite { key, key_base64, ttl_ms, keep_ttl, if_revision, if_value, if_value_base64, .. } = fields;
+    let key = required("key", bytes("key", key, key_base64)?)?;
     let conditions = Conditions { if_revision, if_value: bytes("if_value", if_value, if_value_base64)?, precondition };
     let ttl_ms = match (op, ttl_ms) {
         (Op::Touch, ttl_ms) => required("ttl_ms", ttl_ms)?,
@@ -112,19 +105,6 @@ pub(super) fn add_parameters(query: &Query<'_>, fields: &mut BatchWrite) -> Resu
 /// 400 if the field is missing.
 pub(super) fn required<T>(name: &str, field: Option<T>) -> Result<T, Error> {
     field.ok_or_else(|| Error::missing_field(name))
-}
-
-/// Decodes a value that is given either as text or in base64.
-fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, Error> {
-    match (text, base64) {
-        (None, None) => Ok(None),
-        (Some(text), None) => Ok(Some(text.into_bytes())),
-        (None, Some(base64)) => {
-            let decoded = BASE64.decode(base64);
-            decoded.map(Some).map_err(|_| Error::invalid(format!("Field `{name}_base64` must be base64")))
-        }
-        (Some(_), Some(_)) => Err(Error::invalid(format!("Give `{name}` or `{name}_base64`, not both"))),
-    }
 }
 
 /// The conditions of a write. At most one may be set.

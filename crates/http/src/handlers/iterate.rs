@@ -12,7 +12,10 @@ use super::kv::{add_staleness, consistency, staleness};
 use crate::{
     KnownCall,
     error::Error,
-    request::query::{Query, agree},
+    request::{
+        bytes::bytes,
+        query::{Query, agree},
+    },
     response::{
         entries::{self, Shape},
         key_page,
@@ -79,17 +82,21 @@ fn parse_shape(query: &Query<'_>, in_body: &mut Iterate) -> Result<Shape, Error>
     if delimiter.as_ref().is_some_and(String::is_empty) {
         return Err(Error::invalid("Parameter `delimiter` is empty"));
     }
-    Ok(Shape { delimiter, has_values: agree("values", query.truth("values")?, in_body.values)?.unwrap_or(true) })
+    let has_values = agree("values", query.truth("values")?, in_body.values)?.unwrap_or(true);
+    Ok(Shape { delimiter, has_values, has_all_types: query.has_all_types(in_body.types.as_deref())? })
 }
 
-/// Reports `delimiter` and `values` as ignored in a request that lists only keys.
+/// Reports the options of entries as ignored in a request that lists only keys.
 fn note_unused_shape(
     call: &mut KnownCall<'_>,
     query: &Query<'_>,
     in_body: &Iterate,
     form: IterateForm,
 ) -> Result<(), Error> {
-    for (name, is_in_body) in [("delimiter", in_body.delimiter.is_some()), ("values", in_body.values.is_some())] {
+    let Iterate { delimiter, values, types, .. } = in_body;
+    for (name, is_in_body) in
+        [("delimiter", delimiter.is_some()), ("values", values.is_some()), ("types", types.is_some())]
+    {
         // The legacy routes have reported these parameters already.
         if is_in_body || (form == IterateForm::Plain && query.text(name)?.is_some()) {
             call.call.payload.note_ignored_parameter(name);
@@ -105,14 +112,15 @@ fn parse_page(query: &Query<'_>, in_body: Iterate, form: IterateForm, may_list_a
             (query.number_from_0("offset")?, query.number_from_0("limit")?)
         }
     };
-    let prefix = agree("prefix", query.text("prefix")?.map(str::to_owned), in_body.prefix)?.unwrap_or_default();
+    let prefix = bytes("prefix", in_body.prefix, in_body.prefix_base64)?;
+    let prefix = agree("prefix", query.bytes("prefix")?, prefix)?.unwrap_or_default();
     let offset = agree("offset", offset, in_body.offset)?.unwrap_or(0);
     let limit = agree("limit", limit, in_body.limit)?.unwrap_or(bounds::PAGE_KEYS_DEFAULT.into());
     let limit = u32::try_from(limit).unwrap_or(u32::MAX);
-    let after = agree("after", query.text("after")?.map(str::to_owned), in_body.after)?;
+    let after = agree("after", query.bytes("after")?, bytes("after", in_body.after, in_body.after_base64)?)?;
     let start = match after {
         Some(_) if offset != 0 => return Err(Error::invalid("Give `after` or `offset`, not both")),
-        Some(after) => PageStart::After(after.into_bytes()),
+        Some(after) => PageStart::After(after),
         None => PageStart::Offset(offset),
     };
     match form {
@@ -123,7 +131,7 @@ fn parse_page(query: &Query<'_>, in_body: Iterate, form: IterateForm, may_list_a
             .ok_or_else(|| Error::invalid(format!("Parameter `limit` must be 1 to {}", bounds::PAGE_KEYS_MAX))),
         IterateForm::LegacyArray | IterateForm::LegacyData => {
             let limit = if limit == 0 { bounds::PAGE_KEYS_DEFAULT } else { limit };
-            Ok(Page::unbounded(prefix.strip_suffix('*').unwrap_or(&prefix), start, limit))
+            Ok(Page::unbounded(prefix.strip_suffix(b"*").unwrap_or(&prefix), start, limit))
         }
     }
 }

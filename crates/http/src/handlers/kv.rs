@@ -15,13 +15,14 @@ use service::{
     Consistency, Location,
     admission::in_flight::{ScopeInFlight, count_answer},
 };
-use state::{api_keys::WhenFull, ids::Keyspace, kv::Key, query::Stored};
+use state::{api_keys::WhenFull, ids::Keyspace, kv::Key, outcome::Rejection, query::Stored};
 
 use super::many;
 use crate::{
     App, KnownCall,
     error::Error,
     request::{
+        bytes::bytes,
         precondition::{Precondition, entity_tag},
         query::{Query, agree},
     },
@@ -37,7 +38,7 @@ pub(crate) async fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<R
     // The query is dropped before the `await`, which keeps the future of every request small.
     let (key, consistency) = {
         let query = call.call.query()?;
-        (call.call.key(query.text("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
+        (call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
     };
     let found = find(&mut call, keyspace, consistency, &key).await?;
     match if_not_modified(&call, &found)? {
@@ -52,14 +53,24 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> 
     let text = call.call.text().await?;
     let has_body = !text.is_empty();
     let body: KeyOrKeys = if has_body { call.call.parse(text).await? } else { KeyOrKeys::default() };
-    let in_query = call.call.query()?.text("key")?.map(str::to_owned);
-    match (body.keys, body.key.is_some() || in_query.is_some()) {
+    let (in_query, in_body) = (call.call.query()?.bytes("key")?, bytes("key", body.key, body.key_base64)?);
+    let has_all_types = call.call.query()?.has_all_types(body.types.as_deref())?;
+    let keys = match (body.keys, body.keys_base64) {
+        (keys, None) => keys.map(|keys| keys.into_iter().map(String::into_bytes).collect()),
+        (None, Some(keys)) => Some(
+            keys.into_iter()
+                .filter_map(|key| bytes("keys", None::<String>, Some(key)).transpose())
+                .collect::<Result<_, _>>()?,
+        ),
+        (Some(_), Some(_)) => return Err(Error::invalid("Give `keys` or `keys_base64`, not both")),
+    };
+    match (keys, in_body.is_some() || in_query.is_some()) {
         (Some(_), true) => Err(Error::invalid("Give `key` or `keys`, not both")),
-        (Some(keys), false) => many::get(call, keyspace, consistency, keys).await,
+        (Some(keys), false) => many::get(call, keyspace, consistency, keys, has_all_types).await,
         (None, _) => {
             let missing = || if has_body { Error::missing_field("key") } else { missing_key() };
             let is_in_url = in_query.is_some();
-            let key = agree("key", in_query, body.key)?.ok_or_else(missing)?;
+            let key = agree("key", in_query, in_body)?.ok_or_else(missing)?;
             let key = call.call.key(key)?;
             let found = find(&mut call, keyspace, consistency, &key).await?;
             let unmodified = if is_in_url { if_not_modified(&call, &found)? } else { None };
@@ -74,7 +85,7 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> 
 /// `GET /{store}/raw`: returns the value's bytes without a JSON wrapper.
 pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let query = call.call.query()?;
-    let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
+    let key = call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?;
     let found = find(&mut call, keyspace, consistency(&query)?, &key).await?;
     // Parsed after the read, so that the future need not hold it.
     let precondition = Precondition::parse(call.call.headers)?;
@@ -145,6 +156,9 @@ async fn find(
         call.call.app.service.record_access(scope, key);
     }
     call.known.meter.count_lookups(1, 0);
+    if stored.is_collection() {
+        return Err(service::Error::Refused { rejection: Rejection::WrongType, keyspace, revision: None }.into());
+    }
     Ok(Found { stored, ttl_ms, staleness })
 }
 
@@ -191,9 +205,18 @@ pub(crate) struct KeyOrKeys {
     /// One key.
     #[serde(default, deserialize_with = "api::request::present")]
     key: Option<String>,
+    /// `key` in base64, for any bytes.
+    #[serde(default, deserialize_with = "api::request::present")]
+    key_base64: Option<String>,
     /// Several keys, which are read from one snapshot.
     #[serde(default, deserialize_with = "api::request::present")]
     keys: Option<Vec<String>>,
+    /// `keys` in base64, for any bytes.
+    #[serde(default, deserialize_with = "api::request::present")]
+    keys_base64: Option<Vec<String>>,
+    /// With several keys: `all` includes collections, and keys that are not UTF-8.
+    #[serde(default, deserialize_with = "api::request::present")]
+    types: Option<String>,
 }
 
 /// The 400 for a request without a key.

@@ -27,7 +27,7 @@ use crate::{
     error::Error,
     request::body::BodyBounds,
     response::{
-        entries::{ANSWER_BYTES_MAX, entry},
+        entries::{ANSWER_BYTES_MAX, add_left_out, entry},
         json::{json, written},
     },
 };
@@ -91,7 +91,8 @@ pub(super) async fn get(
     mut call: KnownCall<'_>,
     keyspace: Keyspace,
     consistency: Consistency,
-    keys: Vec<String>,
+    keys: Vec<Vec<u8>>,
+    has_all_types: bool,
 ) -> Result<Response, Error> {
     if !(1..=KEYS_MAX).contains(&keys.len()) {
         return Err(Error::invalid(format!("Field `keys` must hold 1 to {KEYS_MAX} keys")));
@@ -118,16 +119,20 @@ pub(super) async fn get(
     call.known.meter.count_lookups(hits as u64, (keys.len() - hits) as u64);
     let bytes = found.bytes;
     let write = move || {
-        let live = |stored: &Stored| !stored.has_expired(now_ms);
-        let entries = keys.iter().zip(found.stored);
-        let entries = entries
-            .map(|(key, stored)| stored.filter(live).map(|stored| entry(key.as_bytes(), &stored, now_ms)).transpose());
-        let entries = Entries::new(entries.collect::<Result<_, _>>()?);
-        Ok::<_, Error>(serde_json::to_vec(&entries).expect("a struct of text and numbers always serializes"))
+        let mut left_out = 0;
+        let entries = keys.iter().zip(found.stored).map(|(key, stored)| {
+            let stored = stored.filter(|stored| !stored.has_expired(now_ms))?;
+            let is_shown = has_all_types || stored.is_plain(key.as_bytes());
+            left_out += u64::from(!is_shown);
+            is_shown.then(|| entry(key.as_bytes(), &stored, now_ms, true))
+        });
+        let json = serde_json::to_vec(&Entries::new(entries.collect()));
+        (json.expect("a struct of text and numbers always serializes"), left_out)
     };
-    let json = app.long_texts.work(bytes, write).await?;
+    let (json, left_out) = app.long_texts.work(bytes, write).await;
     let mut response = written(count_answer(&app.service.in_flight.answer_bytes, call.scope_in_flight(), json)?);
     add_staleness(&mut response, staleness);
+    add_left_out(&mut response, left_out);
     Ok(response)
 }
 

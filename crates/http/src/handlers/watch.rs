@@ -16,10 +16,12 @@ use crate::{
 /// `GET /{store}/watch`.
 pub(crate) async fn watch(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let (app, query) = (call.call.app, call.call.query()?);
+    let has_all_types = query.has_all_types(None)?;
     let request = WatchRequest {
         caller: call.known.clone(),
         keyspace,
         filter: filter(&query)?,
+        has_all_types,
         start: start(&query, call.call.headers)?,
         watches_max: app.watches_max,
         deadline: call.call.deadline(),
@@ -29,6 +31,7 @@ pub(crate) async fn watch(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Res
         long_texts: app.long_texts.clone(),
         scope_in_flight: call.scope_in_flight(),
         has_values: query.truth("values")?.unwrap_or(true),
+        has_all_types,
     };
     match app.service.watch(request).await {
         Ok(watch) => Ok(events::respond(watch, encoder)),
@@ -38,7 +41,7 @@ pub(crate) async fn watch(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Res
 }
 
 fn filter(query: &Query<'_>) -> Result<Filter, Error> {
-    let prefix = query.text("prefix")?.unwrap_or_default().as_bytes();
+    let prefix = query.bytes("prefix")?.unwrap_or_default();
     match query.truth("exact")? {
         Some(true) if prefix.is_empty() => {
             Err(Error::invalid("Parameter `prefix` is missing or empty: with `exact=true` it is the key to watch"))

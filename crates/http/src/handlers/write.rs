@@ -15,6 +15,7 @@ use axum::{
     },
     response::Response,
 };
+use base64::Engine as _;
 use serde::de::DeserializeOwned;
 use service::{WriteError, WriteRequest, Written};
 use state::{
@@ -32,6 +33,7 @@ use crate::{
     error::Error,
     request::{
         body::BodyBounds,
+        bytes::{BASE64, bytes},
         idempotency,
         precondition::{Precondition, entity_tag},
         query::agree,
@@ -85,9 +87,10 @@ pub(crate) async fn delete(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resul
     let body = if has_body { call.call.parse::<Delete>(text).await? } else { Delete::default() };
     let mut fields = BatchWrite::from(body);
     let precondition = read_url(&mut call.call, &mut fields)?;
-    if fields.key.is_none() {
-        let in_query = call.call.query()?.text("key")?.map(str::to_owned);
-        fields.key = Some(in_query.ok_or_else(|| if has_body { Error::missing_field("key") } else { missing_key() })?);
+    if fields.key.is_none() && fields.key_base64.is_none() {
+        let in_query = call.call.query()?.bytes("key")?;
+        let key = in_query.ok_or_else(|| if has_body { Error::missing_field("key") } else { missing_key() })?;
+        fields.key_base64 = Some(BASE64.encode(key));
     }
     let write = fields::parse(&call.call, keyspace, Op::Delete, fields, precondition.clone())?;
     let written = write_one(&mut call, keyspace, write, false).await;
@@ -100,7 +103,7 @@ pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
         return Err(Error::invalid("A value is replaced as a whole: send it without Content-Range"));
     }
     let query = call.call.query()?;
-    let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
+    let key = call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?;
     let expiry = expiry(query.number("ttl_ms")?, query.truth("keep_ttl")?)?;
     let precondition = Precondition::parse(call.call.headers)?.map(Precondition::into_condition);
     let bounds = BodyBounds { bytes_max: call.call.app.service.bounds.value_bytes_max, ..call.call.app.body_bounds };
@@ -118,7 +121,7 @@ pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
 /// `DELETE /{store}/raw`.
 pub(crate) async fn delete_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let query = call.call.query()?;
-    let key = call.call.key(query.text("key")?.ok_or_else(missing_key)?)?;
+    let key = call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?;
     let precondition = Precondition::parse(call.call.headers)?.map(Precondition::into_condition);
     let write = Write::Delete { key, condition: precondition.clone().unwrap_or(Condition::Always) };
     let written = write_one(&mut call, keyspace, write, false).await;
@@ -133,8 +136,8 @@ fn read_url(call: &mut Call<'_>, fields: &mut BatchWrite) -> Result<Option<Condi
     if call.uri.query().is_some() {
         let query = call.query()?;
         fields::add_parameters(&query, fields)?;
-        if let Some(key) = query.text("key")? {
-            agree("key", Some(key), fields.key.as_deref())?;
+        if let Some(key) = query.bytes("key")? {
+            agree("key", Some(key), bytes("key", fields.key.as_deref(), fields.key_base64.as_deref())?)?;
             return Ok(Precondition::parse(call.headers)?.map(Precondition::into_condition));
         }
     }

@@ -69,6 +69,9 @@ impl<'a> RequestEvent<'a> {
     /// Counts a data request in its tenant's statistics.
     fn count_for_tenant(&self, code: Option<Reason>, took: Duration, body_bytes: u64, bytes_out: Option<u64>) {
         let Some(known) = self.caller.as_ref().filter(|_| self.class != Class::System) else { return };
+        if self.path.is_some_and(Path::takes_commands) && code.is_none_or(|code| code == Reason::CommandFailed) {
+            return;
+        }
         let bytes_in = body_bytes + self.parts.uri.query().map_or(0, str::len) as u64;
         known.meter.count_requests(1, took, bytes_in, bytes_out.unwrap_or(0));
         if let Some(refusal) = code.and_then(refusal) {

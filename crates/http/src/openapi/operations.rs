@@ -1,17 +1,17 @@
 //! The summary, the body and the responses of each operation.
 
-use api::{access, account, header, many, operating, request, response, stats, watch, write};
+use api::{access, account, header, many, operating, redis, request, response, stats, watch, write};
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
 use super::{Schemas, parameters::header_references};
 use crate::{
     handlers::kv::KeyOrKeys,
-    routes::{IterateForm, Operation},
+    routes::{CommandsForm, IterateForm, Operation},
 };
 
-const READ_HEADERS: [&str; 5] =
-    [header::REVISION, header::TTL_MS, header::STALENESS_MS, header::CACHE_GENERATION, "etag"];
+const READ_HEADERS: [&str; 6] =
+    [header::REVISION, header::LEFT_OUT, header::TTL_MS, header::STALENESS_MS, header::CACHE_GENERATION, "etag"];
 const WRITE_HEADERS: [&str; 3] = [header::REVISION, header::IDEMPOTENT_REPLAYED, header::CACHE_GENERATION];
 
 /// The parts of an operation's description that the routing table does not have.
@@ -102,7 +102,9 @@ impl Described<'_> {
 
     fn lists(self, form: IterateForm) -> Self {
         match form {
-            IterateForm::Plain => self.gives_either::<Vec<String>, many::Page>(),
+            IterateForm::Plain => {
+                Self { headers: &[header::LEFT_OUT], ..self }.gives_either::<Vec<String>, many::Page>()
+            }
             IterateForm::LegacyArray => self.gives::<Vec<String>>(),
             IterateForm::LegacyData => self.gives::<response::Keys>(),
         }
@@ -154,6 +156,15 @@ pub(super) fn describe(operation: Operation, schemas: &mut Schemas) -> Described
         IterateByBody(_, form) => {
             let listing = to("List keys, with the parameters in the body").may_take::<many::Iterate>().lists(form);
             if form == IterateForm::Plain { listing } else { listing.narrowed_to("LegacyIterate") }
+        }
+        Commands(_, CommandsForm::Single) => {
+            to("Execute a Redis command").takes::<Vec<redis::Argument>>().gives::<redis::Executed>()
+        }
+        Commands(_, form) => {
+            let is_atomic = form == CommandsForm::Transaction;
+            to(if is_atomic { "Execute Redis commands as one transaction" } else { "Execute Redis commands in order" })
+                .takes::<Vec<Vec<redis::Argument>>>()
+                .gives::<Vec<redis::Executed>>()
         }
         Limits => to("Get the caller's usage and limits").gives::<account::Limits>(),
         Stats => to("Get the caller's statistics").gives::<stats::OwnStats>(),

@@ -50,8 +50,18 @@ fn in_url(operation: Operation, name: &str) -> (String, Value) {
     let up_to = |max: u64| json!({"type": "integer", "minimum": 1, "maximum": max});
     let is_legacy = matches!(operation, Iterate(_, form) | IterateByBody(_, form) if form != IterateForm::Plain);
     let (prefix, schema, description) = match (name, operation) {
-        ("key", Get(_) | GetRaw(_) | PutRaw(_) | DeleteRaw(_)) => ("required_", filled, "The key"),
+        ("key", Get(_) | GetRaw(_) | PutRaw(_) | DeleteRaw(_)) => {
+            ("only_", filled, "The key. It is required, unless `key_base64` is given")
+        }
         ("key", _) => ("", filled, "The key. It must not contradict the body"),
+        ("key_base64" | "prefix_base64" | "after_base64", _) => (
+            "",
+            json!({"type": "string", "pattern": BASE64}),
+            "Replaces the parameter without `_base64`, for any bytes",
+        ),
+        ("types", _) => {
+            ("", json!({"type": "string", "enum": ["all"]}), "`all` includes collections, and keys that are not UTF-8")
+        }
         ("consistency", _) => (
             "",
             json!({"type": "string", "enum": ["linearizable", "stale"]}),
@@ -91,9 +101,7 @@ fn in_url(operation: Operation, name: &str) -> (String, Value) {
         ),
         _ => panic!("describe the parameter `{name}`"),
     };
-    let is_required = prefix == "required_";
-    let parameter =
-        json!({"name": name, "in": "query", "required": is_required, "description": description, "schema": schema});
+    let parameter = json!({"name": name, "in": "query", "description": description, "schema": schema});
     (format!("{prefix}{name}"), parameter)
 }
 
@@ -112,6 +120,7 @@ fn request_headers(operation: Operation) -> &'static [Header] {
         Set(_) | Delete(_) | Touch(_) | Bump | PutRaw(_) | DeleteRaw(_) => &[ONCE, IF, UNLESS],
         SetIfAbsent(_) | CompareAndSwap(_) | Batch(_) => &[ONCE],
         AliasCreate | AliasGrant | AdminCreate | AdminRotate | OperatorsCreate => &[ONCE],
+        Commands(..) => &[("Upstash-Encoding", "`base64` asks for the strings of the replies in base64", "^base64$")],
         Watch(_) => &[("Last-Event-ID", "The `id` of the last event that the client has received", "^[0-9]{0,19}$")],
         _ => &[],
     }
@@ -128,6 +137,7 @@ pub(super) fn response_headers() -> Map<String, Value> {
     let describe = |name: &str| match name {
         header::REQUEST_ID => ("string", "The request's id, which the node's log has too"),
         header::IGNORED_FIELDS => ("string", "The names of ignored fields and parameters"),
+        header::LEFT_OUT => ("integer", "The collections and binary keys that only `types=all` shows"),
         header::REVISION => ("integer", "For a write, the store's revision. For a get, the key's"),
         header::CACHE_GENERATION => ("integer", "Rises when the Cache was lost and has restarted empty"),
         header::STALENESS_MS => ("integer", "For a stale read, the time since the node heard from the leader"),

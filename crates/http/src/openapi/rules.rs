@@ -31,7 +31,7 @@ pub(super) fn restrict(mut schemas: Map<String, Value>) -> Map<String, Value> {
     }
     setnx["properties"]["keep_ttl"] = json!(false);
     let Value::Object(listed) = &mut legacy["properties"] else { unreachable!("it is a struct") };
-    listed.retain(|field, _| ["prefix", "after", "offset"].contains(&field.as_str()));
+    listed.retain(|field, _| ["prefix", "prefix_base64", "after", "after_base64", "offset"].contains(&field.as_str()));
     listed.insert("limit".to_owned(), json!({"type": "integer", "minimum": 0, "maximum": u64::MAX}));
     schemas.extend([("SetIfAbsent".to_owned(), setnx), ("LegacyIterate".to_owned(), legacy)]);
     // The fields that accept other names are described by their main one.
@@ -57,7 +57,10 @@ fn batch_write(schemas: &Map<String, Value>) -> Value {
         let mut write = schemas[body].clone();
         write["properties"].as_object_mut().unwrap().retain(|_, field| *field != false);
         write["properties"]["op"] = json!({"const": op});
-        let mut required = write["required"].as_array().cloned().unwrap_or_else(|| vec![json!("key")]);
+        if body == "Delete" {
+            write["allOf"] = json!([either("key")]);
+        }
+        let mut required = write["required"].as_array().cloned().unwrap_or_default();
         required.push(json!("op"));
         extend(&mut write, json!({"title": op, "required": required, "additionalProperties": false}));
         write.as_object_mut().unwrap().remove("description");
@@ -73,16 +76,19 @@ fn one_of(names: &[&str]) -> Value {
     json!({"oneOf": names.iter().map(|name| json!({"required": [name]})).collect::<Vec<_>>()})
 }
 
+fn either(field: &str) -> Value {
+    one_of(&[field, &format!("{field}_base64")])
+}
+
 fn required(body: &str) -> Value {
-    let either = |field: &str| one_of(&[field, &format!("{field}_base64")]);
     let filled = |field: &str| json!({"required": [field], "properties": {field: {"minItems": 1}}});
     match body {
-        "Set" => json!({"required": ["key"], "allOf": [either("value")]}),
-        "CompareAndSwap" => json!({"required": ["key"], "allOf": [either("old_value"), either("new_value")]}),
-        "Bump" => json!({"required": ["key", "value"]}),
-        "Touch" => json!({"required": ["key", "ttl_ms"]}),
+        "Set" => json!({"allOf": [either("key"), either("value")]}),
+        "CompareAndSwap" => json!({"allOf": [either("key"), either("old_value"), either("new_value")]}),
+        "Bump" => json!({"required": ["value"], "allOf": [either("key")]}),
+        "Touch" => json!({"required": ["ttl_ms"], "allOf": [either("key")]}),
         "Batch" => json!({"required": ["writes"]}),
-        "Clear" => json!({"required": ["prefix"]}),
+        "Clear" => either("prefix"),
         "WhichKey" | "Rotate" | "SetRights" => one_of(&["key", "key_uuid"]),
         "SetExpiry" => json!({"required": ["expires_at"], "allOf": [one_of(&["key", "key_uuid"])]}),
         "SetLimits" => one_of(&["api_key", "key_uuid"]),
@@ -100,6 +106,13 @@ fn range(body: &str, field: &str) -> Value {
         (_, "limit") => json!({"minimum": 1, "maximum": PAGE_KEYS_MAX}),
         (_, "writes") => json!({"minItems": 1, "maxItems": KEYS_MAX}),
         (_, "keys") => json!({"minItems": 1, "maxItems": KEYS_MAX, "items": {"type": "string", "minLength": 1}}),
+        (_, "keys_base64") => {
+            json!({"minItems": 1, "maxItems": KEYS_MAX, "items": {"type": "string", "minLength": 1, "pattern": BASE64}})
+        }
+        (_, "key_base64") | ("Clear", "prefix_base64") => {
+            json!({"minLength": 1, "contentEncoding": "base64", "pattern": BASE64})
+        }
+        (_, "types") => json!({"enum": ["all"]}),
         (_, "expires_at") => json!({"format": "date-time"}),
         (_, "node") => json!({"pattern": "^[0-9a-f]{16}$"}),
         (_, "key" | "delimiter") | ("Clear", "prefix") => json!({"minLength": 1}),

@@ -84,28 +84,42 @@ fn letters(name: &str) -> impl Iterator<Item = u8> {
 /// The parameters that an operation's handler reads.
 pub(crate) fn known(operation: Operation) -> &'static [&'static str] {
     match operation {
-        Operation::Get(_) | Operation::GetByBody(_) | Operation::GetRaw(_) => &["key", "consistency"],
+        Operation::GetByBody(_) => &["key", "key_base64", "consistency", "types"],
+        Operation::Get(_) | Operation::GetRaw(_) => &["key", "key_base64", "consistency"],
         Operation::Set(_) | Operation::SetIfAbsent(_) => {
-            &["key", "ttl_ms", "keep_ttl", "if_revision", "if_value", "if_value_base64"]
+            &["key", "key_base64", "ttl_ms", "keep_ttl", "if_revision", "if_value", "if_value_base64"]
         }
-        Operation::CompareAndSwap(_) => &["key", "ttl_ms", "keep_ttl", "old_value", "old_value_base64"],
-        Operation::Touch(_) | Operation::Bump => &["key", "ttl_ms", "if_revision", "if_value", "if_value_base64"],
-        Operation::Delete(_) => &["key", "if_revision", "if_value", "if_value_base64"],
-        Operation::PutRaw(_) => &["key", "ttl_ms", "keep_ttl"],
-        Operation::DeleteRaw(_) => &["key"],
-        Operation::Watch(_) => &["prefix", "exact", "values", "snapshot", "after"],
+        Operation::CompareAndSwap(_) => &["key", "key_base64", "ttl_ms", "keep_ttl", "old_value", "old_value_base64"],
+        Operation::Touch(_) | Operation::Bump => {
+            &["key", "key_base64", "ttl_ms", "if_revision", "if_value", "if_value_base64"]
+        }
+        Operation::Delete(_) => &["key", "key_base64", "if_revision", "if_value", "if_value_base64"],
+        Operation::PutRaw(_) => &["key", "key_base64", "ttl_ms", "keep_ttl"],
+        Operation::DeleteRaw(_) => &["key", "key_base64"],
+        Operation::Watch(_) => &["prefix", "prefix_base64", "exact", "values", "snapshot", "after", "types"],
         Operation::Clear(_) => &["up_to_revision"],
         Operation::Iterate(_, form) | Operation::IterateByBody(_, form) => match form {
-            IterateForm::Plain => {
-                &["prefix", "offset", "limit", "after", "consistency", "entries", "delimiter", "values"]
-            }
+            IterateForm::Plain => &[
+                "prefix",
+                "prefix_base64",
+                "offset",
+                "limit",
+                "after",
+                "after_base64",
+                "consistency",
+                "entries",
+                "delimiter",
+                "values",
+                "types",
+            ],
             IterateForm::LegacyArray | IterateForm::LegacyData => {
-                &["prefix", "offset", "limit", "after", "consistency"]
+                &["prefix", "prefix_base64", "offset", "limit", "after", "after_base64", "consistency"]
             }
         },
         Operation::Stats => &["minutes"],
         Operation::AdminStats => &["minutes", "limit", "key_uuid"],
         Operation::Batch(_)
+        | Operation::Commands(..)
         | Operation::Limits
         | Operation::Ping
         | Operation::AliasCreate

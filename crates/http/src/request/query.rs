@@ -2,9 +2,13 @@
 
 use std::{borrow::Cow, str::FromStr};
 
+use base64::Engine as _;
 use percent_encoding::percent_decode_str;
 
-use crate::{error::Error, request::json::expected_number};
+use crate::{
+    error::Error,
+    request::{bytes::BASE64, json::expected_number},
+};
 
 /// A request's parameters, decoded. [`parameters::check`](super::parameters::check) deals with unknown ones.
 #[derive(Debug, Default)]
@@ -40,6 +44,38 @@ impl<'a> Query<'a> {
         match values.next() {
             Some(_) => Err(Error::invalid(format!("Parameter `{name}` is given twice"))),
             None => Ok(value),
+        }
+    }
+
+    /// The bytes of the parameter `name`, or of its form `name_base64`, when one is there.
+    ///
+    /// # Errors
+    /// 400 when they are there twice, or the base64 is invalid.
+    pub(crate) fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>, Error> {
+        let mut forms = self.pairs.iter().filter_map(|(found, value)| match found.strip_prefix(name)? {
+            "" => Some((false, value)),
+            "_base64" => Some((true, value)),
+            _ => None,
+        });
+        match (forms.next(), forms.next()) {
+            (None, _) => Ok(None),
+            (Some((false, text)), None) => Ok(Some(text.as_bytes().to_vec())),
+            (Some((true, base64)), None) => BASE64.decode(&**base64).map(Some).map_err(|_| {
+                Error::invalid(format!("Parameter `{name}_base64` must be base64, with each + written as %2B"))
+            }),
+            (Some(_), Some(_)) => Err(Error::invalid(format!("Parameter `{name}` is given twice"))),
+        }
+    }
+
+    /// Whether `types=all` is given, here or as `in_body`.
+    ///
+    /// # Errors
+    /// 400 for any other value.
+    pub(crate) fn has_all_types(&self, in_body: Option<&str>) -> Result<bool, Error> {
+        match agree("types", self.text("types")?, in_body)? {
+            None => Ok(false),
+            Some("all") => Ok(true),
+            Some(_) => Err(Error::invalid("Parameter `types` must be `all`, or left out")),
         }
     }
 

@@ -1,11 +1,15 @@
 //! Encodes entries as JSON: keys with their values, revisions and times to live.
 
-use api::many::{Entry, Page};
+use api::{
+    header,
+    many::{Entry, Page},
+};
 use axum::response::Response;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use consensus::env;
 use service::{AnyReader, admission::in_flight::count_answer};
 use state::{
+    collection::Summary,
     ids::{Keyspace, ScopeId},
     kv::{self, PageStart},
     query::Stored,
@@ -17,14 +21,34 @@ use crate::{KnownCall, error::Error};
 /// The most bytes of keys and values that one answer has.
 pub(crate) const ANSWER_BYTES_MAX: usize = 16 << 20;
 
-/// Builds the entry of a key. A value that is not UTF-8 is encoded in base64.
-pub(crate) fn entry(key: &[u8], stored: &Stored, now_ms: u64) -> Result<Entry, Error> {
-    let mut entry = Entry::new(key_text(key)?, stored.revision(), stored.ttl_ms(now_ms));
-    match std::str::from_utf8(stored.value()) {
-        Ok(text) => entry.value = Some(text.to_owned()),
-        Err(_) => entry.value_base64 = Some(STANDARD.encode(stored.value())),
+/// Returns bytes as text if they are UTF-8, and otherwise in base64.
+fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(STANDARD.encode(bytes))),
     }
-    Ok(entry)
+}
+
+/// Builds the entry of a key. Without `has_value` it has the value's size instead.
+pub(crate) fn entry(key: &[u8], stored: &Stored, now_ms: u64, has_value: bool) -> Entry {
+    let (key, key_base64) = text_or_base64(key);
+    let mut entry = Entry::new(key.unwrap_or_default(), stored.revision(), stored.ttl_ms(now_ms));
+    entry.key_base64 = key_base64;
+    match stored.summary() {
+        Some(Summary { kind, length, bytes }) => {
+            (entry.kind, entry.length, entry.size) = (Some(kind.name().to_owned()), Some(length), Some(bytes));
+        }
+        None if has_value => (entry.value, entry.value_base64) = text_or_base64(stored.value()),
+        None => entry.size = Some(stored.value().len() as u64),
+    }
+    entry
+}
+
+/// Reports how many keys a response leaves out because the request lacks `types=all`.
+pub(crate) fn add_left_out(response: &mut Response, count: u64) {
+    if count > 0 {
+        response.headers_mut().insert(header::LEFT_OUT, count.into());
+    }
 }
 
 /// The options of a page of entries.
@@ -33,6 +57,8 @@ pub(crate) struct Shape {
     pub(crate) delimiter: Option<String>,
     /// Whether entries have their values, or only the sizes.
     pub(crate) has_values: bool,
+    /// Whether the page includes collections, and keys that are not UTF-8.
+    pub(crate) has_all_types: bool,
 }
 
 impl Shape {
@@ -56,19 +82,29 @@ pub(crate) async fn respond(
     let permit = service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
     let now_ms = service.now_ms(keyspace)?;
     let read = move || {
-        let page = read_page(&reader, scope, &page, &shape, now_ms)?;
-        Ok::<_, Error>(serde_json::to_vec(&page).expect("a struct of text and numbers always serializes"))
+        let (page, left_out) = read_page(&reader, scope, &page, &shape, now_ms)?;
+        Ok::<_, Error>((serde_json::to_vec(&page).expect("a struct of text and numbers always serializes"), left_out))
     };
-    let json = env::blocking(&*service.env, read).await?;
+    let (json, left_out) = env::blocking(&*service.env, read).await?;
     drop(permit);
-    Ok(written(count_answer(&service.in_flight.answer_bytes, call.scope_in_flight(), json)?))
+    let mut response = written(count_answer(&service.in_flight.answer_bytes, call.scope_in_flight(), json)?);
+    add_left_out(&mut response, left_out);
+    Ok(response)
 }
 
-/// Reads one key of each folder, and then seeks past the folder.
-fn read_page(reader: &AnyReader, scope: ScopeId, page: &kv::Page, shape: &Shape, now_ms: u64) -> Result<Page, Error> {
+/// Returns the page, and the number of keys that it leaves out. Reads one key of each folder, and then seeks past the
+/// folder.
+fn read_page(
+    reader: &AnyReader,
+    scope: ScopeId,
+    page: &kv::Page,
+    shape: &Shape,
+    now_ms: u64,
+) -> Result<(Page, u64), Error> {
     // Only a time that is in the log may hide a key, because the next leader's clock may be slightly behind.
     let logged_ms = reader.time_ms()?;
-    let (mut found, mut bytes, mut has_more) = (Page::default(), 0, false);
+    let (mut found, mut items, mut bytes, mut has_more) = (Page::default(), 0, 0, false);
+    let (mut last, mut left_out, mut left_out_before_last) = (Vec::new(), 0, 0);
     let past_folder = |key: &[u8]| shape.folder(page.prefix(), key).map(|folder| PageStart::AfterPrefix(folder.into()));
     let after_folder = if let PageStart::After(after) = page.start() { past_folder(after) } else { None };
     let mut next_start = after_folder.or_else(|| Some(page.start().clone()));
@@ -77,36 +113,33 @@ fn read_page(reader: &AnyReader, scope: ScopeId, page: &kv::Page, shape: &Shape,
             if stored.has_expired(logged_ms) {
                 return Ok::<_, Error>(true);
             }
+            if !shape.has_all_types && !stored.is_plain(key) {
+                left_out += 1;
+                return Ok(true);
+            }
             // Values count even if they are not returned, because they are read.
             bytes += key.len() + stored.value().len();
-            let items = found.entries.len() + found.folders.len();
-            has_more = items >= page.limit() as usize || (bytes > ANSWER_BYTES_MAX && items > 0);
+            has_more = items >= page.limit() || (bytes > ANSWER_BYTES_MAX && items > 0);
             if has_more {
                 return Ok(false);
             }
-            let now_ms = now_ms.max(logged_ms);
-            match shape.folder(page.prefix(), key) {
-                Some(folder) => found.folders.push(key_text(folder)?),
-                None if shape.has_values => found.entries.push(entry(key, &stored, now_ms)?),
-                None => found.entries.push(sized_entry(key, &stored, now_ms)?),
+            let folder = shape.folder(page.prefix(), key);
+            match folder.map(text_or_base64) {
+                Some((text, base64)) => {
+                    found.folders.extend(text);
+                    found.folders_base64.extend(base64);
+                }
+                None => found.entries.push(entry(key, &stored, now_ms.max(logged_ms), shape.has_values)),
             }
-            next_start = past_folder(key);
+            folder.unwrap_or(key).clone_into(&mut last);
+            (items, left_out_before_last, next_start) = (items + 1, left_out, past_folder(key));
             Ok(next_start.is_none())
         })?;
     }
-    // The cursor is a key, not an offset, so keys that expire between two pages do not shift the next page.
-    let last = found.entries.last().map(|entry| &entry.key).max(found.folders.last());
-    found.next = last.filter(|_| has_more).cloned();
-    Ok(found)
-}
-
-fn sized_entry(key: &[u8], stored: &Stored, now_ms: u64) -> Result<Entry, Error> {
-    let mut entry = Entry::new(key_text(key)?, stored.revision(), stored.ttl_ms(now_ms));
-    entry.size = Some(stored.value().len() as u64);
-    Ok(entry)
-}
-
-fn key_text(key: &[u8]) -> Result<String, Error> {
-    let text = String::from_utf8(key.to_vec());
-    text.map_err(|_| service::Error::Internal("a stored key is not UTF-8".to_owned()).into())
+    if has_more {
+        // The cursor is a key, not an offset, so keys that expire between two pages do not shift the next page.
+        (found.next, found.next_base64) = text_or_base64(&last);
+        left_out = left_out_before_last;
+    }
+    Ok((found, left_out))
 }

@@ -20,14 +20,17 @@ use service::{
     admission::in_flight::{AnswerReservation, SMALL_ANSWER_BYTES, ScopeInFlight, reserve_answer},
     watch::{Watch, WatchEvent},
 };
-use state::changes::{Effect, Removal};
+use state::{
+    changes::{Effect, Removal},
+    collection::Summary,
+};
 use tokio::time::{Instant, sleep};
 
 use super::Endless;
 use crate::long_texts::{LongTexts, json_bytes};
 
 /// The most bytes of an event, apart from its key and value.
-const FRAMING_BYTES_MAX: usize = 176;
+const FRAMING_BYTES_MAX: usize = 224;
 /// The pause before a stream asks the pool of response bytes again.
 const RESERVE_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -54,13 +57,15 @@ pub(crate) struct Encoder {
     pub(crate) scope_in_flight: Option<Arc<ScopeInFlight>>,
     /// Whether events carry their values.
     pub(crate) has_values: bool,
+    /// Whether the stream includes collections. Otherwise a value that becomes one is deleted.
+    pub(crate) has_all_types: bool,
 }
 
 impl Encoder {
     /// Encodes events as one chunk. Returns `None` if the node stays overloaded. The stream then ends, and the client
     /// resumes before these events.
     async fn encode(&self, events: Vec<WatchEvent>) -> Option<Bytes> {
-        let chunk = Chunk { events, has_values: self.has_values };
+        let chunk = Chunk { events, has_values: self.has_values, has_all_types: self.has_all_types };
         let raw_bytes = chunk.bytes_by(<[u8]>::len);
         if !LongTexts::is_long(raw_bytes)
             && let bytes @ ..=SMALL_ANSWER_BYTES = chunk.bytes_by(encoded_bytes)
@@ -96,11 +101,15 @@ impl Encoder {
 struct Chunk {
     events: Vec<WatchEvent>,
     has_values: bool,
+    has_all_types: bool,
 }
 
 impl Chunk {
     fn frames(&self) -> impl Iterator<Item = Frame<'_>> {
-        self.events.iter().map(Frame::of).map(|frame| Frame { value: frame.value.filter(|_| self.has_values), ..frame })
+        self.events.iter().map(Frame::of).map(|frame| match frame.collection {
+            Some(_) if !self.has_all_types => Frame { name: "delete", collection: None, ttl_ms: None, ..frame },
+            _ => Frame { value: frame.value.filter(|_| self.has_values), ..frame },
+        })
     }
 
     /// An upper bound of the chunk's length, if each key and value takes `measure` bytes.
@@ -136,6 +145,7 @@ struct Frame<'a> {
     name: &'static str,
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
+    collection: Option<Summary>,
     revision: Option<u64>,
     ttl_ms: Option<u64>,
     reason: Option<&'static str>,
@@ -147,20 +157,23 @@ impl<'a> Frame<'a> {
         let bare = |name, id| Self { id, name, ..Self::default() };
         match *event {
             WatchEvent::Entry { ref key, ref stored, ttl_ms } => {
-                let (value, revision) = (Some(stored.value()), Some(stored.revision()));
-                Self { key: Some(key), value, revision, ttl_ms, ..bare("entry", Id::Empty) }
+                let (collection, revision) = (stored.summary(), Some(stored.revision()));
+                let value = collection.is_none().then(|| stored.value());
+                Self { key: Some(key), value, collection, revision, ttl_ms, ..bare("entry", Id::Empty) }
             }
             WatchEvent::Live(revision) => Self { revision: Some(revision), ..bare("live", Id::Revision(revision)) },
             WatchEvent::Change { event: Event { ref change, id, more }, ttl_ms } => {
                 let (name, value, reason) = match &change.effect {
                     Effect::Set { value, .. } => ("set", Some(value.as_bytes()), None),
+                    Effect::Edit { .. } => ("set", None, None),
                     Effect::Touch { .. } => ("touch", None, None),
                     Effect::Delete(Removal::Requested) => ("delete", None, None),
                     Effect::Delete(Removal::Expired) => ("delete", None, Some("expired")),
                     Effect::Delete(Removal::Evicted) => ("delete", None, Some("evicted")),
                 };
                 let (key, revision) = (Some(change.key.as_bytes()), Some(change.revision));
-                Self { id: Id::Revision(id), name, key, value, revision, ttl_ms, reason, more }
+                let collection = if let Effect::Edit { summary, .. } = change.effect { Some(summary) } else { None };
+                Self { id: Id::Revision(id), name, key, value, collection, revision, ttl_ms, reason, more }
             }
             WatchEvent::Alive(revision) => bare("alive", revision.map_or(Id::Absent, Id::Revision)),
             WatchEvent::Reset => bare("reset", Id::Empty),
@@ -177,9 +190,10 @@ impl<'a> Frame<'a> {
         write!(text, "event: {}\ndata: ", self.name)?;
         let ((key, key_base64), (value, value_base64)) = (text_or_base64(self.key), text_or_base64(self.value));
         let Self { revision, ttl_ms, reason, more, .. } = self;
+        let (r#type, length) = self.collection.map(|summary| (summary.kind.name(), summary.length)).unzip();
         serde_json::to_writer(
             &mut *text,
-            &Data { key, key_base64, value, value_base64, revision, ttl_ms, reason, more },
+            &Data { key, key_base64, value, value_base64, r#type, length, revision, ttl_ms, reason, more },
         )?;
         text.write_all(b"\n\n")
     }
@@ -196,6 +210,10 @@ struct Data<'a> {
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    r#type: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    length: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -230,6 +248,7 @@ mod tests {
             name: "entry",
             key: bytes,
             value: bytes,
+            collection: Some(Summary { kind: state::collection::Kind::List, length: u64::MAX, bytes: 0 }),
             revision: number,
             ttl_ms: number,
             reason: None,

@@ -22,7 +22,11 @@ use service::{
     AnyReader,
     admission::in_flight::{Pool, ScopeInFlight, count_answer},
 };
-use state::{bounds, ids::ScopeId, kv::Page};
+use state::{
+    bounds,
+    ids::ScopeId,
+    kv::{Page, PageStart},
+};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout_at},
@@ -147,15 +151,25 @@ fn write(
     let mut json = open.to_vec();
     let mut first = true;
     let mut refused = None;
-    let read = request.reader.visit_keys(request.scope, &request.page, |key| {
-        if !length.takes(key) {
+    // Keys that are not UTF-8 count neither for the offset nor for the limit.
+    let (start, mut skipped) = match request.page.start() {
+        PageStart::Offset(offset) => (PageStart::Offset(0), *offset),
+        start => (start.clone(), 0),
+    };
+    let all = Page::unbounded(request.page.prefix(), start, u32::MAX);
+    let read = request.reader.visit_keys(request.scope, &all, |key| {
+        if length.keys >= request.page.limit() as usize {
+            return false;
+        }
+        let Ok(key) = str::from_utf8(key) else { return true };
+        if skipped > 0 {
+            skipped -= 1;
+            return true;
+        }
+        if !length.takes(key.as_bytes()) {
             refused = Some(Error::invalid("The keys are too long for one page: give a smaller `limit`"));
             return false;
         }
-        let Ok(key) = std::str::from_utf8(key) else {
-            refused = Some(service::Error::Internal("a stored key is not UTF-8".to_owned()).into());
-            return false;
-        };
         if !std::mem::take(&mut first) {
             json.push(b',');
         }

@@ -1,0 +1,142 @@
+//! One line of an export: a key with its value, or with members of its collection.
+
+use std::time::Duration;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use insidb_client::Value;
+use serde::{Deserialize, Serialize};
+
+use super::unix_ms;
+
+/// A key in the JSON Lines format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Record {
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) key: String,
+    /// The key in base64, if it is not text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) value: Option<String>,
+    /// The value in base64, if it is not text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) value_base64: Option<String>,
+    /// The type of a collection, which has members instead of a value.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub(crate) kind: Option<Type>,
+    /// Whether the members are added to those of the line before.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) continues: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) members: Option<Vec<Member>>,
+    /// In milliseconds since the Unix epoch; none: it never expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_at_ms: Option<u64>,
+}
+
+/// The type of a collection, as Redis names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Type {
+    Hash,
+    Set,
+    Zset,
+    List,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "a member must be a string, or an array of two strings")]
+pub(crate) enum Member {
+    /// A field and its value, or a member and its score.
+    Pair(Text, Text),
+    /// A member of a set, or an element of a list.
+    One(Text),
+}
+
+/// Bytes, as a string where they are UTF-8.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Text {
+    Text(String),
+    Bytes { base64: String },
+}
+
+impl Text {
+    pub(crate) fn new(bytes: &[u8]) -> Self {
+        str::from_utf8(bytes)
+            .map_or_else(|_| Self::Bytes { base64: STANDARD.encode(bytes) }, |text| Self::Text(text.to_owned()))
+    }
+
+    pub(crate) fn value(&self) -> Result<Value, String> {
+        match self {
+            Self::Text(text) => Ok(text.as_str().into()),
+            Self::Bytes { base64 } => decode("base64", base64),
+        }
+    }
+
+    fn len(&self) -> usize {
+        let (Self::Text(text) | Self::Bytes { base64: text }) = self;
+        text.len()
+    }
+}
+
+fn decode(field: &str, base64: &str) -> Result<Value, String> {
+    STANDARD.decode(base64).map(Value::from).map_err(|error| format!("`{field}` is not valid base64: {error}"))
+}
+
+impl Record {
+    /// A record without content.
+    pub(crate) fn new(key: &[u8], expires_at_ms: Option<u64>) -> Self {
+        match Text::new(key) {
+            Text::Text(key) => Self { key, expires_at_ms, ..Self::default() },
+            Text::Bytes { base64 } => Self { key_base64: Some(base64), expires_at_ms, ..Self::default() },
+        }
+    }
+
+    pub(crate) fn with_value(self, value: &[u8]) -> Self {
+        match Text::new(value) {
+            Text::Text(text) => Self { value: Some(text), ..self },
+            Text::Bytes { base64 } => Self { value_base64: Some(base64), ..self },
+        }
+    }
+
+    pub(crate) fn key(&self) -> Result<Value, String> {
+        match &self.key_base64 {
+            None => Ok(self.key.as_str().into()),
+            Some(base64) if self.key.is_empty() => decode("key_base64", base64),
+            Some(_) => Err("only one of `key` and `key_base64` may be given".to_owned()),
+        }
+    }
+
+    pub(crate) fn value(&self) -> Result<Value, String> {
+        match (&self.value, &self.value_base64) {
+            (Some(text), None) => Ok(text.as_str().into()),
+            (None, Some(base64)) => decode("value_base64", base64),
+            _ => Err("exactly one of `value` and `value_base64` must be given".to_owned()),
+        }
+    }
+
+    /// Whether the record has any field of a collection.
+    pub(crate) fn is_collection(&self) -> bool {
+        self.kind.is_some() || self.members.is_some() || self.continues
+    }
+
+    /// The length of its texts, which is about the size of its request.
+    pub(crate) fn bytes(&self) -> usize {
+        let member = |member: &Member| match member {
+            Member::Pair(name, value) => name.len() + value.len() + 16,
+            Member::One(name) => name.len() + 16,
+        };
+        let texts = [&self.key_base64, &self.value, &self.value_base64].into_iter().flatten();
+        self.key.len()
+            + texts.map(String::len).sum::<usize>()
+            + self.members.iter().flatten().map(member).sum::<usize>()
+    }
+
+    /// The remaining time to live. `None` if the record has expired, and `Some(None)` if it never expires.
+    pub(crate) fn ttl(&self) -> Option<Option<Duration>> {
+        let Some(at_ms) = self.expires_at_ms else { return Some(None) };
+        at_ms.checked_sub(unix_ms()).filter(|left_ms| *left_ms > 0).map(|left_ms| Some(Duration::from_millis(left_ms)))
+    }
+}
