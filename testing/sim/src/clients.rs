@@ -23,6 +23,7 @@ use crate::{
 
 mod again;
 mod expiries;
+pub(crate) mod queues;
 mod redis;
 mod rotation;
 
@@ -126,11 +127,13 @@ enum Pending {
     Waited,
     /// A pipeline of a Redis client.
     Redis(redis::Sent),
+    /// A request to the collections.
+    Queue(queues::Sent),
 }
 
 impl Pending {
     fn timeout_ns(&self) -> u64 {
-        if matches!(self, Self::Redis(_)) { redis::TIMEOUT_NS } else { TIMEOUT_NS }
+        if matches!(self, Self::Redis(_) | Self::Queue(_)) { redis::TIMEOUT_NS } else { TIMEOUT_NS }
     }
 }
 
@@ -144,6 +147,7 @@ pub(crate) struct Clients {
     /// seed.
     twins: Random,
     pub(crate) redis: redis::Clients,
+    pub(crate) queues: queues::Queues,
     trace: Trace,
     root_key: String,
     pub(crate) tenants: Vec<Tenant>,
@@ -211,6 +215,7 @@ impl Clients {
             nodes,
             twins: random.fork("twins"),
             redis: redis::Clients::new(random.fork("redis")),
+            queues: queues::Queues::new(random.fork("queues")),
             random,
             trace,
             root_key: root_key.to_owned(),
@@ -254,9 +259,8 @@ impl Clients {
     }
 
     /// Sends a tenant's request. [`Clients::take_answer`] returns the response later.
-    pub(crate) fn ask(&mut self, now: u64, to: Place, tenant: usize, call: (Method, &str, Option<Value>)) -> u64 {
-        let key = self.tenants[tenant].key.clone();
-        self.send(now, to, &key, call, Pending::Waited)
+    pub(crate) fn ask(&mut self, now: u64, to: Place, key: &str, call: (Method, &str, Option<Value>)) -> u64 {
+        self.send(now, to, key, call, Pending::Waited)
     }
 
     /// Takes the response to request `id`. `None` if it is still pending, and `Some(None)` if the connection broke or
@@ -286,6 +290,7 @@ impl Clients {
         }
         if asks {
             self.send_pipelines(now);
+            self.use_queues(now);
         }
     }
 
@@ -430,6 +435,7 @@ impl Clients {
             }
             Pending::Rotation(step) => self.continue_rotation(now, step, answer),
             Pending::Redis(sent) => self.finish_pipeline(now, sent, answer),
+            Pending::Queue(sent) => self.finish_queue_request(now, sent, answer),
             Pending::Ignored => {}
             Pending::Limits { tenant, quota } => self.tenants[tenant].quota_changed(now, quota, answer.as_ref()),
             Pending::Deletion { tenant } => {

@@ -32,6 +32,9 @@ pub enum Invariant {
     Quota,
     /// All nodes return the same data, usage matches a recount, and a listing has exactly the keys that exist.
     Contents,
+    /// Each acknowledged element of a list is still there, was delivered once, or is explained by a pop of unknown
+    /// outcome. The usage of collections matches a recount.
+    Collections,
     /// No response reveals another tenant's keys or a deleted tenant's keys, or shows usage above a quota.
     Answers,
     /// Each watcher gets each committed change of its keys once and in order, or a reset. Each subscriber gets a

@@ -208,6 +208,7 @@ impl World {
         for _ in 0..3 {
             self.make_tenant()?;
         }
+        self.make_queues_tenant()?;
         let until = self.now_ns + u64::try_from(options.duration.as_nanos()).expect("not for centuries");
         let mut nemesis = Nemesis::new(self.random.fork("nemesis"), &options.faults, self.now_ns, until);
         let (root_key, random) = (server::embed::root_key(SECRET), self.random.fork("streams"));
@@ -228,6 +229,7 @@ impl World {
             self.tick(false)?;
         }
         self.check_contents()?;
+        self.check_queues()?;
         self.clients.note_expiries(&self.clocks_asked_ns);
         let linearizable = self.clients.history.check();
         linearizable.map_err(|fault| Violation { invariant: Invariant::Linearizable, detail: fault.to_string() })?;

@@ -6,6 +6,7 @@
 
 mod backup;
 mod bucket;
+mod collections;
 mod compat;
 mod configuration;
 mod dev_cluster;

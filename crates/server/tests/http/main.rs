@@ -5,6 +5,7 @@
 
 mod alias_names;
 mod bounds;
+mod collections;
 mod concurrency;
 mod console;
 mod cors;

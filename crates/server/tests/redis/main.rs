@@ -6,13 +6,14 @@
 mod bounds;
 mod callers;
 mod clients;
+mod collections;
 mod databases;
 mod deletes;
+mod differential;
 mod errors;
 mod eviction;
 mod info;
 mod load;
-mod lua;
 mod pubsub;
 mod rights;
 mod scan;

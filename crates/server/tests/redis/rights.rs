@@ -64,12 +64,25 @@ const HTTP: &[(Access, &str, &str, &str)] = &[
 
 const REDIS_READS: &str = "get @, strlen @, getrange @ 0 1, mget config/a @, exists config/a @, touch @, type @, \
     memory usage @, ttl @, pttl @, expiretime @, pexpiretime @, keys @*, scan 0 match @*, keys *, scan 0, keys [cs]*, \
-    dbsize, randomkey, watch @";
+    dbsize, randomkey, watch @, \
+    object encoding @, getbit @ 0, bitcount @, bitfield_ro @, hget @ a, hmget @ a, hgetall @, hkeys @, hvals @, \
+    hexists @ a, hlen @, hstrlen @ a, hrandfield @, hscan @ 0, smembers @, sismember @ a, smismember @ a, scard @, \
+    srandmember @, sscan @ 0, sunion config/a @, sinter config/a @, sdiff config/a @, zscore @ a, zmscore @ a, \
+    zcard @, zrank @ a, zrevrank @ a, zrandmember @, zscan @ 0, zcount @ 0 1, zlexcount @ - +, zrange @ 0 1, \
+    zrevrange @ 0 1, zrangebyscore @ 0 1, zrevrangebyscore @ 1 0, zrangebylex @ - +, zrevrangebylex @ + -, llen @, \
+    lrange @ 0 1, lindex @ 0, lpos @ a";
 const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 99 2, psetex @ 99999 2, getset @ 2, getdel @, \
     getex @ ex 99, append @ 2, setrange @ 0 2, delex @, delifeq @ 1, incr @, decr @, incrby @ 2, decrby @ 2, \
     incrbyfloat @ 2, mset jobs/b 2 @ 2, msetnx jobs/c 2 @ 2, del @, del jobs/a @, unlink @, rename @ jobs/b, \
     rename jobs/a @, renamenx @ jobs/d, copy config/a @ replace, expire @ 99, pexpire @ 99999, expireat @ 1, \
-    pexpireat @ 1, persist @, flushdb, publish @ 2";
+    pexpireat @ 1, persist @, flushdb, publish @ 2, \
+    setbit @ 0 1, bitfield @ set u1 0 1, hset @ a 1, hmset @ a 1, hsetnx @ a 1, hdel @ a, hincrby @ a 1, \
+    hincrbyfloat @ a 1, sadd @ a, srem @ a, spop @, smove jobs/a @ a, sunionstore @ jobs/a, sinterstore @ jobs/a, \
+    sdiffstore @ jobs/a, zadd @ 1 a, zincrby @ 1 a, zrem @ a, zpopmin @, zpopmax @, bzpopmin @ 0.01, bzpopmax @ \
+    0.01, zrangestore @ jobs/a 0 1, zremrangebyrank @ 0 1, zremrangebyscore @ 0 1, zremrangebylex @ - +, \
+    zunionstore @ 1 jobs/a, zinterstore @ 1 jobs/a, lpush @ a, rpush @ a, lpushx @ a, rpushx @ a, lpop @, rpop @, \
+    lset @ 0 a, linsert @ before a b, lrem @ 0 a, ltrim @ 0 1, rpoplpush jobs/a @, lmove @ jobs/a left left, blpop \
+    @ 0.01, brpop jobs/a @ 0.01, brpoplpush @ jobs/a 0.01, blmove jobs/a @ left left 0.01";
 /// These cannot run in a script, and `pubsub.rs` tests their rights.
 const REDIS_CHANNELS: &str = "subscribe, psubscribe, unsubscribe, punsubscribe, pubsub";
 /// These touch no key by themselves.

@@ -21,6 +21,8 @@ mod replies;
 
 /// A client's timeout. A node replies within a second.
 pub(super) const TIMEOUT_NS: u64 = 1_500 * MS_NS;
+/// How the errors begin after which a command may have been applied. An internal error is a disk failure.
+pub(super) const UNKNOWN: [&str; 2] = ["ERR outcome unknown", "ERR internal error"];
 const CLIENTS: usize = 6;
 /// How many of the clients only read.
 const READERS: usize = 2;

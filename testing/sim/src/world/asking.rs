@@ -10,7 +10,7 @@ use server::embed::Embedded;
 
 use super::{MS_NS, QUOTA_BYTES_MAX, RECOVERY_MS, World};
 use crate::{
-    clients::{Tenant, all_keys},
+    clients::{Tenant, all_keys, queues::Queues},
     invariants::{Invariant, Violation, contents, contents::Shown, holds},
     network::{Answer, Place},
 };
@@ -95,15 +95,15 @@ impl World {
     fn insist(
         &mut self,
         place: Place,
-        tenant: Option<usize>,
+        key: Option<&str>,
         call: (Method, &str, Option<Value>),
     ) -> Result<Value, Violation> {
         let until = self.now_ns + RECOVERY_MS * MS_NS;
         let mut last = None;
         loop {
             let (now, again) = (self.now_ns, call.clone());
-            let id = match tenant {
-                Some(tenant) => self.clients.ask(now, place, tenant, again),
+            let id = match key {
+                Some(key) => self.clients.ask(now, place, key, again),
                 None => self.clients.administer(now, place, again),
             };
             let answer = self.answer(id, until)?;
@@ -165,6 +165,32 @@ impl World {
         Ok(())
     }
 
+    pub(super) fn make_queues_tenant(&mut self) -> Result<(), Violation> {
+        let made = self.insist(0, None, (Method::POST, path::ADMIN_CREATE, Some(json!({"key_name": "queues"}))))?;
+        self.clients.queues.key = made["key"].as_str().map(str::to_owned);
+        Ok(())
+    }
+
+    /// Checks the collections as each node shows them. A request of unknown outcome may still change them between the
+    /// reads of contents and usage, so a node gets several tries.
+    pub(super) fn check_queues(&mut self) -> Result<(), Violation> {
+        let (key, route) = (self.clients.queues.key.clone(), format!("{}/0{}", path::REDIS, path::MULTI_EXEC));
+        for place in 0..self.hosts.len() {
+            for tries_left in (0..4).rev() {
+                let replies = self.insist(place, key.as_deref(), (Method::POST, &route, Some(Queues::final_read())))?;
+                let limits = self.insist(place, key.as_deref(), (Method::GET, path::LIMITS, None))?;
+                match self.clients.queues.check(&replies, limits["usage"]["bytes_on_disk"].as_u64()) {
+                    Ok(()) => break,
+                    Err(detail) if tries_left == 0 => {
+                        return Err(Violation { invariant: Invariant::Collections, detail });
+                    }
+                    Err(_) => self.pass(LOOK_AGAIN_TICKS)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn pass(&mut self, ticks: u64) -> Result<(), Violation> {
         (0..ticks).try_for_each(|_| self.tick(false))
     }
@@ -177,19 +203,19 @@ impl World {
         root: &str,
         usage: &str,
     ) -> Result<Shown, Violation> {
-        let mut values = BTreeMap::new();
+        let (mut values, api_key) = (BTreeMap::new(), self.clients.tenants[tenant].key.clone());
         for key in all_keys(store) {
             let below = format!("{root}{}", path::GET);
-            let got = self.insist(place, Some(tenant), (Method::POST, &below, Some(json!({"key": key}))))?;
+            let got = self.insist(place, Some(&api_key), (Method::POST, &below, Some(json!({"key": key}))))?;
             if let Some(value) = got["data"].as_str() {
                 values.insert(key, value.to_owned());
             }
         }
         let below = format!("{root}{}", path::ITERATE);
         let body = json!({"prefix": "key", "offset": 0, "limit": 100});
-        let page = self.insist(place, Some(tenant), (Method::POST, &below, Some(body)))?;
+        let page = self.insist(place, Some(&api_key), (Method::POST, &below, Some(body)))?;
         let page = page.as_array().into_iter().flatten().filter_map(|key| key.as_str().map(str::to_owned)).collect();
-        let limits = self.insist(place, Some(tenant), (Method::GET, path::LIMITS, None))?;
+        let limits = self.insist(place, Some(&api_key), (Method::GET, path::LIMITS, None))?;
         let usage_bytes = limits["usage"][usage].as_u64().unwrap_or(u64::MAX);
         Ok(Shown { values, page, usage_bytes })
     }

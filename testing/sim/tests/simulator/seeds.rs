@@ -44,6 +44,8 @@ fn seeds_from_1000() {
         ("resumptions after a broken stream", 10),
         ("messages received", 500),
         ("revoked aliases", 20),
+        ("elements delivered", 100),
+        ("sets read", 50),
     ] {
         assert!(count(&said, &format!(" {what}")) >= least, "{said}");
     }

@@ -8,13 +8,11 @@ use insidb_oracle::{Operation, Outcome, Request, Store};
 use resp::answer::{Answer as Reply, Parser};
 
 use super::{
-    Item, Sent,
+    Item, Sent, UNKNOWN,
     command::{Command, Verb, content},
 };
 use crate::{clients::Clients, network::Answer};
 
-/// How the errors begin after which a command may have been applied. An internal error is a disk failure.
-const UNKNOWN: [&str; 2] = ["ERR outcome unknown", "ERR internal error"];
 /// How the errors begin that promise that a command was not applied, beside those that say [`NOTHING_DONE`].
 const REFUSED: [&str; 4] = ["EXECABORT", "NOSCRIPT", "NOAUTH", "WRONGPASS"];
 const NOTHING_DONE: &str = "nothing was done";

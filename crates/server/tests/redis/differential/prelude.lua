@@ -1,4 +1,4 @@
--- compare.py puts this before each batch of cases. It describes values as text that is the same on both servers.
+-- lua.py puts this before each batch of cases. It describes values as text that is the same on both servers.
 
 local function describe(value, depth)
   local kind = type(value)

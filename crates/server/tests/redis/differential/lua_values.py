@@ -186,6 +186,17 @@ variadic_command = one_of("'exists', 'lua:a'", "'MGET', 'lua:a'", "'del', 'lua:a
 command = one_of("'echo'", "'ECHO'", "'set', 'lua:a'", "'append', 'lua:a'", "'getset', 'lua:a'", "'multi'", "'nope'")
 reply_text = joined(["ERR", "MINE", "a", " ", " ", "-", "\0", "\r\n", "\xff"], 4)
 
+PACKED = [*"\0\1\x7f\xe0\xff\xc0\xc2\xc3\x90\x91\x92\x80\x81\xa0\xc1\xc4", "\xa1a", "\xd9\2ab", "\xda\0\1a", "\xdc\0\1"]
+PACKED += ["\xde\0\1", "\xdd\0\0\0\1", "\xdb\0\0\0\1a", "\xca?\xc0\0\0", "\xcb@\t!\xfbTD-\x18"]
+PACKED += [chr(tag) + "\xf1" * (1 << tag % 4) for tag in range(0xCC, 0xD4)]
+packed = joined(PACKED, 6)
+packable = one_of(table, table, scalar, large, fraction, "-129", "-2^15 - 1", "256", "2^16", "string.rep('a', 300)")
+LAYOUT_NUMBERS = [*"bBhHlLTiIfdx<> !", "i1", "I2", "i3", "I8", "i9", "!2", "!4"]
+layout = one_of(
+    joined(LAYOUT_NUMBERS, 4), joined([*LAYOUT_NUMBERS, *"sc", "c0", "Bc0", "c2", "i0", "i33", "!3", "z", "?", "\0"], 4)
+)
+binary = joined([*"\0\1\2a\x80\xff", "abcd", "\0\0\0\0", "12345678"], 12)
+
 # The kinds of each function's arguments. `bit*` stands for the functions of `bit` that are not named.
 SIGNATURES: dict[str, list[Kind]] = {
     "bit*": [large, large, large],
@@ -194,6 +205,8 @@ SIGNATURES: dict[str, list[Kind]] = {
     "cjson.decode": [json],
     "cjson.encode": [encodable],
     "cjson.encode_sparse_array": [switch, position, position],
+    "cmsgpack.pack": [packable, packable],
+    "cmsgpack*": [packed, position, one_of("nil", position)],
     "collectgarbage": [strings("count", "collect", "step", "restart", "other")],
     "coroutine*": [yielding],
     "coroutine.resume": [thread, anything],
@@ -229,6 +242,8 @@ SIGNATURES: dict[str, list[Kind]] = {
     "string.gmatch": [text, pattern],
     "string.gsub": [text, pattern, one_of(template, template, function, "{a = 'A', b = false, 5, c = {}}"), position],
     "string.match": [text, pattern, position],
+    "struct.pack": [layout, one_of(large, large, text), one_of(large, large, text), large],
+    "struct*": [layout, binary, one_of("nil", "nil", small)],
     "table*": [table, function],
     "table.concat": [table, text, position, position],
     "table.insert": [table, position, anything],
