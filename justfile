@@ -59,7 +59,11 @@ soak N="180":
 
 # Compare Lua's functions with those of redis-server 7.0, N calls of each.
 lua N="2000" SEED="1":
-    INSIDB_NO_SKIPS=1 INSIDB_LUA_CALLS={{N}} INSIDB_LUA_SEED={{SEED}} cargo test -p insidb-server --test redis lua:: -- --nocapture
+    INSIDB_NO_SKIPS=1 INSIDB_LUA_CALLS={{N}} INSIDB_LUA_SEED={{SEED}} cargo test -p insidb-server --test redis differential::every_lua -- --nocapture
+
+# Compare the commands on collections with Redis, with so many calls of each form.
+commands N="2000" SEED="1":
+    INSIDB_NO_SKIPS=1 INSIDB_COMMAND_CALLS={{N}} INSIDB_COMMAND_SEED={{SEED}} cargo test -p insidb-server --test redis differential::commands -- --nocapture
 
 # Fuzz decoders, layout and messages, guided by coverage, so many seconds each (needs a C++ compiler).
 fuzz SECONDS="600" *TARGETS:
