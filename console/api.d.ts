@@ -25,8 +25,14 @@ interface Entity {
   usage: Limits;
 }
 
+type CollectionType = "hash" | "set" | "zset" | "list";
+
 interface ListedKey {
-  key: string;
+  /** Absent if it is not UTF-8. */
+  key?: string;
+  key_base64?: string;
+  type?: CollectionType;
+  length?: number;
   size: number;
   revision: number;
   ttl_ms?: number;
@@ -35,7 +41,9 @@ interface ListedKey {
 interface Listing {
   entries: ListedKey[];
   folders?: string[];
+  folders_base64?: string[];
   next?: string;
+  next_base64?: string;
 }
 
 interface Counts {

@@ -20,6 +20,7 @@ const PASSING = ["no_leader", "no_quorum", "overloaded", "outcome_unknown", "rat
  * @property {unknown} [json]
  * @property {Blob} [body]
  * @property {string} [idempotencyKey] Marks a write.
+ * @property {boolean} [isOnce] Marks a write that cannot have an idempotency key, and so is sent only once.
  * @property {boolean} [isData] Whether the request counts against the rate limit.
  * @property {AbortSignal} [signal]
  */
@@ -80,7 +81,7 @@ export class Client {
       options.signal?.throwIfAborted();
       if (result instanceof Response) return result;
       if (result.status === 401) this.onUnauthorized();
-      if (!PASSING.includes(result.code) || performance.now() > deadline) throw result;
+      if (options.isOnce || !PASSING.includes(result.code) || performance.now() > deadline) throw result;
       await sleep(RETRY_PAUSE_MS, options.signal);
     }
   }
@@ -101,7 +102,7 @@ export class Client {
   }
 
   /** @type {(path: string, options: Options) => Promise<Response | ApiError>} */
-  async #attempt(path, { method, query, headers, json, body, idempotencyKey, signal }) {
+  async #attempt(path, { method, query, headers, json, body, idempotencyKey, isOnce, signal }) {
     const timeout = new AbortController();
     const timer = setTimeout(() => timeout.abort(), RESPONSE_TIMEOUT_MS);
     try {
@@ -123,7 +124,7 @@ export class Client {
         problem.detail ?? `The response has status ${response.status}. Check the proxy in front of the node.`;
       return new ApiError(response.status, problem.code ?? "unknown", detail);
     } catch {
-      const effect = idempotencyKey ? ", so the change may or may not have been made" : "";
+      const effect = idempotencyKey || isOnce ? ", so the change may or may not have been made" : "";
       const advice = "Check your connection, or open the console on another node.";
       return new ApiError(0, "unreachable", `The node at ${location.host} does not respond${effect}. ${advice}`);
     } finally {

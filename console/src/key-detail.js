@@ -8,6 +8,8 @@ import { div, h, render } from "./dom.js";
 import { bytes, duration, printable } from "./format.js";
 import { icon } from "./icons.js";
 import { editKey } from "./key-editor.js";
+import { editMember, showMembers } from "./key-members.js";
+import { describeCollection } from "./members.js";
 import { mayWrite } from "./session.js";
 import { everySecond, keepFresh } from "./tasks.js";
 import { valueView } from "./value.js";
@@ -34,6 +36,7 @@ export function showKey(element, folder, key, signal) {
   element.replaceChildren(div("padded stack", title, errors, summary, value));
   /** @type {Entry | undefined} */
   let entry;
+  const members = showMembers(folder, key, signal);
 
   everySecond(signal, () => entry?.expiresAtMs && render(summary, describe(folder, entry)));
   return keepFresh(signal, errors, async () => {
@@ -45,7 +48,12 @@ export function showKey(element, folder, key, signal) {
         ? describe(folder, entry)
         : empty("search", "This key does not exist", "It may have been deleted, or it expired."),
     );
-    if (entry?.revision !== shownRevision) value.replaceChildren(...(entry ? [valueView(entry)] : []));
+    if (entry?.collection) {
+      await members.read(entry.collection.type);
+      if (!members.element.isConnected) value.replaceChildren(members.element);
+    } else if (entry?.revision !== shownRevision) {
+      value.replaceChildren(...(entry ? [valueView(entry)] : []));
+    }
     return REFRESH_MS;
   });
 }
@@ -53,16 +61,23 @@ export function showKey(element, folder, key, signal) {
 /** @type {(folder: Folder, entry: Entry) => HTMLElement[]} */
 function describe(folder, entry) {
   const isWritable = mayWrite(folder.session, entry.key);
+  const { collection } = entry;
   return [
     facts([
-      ["Size", bytes(entry.value.length)],
+      [
+        "Size",
+        collection ? `${bytes(collection.size)} in a ${describeCollection(collection)}` : bytes(entry.value.length),
+      ],
       ["Revision", String(entry.revision)],
       ["Time left", entry.expiresAtMs === undefined ? "No expiry" : duration(entry.expiresAtMs - performance.now())],
     ]),
     div(
       "actions",
-      isWritable && button("Edit", () => editKey(folder, entry), { symbol: "edit" }),
-      button("Copy as curl", () => copyCommand(folder.store.curl(entry.key)), { symbol: "copy" }),
+      isWritable && !collection && button("Edit", () => editKey(folder, entry), { symbol: "edit" }),
+      isWritable &&
+        collection &&
+        button("Add member", () => editMember(folder, entry.key, collection.type), { symbol: "plus" }),
+      !collection && button("Copy as curl", () => copyCommand(folder.store.curl(entry.key)), { symbol: "copy" }),
       isWritable && button("Delete", () => deleteKey(folder, entry), { kind: "danger", symbol: "trash" }),
     ),
   ];
@@ -93,6 +108,11 @@ function deleteKey(folder, entry) {
     toast("Key deleted");
   }
   const name = h("code", {}, printable(entry.key));
-  const body = h("p", {}, name, ` and its value will be deleted from the ${folder.store.name}. This cannot be undone.`);
+  const body = h(
+    "p",
+    {},
+    name,
+    ` and its ${entry.collection ? "members" : "value"} will be deleted from the ${folder.store.name}. This cannot be undone.`,
+  );
   const dialog = openDialog({ title: "Delete this key?", body, action: { label: "Delete key", destroys: true, run } });
 }

@@ -53,9 +53,9 @@ export function editKey(folder, entry) {
   function showConflict(theirs) {
     revision = theirs?.revision ?? 0;
     const message = theirs
-      ? `Somebody else changed this key while you edited it, so nothing was saved. This is their value, at revision ${revision}.`
+      ? `Somebody else changed this key while you edited it, so nothing was saved. ${theirs.collection ? "It now holds a collection" : "This is their value"}, at revision ${revision}.`
       : "This key was deleted or expired while you edited it, so nothing was saved. Its former expiry is gone too.";
-    conflict.replaceChildren(notice("warning", message), ...(theirs ? [valueView(theirs)] : []));
+    conflict.replaceChildren(notice("warning", message), ...(theirs && !theirs.collection ? [valueView(theirs)] : []));
     dialog.submit.textContent = theirs ? "Overwrite their value" : "Create the key again";
     dialog.submit.classList.toggle("danger", theirs !== undefined);
     conflict.focus();

@@ -3,6 +3,7 @@
 import { openDialog } from "./dialog.js";
 import { div, h, render, span } from "./dom.js";
 import { bytes, plural, printable } from "./format.js";
+import { nextStart } from "./store.js";
 import { failure, meter } from "./widgets.js";
 
 const PAGE_KEYS = 1000;
@@ -16,23 +17,26 @@ export async function showLargest({ store, prefix, linkToKey }) {
   /** @type {ListedKey[]} */
   let largest = [];
   let [keyCount, valueBytes] = [0, 0];
-  /** @type {string | undefined} */
+  /** @type {import("./store.js").PageStart | undefined} */
   let after;
 
   /** @param {ListedKey} entry */
-  const row = ({ key, size }) =>
+  const row = ({ key, key_base64: base64, size }) =>
     h(
       "li",
-      { "data-id": key },
-      h("a", { class: "mono name", href: linkToKey(key), onclick: close }, printable(key)),
+      { "data-id": key ?? base64 },
+      key === undefined
+        ? span("mono name", printable(`${base64} (base64)`))
+        : h("a", { class: "mono name", href: linkToKey(key), onclick: close }, printable(key)),
       span("number", bytes(size)),
       meter(size, largest[0]?.size ?? size),
     );
 
   try {
     do {
-      const { entries, next } = await store.list({ prefix, after, limit: PAGE_KEYS }, signal);
-      after = next;
+      const listing = await store.list({ prefix, ...after, limit: PAGE_KEYS }, signal);
+      const { entries } = listing;
+      after = nextStart(listing);
       keyCount += entries.length;
       valueBytes += entries.reduce((sum, entry) => sum + entry.size, 0);
       largest = [...largest, ...entries].sort((a, b) => b.size - a.size).slice(0, SHOWN_KEYS);

@@ -1,14 +1,16 @@
 // One page of a folder. The server groups the keys into folders, so a page costs the same however many keys there are.
 /** @import { Child } from "./dom.js" */
 /** @import { Folder } from "./keys.js" */
+/** @import { PageStart } from "./store.js" */
 import { h, render, span } from "./dom.js";
 import { bytes, duration, plural, printable } from "./format.js";
 import { icon } from "./icons.js";
 import { editKey } from "./key-editor.js";
 import { mayWrite } from "./session.js";
-import { folderOf } from "./store.js";
+import { describeCollection } from "./members.js";
+import { folderOf, nextStart } from "./store.js";
 import { everySecond, keepFresh, restartable } from "./tasks.js";
-import { button, empty, pager } from "./widgets.js";
+import { badge, button, empty, pager } from "./widgets.js";
 
 const PAGE_ROWS = 50;
 /** The watch reports changes sooner. This interval matters only while the watch is down. */
@@ -23,16 +25,16 @@ const REFRESH_MS = 30_000;
  */
 export function showList(element, errors, folder, selectedKey, signal) {
   const nextPage = restartable(signal);
-  /** @type {{listing: Listing, afters: string[], readAtMs: number, changed: ListedKey[]} | undefined} */
+  /** @type {{listing: Listing, afters: PageStart[], readAtMs: number, changed: ListedKey[]} | undefined} */
   let page;
   let refresh = () => {};
 
-  /** @param {string[]} afters The `after` of every page up to the wanted one. The first page has none. */
+  /** @param {PageStart[]} afters The start of every page up to the wanted one. The first page has none. */
   function turnTo(afters) {
     const pageSignal = nextPage();
     element.ariaBusy = "true";
     refresh = keepFresh(pageSignal, errors, async () => {
-      const request = { prefix: folder.prefix, after: afters.at(-1), limit: PAGE_ROWS, delimiter: "/" };
+      const request = { prefix: folder.prefix, ...afters.at(-1), limit: PAGE_ROWS, delimiter: "/" };
       const listing = await folder.store.list(request, pageSignal).catch((error) => {
         if (!page && !pageSignal.aborted) render(element); // The rows still belong to the previous folder.
         throw error;
@@ -52,16 +54,18 @@ export function showList(element, errors, folder, selectedKey, signal) {
   function redraw() {
     if (!page) return;
     const { listing, afters, changed, readAtMs } = page;
-    const { entries, folders = [], next } = listing;
-    if (entries.length + folders.length + afters.length === 0) return render(element, nothingHere(folder));
+    const { entries, folders = [], folders_base64: binaryFolders = [] } = listing;
+    const [next, folderCount] = [nextStart(listing), folders.length + binaryFolders.length];
+    if (entries.length + folderCount + afters.length === 0) return render(element, nothingHere(folder));
     const ageMs = performance.now() - readAtMs;
     const rows = [
       ...folders.map((prefix) => folderRow(folder, prefix, nameIn(folder, prefix))),
+      ...binaryFolders.map((name) => h("tr", {}, h("td", { colspan: 3 }, binaryName("folder", name)))),
       ...entries.map((entry) => keyRow(folder, entry, ageMs, entry.key === selectedKey(), changed.includes(entry))),
     ];
     const summary = [
       (afters.length > 0 || next) && `Page ${afters.length + 1}`,
-      folders.length > 0 && plural(folders.length, "folder"),
+      folderCount > 0 && plural(folderCount, "folder"),
       entries.length > 0 && plural(entries.length, "key"),
     ];
     const toPrevious = afters.length > 0 && (() => turnTo(afters.slice(0, -1)));
@@ -103,17 +107,29 @@ function folderRow({ link }, prefix, name) {
   return h("tr", { "data-id": `folder ${prefix}` }, h("td", { colspan: 3 }, anchor));
 }
 
+/** @type {(symbol: "folder" | "keys", base64: string) => HTMLElement} */
+const binaryName = (symbol, base64) =>
+  span("row-link mono muted", icon(symbol), span("name", printable(base64)), badge("base64"));
+
 /** @type {(folder: Folder, entry: ListedKey, ageMs: number, isSelected: boolean, isChanged: boolean) => HTMLElement} */
-function keyRow(folder, { key, size, ttl_ms: ttlMs }, ageMs, isSelected, isChanged) {
+function keyRow(folder, entry, ageMs, isSelected, isChanged) {
+  const { key, key_base64: base64 = "", type, length = 0, size, ttl_ms: ttlMs } = entry;
   const target = { href: folder.link(folder.prefix, key), "aria-current": isSelected && "true" };
+  const collection = type && badge(describeCollection({ type, length }));
+  const name =
+    key === undefined
+      ? binaryName("keys", base64)
+      : h(
+          "a",
+          { class: "row-link mono", ...target },
+          icon("keys"),
+          span("name", printable(nameIn(folder, key))),
+          collection,
+        );
   return h(
     "tr",
-    { "data-id": `key ${key}`, class: isChanged && "changed" },
-    h(
-      "td",
-      {},
-      h("a", { class: "row-link mono", ...target }, icon("keys"), span("name", printable(nameIn(folder, key)))),
-    ),
+    { "data-id": key === undefined ? `binary ${base64}` : `key ${key}`, class: isChanged && "changed" },
+    h("td", {}, name),
     h("td", { class: "number muted" }, bytes(size)),
     h("td", { class: "number muted" }, ttlMs === undefined ? "–" : duration(ttlMs - ageMs)),
   );

@@ -6,6 +6,7 @@ import { apiUrl, hasCode, newIdempotencyKey } from "./client.js";
  * @typedef {object} Entry
  * @property {string} key
  * @property {Uint8Array<ArrayBuffer>} value
+ * @property {{type: CollectionType, length: number, size: number}} [collection] The value is then empty.
  * @property {number} revision
  * @property {number} [expiresAtMs] On the clock of `performance.now()`.
  */
@@ -17,6 +18,12 @@ export const STORE_NAMES = { vs: "Value Store", cache: "Cache" };
  * @param {string} key
  */
 export const folderOf = (key) => key.slice(0, key.lastIndexOf("/") + 1);
+
+/** @typedef {{after?: string, after_base64?: string}} PageStart */
+
+/** @type {(listing: Listing) => PageStart | undefined} */
+export const nextStart = ({ next, next_base64: binary }) =>
+  (next ?? binary) ? { after: next, after_base64: binary } : undefined;
 
 /** @type {(revision: number) => Record<string, string>} */
 function condition(revision) {
@@ -35,9 +42,9 @@ export class Store {
     this.name = STORE_NAMES[id];
   }
 
-  /** @type {(page: {prefix: string, after?: string, limit: number, delimiter?: string}, signal: AbortSignal) => Promise<Listing>} */
+  /** @type {(page: PageStart & {prefix: string, limit: number, delimiter?: string}, signal: AbortSignal) => Promise<Listing>} */
   list(page, signal) {
-    const json = { ...page, entries: true, values: false };
+    const json = { ...page, entries: true, values: false, types: "all" };
     return this.client.json(`${this.id}/iterate`, { json, isData: true, signal });
   }
 
@@ -51,8 +58,27 @@ export class Store {
       return { key, revision, expiresAtMs, value: new Uint8Array(await response.arrayBuffer()) };
     } catch (error) {
       if (hasCode(error, "key_not_found")) return undefined;
+      if (hasCode(error, "wrong_type")) return this.#readCollection(key, signal);
       throw error;
     }
+  }
+
+  /** @type {(key: string, signal?: AbortSignal) => Promise<Entry | undefined>} */
+  async #readCollection(key, signal) {
+    const json = { keys: [key], types: "all" };
+    const [found] = (await this.client.json(`${this.id}/get`, { json, isData: true, signal })).entries;
+    if (!found?.type) return this.read(key, signal);
+    const expiresAtMs = found.ttl_ms && performance.now() + found.ttl_ms;
+    return { key, revision: found.revision, expiresAtMs, value: new Uint8Array(), collection: found };
+  }
+
+  /**
+   * Executes a Redis command. The strings of its result are in base64.
+   * @type {(words: unknown[], options: {isOnce?: boolean, signal?: AbortSignal}) => Promise<any>}
+   */
+  async command(words, options) {
+    const request = { json: words, headers: { "Upstash-Encoding": "base64" }, isData: true, ...options };
+    return (await this.client.json(`redis/${this.id === "vs" ? 0 : 1}`, request)).result;
   }
 
   /**

@@ -18,7 +18,7 @@ let prefersRaw = false;
  * The value as text, unless it is not UTF-8 or has control characters that no text has.
  * @param {Uint8Array} value
  */
-function textOf(value) {
+export function textOf(value) {
   try {
     const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(value);
     return /[^\P{Cc}\t\n\r]/u.test(text) ? undefined : text;

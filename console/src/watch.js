@@ -25,7 +25,10 @@ export async function watch(store, prefix, signal, { onChange, onState }) {
     document.addEventListener("visibilitychange", disconnect, { signal: connection.signal });
     let isFlooded = false;
     try {
-      const options = { query: { prefix, values: "false" }, signal: AbortSignal.any([signal, connection.signal]) };
+      const options = {
+        query: { prefix, values: "false", types: "all" },
+        signal: AbortSignal.any([signal, connection.signal]),
+      };
       const { body } = await store.client.send(`${store.id}/watch`, { ...options, isData: true });
       onState(true);
       onChange();
@@ -57,8 +60,8 @@ async function readEvents(body, onChange, onSilence) {
     const now = Math.floor(performance.now() / 1000);
     if (now !== second) [second, eventCount] = [now, 0];
     for (const line of lines.filter((text) => text.startsWith("data:"))) {
-      const { key } = JSON.parse(line.slice("data:".length));
-      if (key !== undefined) onChange(key);
+      const { key, key_base64: binaryKey } = JSON.parse(line.slice("data:".length));
+      if (key !== undefined || binaryKey !== undefined) onChange(key);
       eventCount++;
     }
   }

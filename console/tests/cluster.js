@@ -25,7 +25,7 @@ export async function until(what, condition) {
 function caller(node, key) {
   async function send(path, json, method = json ? "POST" : "GET") {
     const url = `http://${path.startsWith("admin/") ? node.private : node.public}/db/api/v1/${path}`;
-    const headers = { Authorization: key, "Idempotency-Key": randomUUID() };
+    const headers = { Authorization: key, ...(!path.startsWith("redis/") && { "Idempotency-Key": randomUUID() }) };
     return until(`${path} to be served`, async () => {
       const response = await fetch(url, { method, headers, body: JSON.stringify(json) });
       const text = await response.text();
