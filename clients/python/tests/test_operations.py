@@ -22,6 +22,15 @@ def test_set_get_and_delete(store):
     assert store.get("a") is store.get_bytes("a") is store.entry("a") is None
 
 
+def test_redis_commands_work_on_collections(store, fails):
+    assert store.transaction([["HSET", "h", "a", 1, "b", b"\xff"], ["SET", "v", "OK"]]) == [2, "OK"]
+    fields, wrong, values = store.pipeline([["HGETALL", "h"], ["LLEN", "h"], ["MGET", "v", "none"]])
+    assert (fields, values) == (["a", "1", "b", b"\xff"], ["OK", None])
+    assert wrong.message.startswith("WRONGTYPE")
+    fails("command_failed", store.transaction, [["DEL", "h"], ["NOPE"]])
+    fails("wrong_type", store.get_bytes, "h")
+
+
 def test_the_stores_are_separate(db):
     db.values.set("a", "durable")
     assert db.cache.get("a") is None

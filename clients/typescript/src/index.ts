@@ -1,5 +1,6 @@
 export { InsiDB } from "./client.js";
 export type { Counts, Limits, Ping, Stats } from "./client.js";
+export type { Command, Reply } from "./commands.js";
 export { InsiDBError } from "./error.js";
 export type { Lock, LockOptions } from "./lock.js";
 export type { Mirror, MirrorEntry } from "./mirror.js";

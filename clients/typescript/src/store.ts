@@ -1,6 +1,7 @@
 // The data operations of the two stores. Keys travel in the body, because a key may be longer than a URL.
 
 import { checkOptions, checkText, invalid } from "./arguments.js";
+import { type Command, decodeResult, encodeCommands, type Reply, type WireResult } from "./commands.js";
 import { hasCode, InsiDBError, nullOn } from "./error.js";
 import { acquire, type Lock, type LockOptions } from "./lock.js";
 import { Mirror } from "./mirror.js";
@@ -82,10 +83,19 @@ export class Store {
 
   /** The value, revision and time to live of `key`, or null if the key is missing. */
   async entry(key: string, options: ReadOptions = {}): Promise<Entry | null> {
-    return (await this.getMany([key], options))[0] ?? null;
+    checkText("key", key);
+    checkOptions(options, ["stale"]);
+    const body = { keys: [key], types: "all" };
+    const [entry] = (await this.#read<{ entries: (WireEntry | null)[] }>("/get", body, "entries", options)).entries;
+    if (entry && "type" in entry) {
+      throw new InsiDBError("wrong_type", "The key holds a collection. Read its members with pipeline", {
+        status: 409,
+      });
+    }
+    return entry ? decodeEntry(entry) : null;
   }
 
-  /** Reads up to 1,000 keys from one consistent snapshot. A missing key is null. */
+  /** Reads up to 1,000 keys from one consistent snapshot. A missing key or a collection is null. */
   async getMany(keys: readonly string[], options: ReadOptions = {}): Promise<(Entry | null)[]> {
     if (!Array.isArray(keys)) throw invalid("keys must be an array of strings");
     for (const key of keys) checkText("key", key);
@@ -130,6 +140,16 @@ export class Store {
     return answer.body.results.map(({ data, ...result }) =>
       data === undefined ? result : { ...result, sum: BigInt(data) },
     );
+  }
+
+  /** Executes Redis commands in order, and returns one reply for each. */
+  pipeline(commands: readonly Command[]): Promise<Reply[]> {
+    return this.#execute("pipeline", commands);
+  }
+
+  /** As `pipeline`, but the commands are one transaction. Fails with `command_failed` if that fails as a whole. */
+  transaction(commands: readonly Command[]): Promise<Reply[]> {
+    return this.#execute("multi-exec", commands);
   }
 
   /** Yields the keys with `prefix` in byte order. Each page is a consistent snapshot. */
@@ -193,6 +213,13 @@ export class Store {
       field: op === "bump" ? "data" : undefined,
     } as const;
     return this.#transport.send<T>({ ...call, ...bounds, isWrite: true });
+  }
+
+  async #execute(form: string, commands: readonly Command[]): Promise<Reply[]> {
+    const [path, body] = [`/redis/${this.#path === "/vs" ? 0 : 1}/${form}`, encodeCommands(commands)];
+    if (body.length === 0) return [];
+    const call = { method: "POST", path, body, isWrite: true, hasCommands: true, field: "length" } as const;
+    return (await this.#transport.send<WireResult[]>(call)).body.map(decodeResult);
   }
 
   async #read<T>(route: string, body: object, field: string, { stale }: ReadOptions = {}): Promise<T> {

@@ -38,6 +38,8 @@ export interface Call extends Bounds {
   path: string;
   body?: object;
   isWrite?: boolean;
+  /** Redis commands take no idempotency key, so they are not repeated after an unknown outcome. */
+  hasCommands?: boolean;
   /** A field that the response must have. Without it, the response must have a revision. */
   field?: string;
 }
@@ -82,7 +84,8 @@ export class Transport {
   /** Sends `call` until it is answered, refused for good, or out of tries. */
   async send<T>(call: Call): Promise<Answer<T>> {
     const headers: Record<string, string> = call.body ? { "content-type": "application/json" } : {};
-    if (call.isWrite) headers["idempotency-key"] = randomToken();
+    if (call.hasCommands) headers["upstash-encoding"] = "base64";
+    else if (call.isWrite) headers["idempotency-key"] = randomToken();
     const request = { method: call.method, headers, body: call.body && toJson(call.body) };
     const first = this.preferred;
     let unknown: InsiDBError | undefined;
@@ -97,6 +100,7 @@ export class Transport {
         if (!(thrown instanceof InsiDBError)) throw thrown;
         if (thrown.status !== undefined && thrown.status >= 400 && thrown.status < 500) this.preferred = index;
         if (thrown.code === "outcome_unknown") unknown ??= thrown;
+        if (unknown && call.hasCommands) throw unknown;
         // Within a round, prefer one node's refusal to another's silence, because it has a reason and a time to wait.
         const error: InsiDBError = thrown.code === "unreachable" ? (inRound ?? thrown) : thrown;
         const pause = pauseMs(error, tried, this.nodes.length, this.triesMax);

@@ -118,7 +118,7 @@ export function decodeEntry<T = Entry>(wire: WireEntry): T {
   return Object.fromEntries(fields.filter(([, field]) => field !== undefined)) as T;
 }
 
-function toBase64(bytes: Uint8Array): string {
+export function toBase64(bytes: Uint8Array): string {
   // A function call takes a limited number of arguments.
   const CHUNK_BYTES = 8192;
   let binary = "";
@@ -127,7 +127,7 @@ function toBase64(bytes: Uint8Array): string {
   return btoa(binary);
 }
 
-function fromBase64(text: string): Uint8Array {
+export function fromBase64(text: string): Uint8Array {
   const binary = atob(text);
   const bytes = new Uint8Array(binary.length);
   for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { InsiDB } from "insidb";
+import { InsiDB, InsiDBError } from "insidb";
 import { Cluster, until } from "./cluster.js";
 import { collect } from "./iteration.js";
 
@@ -25,6 +25,32 @@ for (const name of ["values", "cache"] as const) {
     await store.delete("k");
     await store.delete("k");
     assert.equal(await store.get("k"), null);
+  });
+
+  test(`${name}: Redis commands work on collections`, async () => {
+    const store = await fresh();
+    assert.deepEqual(
+      await store.transaction([
+        ["HSET", "h", "a", 1, "b", BYTES],
+        ["SET", "v", "OK"],
+      ]),
+      [2, "OK"],
+    );
+    const [fields, wrong, values] = await store.pipeline([
+      ["HGETALL", "h"],
+      ["LLEN", "h"],
+      ["MGET", "v", "none"],
+    ]);
+    assert.deepEqual(
+      [fields, values],
+      [
+        ["a", "1", "b", BYTES],
+        ["OK", null],
+      ],
+    );
+    assert(wrong instanceof InsiDBError && wrong.message.startsWith("WRONGTYPE"));
+    await assert.rejects(store.transaction([["DEL", "h"], ["NOPE"]]), { code: "command_failed" });
+    await assert.rejects(store.getBytes("h"), { code: "wrong_type" });
   });
 
   test(`${name}: a write whose condition fails changes nothing`, async () => {

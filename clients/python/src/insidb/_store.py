@@ -5,6 +5,7 @@ from typing import Any, TypeVar
 
 import httpx
 
+from ._commands import Command, Reply, encode_commands, read_result
 from ._data import Entry, WriteResult, read_entry
 from ._error import InsiDBError
 from ._lock import AsyncLock, acquire
@@ -48,7 +49,16 @@ class AsyncStore:
 
     async def entry(self, key: str, *, stale: bool = False) -> Entry | None:
         """The value with its revision and time to live, or `None` if the key is missing."""
-        return (await self.get_many([key], stale=stale))[0]
+
+        def parse(answer: Any) -> Entry | None:
+            [fields] = answer["entries"]
+            if fields and "type" in fields:
+                raise InsiDBError(
+                    "wrong_type", "The key holds a collection. Read its members with pipeline", status=409
+                )
+            return None if fields is None else read_entry(fields)
+
+        return await self._read("/get", {"keys": [key], "types": "all"}, parse, stale)
 
     async def get_many(self, keys: Iterable[str], *, stale: bool = False) -> list[Entry | None]:
         """Reads up to 1,000 keys from one snapshot. The result has their order, and `None` for a missing key."""
@@ -107,6 +117,17 @@ class AsyncStore:
         fields = {"writes": list(batch.writes)}
         path = f"{self._path}/batch"
         return await self._transport.write("POST", path, fields, parse, idempotency_key=idempotency_key)
+
+    async def pipeline(self, commands: Iterable[Command]) -> list[Reply]:
+        """Executes Redis commands in order. Returns the reply of each, or its `InsiDBError`.
+
+        Bytes in a reply are `str` if they are UTF-8.
+        """
+        return await self._execute("pipeline", commands)
+
+    async def transaction(self, commands: Iterable[Command]) -> list[Reply]:
+        """As `pipeline`, but the commands are one transaction. Raises `command_failed` if that fails as a whole."""
+        return await self._execute("multi-exec", commands)
 
     async def keys(
         self, prefix: str = "", *, after: str | None = None, delimiter: str | None = None, stale: bool = False
@@ -176,6 +197,13 @@ class AsyncStore:
             if after is None:
                 return
             fields["after"] = after
+
+    async def _execute(self, form: str, commands: Iterable[Command]) -> list[Reply]:
+        path = f"/redis/{0 if self._path == '/vs' else 1}/{form}"
+        call = Call("POST", path, encode_commands(commands), has_commands=True)
+        if not call.body:
+            return []
+        return await self._transport.call(call, lambda response: [read_result(one) for one in response.json()])
 
     async def _read(self, route: str, fields: dict[str, Any], parse: Callable[[Any], T], stale: bool = False) -> T:
         call = Call("POST", self._path + route, fields, {"consistency": "stale"} if stale else {})

@@ -120,6 +120,8 @@ class Store(_Blocking[AsyncStore]):
     delete = _blocking(AsyncStore.delete)
     touch = _blocking(AsyncStore.touch)
     batch = _blocking(AsyncStore.batch)
+    pipeline = _blocking(AsyncStore.pipeline)
+    transaction = _blocking(AsyncStore.transaction)
     clear = _blocking(AsyncStore.clear)
     keys = _adapt(AsyncStore.keys, _iterate)
     entries = _adapt(AsyncStore.entries, _iterate)

@@ -31,11 +31,17 @@ class Call:
 
     method: str
     path: str
-    body: dict[str, Any] | None = None
+    body: dict[str, Any] | list[Any] | None = None
     query: dict[str, str] = field(default_factory=dict)
     idempotency_key: str | None = None
     is_stream: bool = False
     timeout_seconds: float | None = None
+    # Redis commands take no idempotency key, so they are not repeated after an unknown outcome.
+    has_commands: bool = False
+
+    @property
+    def is_write(self) -> bool:
+        return self.has_commands or self.idempotency_key is not None
 
 
 class _Stream(Protocol):
@@ -76,7 +82,7 @@ class Transport:
         try:
             return parse(response)
         except (ValueError, LookupError, TypeError, AttributeError) as cause:
-            raise unreadable(response, is_write=call.idempotency_key is not None) from cause
+            raise unreadable(response, is_write=call.is_write) from cause
 
     async def write(
         self,
@@ -115,7 +121,7 @@ class Transport:
             if error.code == "outcome_unknown":
                 unknown = unknown or error
             pause = _retry.pause(error, tried, len(self.urls), self.tries_max)
-            if pause is None:
+            if pause is None or (unknown and call.has_commands):
                 # If a retry is refused, the earlier try may still be applied.
                 raise unknown or error
             said = None if pause else error
@@ -137,7 +143,7 @@ class Transport:
             answered = (index for index, base in enumerate(self.urls) if str(url).startswith(base))
             self.preferred = next(answered, node)
         if not response.is_success:
-            raise refused(response, is_write=call.idempotency_key is not None)
+            raise refused(response, is_write=call.is_write)
         return response
 
     async def _exchange(self, url: httpx.URL, call: Call) -> httpx.Response:
@@ -149,13 +155,15 @@ class Transport:
             content = json.dumps(call.body, ensure_ascii=False, separators=(",", ":")).encode()
         if call.idempotency_key is not None:
             headers["Idempotency-Key"] = call.idempotency_key
+        if call.has_commands:
+            headers["Upstash-Encoding"] = "base64"
         seconds = call.timeout_seconds or self.timeout_seconds
         timeout = httpx.Timeout(seconds, connect=min(seconds, _CONNECT_SECONDS)).as_dict()
         request = httpx.Request(call.method, url, headers=headers, content=content, extensions={"timeout": timeout})
         try:
             return await self.runtime.send(request, is_stream=call.is_stream)
         except (httpx.RequestError, OSError) as cause:
-            raise broken(url, cause, is_write=call.idempotency_key is not None) from cause
+            raise broken(url, cause, is_write=call.is_write) from cause
 
     async def close(self) -> None:
         for stream in list(self.streams):
