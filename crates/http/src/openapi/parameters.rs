@@ -54,7 +54,10 @@ fn in_url(operation: Operation, name: &str) -> (String, Value) {
             ("only_", filled, "The key. It is required, unless `key_base64` is given")
         }
         ("key", _) => ("", filled, "The key. It must not contradict the body"),
-        ("key_base64" | "prefix_base64" | "after_base64", _) => (
+        ("key_base64", _) => {
+            ("", json!({"type": "string", "minLength": 1, "pattern": BASE64}), "Replaces `key`, for any bytes")
+        }
+        ("prefix_base64" | "after_base64", _) => (
             "",
             json!({"type": "string", "pattern": BASE64}),
             "Replaces the parameter without `_base64`, for any bytes",
@@ -81,11 +84,9 @@ fn in_url(operation: Operation, name: &str) -> (String, Value) {
         ("values", _) => ("", flag, "`false` leaves the values out"),
         ("after", Watch(_)) => ("watch_", count, "Resume after this revision"),
         ("after", _) => ("", text, "Start after this key or folder"),
-        ("offset" | "limit", _) if is_legacy => (
-            "legacy_",
-            json!({"type": "integer", "minimum": i64::MIN, "maximum": u64::MAX}),
-            "Below 1 means the default",
-        ),
+        ("offset" | "limit", _) if is_legacy => {
+            ("legacy_", json!({"type": "integer", "maximum": u64::MAX}), "Below 1 means the default")
+        }
         ("offset", _) => ("", count, "The number of keys to skip"),
         ("limit", AdminStats) => {
             ("stats_", up_to(TENANTS_MAX as u64), "The most tenants to return. The default is 100")

@@ -106,8 +106,8 @@ impl<'a> Query<'a> {
     /// 400 when it is there twice, or is not a whole number.
     pub(crate) fn number_from_0(&self, name: &str) -> Result<Option<u64>, Error> {
         match self.text(name)?.and_then(|value| value.strip_prefix('-')) {
-            Some(digits) => whole_number(digits).map(|_| Some(0)).ok_or_else(|| not_a_number(name)),
-            None => self.number(name),
+            Some(digits) if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) => Ok(Some(0)),
+            _ => self.number(name),
         }
     }
 }
@@ -215,9 +215,14 @@ mod tests {
 
     #[test]
     fn a_negative_number_can_count_as_0() {
-        for (text, expected) in
-            [("7", Some(7)), ("-7", Some(0)), ("-0", Some(0)), ("-", None), ("--7", None), ("x", None)]
-        {
+        for (text, expected) in [
+            ("7", Some(7)),
+            ("-7", Some(0)),
+            ("-99999999999999999999", Some(0)),
+            ("-", None),
+            ("--7", None),
+            ("x", None),
+        ] {
             let query = format!("offset={text}");
             let number = Query::parse(Some(&query)).unwrap().number_from_0("offset");
             assert_eq!(number.ok().flatten(), expected, "{text}");

@@ -19,6 +19,7 @@ DOCUMENTED_REJECTIONS = [
     # These relate a URL parameter or a header to another, or to the body ("Request format", "Conditions").
     r"differs between the query and the body",
     r"Give `(if_\w+|old_value|ttl_ms|after|key)` or `(if_\w+|old_value_base64|keep_ttl|offset|keys)`, not both",
+    r"Give `(key|keys|prefix|after)` or `\1_base64`, not both|Parameter `(key|prefix|after)` is given twice",
     r"Send If-Match or If-None-Match, not both|Give one condition",
     r"Give `after` or `snapshot=true`, not both",  # docs/watch.md
     # The key of a delete or a get may be in the URL or in the body, so neither requires it.
@@ -27,6 +28,8 @@ DOCUMENTED_REJECTIONS = [
     r"Parameter `prefix` is missing or empty",
     # "bump in a Cache batch gets 400" ("Batches"). Both stores share the schema of a batch.
     r"Only the Value Store has bump",
+    # A schema does not know Redis's commands (docs/collections.md).
+    r"^command_failed:|Give 1 to 10000 commands|Field `base64` must be base64",
     # A name is limited in bytes, and a schema counts characters.
     r"Field `name` must have 1 to 64 bytes",
 ]
@@ -70,7 +73,9 @@ def isolate(case, varied, valid):
     if location != "query":
         case.query = dict(valid.get("query", {}))
     elif name:
-        case.query = without(valid.get("query", {}), name) | ({name: case.query[name]} if name in case.query else {})
+        case.query = without(valid.get("query", {}), name.removesuffix("_base64")) | (
+            {name: case.query[name]} if name in case.query else {}
+        )
     if not isinstance(valid.get("body"), dict):
         return
     if location != "body":
