@@ -2,9 +2,14 @@
 //! Python and JavaScript check.
 
 use std::{
+    io::{BufRead, BufReader},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    thread::sleep,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    thread::{sleep, spawn},
     time::Duration,
 };
 
@@ -126,5 +131,71 @@ fn libraries_lose_nothing_when_leaders_die() {
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         println!("{said}");
         assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+/// A program of `clients` that works in rounds, and the number that it has completed. It ends with its standard input.
+struct Rounds {
+    library: &'static str,
+    child: Child,
+    done: Arc<AtomicUsize>,
+}
+
+impl Rounds {
+    fn start(library: &'static str, mut command: Command, cluster: &Cluster, node: usize) -> Self {
+        let (key, node) = (cluster.create_key(node, library).0, &cluster.nodes[node]);
+        command.arg(library).env("REDIS_URL", format!("redis://:{key}@{}/0", node.resp));
+        command.env("UPSTASH_REDIS_REST_URL", format!("http://{}/db/api/v1/redis/0", node.public));
+        command.env("UPSTASH_REDIS_REST_TOKEN", key).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let (mut child, done) = (command.spawn().unwrap(), Arc::new(AtomicUsize::new(0)));
+        let (lines, count) = (BufReader::new(child.stdout.take().unwrap()).lines(), done.clone());
+        spawn(move || {
+            lines.map_while(Result::ok).filter(|line| line == "done").for_each(|_| _ = count.fetch_add(1, Relaxed))
+        });
+        Self { library, child, done }
+    }
+
+    fn await_more(&mut self) {
+        let enough = self.done.load(Relaxed) + 3;
+        wait_for(self.library, || {
+            assert_eq!(self.child.try_wait().unwrap(), None, "{} has ended", self.library);
+            (self.done.load(Relaxed) >= enough).then_some(())
+        });
+    }
+}
+
+#[test]
+fn libraries_that_need_collections_go_on_when_the_leader_dies() {
+    if programs("rounds").is_empty() {
+        return;
+    }
+    if ["php", "sidekiq"].iter().any(|program| Command::new(program).arg("--version").output().is_err()) {
+        return crate::harness::skip("php or sidekiq is not installed; .ci/run lists the packages");
+    }
+    let script = |runtime: &str, file: &str| {
+        let mut command = Command::new(runtime);
+        command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis/clients").join(file));
+        command
+    };
+    let commands = [
+        ("limits", programs("rounds").remove(0)),
+        ("channels", programs("rounds").remove(0)),
+        ("celery", programs("rounds").remove(0)),
+        ("upstash", programs("rounds").remove(1)),
+        ("symfony", script("php", "php/rounds.php")),
+        ("laravel", script("php", "php/rounds.php")),
+        ("sidekiq", script("ruby", "ruby/rounds.rb")),
+    ];
+    let mut cluster = crate::turns::start();
+    crate::turns::elect(&cluster, 0);
+    let mut all = commands.map(|(library, command)| {
+        let mut rounds = Rounds::start(library, command, &cluster, 1 + library.len() % 2);
+        rounds.await_more();
+        rounds
+    });
+    cluster.kill(0);
+    all.iter_mut().for_each(Rounds::await_more);
+    for Rounds { library, mut child, .. } in all {
+        assert!(child.wait().unwrap().success(), "{library}");
     }
 }
