@@ -44,8 +44,9 @@ const BURST_LEAD_NS: u64 = 10 * TICK_NS;
 const LOOK_TICKS: u64 = 16;
 /// How long the cluster may take to form, and to serve again after the faults.
 const RECOVERY_MS: u64 = 30_000;
-/// The error of a node that has no disk space to create its store.
+/// The errors of a node that has no disk space to create its store, or its log.
 const NO_ROOM: &str = "no space left on the disk";
+const NO_ROOM_FOR_LOG: [&str; 2] = ["cannot make the first segment", "no storage space"];
 /// The error of a node that has lost its log.
 const EMPTY_LOG: &str = "its log is empty: it was lost";
 /// The error of a node that was removed.
@@ -342,8 +343,9 @@ impl World {
         // A machine that crashes early in its node's first start has consumed the first-start marker but has an empty
         // log. The node refuses that as a lost log (`docs/limits.md`).
         let is_rotten = self.rotten == Some(place) || (self.hosts[place].was_wiped() && reason.contains(EMPTY_LOG));
-        // An existing store opens on a full disk. A new one needs disk space.
-        let lacks_room = reason.contains(NO_ROOM) && !self.hosts[place].has_store();
+        // An existing store or log opens on a full disk. A new one needs disk space.
+        let lacks_room = (reason.contains(NO_ROOM) && !self.hosts[place].has_store())
+            || NO_ROOM_FOR_LOG.iter().all(|part| reason.contains(part));
         let is_removed = self.removed == Some(place) && reason.contains(REMOVED);
         let may_end = reason.is_empty() || self.may_end[place] || is_rotten || is_removed || lacks_room;
         holds(may_end, Invariant::NoPanic, || format!("node {place} has ended by itself: {reason}"))?;
