@@ -2,7 +2,8 @@
 . deploy/checks/assert.sh
 
 minisign -G -W -p "$WORK/insidb.pub" -s "$WORK/insidb.key"
-deploy/release.sh "$WORK/insidb.key" "$WORK/release" "$PROGRAMS"
+# This check has no network, so pip builds the wheel with the installed flit_core. For pip, 0 turns the isolation off.
+PIP_NO_BUILD_ISOLATION=0 deploy/release.sh "$WORK/insidb.key" "$WORK/release" "$PROGRAMS"
 cd "$WORK/release" || exit
 
 minisign -V -p ../insidb.pub -m SHA256SUMS
