@@ -8,7 +8,7 @@ use api::{
 use serde_json::{Map, Value, json};
 use state::bounds::PAGE_KEYS_MAX;
 
-use super::rules::{BASE64, CONDITIONS};
+use super::rules::{BASE64, CONDITIONS, FILLED_BASE64};
 use crate::{
     request::parameters::known,
     routes::{IterateForm, Operation, routes},
@@ -54,9 +54,7 @@ fn in_url(operation: Operation, name: &str) -> (String, Value) {
             ("only_", filled, "The key. It is required, unless `key_base64` is given")
         }
         ("key", _) => ("", filled, "The key. It must not contradict the body"),
-        ("key_base64", _) => {
-            ("", json!({"type": "string", "minLength": 1, "pattern": BASE64}), "Replaces `key`, for any bytes")
-        }
+        ("key_base64", _) => ("", json!({"type": "string", "pattern": FILLED_BASE64}), "Replaces `key`, for any bytes"),
         ("prefix_base64" | "after_base64", _) => (
             "",
             json!({"type": "string", "pattern": BASE64}),
