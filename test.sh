@@ -40,7 +40,7 @@ lint() {
         tools=$(realpath "$target/redis-clients/python/bin")
         # The other programs in Python are older than these checks.
         typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/replicated.py bench/resp.py bench/backup.py bench/large.py)
-        typed+=(bench/readers.py bench/watch.py)
+        typed+=(bench/members.py bench/readers.py bench/watch.py)
         typed+=(crates/server/tests/redis/differential/*.py crates/server/tests/commands/compat/{record,peer_tap}.py)
         "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
         "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"
@@ -48,6 +48,12 @@ lint() {
         (cd "$target/redis-clients/node" && npm run --silent lint)
     else
         testing/skip.sh lint::python-and-javascript "the linters are missing; run $clients/install.sh $target/redis-clients"
+    fi
+    if type php ruby >/dev/null 2>&1; then
+        php -l $clients/php/rounds.php
+        ruby -wc $clients/ruby/rounds.rb
+    else
+        testing/skip.sh lint::php-and-ruby "php or ruby is not installed"
     fi
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --examples \
         --bin insic --bin insid --bin insidb-overload --bin insidb-sim

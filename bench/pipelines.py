@@ -3,7 +3,9 @@
 import contextlib
 import re
 import statistics
+from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import machine
@@ -80,24 +82,32 @@ def estimate(arguments: Any) -> float:
 
 def run(context: Any) -> list[Table]:
     rival = Rival.find(context)
-    context.note(f"{rival.name} runs with `appendfsync always` in the durable rows, and without persistence in the others.")
-    with contextlib.ExitStack() as stack:
-        data = context.scratch / "insid"
-        process, addresses = peers.insid_dev(data)
-        stack.callback(process.kill)
-        ours = Target([addresses["resp"]], [process], peers.root_key(data))
-        durable, in_memory = rival.start(stack, context, "fsync", *SYNC_ALWAYS), rival.start(stack, context, "memory")
-        for target in (ours, durable, in_memory):
-            fill(target)
-        pairs = {what: (Series(f"{what}, InsiDB", ours, load, CONNECTIONS),
-                        Series(f"{what}, {rival.name}", durable if what.startswith("durable") else in_memory, load, CONNECTIONS))
-                 for what, load in LOADS.items()}
-        resp.rounds(context, [series for pair in pairs.values() for series in pair])
-    rows = {what: compare(what, *pair) for what, pair in pairs.items()}
+    rows = measure(context, rival, LOADS, fill)
     means = [mean("single commands", [rows[what] for what in COMMANDS]), mean("all", list(rows.values()))]
     return [Table(f"{CONNECTIONS} connections, {KEYS:,} keys, values of {VALUE_BYTES} bytes", columns(rival), list(rows.values())),
             Table(f"Ratios to {rival.name} {rival.version}",
                   [("loads", "what", None), ("count", "count", 0), ("geometric mean", "mean", 2), ("lowest", "lowest", 2)], means)]
+
+
+def start_ours(stack: contextlib.ExitStack, data: Path) -> Target:
+    process, addresses = peers.insid_dev(data)
+    stack.callback(process.kill)
+    return Target([addresses["resp"]], [process], peers.root_key(data))
+
+
+def measure(context: Any, rival: Rival, loads: dict[str, Load], prepare: Callable[[Target], None]) -> dict[str, dict[str, Any]]:
+    """Runs each load against new servers, and returns its row."""
+    context.note(f"{rival.name} runs with `appendfsync always` in the durable rows, and without persistence in the others.")
+    with contextlib.ExitStack() as stack:
+        ours = start_ours(stack, context.scratch / "insid")
+        durable, in_memory = rival.start(stack, context, "fsync", *SYNC_ALWAYS), rival.start(stack, context, "memory")
+        for target in (ours, durable, in_memory):
+            prepare(target)
+        pairs = {what: (Series(f"{what}, InsiDB", ours, load, CONNECTIONS),
+                        Series(f"{what}, {rival.name}", durable if what.startswith("durable") else in_memory, load, CONNECTIONS))
+                 for what, load in loads.items()}
+        resp.rounds(context, [series for pair in pairs.values() for series in pair])
+    return {what: compare(what, *pair) for what, pair in pairs.items()}
 
 
 def fill(target: Target) -> None:
