@@ -169,7 +169,7 @@ pub(super) async fn import<S: Keyspace>(
 /// The message of a transaction that certainly had no effect.
 fn refusal(error: &Error) -> Option<&str> {
     let Error::Refused(refusal) = error else { return None };
-    (refusal.status == 400 && !refusal.detail.contains("outcome unknown")).then_some(&refusal.detail)
+    (refusal.status == 400).then_some(&refusal.detail)
 }
 
 /// Executes a transaction, and repeats it while it is refused for the moment.

@@ -97,6 +97,10 @@ fn encode(mut replies: &[u8], form: CommandsForm, count: usize, in_base64: bool)
                 serde_json::to_vec(&answers.into_iter().map(executed).collect::<Vec<_>>())
             }
             answer => match executed(answer) {
+                // Clients take a 400 as a refusal, so it must not stand for a write that may have been applied.
+                Executed::Error(error) if error.starts_with("ERR outcome unknown") || error == CUT_OFF => {
+                    return Err(service::Error::OutcomeUnknown.into());
+                }
                 Executed::Error(error) => return Err(Error::Command(error)),
                 result => serde_json::to_vec(&result),
             },

@@ -54,6 +54,7 @@ fn every_error_of_commands_is_json_with_its_cause() {
         (&key, "/redis/0", "[]", 400, "must have a name"),
         (&key, "/redis/1", r#"["BLPOP","a",0]"#, 400, "needs a connection"),
         (&key, "/redis/1", r#"["XADD","a"]"#, 400, "docs/redis.md"),
+        (&key, "/redis/1", r#"["EVAL","return {err='ERR outcome unknown'}",0]"#, 503, "may or may not"),
         (&key, "/redis/1/pipeline", "[]", 400, "1 to 10000"),
     ] {
         let answer = server.client(key).request("POST", route, body);
