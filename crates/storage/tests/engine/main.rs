@@ -6,6 +6,7 @@ mod backlog;
 mod corruption;
 mod faulty_disk;
 mod import;
+mod long_keys;
 mod measure;
 mod model;
 mod prefetch;

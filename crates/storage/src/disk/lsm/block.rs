@@ -9,7 +9,8 @@
 //!
 //! The prefix is stored once, and the offsets allow a binary search. Lengths in rows are [varints](varint), and all
 //! other numbers are little-endian. A block accepts no more rows once its suffixes and payloads reach [`BLOCK_BYTES`],
-//! so 2 bytes are enough for an offset.
+//! so 2 bytes are enough for an offset. The exception is an index block, which always takes a second row: if its first
+//! key is too long for that, the offsets have 4 bytes, and the number of rows has the bit [`WIDE`].
 
 use std::{ops::Deref, sync::Arc};
 
@@ -20,6 +21,9 @@ pub(super) const BLOCK_BYTES: usize = 4096;
 
 /// The size of the two length fields at the end of a block.
 const LENGTHS_BYTES: usize = 4 + 2;
+
+/// Marks a block whose offsets have 4 bytes. No block has this many rows.
+const WIDE: u16 = 1 << 15;
 
 /// The part of a row that follows its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +110,10 @@ impl BlockBuilder {
         self.ends.push((key_end, self.raw.len()));
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.ends.len()
+    }
+
     pub(super) fn first_key(&self) -> Option<&[u8]> {
         self.ends.first().map(|(key_end, _)| &self.raw[..*key_end])
     }
@@ -120,21 +128,22 @@ impl BlockBuilder {
     /// Appends the encoded block to `out`, and resets the builder.
     pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
         let begin = out.len();
-        let mut offsets = Vec::with_capacity(2 * self.ends.len());
+        let mut offsets = Vec::with_capacity(self.ends.len());
         let mut row_start = 0;
         for (key_end, row_end) in &self.ends {
-            let offset = u16::try_from(out.len() - begin).expect("a row begins before the block is full");
-            offsets.extend_from_slice(&offset.to_le_bytes());
+            offsets.push(u32::try_from(out.len() - begin).expect("keys are shorter than 4 GiB"));
             let suffix = &self.raw[row_start + self.prefix_bytes..*key_end];
             varint::write(suffix.len() as u64, out);
             out.extend_from_slice(suffix);
             out.extend_from_slice(&self.raw[*key_end..*row_end]);
             row_start = *row_end;
         }
-        out.extend_from_slice(&offsets);
+        let is_wide = offsets.last().is_some_and(|last| *last > u16::MAX.into());
+        offsets.iter().for_each(|offset| out.extend_from_slice(&offset.to_le_bytes()[..if is_wide { 4 } else { 2 }]));
         out.extend_from_slice(&self.raw[..self.prefix_bytes]);
         out.extend_from_slice(&u32::try_from(self.prefix_bytes).expect("keys are shorter than 4 GiB").to_le_bytes());
-        out.extend_from_slice(&u16::try_from(self.ends.len()).expect("a full block takes no more rows").to_le_bytes());
+        let count = u16::try_from(self.ends.len()).expect("a full block takes no more rows");
+        out.extend_from_slice(&(if is_wide { count | WIDE } else { count }).to_le_bytes());
         self.raw.clear();
         self.ends.clear();
     }
@@ -148,6 +157,7 @@ pub(super) struct Block<B = Arc<[u8]>> {
     offsets_start: usize,
     prefix_start: usize,
     lengths_start: usize,
+    is_wide: bool,
 }
 
 impl Block {
@@ -165,10 +175,11 @@ impl<B: Deref<Target = [u8]>> Block<B> {
     pub(super) fn parse(bytes: B) -> Option<Self> {
         let lengths_start = bytes.len().checked_sub(LENGTHS_BYTES)?;
         let (prefix_bytes, count) = bytes[lengths_start..].split_first_chunk::<4>()?;
-        let count = usize::from(u16::from_le_bytes(count.try_into().ok()?));
+        let count = u16::from_le_bytes(count.try_into().ok()?);
+        let (count, is_wide) = (usize::from(count & !WIDE), count & WIDE != 0);
         let prefix_start = lengths_start.checked_sub(u32::from_le_bytes(*prefix_bytes) as usize)?;
-        let offsets_start = prefix_start.checked_sub(2 * count)?;
-        let block = Self { bytes, offsets_start, prefix_start, lengths_start };
+        let offsets_start = prefix_start.checked_sub((2 * count) << u8::from(is_wide))?;
+        let block = Self { bytes, offsets_start, prefix_start, lengths_start, is_wide };
         (0..count).all(|at| block.try_row(at).is_some()).then_some(block)
     }
 
@@ -178,14 +189,14 @@ impl<B: Deref<Target = [u8]>> Block<B> {
 
     /// Copies the block to the start of `buffer`, which must be long enough. A shared buffer is cloned first.
     pub(super) fn copy_into(&self, mut buffer: Arc<[u8]>) -> Block {
-        let Self { offsets_start, prefix_start, lengths_start, .. } = *self;
+        let Self { offsets_start, prefix_start, lengths_start, is_wide, .. } = *self;
         Arc::make_mut(&mut buffer)[..self.bytes()].copy_from_slice(&self.bytes[..self.bytes()]);
-        Block { bytes: buffer, offsets_start, prefix_start, lengths_start }
+        Block { bytes: buffer, offsets_start, prefix_start, lengths_start, is_wide }
     }
 
     /// Returns the number of rows.
     pub(super) fn count(&self) -> usize {
-        (self.prefix_start - self.offsets_start) / 2
+        ((self.prefix_start - self.offsets_start) / 2) >> u8::from(self.is_wide)
     }
 
     /// Returns the common prefix of all keys.
@@ -241,11 +252,12 @@ impl<B: Deref<Target = [u8]>> Block<B> {
     #[inline]
     fn split(&self, at: usize) -> Option<(&[u8], &[u8])> {
         let offset = |at: usize| {
-            let place = self.offsets_start + 2 * at;
+            let place = self.offsets_start + ((2 * at) << u8::from(self.is_wide));
             if place == self.prefix_start {
                 return self.offsets_start;
             }
-            usize::from(u16::from_le_bytes([self.bytes[place], self.bytes[place + 1]]))
+            let half = |place: usize| usize::from(u16::from_le_bytes([self.bytes[place], self.bytes[place + 1]]));
+            if self.is_wide { half(place) | half(place + 2) << 16 } else { half(place) }
         };
         let mut row = self.bytes.get(offset(at)..offset(at + 1))?;
         let suffix_bytes = usize::try_from(varint::read(&mut row)?).ok()?;

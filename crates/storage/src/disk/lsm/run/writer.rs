@@ -89,7 +89,7 @@ impl RunWriter {
             rows: self.rows,
             removals: self.removals,
             long_bytes: self.long_bytes,
-            height: u32::try_from(height).expect("each level is a hundredth of the one below"),
+            height: u32::try_from(height).expect("each level is at most half of the one below"),
             root,
             filter,
         };
@@ -109,7 +109,9 @@ impl RunWriter {
         if level == self.levels.len() {
             self.levels.push(Level::default());
         }
-        if !self.levels[level].block.accepts(key) {
+        // Index blocks with one row each would never narrow to a root.
+        let block = &self.levels[level].block;
+        if !block.accepts(key) && (level == 0 || block.count() > 1) {
             self.close(level, pause)?;
         }
         self.levels[level].block.push(key, payload);
