@@ -26,6 +26,10 @@ pub(super) fn to_lua(lua: &Lua, reply: &mut &[u8]) -> Result<Value> {
         b'-' => table(lua, "err", lua.create_string(line)?),
         b':' => Ok(Value::Number(count()? as f64)),
         b'_' => Ok(Value::Nil),
+        b',' => {
+            let number = std::str::from_utf8(line).ok().and_then(|line| line.parse::<f64>().ok());
+            table(lua, "double", number.ok_or_else(unreadable)?)
+        }
         b'$' | b'=' => {
             let Ok(length) = usize::try_from(count()?) else { return Ok(Value::Boolean(false)) };
             let text = rest.get(..length).ok_or_else(unreadable)?;

@@ -32,6 +32,9 @@ const CHANGES_MAX: usize = 100_000;
 const WALK_TIME_MAX: Duration = Duration::from_secs(2);
 /// The steps between two checks of the time.
 const STEPS_PER_CHECK: usize = 1_024;
+/// The most members, and about the most bytes, that a random choice skips.
+const SAMPLE_MEMBERS: u64 = 64;
+const SAMPLE_BYTES: u64 = 256 * 1024;
 
 /// Counts and bounds the work that one transaction does on members.
 pub(super) struct Work {
@@ -163,10 +166,14 @@ impl<'a> Collection<'a> {
     pub(super) fn sample(&self, count: u64, mut random: impl FnMut() -> u64) -> Result<Walk<'_>, Abort> {
         let count = usize::try_from(count.min(self.len())).unwrap_or(usize::MAX);
         if !self.members.is_inline() {
-            // The rows are ordered by a hash, so neighbours are as good as random.
-            let start = Order::Cursor(random() >> 16);
-            let wrapped = std::iter::once(()).flat_map(|()| self.scan(Order::Cursor(0)));
-            return Ok(Box::new(self.scan(start).chain(wrapped).take(count)));
+            // The rows are ordered by a hash, so neighbours are as good as random. A random hash favours the members
+            // after wide gaps, which skipping a random number of members evens out.
+            let member_bytes = self.members.summary().bytes / self.len().max(1);
+            let window = (SAMPLE_BYTES / member_bytes.max(1)).clamp(4, SAMPLE_MEMBERS).min(self.len().max(1));
+            let wrapped = (0..2).flat_map(|_| self.scan(Order::Cursor(0)));
+            let mut members = self.scan(Order::Cursor(random() >> 16)).chain(wrapped);
+            members.by_ref().take((random() % window) as usize).try_for_each(|member| member.map(drop))?;
+            return Ok(Box::new(members.take(count)));
         }
         let mut members = self.members.scan(self.source, Order::Cursor(0)).collect::<Result<Vec<_>, _>>()?;
         for at in 0..count {

@@ -94,7 +94,8 @@ impl<'a> Call<'a> {
     /// Replies with all members of a collection.
     pub(super) fn reply_all(&mut self, collection: &Collection<'_>, shape: Shape) -> Result<(), Abort> {
         let summary = collection.members.summary();
-        if summary.bytes + summary.length * FRAMING_BYTES as u64 > self.reply_bytes_max() as u64 {
+        let content_bytes = if shape == Shape::Names { 0 } else { summary.bytes };
+        if content_bytes + summary.length * FRAMING_BYTES as u64 > self.reply_bytes_max() as u64 {
             return Err(too_large(summary.kind).into());
         }
         self.reply_members(summary.kind, collection.all(), shape)
@@ -106,7 +107,9 @@ impl<'a> Call<'a> {
         members: impl Iterator<Item = Result<Member<'m>, Abort>>,
         shape: Shape,
     ) -> Result<(), Abort> {
-        let members = self.collect(kind, members)?;
+        let shown =
+            |member| if shape == Shape::Names { Member { value: Default::default(), ..member } } else { member };
+        let members = self.collect(kind, members.map(|member| member.map(shown)))?;
         self.write_members(kind, &members, shape);
         Ok(())
     }

@@ -213,3 +213,40 @@ fn a_queue_delivers_each_element_at_most_once_and_loses_none_when_leaders_die() 
     }
     assert!(lost <= popped.iter().filter(|reply| reply.is_none()).count(), "{lost} elements are lost");
 }
+
+#[test]
+fn random_members_of_a_large_set_are_even_and_scores_reach_scripts_in_resp3() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut redis = login(&server, &server.create_key("tenant"), "1");
+    let count = "for n = 1, 20 do redis.call('SADD', 's', string.rep('x', 100) .. n) end
+        local counts, least = {}, 4000
+        for _, member in ipairs(redis.call('SRANDMEMBER', 's', -4000)) do counts[member] = (counts[member] or 0) + 1 end
+        for _, member in ipairs(redis.call('SMEMBERS', 's')) do least = math.min(least, counts[member] or 0) end
+        return least";
+    // Each member is expected 200 times, with a standard deviation of 14.
+    let least: u64 = redis.eval(count, &["0"]).parse().unwrap();
+    assert!(least > 100, "{least}");
+    let score = "redis.setresp(3) redis.call('ZADD', 'z', 1.5, 'a') return redis.call('ZSCORE', 'z', 'a').double * 2";
+    assert_eq!(redis.eval(score, &["0"]), "3");
+}
+
+#[test]
+fn a_deleted_tenant_leaves_none_of_its_large_collections() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    for database in ["0", "1"] {
+        let mut redis = login(&server, &key, database);
+        let members: String = (0..5_000).map(|number| format!(" {number} {number}")).collect();
+        let commands = ["HSET h", "SADD s", "ZADD z", "RPUSH l"].map(|command| command.to_owned() + &members);
+        for command in commands {
+            wait_for("a large collection", || redis.pipeline(&[&command])[0].parse::<u64>().ok());
+        }
+    }
+    // In the Cache, the members of removed collections count until their rows are gone.
+    let stored = |store| crate::harness::metric(server.private, &format!("insidb_stored_bytes{{store=\"{store}\"}}"));
+    assert!(stored("vs") > 100_000.0 && stored("cache") > 100_000.0);
+    assert_eq!(server.admin("POST", "/admin/api/delete", &json!({ "key": key }).to_string()).status, 200);
+    wait_for("empty stores", || (stored("vs") + stored("cache") == 0.0).then_some(()));
+}
