@@ -114,7 +114,8 @@ impl Assembly {
         let change: api::watch::Change = serde_json::from_slice(data).map_err(|_| MALFORMED)?;
         let more = change.more;
         let needs_value = self.has_values && kind == ChangeKind::Set;
-        let change = Change::read(kind, change).filter(|change| change.value.is_some() || !needs_value);
+        let change = Change::read(kind, change)
+            .filter(|change| change.value.is_some() || change.collection.is_some() || !needs_value);
         self.held.push(change.ok_or(MALFORMED)?);
         Ok(more)
     }
