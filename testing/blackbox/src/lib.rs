@@ -26,6 +26,7 @@ mod nemesis;
 mod network;
 pub mod overload;
 mod pairs;
+mod queue;
 mod record;
 mod redis;
 mod report;

@@ -31,6 +31,7 @@ use crate::{
     judge::judge,
     nemesis::{Nemesis, WHOLE_WAIT_MAX},
     network::{Door, Network},
+    queue,
     record::{EVENTS_FILE, Event, HISTORY_FILE, Line, Recorder, read_lines},
     report::Report,
     schedule::{FaultKind, Schedule},
@@ -225,7 +226,7 @@ async fn ask(world: &World, root_key: &str, mut end: oneshot::Receiver<()>) -> a
         Ok(())
     };
     let (coming, quotas) = (operator(COMING_AND_GOING)?.come_and_go(), operator(QUOTAS)?.move_quotas(tight));
-    let (clients, coming, quotas, streams, stop) =
-        tokio::join!(clients, coming, quotas, streams::run(world, root_key), stop);
-    clients.and(coming).and(quotas).and(streams).and(stop)
+    let (clients, coming, quotas, streams, queue, stop) =
+        tokio::join!(clients, coming, quotas, streams::run(world, root_key), queue::run(world, root_key), stop);
+    clients.and(coming).and(quotas).and(streams).and(queue).and(stop)
 }
