@@ -20,7 +20,7 @@ trap 'sort -u "$INSIDB_SKIP_LOG" >&2; rm -f "$INSIDB_SKIP_LOG"' EXIT
 # Seeds of the simulator, and rounds of faults under load.
 long_runs='package(insidb-sim) & test(/^seeds::/)
     | package(insidb-server) & (binary(soak) | binary(faults) | binary(redis) & test(/^clients::/))
-    | package(insidb-server) & binary(cluster) & test(/^(watch|watch_clients)::/)'
+    | package(insidb-server) & binary(cluster) & test(/^(watch|watch_clients|moves)::/)'
 
 has_nextest() {
     cargo nextest --version >/dev/null 2>&1
@@ -40,7 +40,7 @@ lint() {
         tools=$(realpath "$target/redis-clients/python/bin")
         # The other programs in Python are older than these checks.
         typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/replicated.py bench/resp.py bench/backup.py bench/large.py)
-        typed+=(bench/members.py bench/readers.py bench/watch.py)
+        typed+=(bench/members.py bench/moving.py bench/readers.py bench/watch.py)
         typed+=(crates/server/tests/redis/differential/*.py crates/server/tests/commands/compat/{record,peer_tap}.py)
         "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
         "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"

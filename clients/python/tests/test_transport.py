@@ -83,3 +83,11 @@ def test_tls(connect, tls_node, fails):
         view = mirror.view()
         db.values.set("a", "1")
         assert mirror.changed(view)["a"].value == db.values.get("a") == "1"
+
+
+def test_a_moved_tenant_is_followed_only_to_a_url_that_the_client_was_given(connect, node, key, fails):
+    moved = {"json": {"code": "moved", "detail": "Moved"}, "headers": {"X-InsiDB-Moved-To": node.urls[0]}}
+    with stand_in(lambda _: httpx.Response(421, **moved)) as source:
+        fails("moved", connect(source, key).values.bump, "n")
+        assert connect([source, node.urls[0]], key).values.bump("n") == 1
+        connect([source, node.urls[0]], key).values.watch().close()

@@ -127,6 +127,10 @@ export class Transport {
         const response = await fetch(url, { ...request, headers, redirect: "manual" });
         if (response.ok) return response;
         const error = refused(node, response, await response.text(), isWrite);
+        if (error.code === "moved" && this.#knowsTarget(response)) {
+          // The tenant's new cluster is among the nodes, so this one is skipped like a node that is down.
+          throw new InsiDBError("unreachable", `${node}: ${error.message}`, { isRetrySafe: true, cause: error });
+        }
         const location =
           error.code === "leader_elsewhere" && redirects < REDIRECTS_MAX && response.headers.get("location");
         const leader = location && new URL(location, url);
@@ -136,6 +140,12 @@ export class Transport {
     } catch (error) {
       throw error instanceof InsiDBError ? error : broken(node, error, isWrite);
     }
+  }
+
+  /** Whether the client was given one of the URLs that a tenant has moved to. The API key goes to no other. */
+  #knowsTarget({ headers }: Response): boolean {
+    const targets = (headers.get("x-insidb-moved-to") ?? "").split(",").map((url) => parseUrl(url)?.origin);
+    return this.nodes.some((node) => targets.includes(new URL(node).origin));
   }
 
   async #try<T>(

@@ -101,3 +101,12 @@ test("the answers of another web server are errors", async (t) => {
     await assert.rejects(values.set("k", "v"), { code: ofWrite });
   }
 });
+
+test("a moved tenant is followed only to a URL that the client was given", async (t) => {
+  const { key } = await cluster.tenant();
+  const target = cluster.first.url;
+  const source = await serve(t, (_, response) => refuse(response, 421, "moved", { "x-insidb-moved-to": target }));
+  await assert.rejects(new InsiDB(source, key).values.bump("n"), { code: "moved", status: 421 });
+  assert.equal(await new InsiDB([source, target], key, PATIENT).values.bump("n"), 1n);
+  (await new InsiDB([source, target], key, PATIENT).values.watch("")).close();
+});

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     answer::answer,
+    moves::MoveState,
     request::{object, present},
     response,
 };
@@ -79,23 +80,44 @@ answer! {
         max_limits: MaxLimits,
     }
 }
-answer! {
-    /// One API key, as operators see it.
-    Entity {
-        /// The API key's name.
+
+/// One API key, as operators see it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Entity {
+    /// The API key's name.
+    pub key_name: String,
+    /// The API key's public id.
+    pub key_uuid: String,
+    /// The id of the scope that holds its data.
+    pub data_scope_uuid: String,
+    /// The public ids of its aliases.
+    pub aliases: Vec<String>,
+    /// When it stops being valid, as RFC 3339; `null` for never.
+    pub expires_at: Option<String>,
+    /// Its usage and limits.
+    pub usage: Limits,
+    /// Its part in a move between clusters, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub move_state: Option<MoveState>,
+}
+
+impl Entity {
+    /// An API key that is not moving.
+    #[must_use]
+    pub fn new(
         key_name: String,
-        /// The API key's public id.
         key_uuid: String,
-        /// The id of the scope that holds its data.
         data_scope_uuid: String,
-        /// The public ids of its aliases.
         aliases: Vec<String>,
-        /// When it stops being valid, as RFC 3339; `null` for never.
         expires_at: Option<String>,
-        /// Its usage and limits.
         usage: Limits,
+    ) -> Self {
+        Self { key_name, key_uuid, data_scope_uuid, aliases, expires_at, usage, move_state: None }
     }
 }
+
 answer! {
     /// One API key.
     OneEntity {

@@ -130,6 +130,10 @@ pub enum Reason {
     WrongType,
     /// A Redis command has replied with an error.
     CommandFailed,
+    /// The tenant has moved to another cluster; nothing was done.
+    Moved,
+    /// The request does not fit the state of the tenant's move; nothing was done.
+    MoveConflict,
 }
 
 impl Reason {
@@ -144,6 +148,8 @@ impl Reason {
         Self::TooManyWatches,
         Self::WrongType,
         Self::CommandFailed,
+        Self::Moved,
+        Self::MoveConflict,
     ];
 
     /// The code's text.
@@ -159,6 +165,8 @@ impl Reason {
             Self::TooManyWatches => "too_many_watches",
             Self::WrongType => "wrong_type",
             Self::CommandFailed => "command_failed",
+            Self::Moved => "moved",
+            Self::MoveConflict => "move_conflict",
         }
     }
 
@@ -166,7 +174,8 @@ impl Reason {
     pub const fn status(self) -> u16 {
         match self {
             Self::Code(code) => code.status(),
-            Self::RevisionDiffers | Self::WrongType => 409,
+            Self::RevisionDiffers | Self::WrongType | Self::MoveConflict => 409,
+            Self::Moved => 421,
             Self::AnswerTooLarge | Self::NotText | Self::CommandFailed => 400,
             Self::PreconditionFailed => 412,
             Self::IdempotencyKeyReused => 422,

@@ -36,6 +36,8 @@ pub const MEMORY_USAGE_LIMIT: &str = "x-memory-usage-limit";
 /// value. The keys and values of a batch may add up to three times as much. A problem document has the same number in its
 /// field `max_value_size`.
 pub const MAX_VALUE_SIZE: &str = "x-insidb-max-value-size";
+/// With 421: the URLs of the cluster that the tenant has moved to, separated by commas.
+pub const MOVED_TO: &str = "x-insidb-moved-to";
 /// With 429: requests per second.
 pub const RATE_LIMIT: &str = "x-ratelimit-limit";
 /// With 429: the most requests allowed in one burst.
@@ -57,6 +59,7 @@ pub const IN_RESPONSES: &[&str] = &[
     CURRENT_MEMORY_USAGE,
     MEMORY_USAGE_LIMIT,
     MAX_VALUE_SIZE,
+    MOVED_TO,
     RATE_LIMIT,
     RATE_BURST,
 ];

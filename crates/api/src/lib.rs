@@ -7,6 +7,7 @@ mod answer;
 pub mod code;
 pub mod header;
 pub mod many;
+pub mod moves;
 pub mod operating;
 pub mod path;
 pub mod redis;

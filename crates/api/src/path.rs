@@ -63,6 +63,8 @@ pub const ADMIN_DELETE: &str = "/admin/api/delete";
 pub const ADMIN_ROTATE: &str = "/admin/api/rotate";
 /// Changes when an API key expires.
 pub const ADMIN_EXPIRY: &str = "/admin/api/expiry";
+/// Performs one step of a tenant's move between two clusters.
+pub const ADMIN_MOVE: &str = "/admin/api/move";
 /// Changes a key's rights.
 pub const ADMIN_RIGHTS_SET: &str = "/admin/rights/set";
 /// Returns the rights of an API key and its aliases.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::HumanBytes;
 use insidb_client::Backup;
 use serde::Serialize;
 use state::{
@@ -17,7 +17,8 @@ use state::{
 };
 
 use crate::failure::{Exit, Failure};
-use crate::records::{Member, Record, Text, Type};
+use crate::progress::Progress;
+use crate::records::{Member, Printer, Record, Text, Type};
 use crate::session::Session;
 
 const ABOUT: &str = "\
@@ -50,17 +51,22 @@ enum Part {
     Extract {
         /// The backup; `-` reads standard input
         file: PathBuf,
+        /// Print only keys that begin with this text. With `insic import --only-missing`, this undoes a `clear`
+        #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true, allow_hyphen_values = true)]
+        prefix: String,
+        #[command(flatten)]
+        printer: Printer,
     },
 }
 
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
-    if let Some(Part::Extract { file }) = command.part {
+    if let Some(Part::Extract { file, prefix, printer }) = command.part {
         // `--key` normally gives the caller's API key. Extraction is offline, so here it selects the API key to
         // extract.
         let whose = session.settings.key_option().ok_or_else(|| {
             Failure::usage("--key is missing", "name the API key: insic backup extract FILE --key shop")
         })?;
-        return extract(&file, &whose, session);
+        return extract(&file, (&whose, &prefix), printer, session);
     }
     let file = command.file.expect("it is required");
     if command.check { check(&file, session) } else { take(&file, session).await }
@@ -153,17 +159,14 @@ fn partial(file: &Path) -> PathBuf {
 
 /// Writes the backup stream to `to`, and returns its size in bytes.
 async fn save(backup: &mut Backup, to: &mut impl Write, is_quiet: bool) -> Result<u64, Failure> {
-    let target = if is_quiet { ProgressDrawTarget::hidden() } else { ProgressDrawTarget::stderr() };
-    let bar = ProgressBar::with_draw_target(None, target).with_style(ProgressStyle::default_spinner());
+    let progress = Progress::new(is_quiet);
     let mut bytes = 0;
     while let Some(piece) = backup.piece().await? {
         to.write_all(&piece)?;
         bytes += piece.len() as u64;
-        bar.set_message(format!("{} saved", HumanBytes(bytes)));
-        bar.tick();
+        progress.show_share(None, format!("{} saved", HumanBytes(bytes)));
     }
     to.flush()?;
-    bar.finish_and_clear();
     Ok(bytes)
 }
 
@@ -199,11 +202,19 @@ fn unusable(file: &Path, error: &::backup::Error) -> Failure {
     Failure::Unserved { message, hint: Some(hint.to_owned()), exit: Exit::Negative }
 }
 
-fn extract(file: &Path, whose: &str, session: &mut Session) -> Result<Exit, Failure> {
+fn extract(
+    file: &Path,
+    (whose, prefix): (&str, &str),
+    mut printer: Printer,
+    session: &mut Session,
+) -> Result<Exit, Failure> {
     let out = &mut session.out;
     let mut has_output_failed = false;
     let found = ::backup::visit_entries(open(file)?, whose, |entry| {
-        out.json(&record(entry)).inspect_err(|_| has_output_failed = true)
+        if !entry.key.starts_with(prefix.as_bytes()) {
+            return Ok(());
+        }
+        printer.print(&record(entry), out).inspect_err(|_| has_output_failed = true)
     });
     let found = found.map_err(|error| match error {
         ::backup::Error::Source(error) if has_output_failed => Failure::Output(error),
@@ -211,7 +222,7 @@ fn extract(file: &Path, whose: &str, session: &mut Session) -> Result<Exit, Fail
     })?;
     let list = "`insic keys list` shows names and public ids";
     match &found[..] {
-        [_] => Ok(Exit::Done),
+        [_] => printer.finish(out),
         [] => Err(Failure::usage(format!("no API key in the backup is called {whose}"), list)),
         several => {
             Err(Failure::usage(format!("{whose} is the name of several API keys: {}", several.join(", ")), list))

@@ -148,7 +148,7 @@ impl Failure {
         (!self.is_shut_out()).then_some(wait.as_secs())
     }
 
-    fn exit(&self) -> Exit {
+    pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Usage { .. } | Self::Client(Error::Config(_)) => Exit::Usage,
             Self::Unserved { exit, .. } => *exit,
@@ -173,6 +173,9 @@ impl Failure {
                 if refusal.code == Some(Code::RouteNotFound) && listener == Listener::Private =>
             {
                 "--admin-url or INSIDB_ADMIN_URL must name a node's private listener, without a path"
+            }
+            Self::Client(Error::Refused(refusal)) if refusal.status == 421 => {
+                "put that cluster's URLs into --url or INSIDB_URL, or run `insic login` again"
             }
             Self::Client(Error::Refused(refusal)) => {
                 return refusal.code.and_then(|code| code_hint(code, self.wait_seconds().unwrap_or(1)));
@@ -216,7 +219,7 @@ pub(crate) fn exit_of(status: u16, code: Option<Code>) -> Exit {
 
 fn exit_of_status(status: u16) -> Exit {
     match status {
-        401 | 403 | 429 => Exit::Refused,
+        401 | 403 | 421 | 429 => Exit::Refused,
         500.. => Exit::Unknown,
         _ => Exit::Usage,
     }

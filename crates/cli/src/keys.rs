@@ -1,10 +1,16 @@
 //! `insic keys`: API keys, for operators.
 
+mod moving;
+
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
-use insidb_client::{Admin, ApiKey, Client, access, response};
+use insidb_client::{
+    Admin, ApiKey, Client, access, account,
+    moves::{Move, MoveState},
+    response,
+};
 use text::duration;
 use tokio::time::timeout;
 
@@ -38,6 +44,9 @@ pub(crate) enum Command {
     Delete {
         #[command(flatten)]
         which: Which,
+        /// Delete it only if it has moved to another cluster, so that this is an old copy
+        #[arg(long)]
+        if_moved: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -75,6 +84,14 @@ pub(crate) enum Command {
         #[arg(long, conflicts_with_all = ["read_only", "read", "write"])]
         all: bool,
     },
+
+    /// Move an API key and its Value Store to another cluster, while its clients work
+    ///
+    /// Its secrets, aliases, rights, limits, revisions and expiries stay the same, and its Cache starts empty. The
+    /// tenant is paused briefly, and this cluster then refers its clients to the target.
+    ///
+    /// The command may be interrupted at any point. Run it again to go on, or with --abort to give up.
+    Move(moving::Command),
 
     /// List all API keys
     List,
@@ -149,8 +166,15 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
                 ))?;
             }
         }
-        Command::Delete { which, confirmation } => {
-            return delete(&client.admin(), which.resolve(stdin)?, &confirmation, out).await;
+        Command::Delete { which, if_moved, confirmation } => {
+            let key = which.resolve(stdin)?;
+            if if_moved && client.admin().step_move(key.clone(), Move::default()).await?.state != Some(MoveState::Moved)
+            {
+                let message = "the API key has not moved away from this cluster; nothing was deleted".to_owned();
+                let hint = Some("name the move's source with --profile or --admin-url".to_owned());
+                return Err(Failure::Unserved { message, hint, exit: Exit::Negative });
+            }
+            return delete(&client.admin(), key, &confirmation, out).await;
         }
         Command::Rotate { which, grace, delete_aliases, once } => {
             let admin = once.apply(client.admin());
@@ -168,6 +192,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             }
             rights::print(&client.admin().rights(key).await?, out)?;
         }
+        Command::Move(command) => return moving::run(command, client.admin(), session).await,
         Command::List => print_list(&all(&client).await?, out)?,
         Command::Show(Show { alias: Some(alias), .. }) => {
             let entity = client.admin().entity_by_alias(stdin.secret(alias)?).await?;
@@ -215,11 +240,11 @@ fn describe(entity: &response::Entity) -> String {
     format!("API key `{key_name}` ({key_uuid}) with {aliases}, {disk} in the Value Store and {memory} in the Cache")
 }
 
-async fn all(client: &Client) -> Result<Vec<response::Entity>, Failure> {
+async fn all(client: &Client) -> Result<Vec<account::Entity>, Failure> {
     const PAGE: u64 = 1000;
     let mut entities = Vec::new();
     loop {
-        let page = client.admin().entities(entities.len() as u64, Some(PAGE)).await?;
+        let page = client.admin().accounts(entities.len() as u64, Some(PAGE)).await?;
         let is_last = (page.len() as u64) < PAGE;
         entities.extend(page);
         if is_last {
@@ -252,12 +277,12 @@ fn print_rotated(rotated: &access::Rotated, out: &mut Output) -> Result<(), Fail
     Ok(())
 }
 
-fn print_list(entities: &[response::Entity], out: &mut Output) -> Result<(), Failure> {
+fn print_list(entities: &[account::Entity], out: &mut Output) -> Result<(), Failure> {
     if out.json {
         return Ok(out.json(&entities)?);
     }
     let rows = entities.iter().map(|entity| {
-        let response::Limits { usage, max_limits } = &entity.usage;
+        let (usage, max_limits) = (&entity.usage.usage, &entity.usage.max_limits.numbers);
         [
             entity.key_name.clone(),
             entity.key_uuid.clone(),
@@ -267,7 +292,20 @@ fn print_list(entities: &[response::Entity], out: &mut Output) -> Result<(), Fai
             entity.expires_at.clone().unwrap_or_else(|| "never".to_owned()),
         ]
     });
-    Ok(out.table(["NAME", "UUID", "DISK", "MEMORY", "RATE/S", "EXPIRES"], rows.collect())?)
+    out.table(["NAME", "UUID", "DISK", "MEMORY", "RATE/S", "EXPIRES"], rows.collect())?;
+    for entity in entities {
+        let state = match entity.move_state {
+            None => continue,
+            Some(MoveState::Leaving) => "is leaving: it is served here while `insic keys move` copies it",
+            Some(MoveState::Frozen) => "is frozen: nobody may serve it until `insic keys move` is run again",
+            Some(MoveState::Moved) => "has moved to another cluster: `insic keys delete --if-moved` removes this copy",
+            Some(_) => {
+                "is arriving from another cluster, and is not served here yet. If that move is given up, `insic keys delete` removes this copy"
+            }
+        };
+        out.remark(&format!("{} ({}) {state}", entity.key_name, entity.key_uuid))?;
+    }
+    Ok(())
 }
 
 fn print_one(entity: &response::Entity, out: &mut Output) -> Result<(), Failure> {

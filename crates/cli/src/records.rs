@@ -1,13 +1,16 @@
-//! Keys and values in files: JSON lines, and tables as spreadsheets save them.
+//! Keys and values in files: JSON lines, tables as spreadsheets save them, and the exports of etcd and Consul.
 //!
-//! 1. [`lines`] decodes the file and splits it into lines.
-//! 2. The first line that is not blank decides the format. A JSON object starts JSON lines, and anything else a table.
+//! 1. [`encoding`] decodes the file, and its first bytes decide the [`Format`].
+//! 2. [`document`] reads the exports of etcd and Consul. [`lines`] splits the other formats into lines.
 //! 3. [`cells`] splits a table's lines into rows, and [`table`] turns the rows into records.
 //!
 //! A file that could be read in two ways is refused with the number of the line, or reported in [`Records::warnings`].
 
 mod cells;
+mod document;
+mod encoding;
 mod lines;
+mod printer;
 mod record;
 mod table;
 
@@ -16,10 +19,14 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use clap::ValueEnum;
 use insidb_client::request::Object;
 
-pub(crate) use self::record::{Member, Record, Text, Type};
-use self::{lines::Lines, table::Table};
+use self::{document::Document, lines::Lines, table::Table};
+pub(crate) use self::{
+    printer::Printer,
+    record::{Member, Record, Text, Type},
+};
 use crate::failure::Failure;
 
 /// The wall clock of this machine.
@@ -29,53 +36,102 @@ pub(crate) fn unix_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A record, and the line of the file on which it begins.
+/// A record, and the number of its first line or of its entry.
 pub(crate) type Numbered = (u64, Record);
 
-const FORMAT_HINT: &str =
-    "import JSON lines as `insic export` writes them, or a CSV file whose header names the columns key and value";
+const FORMAT_HINT: &str = "import JSON lines as `insic export` writes them, a CSV file whose header names the columns key and value, \
+    or the output of `etcdctl get -w json` or `consul kv export`";
 
 fn refused(line: u64, cause: impl std::fmt::Display, hint: &str) -> Failure {
     Failure::usage(format!("line {line}: {cause}"), hint)
 }
 
+fn unreadable(error: std::io::Error) -> Failure {
+    Failure::usage(format!("the file cannot be read: {error}"), "check the path, and that the file is whole")
+}
+
+/// A parser's message without its position, which counts from the start of one object.
+fn cause(error: &serde_json::Error) -> String {
+    let message = error.to_string();
+    message.rsplit_once(" at line ").map_or(&*message, |(cause, _)| cause).to_owned()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Format {
+    /// JSON lines, as `insic export` prints them
+    Jsonl,
+    /// A table with a header
+    Csv,
+    /// The output of `etcdctl get -w json`
+    Etcd,
+    /// The output of `consul kv export`
+    Consul,
+}
+
+impl Format {
+    /// The format of a text that begins with `start`.
+    fn of(start: &[u8]) -> Result<Self, Failure> {
+        let start: String = String::from_utf8_lossy(start).split_whitespace().collect();
+        let is_etcd = ["header", "kvs", "count"].iter().any(|field| start.starts_with(&format!("{{\"{field}\":")));
+        Ok(match start.as_bytes() {
+            _ if is_etcd => Self::Etcd,
+            [] | [b'{' | 0x1a, ..] => Self::Jsonl,
+            [b'[', b']', ..] => Self::Consul,
+            [b'[', b'{', ..] if start.to_ascii_lowercase().contains("\"flags\":") => Self::Consul,
+            [b'['] | [b'[', b'{', ..] => {
+                let hint = "write one object on each line: jq -c '.[]' FILE | insic import -; or pass --format consul";
+                return Err(refused(1, "the file is a JSON array", hint));
+            }
+            _ => Self::Csv,
+        })
+    }
+}
+
 /// The records of a file, read one at a time.
-pub(crate) struct Records {
-    lines: Lines,
-    /// `None` for JSON lines, and for an empty file.
-    table: Option<Table>,
+pub(crate) struct Records(Source);
+
+enum Source {
+    Json(Lines),
+    Table(Lines, Table),
+    Document(Document),
 }
 
 impl Records {
-    /// Recognizes the encoding and the format of a file.
-    pub(crate) fn open(file: Box<dyn BufRead>) -> Result<Self, Failure> {
-        let mut lines = Lines::open(file)?;
-        let Some(first) = lines.next_filled()? else { return Ok(Self { lines, table: None }) };
-        let mut start = first.text.chars().filter(|c| !c.is_whitespace());
-        let is_json = match (start.next(), start.next()) {
-            (Some('{'), _) => true,
-            (Some('['), None | Some('{' | ']')) => {
-                let hint = "write one object on each line: jq -c '.[]' FILE | insic import -";
-                return Err(refused(first.number, "the file is a JSON array", hint));
+    /// Recognizes the encoding of a file, and its format unless that is given.
+    pub(crate) fn open(file: Box<dyn BufRead>, format: Option<Format>) -> Result<Self, Failure> {
+        let (start, file) = encoding::decode(file)?;
+        Ok(Self(match format.map_or_else(|| Format::of(&start), Ok)? {
+            Format::Jsonl => Source::Json(Lines::new(file)),
+            Format::Csv => {
+                let mut lines = Lines::new(file);
+                let table = Table::open(&mut lines)?;
+                Source::Table(lines, table)
             }
-            _ => false,
-        };
-        lines.unread(first);
-        let table = if is_json { None } else { Some(Table::open(&mut lines)?) };
-        Ok(Self { lines, table })
+            format @ (Format::Etcd | Format::Consul) => Source::Document(Document::new(file, format == Format::Etcd)),
+        }))
     }
 
     /// The next record, or `None` at the end of the file.
     pub(crate) fn read(&mut self) -> Result<Option<Numbered>, Failure> {
-        match &mut self.table {
-            Some(table) => table.read(&mut self.lines),
-            None => read_json(&mut self.lines),
+        match &mut self.0 {
+            Source::Json(lines) => read_json(lines),
+            Source::Table(lines, table) => table.read(lines),
+            Source::Document(document) => document.read(),
         }
+    }
+
+    /// The word for what the numbers of the records count.
+    pub(crate) fn unit(&self) -> &'static str {
+        if matches!(self.0, Source::Document(_)) { "entry" } else { "line" }
     }
 
     /// Describes the parts of the file that were skipped so far, or that may have been meant differently.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.table.as_ref().map(Table::warnings).unwrap_or_default()
+        match &self.0 {
+            Source::Json(_) => Vec::new(),
+            Source::Table(_, table) => table.warnings(),
+            Source::Document(document) => document.warnings(),
+        }
     }
 }
 
@@ -92,11 +148,8 @@ fn read_json(lines: &mut Lines) -> Result<Option<Numbered>, Failure> {
         match if error.is_eof() { lines.next_filled()? } else { None } {
             Some(line) => text += &line.text,
             None => {
-                // The parser counts its lines from the start of the object.
-                let message = error.to_string();
-                let cause = message.rsplit_once(" at line ").map_or(&*message, |(cause, _)| cause);
                 let hint = r#"each line must be one complete object of strings: {"key":"a","value":"1"}"#;
-                return Err(refused(first.number, cause, hint));
+                return Err(refused(first.number, cause(&error), hint));
             }
         }
     }
@@ -106,8 +159,6 @@ fn read_json(lines: &mut Lines) -> Result<Option<Numbered>, Failure> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use std::time::Duration;
-
     use insidb_client::Value;
 
     use super::*;
@@ -115,7 +166,7 @@ mod tests {
     fn records(bytes: &[u8]) -> Result<(Vec<Numbered>, Vec<String>), Failure> {
         // A pipe may deliver a single byte at a time.
         let file = std::io::BufReader::with_capacity(1, std::io::Cursor::new(bytes.to_vec()));
-        let mut records = Records::open(Box::new(file))?;
+        let mut records = Records::open(Box::new(file), None)?;
         let all = std::iter::from_fn(|| records.read().transpose()).collect::<Result<_, _>>()?;
         Ok((all, records.warnings()))
     }
@@ -256,8 +307,6 @@ mod tests {
             assert_eq!(again, record);
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).map_or_else(|_| bytes.into(), Value::from);
             assert_eq!(again.value().unwrap(), text(value));
-            assert!(again.ttl().unwrap().unwrap() > Duration::from_secs(59));
         }
-        assert_eq!(Record::new("k".as_bytes(), Some(1)).with_value(b"v").ttl(), None);
     }
 }

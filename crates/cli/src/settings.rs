@@ -129,7 +129,7 @@ pub(crate) fn read_ca(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 /// An empty variable counts as unset, because shell scripts often clear a variable that way.
-fn environment(name: &str) -> Option<String> {
+pub(crate) fn environment(name: &str) -> Option<String> {
     #[expect(clippy::disallowed_methods, reason = "the one place where insic takes settings from its environment")]
     let variable = std::env::var(name);
     variable.ok().filter(|value| !value.is_empty())

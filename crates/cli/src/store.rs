@@ -12,7 +12,7 @@ use text::duration;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::session::Session;
-use crate::{entries, transfer, watch, writes};
+use crate::{entries, export, import, watch, writes};
 
 /// The commands that both stores have.
 #[derive(Subcommand)]
@@ -107,10 +107,10 @@ pub(crate) enum Command {
 
     Watch(watch::Command),
 
-    /// Print keys, values and expiries as JSON lines
-    Export(transfer::Export),
+    /// Print keys with their values or members and their expiries, as JSON lines or CSV
+    Export(export::Export),
 
-    Import(transfer::Import),
+    Import(import::Import),
 }
 
 /// The commands of the Value Store.
@@ -276,8 +276,8 @@ async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Sess
         }
         Command::Ls(list) => print_keys(list, store, out).await,
         Command::Watch(watch) => watch::run(watch, store, out).await,
-        Command::Export(export) => transfer::export(export, store, out).await,
-        Command::Import(import) => transfer::import(import, store, out).await,
+        Command::Export(export) => export::export(export, store, out).await,
+        Command::Import(command) => import::run(command, store, session).await,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::{access, account, operating, path, request, response, stats};
+use api::{access, account, moves, operating, path, request, response, stats};
 use reqwest::Method;
 
 use crate::backup::Backup;
@@ -284,6 +284,26 @@ impl Admin {
     pub async fn entities(&self, offset: u64, limit: Option<u64>) -> Result<Vec<response::Entity>, Error> {
         let call = call(Effect::Read, path::ADMIN_ENTITIES).json(&request::Entities { offset, limit });
         Ok(self.client.read_json::<response::Entities>(&call).await?.entities)
+    }
+
+    /// As [`Admin::entities`], with the fields that later releases have added.
+    ///
+    /// # Errors
+    /// `invalid_parameter` for another limit; see [`Error`].
+    pub async fn accounts(&self, offset: u64, limit: Option<u64>) -> Result<Vec<account::Entity>, Error> {
+        let call = call(Effect::Read, path::ADMIN_ENTITIES).json(&request::Entities { offset, limit });
+        Ok(self.client.read_json::<account::Entities>(&call).await?.entities)
+    }
+
+    /// Performs one step of a tenant's move between two clusters. `insic keys move` performs them all, in the order that
+    /// keeps two clusters from serving the tenant.
+    ///
+    /// # Errors
+    /// Status 409 if the step does not fit the state of the move; see [`Error`].
+    pub async fn step_move(&self, key: ApiKey, mut step: moves::Move) -> Result<moves::MoveStatus, Error> {
+        (step.key, step.key_uuid) = key.parts();
+        // Every step may be repeated, so it is retried like a read.
+        self.client.read_json(&call(Effect::Read, path::ADMIN_MOVE).json(&step)).await
     }
 
     /// Whether the node can serve a linearizable read. Needs no key. Asks one node, once.

@@ -74,6 +74,19 @@ impl<S: Keyspace> Store<S> {
         Self { client, stale: false, store: PhantomData }
     }
 
+    /// The bytes that the caller uses in this store, and its quota. The root key has none.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn usage(&self) -> Result<(u64, Option<u64>), Error> {
+        let api::response::Limits { usage, max_limits } = self.client.limits().await?;
+        Ok(if S::PATH == path::CACHE {
+            (usage.bytes_in_memory, max_limits.bytes_in_memory)
+        } else {
+            (usage.bytes_on_disk, max_limits.bytes_on_disk)
+        })
+    }
+
     /// Makes reads use the node's own copy, without asking the leader. [`Answer::staleness`] says how old the copy
     /// may be. Without it every read is linearizable.
     #[must_use]

@@ -211,6 +211,12 @@ impl Transport {
         request
     }
 
+    /// Whether the client was given one of the URLs that a tenant has moved to. The API key goes to no other.
+    fn knows_target(&self, headers: &HeaderMap) -> bool {
+        let urls = headers.get(api::header::MOVED_TO).and_then(|urls| urls.to_str().ok()).unwrap_or_default();
+        urls.split(',').filter_map(|url| url.parse().ok()).any(|url| self.public.at(&url).is_some())
+    }
+
     /// Reads the whole response, and returns an error if it is a refusal.
     async fn read(
         &self,
@@ -234,6 +240,10 @@ impl Transport {
         let node = node(url);
         if status.is_success() {
             return Ok(Success { headers: response.headers().clone(), body, node, status: status.as_u16() });
+        }
+        if status == StatusCode::MISDIRECTED_REQUEST && self.knows_target(response.headers()) {
+            // The tenant's new cluster is among the nodes, so this one is skipped like a node that is down.
+            return Err(Error::Unreachable { node, reason: "the API key has moved to another cluster".to_owned() });
         }
         if status.is_client_error() || status.is_server_error() {
             refused.clone_from(response.headers());

@@ -48,6 +48,11 @@ impl History {
         self.cursors.load(Relaxed) > 0
     }
 
+    /// Up to `count_max` changes after `revision`. `None` if the history no longer has the first of them.
+    pub fn changes_after(&self, revision: u64, count_max: usize) -> Option<Vec<Change>> {
+        Some(self.ring().after(revision)?.take(count_max).cloned().collect())
+    }
+
     pub(crate) fn ring(&self) -> MutexGuard<'_, Ring> {
         lock(&self.ring)
     }
@@ -147,6 +152,12 @@ impl Ring {
 }
 
 pub(crate) fn bytes_of(change: &Change) -> usize {
-    let value_bytes = if let Effect::Set { value, .. } = &change.effect { value.as_bytes().len() } else { 0 };
+    let value_bytes = match &change.effect {
+        Effect::Set { value, .. } => value.as_bytes().len(),
+        Effect::Edit { members, .. } => {
+            members.as_ref().map_or(0, |names| size_of_val(&**names) + names.weight_bytes())
+        }
+        Effect::Touch { .. } | Effect::Delete(_) => 0,
+    };
     CHANGE_OVERHEAD_BYTES + change.key.as_bytes().len() + value_bytes
 }

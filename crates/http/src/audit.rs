@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 
+use api::moves::MoveStep;
 use peer::message::Change;
 use service::admission::{addresses::Client, callers::KnownCaller};
 use state::{
@@ -94,6 +95,10 @@ impl Audit {
     pub(crate) fn note_replay(&mut self, first: &Admin, state: &Reader<impl View>) {
         self.note_admin(first, state);
         self.change = Some("none: the request was a replay".to_owned());
+    }
+
+    pub(crate) fn note_move(&mut self, key: ApiKeyId, step: MoveStep) {
+        (self.subject, self.change) = (Some(key.to_string()), Some(format!("step: {step:?}")));
     }
 
     pub(crate) fn note_cluster(&mut self, change: &Change) {

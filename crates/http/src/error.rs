@@ -18,7 +18,7 @@ use axum::{
     response::Response,
 };
 use serde::Serialize;
-use state::{Fault, ids::Keyspace, kv, outcome::Rejection};
+use state::{Fault, ids::Keyspace, kv, moves::Absence, outcome::Rejection};
 
 /// The value of `WWW-Authenticate`. RFC 6750, section 3, requires a parameter after the scheme.
 const CHALLENGE: &str = "Bearer realm=\"insidb\"";
@@ -83,6 +83,8 @@ pub(crate) enum Error {
     TooManyWatches(usize),
     /// A Redis command has replied with this error.
     Command(String),
+    /// A step does not fit the state of the tenant's move. The message says why.
+    MoveConflict(&'static str),
     /// One write of a batch was refused. Holds its index, from 0, and the reason.
     OfWrite(u32, Box<Self>),
     /// An error from the service layer.
@@ -214,6 +216,11 @@ impl Error {
                 }
                 add_quota(rejection, *keyspace, headers);
             }
+            Self::Service(service::Error::Absent(Absence::Moved(urls))) => {
+                if let Ok(urls) = HeaderValue::from_str(&urls.join(",")) {
+                    headers.insert(HeaderName::from_static(header::MOVED_TO), urls);
+                }
+            }
             Self::Connection(_)
             | Self::MalformedBody(_)
             | Self::Invalid(_)
@@ -233,6 +240,7 @@ impl Error {
             | Self::NotText
             | Self::TooManyWatches(_)
             | Self::Command(_)
+            | Self::MoveConflict(_)
             | Self::Service(_) => {}
         }
     }

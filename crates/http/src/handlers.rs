@@ -15,6 +15,7 @@ pub(crate) mod iterate;
 pub(crate) mod kv;
 pub(crate) mod many;
 pub(crate) mod monitoring;
+pub(crate) mod moves;
 pub(crate) mod operators;
 pub(crate) mod reload;
 pub(crate) mod rights;
@@ -72,6 +73,7 @@ pub(crate) async fn operate(operation: Operation, call: KnownCall<'_>) -> Result
         Operation::AdminRightsGet => Box::pin(rights::admin_get(call)),
         Operation::AdminRotate => Box::pin(api_keys::admin_rotate(call)),
         Operation::AdminExpiry => Box::pin(api_keys::admin_expiry(call)),
+        Operation::AdminMove => Box::pin(moves::step(call)),
         Operation::OperatorsCreate => Box::pin(operators::create(call)),
         Operation::OperatorsDelete => Box::pin(operators::delete(call)),
         Operation::OperatorsList => Box::pin(operators::list(call)),

@@ -15,7 +15,7 @@
 
 mod request_log;
 
-use std::{net::IpAddr, panic::AssertUnwindSafe, time::Instant};
+use std::{future::ready, net::IpAddr, panic::AssertUnwindSafe, time::Instant};
 
 use api::header;
 use axum::{
@@ -35,7 +35,7 @@ use service::{
     Class,
     admission::{addresses::Client, callers::Kind, in_flight::Reservation},
 };
-use state::api_keys::Role;
+use state::{api_keys::Role, moves::Absence};
 
 use crate::{
     App, Call, KnownCall,
@@ -76,7 +76,7 @@ pub(crate) async fn answer(
         Ok(peer) => catch_panic(admit_and_operate(app, listener, path, peer, &parts, &mut payload, &mut event)).await,
         Err(refusal) => Err(Error::Connection(refusal)),
     };
-    let mut response = answered.unwrap_or_else(|error| refuse(app, &error, path, &parts));
+    let mut response = respond(app, answered, path, &parts).await;
     if !payload.settle().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -212,6 +212,26 @@ fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
         (Permission::Observer | Permission::Admin | Permission::Root, Kind::Tenant) => {
             Err(Error::Unauthorized("This route requires the root key or an operator's key"))
         }
+    }
+}
+
+/// Builds the response. A request that may have met the freeze of a move first waits for its end. This is not an
+/// `async fn`, which would enlarge the future of every request.
+fn respond<'a>(
+    app: &'a App,
+    answered: Result<Response, Error>,
+    path: Option<&'a Path>,
+    parts: &'a Parts,
+) -> impl Future<Output = Response> {
+    match answered {
+        Ok(response) => Either::Left(ready(response)),
+        Err(Error::Service(mut error @ (service::Error::Absent(Absence::Frozen) | service::Error::Fenced))) => {
+            Either::Right(Box::pin(async move {
+                app.service.callers.await_move(presented(&parts.headers).unwrap_or_default(), &mut error).await;
+                refuse(app, &error.into(), path, parts)
+            }))
+        }
+        Err(error) => Either::Left(ready(refuse(app, &error, path, parts))),
     }
 }
 

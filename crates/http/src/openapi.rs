@@ -79,7 +79,10 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
     let mut responses: Map<_, _> =
         described.responses.into_iter().map(|(status, it)| (status.to_string(), it)).collect();
     let of_any_key = [401, 408, 415].into_iter().filter(|_| route.permission != Permission::Open);
-    for status in [400, 403, 414, 429, 431, 500, 503].into_iter().chain(of_any_key).chain(described.errors) {
+    let of_tenants = matches!(route.permission, Permission::Tenant | Permission::AnyKey).then_some(421);
+    for status in
+        [400, 403, 414, 429, 431, 500, 503].into_iter().chain(of_any_key).chain(of_tenants).chain(described.errors)
+    {
         responses.insert(status.to_string(), json!({"$ref": format!("#/components/responses/{status}")}));
     }
     let mut operation = json!({
@@ -152,6 +155,7 @@ fn error_responses() -> Map<String, Value> {
                 header::MEMORY_USAGE_LIMIT,
             ],
             403 | 404 | 409 => &[header::FAILED_WRITE],
+            421 => &[header::MOVED_TO],
             429 => &["retry-after", header::RATE_LIMIT, header::RATE_BURST],
             503 => &["retry-after"],
             _ => &[],

@@ -91,6 +91,7 @@ pub(crate) enum Operation {
     AdminDelete,
     AdminRotate,
     AdminExpiry,
+    AdminMove,
     AdminRightsSet,
     AdminRightsGet,
     AdminLimitsSet,
@@ -245,6 +246,7 @@ fn system() -> Vec<Row> {
         (Method::POST, path::ADMIN_DELETE, Operation::AdminDelete),
         (Method::POST, path::ADMIN_ROTATE, Operation::AdminRotate),
         (Method::POST, path::ADMIN_EXPIRY, Operation::AdminExpiry),
+        (Method::POST, path::ADMIN_MOVE, Operation::AdminMove),
         (Method::POST, path::ADMIN_RIGHTS_SET, Operation::AdminRightsSet),
         (Method::POST, path::ADMIN_RIGHTS_GET, Operation::AdminRightsGet),
         (Method::POST, path::ADMIN_LIMITS_SET, Operation::AdminLimitsSet),
@@ -356,6 +358,7 @@ fn attributes(operation: Operation) -> (Listener, Class, Permission) {
         | Operation::AdminDelete
         | Operation::AdminRotate
         | Operation::AdminExpiry
+        | Operation::AdminMove
         | Operation::AdminRightsSet
         | Operation::AdminLimitsSet
         | Operation::Backup

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use resp::reply::Writer;
 use service::stats::Refusal;
-use state::{kv, outcome::Rejection};
+use state::{kv, moves::Absence, outcome::Rejection};
 
 /// Why a command failed.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Error {
     pub(super) const WRONG_TYPE: Self = Self::Invalid(WRONGTYPE.0, Cow::Borrowed(WRONGTYPE.1));
     pub(super) const TOO_MANY_CHANGES: Self = Self::Stopped(
         "too many members: a command, transaction or script changes at most 100000, with three times max_value_size; \
-         nothing was done. Work in smaller ranges, or page with HSCAN, SSCAN or ZSCAN",
+         nothing was done. Work in smaller ranges. LINSERT and LREM also move the elements up to the nearer end",
     );
     pub(super) const WALK_TOO_LONG: Self = Self::Stopped(
         "reading the members took too long; nothing was done. Work in smaller ranges, or page with HSCAN, SSCAN or ZSCAN",
@@ -137,8 +137,8 @@ impl Error {
 
     /// Whether nothing was done and an immediate retry may succeed.
     pub(super) fn is_transient(&self) -> bool {
-        use service::Error::{Fenced, NoLeader, NoQuorum, Overloaded};
-        matches!(self, Self::Service(NoLeader | NoQuorum | Overloaded | Fenced))
+        use service::Error::{Absent, Fenced, NoLeader, NoQuorum, Overloaded};
+        matches!(self, Self::Service(NoLeader | NoQuorum | Overloaded | Fenced | Absent(Absence::Frozen)))
     }
 
     /// Writes the reply to a command, which may be an `EXEC` that `is_watching` keys. That `EXEC` has ended the watch,
@@ -213,6 +213,17 @@ fn describe_service(error: &service::Error) -> (&'static str, Cow<'static, str>)
     let (code, text) = match error {
         service::Error::NoLeader | service::Error::Redirect(_) => {
             (MASTERDOWN, "no leader is known; nothing was done, try again shortly")
+        }
+        service::Error::Absent(Absence::Arriving | Absence::Frozen) => {
+            (MASTERDOWN, "the API key is moving between clusters; nothing was done, try again shortly")
+        }
+        // Cluster clients would parse the prefix `MOVED` as a slot and an address.
+        service::Error::Absent(Absence::Moved(urls)) => {
+            let text = format!(
+                "the API key has moved to the cluster at {}; nothing was done, connect to its Redis port",
+                urls.join(",")
+            );
+            return ("ERR", text.into());
         }
         service::Error::NoQuorum => (MASTERDOWN, "the leader cannot reach a majority; nothing was done"),
         service::Error::OutcomeUnknown => ("ERR", "outcome unknown: the write may have been done"),

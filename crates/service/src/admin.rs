@@ -89,7 +89,7 @@ impl Service {
     }
 
     /// Commits the change in the `values` group (step 1 in the module's documentation).
-    async fn commit_admin(&self, command: Command, deadline: Instant) -> Result<Done, Error> {
+    pub(super) async fn commit_admin(&self, command: Command, deadline: Instant) -> Result<Done, Error> {
         match self.values().submit(command, deadline).await? {
             Outcome::Done(done @ (Done::Accepted | Done::KeyDeleted { .. } | Done::Repeated(_))) => Ok(done),
             Outcome::Refused(rejection) => {
@@ -129,7 +129,7 @@ impl Service {
 
     /// Waits until every node that may serve requests has applied the change. Returns the log index that all of them
     /// have applied.
-    async fn await_in_force(&self, deadline: Instant) -> Result<u64, Error> {
+    pub(super) async fn await_in_force(&self, deadline: Instant) -> Result<u64, Error> {
         while Instant::now() < deadline {
             let wait = deadline.saturating_duration_since(Instant::now());
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
@@ -151,7 +151,7 @@ impl Service {
 
     /// Commits an idempotent command in the running cache generation, and retries until the deadline. If no generation
     /// is running, this waits for one. The admin change is already committed: only its acknowledgement is delayed.
-    async fn tell_cache(&self, command: &Command, deadline: Instant) -> Result<(), Error> {
+    pub(super) async fn tell_cache(&self, command: &Command, deadline: Instant) -> Result<(), Error> {
         while Instant::now() < deadline {
             let soon = deadline.min(Instant::now() + FENCE_WAIT_MAX);
             if let Some(cache) = self.cache()

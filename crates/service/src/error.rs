@@ -3,6 +3,7 @@
 use node::rate_limit::Limited;
 use state::{
     ids::Keyspace,
+    moves::Absence,
     outcome::{Fault, Rejection},
 };
 
@@ -36,6 +37,8 @@ pub enum Error {
     ApiKeyGone,
     /// Nothing was done: the caller's API keys or limits changed while the request was in flight.
     Fenced,
+    /// Nothing was done: the tenant is moving, or has moved to another cluster.
+    Absent(Absence),
     /// Nothing was done: the caller's rights do not cover a key.
     NotPermitted,
     /// The increment of a bump is not an integer.

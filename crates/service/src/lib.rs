@@ -41,6 +41,7 @@ mod error;
 mod leader;
 mod messages;
 pub mod metrics;
+mod moves;
 mod read;
 mod reclaim;
 pub mod stats;
@@ -54,6 +55,7 @@ pub use class::Class;
 pub use commands::{CommandExecutor, Commands};
 pub use error::Error;
 pub use messages::Messages;
+pub use moves::Bookmark;
 pub use read::{AnyReader, BothStores, Consistency};
 pub use streams::{Following, StreamSignal};
 pub use ttl::Location;
@@ -108,6 +110,8 @@ pub struct Service {
     pub bounds: Bounds,
     /// The node's metrics.
     pub metrics: Metrics,
+    /// The cluster's id.
+    pub cluster_id: uuid::Uuid,
     values: Group<DiskEngine>,
     /// The running cache group, if any. The node replaces it when a new generation begins.
     cache: Arc<ArcSwapOption<Cache>>,
@@ -133,6 +137,7 @@ impl Service {
             in_flight,
             bounds,
             metrics,
+            cluster_id: node.cluster_id(),
             values: node.values().clone(),
             cache: node.cache(),
             cluster: ClusterSide { peer_service: node.peer_service(), leader_url: node.leader_url(), on_follower },

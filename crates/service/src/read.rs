@@ -8,6 +8,7 @@ use state::{
     command::KeyRef,
     ids::{ApiKeyId, ScopeId},
     kv::Page,
+    moves::Residence,
     query::Usage,
 };
 use storage::View;
@@ -200,6 +201,11 @@ impl BothStores {
     /// The API key whose alias `which` names, if there is one.
     pub fn entity_by_alias(&self, which: &KeyRef) -> Result<Option<Entity>, Error> {
         Ok(self.values.entity_by_alias(which)?)
+    }
+
+    /// The scope's part in a move, if it has one.
+    pub fn residence(&self, scope: ScopeId) -> Result<Option<Residence>, Error> {
+        Ok(self.values.residence(scope)?)
     }
 
     /// A page of all API keys.

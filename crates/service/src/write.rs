@@ -13,6 +13,7 @@ use state::{
     applied::{FEATURE_LEVEL_BULK, FEATURE_LEVEL_FIRST},
     command::{Command, Eviction, Flush, Mode, Write, Writes},
     ids::{Keyspace, ScopeId},
+    moves::Absence,
     outcome::{Accepted, Done, Outcome, Rejection, WriteOutcome, WritesOutcome},
 };
 use tokio::time::Instant;
@@ -264,6 +265,7 @@ impl Admitted<'_> {
         match rejection {
             Rejection::ScopeGone | Rejection::KeyGone => Error::ApiKeyGone,
             Rejection::Fenced => Error::Fenced,
+            Rejection::NotServed => Error::Absent(Absence::Frozen),
             // The client may retry, and each try removes more keys.
             Rejection::EvictionUnfinished => Error::Overloaded,
             rejection => Error::Refused { rejection, keyspace, revision: Some(revision) },

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     bounds::defaults,
     ids::{ApiKeyId, ScopeId},
+    moves::Absence,
     rights::Rights,
 };
 
@@ -99,6 +100,8 @@ pub struct Caller {
     /// If a rotation has replaced the presented secret, the end of its grace period in milliseconds since the Unix
     /// epoch.
     pub grace_until_unix_ms: Option<u64>,
+    /// Why this cluster does not serve the tenant, during or after a move.
+    pub absence: Option<Absence>,
 }
 
 impl Caller {

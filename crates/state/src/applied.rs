@@ -19,7 +19,7 @@ pub const FEATURE_LEVEL_REDIS: u32 = 4;
 /// Adds rights, key rotation, operators, records of backups, and writes guarded by a listing of keys.
 pub const FEATURE_LEVEL_ACCESS: u32 = 5;
 /// Adds atomic deletes of many keys, eviction by age, changes of an API key's expiry, commands that followers forward
-/// to the leader, published messages, collections, and keys that are not UTF-8.
+/// to the leader, published messages, collections, keys that are not UTF-8, and moves of tenants.
 pub const FEATURE_LEVEL_BULK: u32 = 6;
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_BULK;

@@ -17,9 +17,11 @@ mod expire;
 mod fence;
 mod flush;
 mod level;
+mod moves;
 mod operators;
 mod precheck;
 mod reap;
+mod receive;
 mod recover;
 mod registry;
 mod requests;
@@ -34,7 +36,7 @@ use std::sync::{
 use storage::{Engine, KeyRange, Prefetched, Read};
 
 use self::data::OpenScope;
-pub(crate) use self::{evict::ACCESS_COUNT_MAX, precheck::refusal};
+pub(crate) use self::{evict::ACCESS_COUNT_MAX, moves::is_arriving, precheck::refusal};
 use crate::{
     applied::{Applied, Membership},
     changes::{IsWatched, Recorded},
@@ -42,6 +44,7 @@ use crate::{
     hash::StateHash,
     ids::{Keyspace, Position},
     layout::{self, damaged},
+    moves::{Move, Parcel},
     outcome::{Done, Fault, Outcome, Rejection},
     query::Reader,
     rows::{Abort, Rows},
@@ -320,6 +323,11 @@ impl<'a, E: Engine> Applying<'a, E> {
             Command::AdminOnce(once) => {
                 let done = admin_once::apply(rows, keyspace, once, self.next.time_unix_ms);
                 self.control_changed |= matches!(done, Ok(Done::Accepted));
+                done
+            }
+            Command::Move(step) => {
+                let done = moves::apply(rows, &self.next, self.first_revision, step);
+                self.control_changed |= done.is_ok() && !matches!(**step, Move::Receive(Parcel { handover: None, .. }));
                 done
             }
             Command::Cleanup(cleanup) => cleanup::apply(rows, keyspace, cleanup),

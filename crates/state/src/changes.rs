@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use crate::{
-    collection::Summary,
+    collection::{Edit, Summary},
     ids::ScopeId,
     kv::{Key, Value},
 };
@@ -51,6 +51,8 @@ pub enum Effect {
     Edit {
         /// The collection after the change.
         summary: Summary,
+        /// The names of the changed members, if the key held this collection before and it was large.
+        members: Option<Arc<Edit>>,
         /// When the key expires, if it does.
         expires_at_ms: Option<u64>,
         /// Whether the key had the same expiry before.

@@ -14,6 +14,7 @@ pub use self::{
 use crate::{
     ids::{ApiKeyId, NodeId, Position, ScopeId, Slot},
     kv::Key,
+    moves::Move,
 };
 
 mod admin;
@@ -59,6 +60,8 @@ pub enum Command {
     Reclaim(Reclaim),
     /// Records that a scheduled backup was stored (`values` group only).
     NoteBackup(LastBackup),
+    /// One step of a tenant's move between two clusters.
+    Move(Box<Move>),
 }
 
 /// Records that every member supports a feature level.
@@ -245,6 +248,7 @@ impl Command {
             }
             Self::AdminOnce(once) => 2 * OVERHEAD_BYTES + once.admin.weight_bytes(),
             Self::Admin(admin) => OVERHEAD_BYTES + admin.weight_bytes(),
+            Self::Move(step) => OVERHEAD_BYTES + step.weight_bytes(),
             Self::NoteBackup(_)
             | Self::Flush(_)
             | Self::Cleanup(_)

@@ -40,6 +40,7 @@ use crate::{
     ids::{ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
     listing::Listing,
+    moves::Move,
     outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
 };
 
@@ -64,6 +65,7 @@ enum CommandForm<'a> {
     AdminOnce(Cow<'a, Box<AdminOnce>>),
     Reclaim(Cow<'a, Reclaim>),
     Flush(Flush),
+    Move(Cow<'a, Box<Move>>),
 }
 
 /// The fields that all forms of [`Writes`] begin with.
@@ -202,6 +204,7 @@ impl Serialize for Command {
             Self::Evict(step) => CommandForm::Evict(Borrowed(step)),
             Self::Reclaim(step) => CommandForm::Reclaim(Borrowed(step)),
             Self::NoteBackup(last) => CommandForm::NoteBackup(*last),
+            Self::Move(step) => CommandForm::Move(Borrowed(step)),
         };
         form.serialize(serializer)
     }
@@ -251,6 +254,7 @@ impl<'de> Deserialize<'de> for Command {
             CommandForm::Evict(step) => Self::Evict(step.into_owned()),
             CommandForm::Reclaim(step) => Self::Reclaim(step.into_owned()),
             CommandForm::NoteBackup(last) => Self::NoteBackup(last),
+            CommandForm::Move(step) => Self::Move(step.into_owned()),
         })
     }
 }

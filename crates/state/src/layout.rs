@@ -33,6 +33,8 @@
 //! | `22` | scope, collection's id, and more: see [`members`] | a member of a large collection |
 //! | `23` | scope, collection's id | [`Unreaped`](members::Unreaped) |
 //! | `24` | scope | [`MemberCounts`](members::MemberCounts) |
+//! | `25` | scope | [`Residence`](crate::moves::Residence), while the tenant moves and after it has left |
+//! | `26` | entity key's id, log index (8 bytes, big-endian) | empty; this cluster has taken the tenant over by that move |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value`] describes the encoding of a client's value.
@@ -77,6 +79,8 @@ const TAG_LAST_BACKUP: u8 = 0x17;
 const TAG_EVICTED: u8 = 0x1c;
 const TAG_ADMIN_RECORD: u8 = 0x20;
 const TAG_ALIAS_NAME: u8 = 0x21;
+const TAG_RESIDENCE: u8 = 0x25;
+const TAG_TAKEOVER: u8 = 0x26;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -157,6 +161,16 @@ pub(crate) fn alias_named(read: &impl Read, aliases: &[ApiKeyId], name: &str) ->
 /// The key of a scope's deletion.
 pub(crate) fn deletion_key(scope: ScopeId) -> IdKey {
     id_key(TAG_DELETION, scope.0.as_bytes())
+}
+
+/// The key of a scope's [`Residence`](crate::moves::Residence).
+pub(crate) fn residence_key(scope: ScopeId) -> IdKey {
+    id_key(TAG_RESIDENCE, scope.0.as_bytes())
+}
+
+/// The key of the row that records a completed move to this cluster. It is never removed.
+pub(crate) fn takeover_key(id: ApiKeyId, index: u64) -> Vec<u8> {
+    [&id_key(TAG_TAKEOVER, id.0.as_bytes())[..], &index.to_be_bytes()].concat()
 }
 
 /// The key of a scope's fence.

@@ -28,6 +28,7 @@ pub mod ids;
 pub mod kv;
 mod layout;
 pub mod listing;
+pub mod moves;
 pub mod outcome;
 pub mod query;
 pub mod registry;

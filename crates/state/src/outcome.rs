@@ -231,6 +231,18 @@ pub enum Rejection {
         /// The bound.
         members_max: u64,
     },
+    /// The tenant is frozen for a move, has moved away, or has not arrived yet.
+    #[error("this cluster does not serve the API key")]
+    NotServed,
+    /// A step does not fit the state of the tenant's move, or belongs to another move.
+    #[error("the step does not fit the move")]
+    MoveConflict,
+    /// A parcel is invalid, or the copy's hash or usage differs from the source's.
+    #[error("the copy differs from the source")]
+    CopyDiffers,
+    /// A move cannot be cancelled, because this cluster has taken the tenant over.
+    #[error("this cluster has taken over")]
+    TookOver,
 }
 
 /// A failure to apply a command. The state may be wrong afterwards, so the node stops.

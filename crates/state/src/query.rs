@@ -212,7 +212,8 @@ impl<V: View> Reader<V> {
                 break;
             }
             // The row of a slot that has passed must be removed, even if none of its keys is left.
-            if layout::has_passed(slot.last_ms(), now_ms) || self.is_due(scope, now_ms)? {
+            let is_due = layout::has_passed(slot.last_ms(), now_ms) || self.is_due(scope, now_ms)?;
+            if is_due && !apply::is_arriving(&self.view, scope)? {
                 found.scopes.push((scope, slot));
             }
         }

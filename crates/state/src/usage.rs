@@ -29,7 +29,7 @@ pub(crate) struct Account {
     pub(crate) usage: Usage,
     /// The entity's limits. `None` for the root scope, and in the Cache, where each command carries its quota.
     pub(crate) limits: Option<Limits>,
-    /// Whether the scope is being removed and refuses writes.
+    /// Whether the scope refuses writes, because it is being removed or [moved](crate::moves).
     pub(crate) closed: bool,
 }
 

@@ -58,10 +58,17 @@ struct Shared {
     writes: AtomicU64,
     began_at: Instant,
     nodes: Vec<SocketAddr>,
+    /// The number of nodes of the first cluster. Further nodes belong to the target of a move.
+    source_nodes: usize,
     key: String,
 }
 
 impl Shared {
+    /// The Cache of a move's target starts empty, and so counts as a later generation.
+    fn generations_before(&self, node: usize) -> u64 {
+        if node < self.source_nodes { 0 } else { 1_000 }
+    }
+
     fn now(&self) -> u64 {
         u64::try_from(self.began_at.elapsed().as_nanos()).unwrap()
     }
@@ -76,17 +83,25 @@ pub struct Traffic {
 impl Traffic {
     /// Starts clients for every node that runs; the others may be added later.
     pub fn start(cluster: &Cluster, key: &str) -> Self {
+        Self::across(&[cluster], key)
+    }
+
+    /// As [`Traffic::start`], for a cluster and the one that the tenant will move to. Both must know the API key.
+    pub fn across(clusters: &[&Cluster], key: &str) -> Self {
         let shared = Arc::new(Shared {
             stop: AtomicBool::new(false),
             begun: AtomicU64::new(0),
             answered: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             began_at: Instant::now(),
-            nodes: cluster.nodes.iter().map(|node| node.public).collect(),
+            nodes: clusters.iter().flat_map(|cluster| &cluster.nodes).map(|node| node.public).collect(),
+            source_nodes: clusters[0].nodes.len(),
             key: key.to_owned(),
         });
         let mut traffic = Self { shared, clients: Vec::new() };
-        for number in (0..cluster.nodes.len()).filter(|number| cluster.is_running(*number)) {
+        let runs =
+            clusters.iter().flat_map(|cluster| (0..cluster.nodes.len()).map(|number| cluster.is_running(number)));
+        for (number, _) in runs.enumerate().filter(|(_, is_running)| *is_running) {
             traffic.use_node(number);
         }
         traffic
@@ -121,9 +136,14 @@ impl Traffic {
         });
     }
 
+    /// Lets the clients finish their requests, and send no more.
+    pub fn stop(&self) {
+        self.shared.stop.store(true, Ordering::SeqCst);
+    }
+
     /// Ends the clients, waits until all nodes that run have applied the same, and checks everything.
     pub fn end_and_check(self, cluster: &mut Cluster) {
-        self.shared.stop.store(true, Ordering::SeqCst);
+        self.stop();
         let mut history = History::default();
         for client in self.clients {
             client.join().expect("a client has failed").into_iter().for_each(|operation| history.push(operation));
@@ -204,7 +224,10 @@ impl Worker {
                 if let Reply::Answer(said) = heard {
                     self.note(store, key, request, said);
                 }
-                (outcome(store, returned, heard, &answer), matches!(heard, Reply::Answer(_)))
+                (
+                    outcome(store, returned, heard, &answer, self.shared.generations_before(node)),
+                    matches!(heard, Reply::Answer(_)),
+                )
             }
         };
         self.operations.push(Operation { store, key: name(key), request, called_ns: called, outcome });
@@ -242,6 +265,7 @@ fn http(store: Store, name: &str, request: Request) -> (&'static str, String, St
 fn hear(answer: &HttpAnswer, request: Request) -> Reply {
     let heard = match answer.status {
         200 => Reply::from_success(request, || answer.json()["data"].as_str()?.parse().ok()),
+        421 => Some(Reply::Refused(Code::NoLeader)),
         _ => {
             serde_json::from_value(answer.json()["code"].clone()).ok().and_then(|code| Reply::from_code(request, code))
         }
@@ -262,9 +286,9 @@ pub fn generation(answer: &HttpAnswer) -> u64 {
     answer.header("x-insidb-cache-generation").expect("every cache answer has one").parse().unwrap()
 }
 
-fn outcome(store: Store, returned_ns: u64, reply: Reply, answer: &HttpAnswer) -> Outcome {
+fn outcome(store: Store, returned_ns: u64, reply: Reply, answer: &HttpAnswer, generations_before: u64) -> Outcome {
     let is_of_cache = store == Store::Cache && matches!(reply, Reply::Answer(_));
-    reply.outcome(returned_ns, is_of_cache.then(|| generation(answer)))
+    reply.outcome(returned_ns, is_of_cache.then(|| generations_before + generation(answer)))
 }
 
 /// Reads every key that was used through every node that runs, as part of the history.
@@ -283,7 +307,7 @@ fn read_all(shared: &Shared, cluster: &Cluster, history: &mut History) {
                 "node {number} does not answer for {store:?} {key}: {}",
                 answer.text()
             );
-            let outcome = outcome(*store, returned, heard, &answer);
+            let outcome = outcome(*store, returned, heard, &answer, shared.generations_before(shared.nodes.len() - 1));
             history.push(Operation { store: *store, key: key.clone(), request: Request::Get, called_ns, outcome });
         }
     }

@@ -23,6 +23,7 @@ use crate::{
 
 mod again;
 mod expiries;
+mod freeze;
 pub(crate) mod queues;
 mod redis;
 mod rotation;
@@ -123,6 +124,8 @@ enum Pending {
     Deletion { tenant: usize },
     /// A step of a key's rotation.
     Rotation(rotation::Step),
+    /// A step of a tenant's move to another cluster.
+    Freeze(freeze::Step),
     /// A request whose response is collected with [`Clients::take_answer`].
     Waited,
     /// A pipeline of a Redis client.
@@ -433,6 +436,7 @@ impl Clients {
                     self.check_twins(tenant, &found);
                 }
             }
+            Pending::Freeze(step) => self.continue_freeze(now, step, answer),
             Pending::Rotation(step) => self.continue_rotation(now, step, answer),
             Pending::Redis(sent) => self.finish_pipeline(now, sent, answer),
             Pending::Queue(sent) => self.finish_queue_request(now, sent, answer),

@@ -12,7 +12,7 @@ from typing import Any, Protocol, TypeVar
 import httpx
 
 from . import _retry
-from ._error import InsiDBError, broken, refused, unreadable
+from ._error import InsiDBError, broken, node_name, refused, unreadable
 from ._runtime import Runtime
 
 T = TypeVar("T")
@@ -139,12 +139,23 @@ class Transport:
             if response.status_code != 307 or not leader or leader.url.scheme not in (url.scheme, "https"):
                 break
             url = leader.url
+        if response.status_code == 421 and self._knows_target(response):
+            # The tenant's new cluster is among the nodes, so this one is skipped like a node that is down.
+            raise InsiDBError("unreachable", refused(response, is_write=False).message, is_retry_safe=True)
         if response.status_code < 500:
             answered = (index for index, base in enumerate(self.urls) if str(url).startswith(base))
             self.preferred = next(answered, node)
         if not response.is_success:
             raise refused(response, is_write=call.is_write)
         return response
+
+    def _knows_target(self, response: httpx.Response) -> bool:
+        """Whether the client was given one of the URLs that a tenant has moved to. The API key goes to no other."""
+        try:
+            targets = {node_name(httpx.URL(url)) for url in response.headers.get("X-InsiDB-Moved-To", "").split(",")}
+        except httpx.InvalidURL:
+            return False
+        return any(node_name(httpx.URL(url)) in targets for url in self.urls)
 
     async def _exchange(self, url: httpx.URL, call: Call) -> httpx.Response:
         if self._is_closed:

@@ -19,7 +19,8 @@ use tokio::io::AsyncReadExt;
 
 use super::answer::{Answer, Reader};
 use super::schedule::Turn;
-use super::target::{Stream, Target};
+use super::target::Target;
+use crate::socket::Stream;
 
 /// How long a connection with requests in flight may receive nothing. As in other commands, this is longer than a
 /// server takes to report an unknown outcome.

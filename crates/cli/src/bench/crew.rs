@@ -9,8 +9,9 @@ use std::thread;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use super::target::{Stream, Target};
+use super::target::Target;
 use crate::failure::Failure;
+use crate::socket::Stream;
 
 /// An open connection, with its target.
 pub(crate) struct Seat {

@@ -6,8 +6,8 @@ use bytes::{Buf, BytesMut};
 use resp::{answer::Parser, request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::target::Stream;
 use super::workload::Store;
+use crate::socket::Stream;
 
 /// The commands that authenticate a new Redis connection and select its store.
 #[derive(Clone)]

@@ -7,12 +7,8 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use insidb_client::ConfigError;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, ServerName};
-use rustls_platform_verifier::BuilderVerifierExt;
+use rustls_pki_types::ServerName;
 use serde::Serialize;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use url::{Host, Url};
@@ -20,13 +16,10 @@ use url::{Host, Url};
 use super::answer::{Reader, Replies};
 use super::login::Login;
 use crate::failure::Failure;
+use crate::socket::{Stream, server_name, tls_config};
 
 /// The timeout for establishing a connection, as with the other commands.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// A connection, with TLS or without.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// The protocol of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -152,29 +145,4 @@ impl Target {
 
 fn unreachable(node: &str, error: &io::Error) -> Failure {
     insidb_client::Error::Unreachable { node: node.to_owned(), reason: error.to_string() }.into()
-}
-
-fn server_name(host: &Host<&str>) -> Result<ServerName<'static>, Failure> {
-    match host {
-        Host::Domain(name) => ServerName::try_from((*name).to_owned())
-            .map_err(|_| ConfigError::Url("its host is no name that a certificate can have").into()),
-        Host::Ipv4(address) => Ok(ServerName::from(std::net::IpAddr::V4(*address))),
-        Host::Ipv6(address) => Ok(ServerName::from(std::net::IpAddr::V6(*address))),
-    }
-}
-
-/// Builds a TLS configuration that trusts the same certificates as the SDK.
-fn tls_config(ca_pem: Option<&[u8]>) -> Result<ClientConfig, ConfigError> {
-    let start = |error: rustls::Error| ConfigError::Start(error.to_string());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(start)?;
-    let Some(pem) = ca_pem else {
-        return Ok(builder.with_platform_verifier().map_err(start)?.with_no_client_auth());
-    };
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem) {
-        let certificate = certificate.map_err(|error| ConfigError::CaCertificate(error.to_string()))?;
-        roots.add(certificate).map_err(|error| ConfigError::CaCertificate(error.to_string()))?;
-    }
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }

@@ -89,7 +89,7 @@ mod tests {
             let mut writer =
                 WriterBuilder::new().delimiter(separator).quote_style(quoting).terminator(end).from_writer(Vec::new());
             rows.iter().for_each(|row| writer.write_record(row).unwrap());
-            let mut lines = Lines::open(Box::new(std::io::Cursor::new(writer.into_inner().unwrap()))).unwrap();
+            let mut lines = Lines::new(Box::new(std::io::Cursor::new(writer.into_inner().unwrap())));
             let dialect = Dialect { separator: separator.into(), is_padded: false };
             let read = std::iter::from_fn(|| lines.next().unwrap().map(|line| dialect.split(line, &mut lines).unwrap()));
             prop_assert_eq!(read.collect::<Vec<_>>(), rows);

@@ -1,8 +1,8 @@
-//! The lines of a file in UTF-8, or in UTF-16 with a byte-order mark. A line ends with LF, CRLF or CR.
+//! The lines of a text. A line ends with LF, CRLF or CR.
 
-use std::io::{self, BufRead, Cursor, Read};
+use std::io::BufRead;
 
-use super::{FORMAT_HINT, refused};
+use super::{FORMAT_HINT, refused, unreadable};
 use crate::failure::Failure;
 
 /// The longest line or cell, in bytes. The largest key and value fit, however JSON escapes them.
@@ -10,14 +10,6 @@ pub(super) const TEXT_BYTES_MAX: usize = 256 << 20;
 
 const ENCODING_HINT: &str = "save the file as UTF-8 (\"CSV UTF-8\" in Excel), or convert it from its encoding: \
     iconv -f WINDOWS-1252 -t UTF-8 FILE | insic import -";
-
-/// File types that users import by mistake: their magic bytes, a description, and a hint.
-const NOT_TEXT: [(&[u8], &str, &str); 4] = [
-    (b"PK\x03\x04", "a spreadsheet or a ZIP archive", "save the sheet as \"CSV UTF-8\""),
-    (b"\xd0\xcf\x11\xe0", "a spreadsheet", "save the sheet as \"CSV UTF-8\""),
-    (b"\x1f\x8b", "compressed with gzip", "gunzip -c FILE | insic import -"),
-    (b"\x28\xb5\x2f\xfd", "a backup, or compressed with zstd", "insic backup extract FILE --key NAME | insic import -"),
-];
 
 pub(super) struct Line {
     /// The line number, counted from 1.
@@ -29,34 +21,15 @@ pub(super) struct Line {
 pub(super) struct Lines {
     file: Box<dyn BufRead>,
     count: u64,
-    unread: Option<Line>,
 }
 
 impl Lines {
-    pub(super) fn open(mut file: Box<dyn BufRead>) -> Result<Self, Failure> {
-        let mut start = Vec::new();
-        file.by_ref().take(4).read_to_end(&mut start).map_err(unreadable)?;
-        if let Some((_, kind, hint)) = NOT_TEXT.iter().find(|(magic, ..)| start.starts_with(magic)) {
-            return Err(Failure::usage(format!("the file is {kind}"), *hint));
-        }
-        let undecodable = |error| Failure::usage(format!("the file cannot be imported: {error}"), FORMAT_HINT);
-        match start[..] {
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
-                file.read_to_end(&mut start).map_err(unreadable)?;
-                start = text::file::decode(&start).map_err(undecodable)?.into_bytes();
-            }
-            [0xef, 0xbb, 0xbf, ..] => drop(start.drain(..3)),
-            _ if start.contains(&0) => return Err(undecodable(text::file::Error::Nul)),
-            _ => {}
-        }
-        Ok(Self { file: Box::new(Cursor::new(start).chain(file)), count: 0, unread: None })
+    pub(super) fn new(file: Box<dyn BufRead>) -> Self {
+        Self { file, count: 0 }
     }
 
     /// The next line, or `None` at the end of the file.
     pub(super) fn next(&mut self) -> Result<Option<Line>, Failure> {
-        if let Some(line) = self.unread.take() {
-            return Ok(Some(line));
-        }
         self.count += 1;
         let mut bytes = Vec::new();
         loop {
@@ -87,13 +60,4 @@ impl Lines {
         }
         Ok(None)
     }
-
-    /// Makes `line` the next line again.
-    pub(super) fn unread(&mut self, line: Line) {
-        self.unread = Some(line);
-    }
-}
-
-fn unreadable(error: io::Error) -> Failure {
-    Failure::usage(format!("the file cannot be read: {error}"), "check the path")
 }

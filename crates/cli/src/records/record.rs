@@ -1,12 +1,8 @@
 //! One line of an export: a key with its value, or with members of its collection.
 
-use std::time::Duration;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use insidb_client::Value;
 use serde::{Deserialize, Serialize};
-
-use super::unix_ms;
 
 /// A key in the JSON Lines format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +29,20 @@ pub(crate) struct Record {
     /// In milliseconds since the Unix epoch; none: it never expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_at_ms: Option<u64>,
+    /// Whether the key ends with a lease of etcd or a session of Consul, whose time is unknown.
+    #[serde(skip)]
+    pub(crate) is_leased: bool,
+}
+
+/// The fields of a [`Record`] that share one cell of a table.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Collection {
+    #[serde(rename = "type")]
+    pub(super) kind: Type,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) continues: bool,
+    pub(super) members: Vec<Member>,
 }
 
 /// The type of a collection, as Redis names it.
@@ -43,6 +53,17 @@ pub(crate) enum Type {
     Set,
     Zset,
     List,
+}
+
+impl Type {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::deserialize(serde::de::value::StrDeserializer::<serde::de::value::Error>::new(name)).ok()
+    }
+
+    /// The number of arguments that one member takes in a command or a reply.
+    pub(crate) fn words(self) -> usize {
+        if matches!(self, Self::Hash | Self::Zset) { 2 } else { 1 }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,11 +94,6 @@ impl Text {
             Self::Text(text) => Ok(text.as_str().into()),
             Self::Bytes { base64 } => decode("base64", base64),
         }
-    }
-
-    fn len(&self) -> usize {
-        let (Self::Text(text) | Self::Bytes { base64: text }) = self;
-        text.len()
     }
 }
 
@@ -120,23 +136,5 @@ impl Record {
     /// Whether the record has any field of a collection.
     pub(crate) fn is_collection(&self) -> bool {
         self.kind.is_some() || self.members.is_some() || self.continues
-    }
-
-    /// The length of its texts, which is about the size of its request.
-    pub(crate) fn bytes(&self) -> usize {
-        let member = |member: &Member| match member {
-            Member::Pair(name, value) => name.len() + value.len() + 16,
-            Member::One(name) => name.len() + 16,
-        };
-        let texts = [&self.key_base64, &self.value, &self.value_base64].into_iter().flatten();
-        self.key.len()
-            + texts.map(String::len).sum::<usize>()
-            + self.members.iter().flatten().map(member).sum::<usize>()
-    }
-
-    /// The remaining time to live. `None` if the record has expired, and `Some(None)` if it never expires.
-    pub(crate) fn ttl(&self) -> Option<Option<Duration>> {
-        let Some(at_ms) = self.expires_at_ms else { return Some(None) };
-        at_ms.checked_sub(unix_ms()).filter(|left_ms| *left_ms > 0).map(|left_ms| Some(Duration::from_millis(left_ms)))
     }
 }

@@ -2,7 +2,7 @@
 
 use text::file::BYTE_ORDER_MARK;
 
-use super::{FORMAT_HINT, Numbered, Record, cells::Dialect, lines::Lines, refused, unix_ms};
+use super::{FORMAT_HINT, Numbered, Record, cells::Dialect, lines::Lines, record::Collection, refused, unix_ms};
 use crate::failure::Failure;
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
@@ -17,16 +17,20 @@ const EXPIRY_HINT: &str = "use a column `ttl_ms` (milliseconds to live) or `expi
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Column {
     Key,
+    KeyBase64,
     Value,
     ValueBase64,
     ExpiresAtMs,
     TtlMs,
+    CollectionJson,
 }
 
 impl Column {
     fn named(name: &str) -> Option<Self> {
-        match &*letters(name) {
+        match letters(name).trim_start_matches('\'') {
             "key" => Some(Self::Key),
+            "keybase64" => Some(Self::KeyBase64),
+            "collectionjson" => Some(Self::CollectionJson),
             "value" => Some(Self::Value),
             "valuebase64" => Some(Self::ValueBase64),
             "expiresatms" => Some(Self::ExpiresAtMs),
@@ -84,7 +88,7 @@ impl Table {
             if line.text.strip_prefix(BYTE_ORDER_MARK).is_some_and(is_header) {
                 continue;
             }
-            let cells = self.dialect.split(line, lines)?;
+            let mut cells = self.dialect.split(line, lines)?;
             if cells.iter().all(|cell| cell.trim().is_empty()) {
                 continue;
             }
@@ -96,6 +100,14 @@ impl Table {
                 return Err(refused(number, cause, hint));
             }
             self.inspect(number, &cells);
+            // The header says which columns have protective apostrophes: see `printer.rs`.
+            for (cell, _) in cells
+                .iter_mut()
+                .zip(&self.names)
+                .filter(|(cell, name)| cell.starts_with('\'') && name.starts_with('\''))
+            {
+                cell.remove(0);
+            }
             return Ok(Some((number, self.record(number, &cells)?)));
         }
         Ok(None)
@@ -124,12 +136,21 @@ impl Table {
             Some(_) => return Err(refused(line, "the row has both `ttl_ms` and `expires_at_ms`", "empty one of them")),
         };
         let (value, base64) = (cell(Column::Value), cell(Column::ValueBase64).trim());
+        let collection = Some(cell(Column::CollectionJson)).filter(|json| !json.is_empty()).map(serde_json::from_str);
+        let collection: Option<Collection> = collection.transpose().map_err(|error| {
+            let hint = "a spreadsheet may have cut the cell off: import the file as it was exported";
+            refused(line, format!("`collection_json`: {}", super::cause(&error)), hint)
+        })?;
         Ok(Record {
             key: cell(Column::Key).to_owned(),
-            value: (base64.is_empty() || !value.is_empty()).then(|| value.to_owned()),
+            key_base64: Some(cell(Column::KeyBase64).trim().to_owned()).filter(|base64| !base64.is_empty()),
+            value: ((base64.is_empty() && collection.is_none()) || !value.is_empty()).then(|| value.to_owned()),
+            kind: collection.as_ref().map(|collection| collection.kind),
+            continues: collection.as_ref().is_some_and(|collection| collection.continues),
+            members: collection.map(|collection| collection.members),
+            is_leased: false,
             value_base64: (!base64.is_empty()).then(|| base64.to_owned()),
             expires_at_ms,
-            ..Record::default()
         })
     }
 
@@ -147,8 +168,10 @@ impl Table {
             match (self.columns[at], self.names[at].trim()) {
                 (None, "") => self.warnings.add(line, &format!("column {} has no name, and was not imported", at + 1)),
                 (None, name) => self.warnings.add(line, &format!("column `{name}` was not imported")),
-                (Some(Column::Key | Column::Value), _) => has_spaces |= cell.trim_matches([' ', '\u{a0}']) != cell,
-                (Some(Column::ValueBase64 | Column::ExpiresAtMs | Column::TtlMs), _) => {}
+                (Some(Column::Key | Column::Value), name) if !name.starts_with('\'') => {
+                    has_spaces |= cell.trim_matches([' ', '\u{a0}']) != cell
+                }
+                (Some(_), _) => {}
             }
         }
         if has_spaces && !self.dialect.is_padded {
@@ -172,7 +195,7 @@ fn header_dialect(line: &str, separator: char) -> Option<Dialect> {
 
 fn has_key_and_value(columns: &[Option<Column>]) -> bool {
     let has = |column| columns.contains(&Some(column));
-    has(Column::Key) && (has(Column::Value) || has(Column::ValueBase64))
+    (has(Column::Key) || has(Column::KeyBase64)) && (has(Column::Value) || has(Column::ValueBase64))
 }
 
 /// The columns of a header. Refuses a name that suggests an expiry or an encoding, since skipping it would change the data.

@@ -236,3 +236,17 @@ async fn redirects_end() {
     assert!(matches!(error, Error::UnexpectedAnswer { status: 307, .. }), "{error}");
     assert_eq!(server.requests().len(), 4);
 }
+
+#[tokio::test]
+async fn a_moved_tenant_is_followed_only_to_a_url_that_the_client_was_given() {
+    let target = Server::start([found(), found()]);
+    let moved = || Reply::problem(421, "moved").with("x-insidb-moved-to", format!("http://other,{}", target.url()));
+    let source = Server::start([moved(), moved()]);
+    let error = client(&[source.url(), nowhere()]).values().get("k").await.unwrap_err();
+    assert_eq!((error.refusal().map(|refusal| refusal.status), target.requests().len()), (Some(421), 0));
+    let values = client(&[source.url(), target.url()]).values();
+    for _ in 0..2 {
+        assert_eq!(values.get("k").await.unwrap().value.as_deref(), Some("v"));
+    }
+    assert_eq!(source.requests().len(), 2);
+}

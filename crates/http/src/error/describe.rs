@@ -1,7 +1,7 @@
 //! The stable code and the one-line message of each error.
 
 use api::code::{Code, Reason};
-use state::{ids::Keyspace, kv, outcome::Rejection};
+use state::{ids::Keyspace, kv, moves::Absence, outcome::Rejection};
 
 use super::{ConnectionRefusal, Described, Error};
 
@@ -37,6 +37,7 @@ impl Error {
                 Described::new(Reason::PreconditionFailed, "The key is not what If-Match or If-None-Match asks for")
             }
             Self::Command(error) => Described::new(Reason::CommandFailed, error.clone()),
+            Self::MoveConflict(why) => Described::new(Reason::MoveConflict, *why),
             Self::NotText => Described::new(
                 Reason::NotText,
                 "The value is not text: get it with GET /vs/raw or /cache/raw, or in base64 with POST /vs/get and `keys`",
@@ -107,6 +108,19 @@ fn describe_service(error: &service::Error) -> Described {
             Code::Overloaded,
             "The API key or its limits are being changed; nothing was done, try again shortly",
         ),
+        // Clients of all releases try their next URL after this code.
+        service::Error::Absent(Absence::Arriving) => Described::new(
+            Code::NoLeader,
+            "The API key is moving to this cluster, which does not serve it yet; nothing was done, use its present cluster",
+        ),
+        service::Error::Absent(Absence::Frozen) => Described::new(
+            Code::Overloaded,
+            "The API key is being handed over to another cluster; nothing was done, try again shortly",
+        ),
+        service::Error::Absent(Absence::Moved(urls)) => Described::new(
+            Reason::Moved,
+            format!("The API key has moved to another cluster; nothing was done, use {}", urls.join(",")),
+        ),
         service::Error::DiskFull => Described::new(
             Code::DiskFull,
             "The disk of the node is full; nothing was done, and reads go on, in a cluster perhaps through another node",
@@ -162,6 +176,15 @@ fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
             Reason::WrongType,
             "The key holds a hash, set, sorted set or list. Use Redis commands for its members (POST /redis/0 or /redis/1), or overwrite it with set",
         ),
+        Rejection::NotServed => Described::new(
+            Reason::MoveConflict,
+            "The API key is moving or has moved, and this cluster does not serve it. Change it on the cluster that does, or finish the move with `insic keys move`",
+        ),
+        Rejection::MoveConflict | Rejection::TookOver => Described::new(
+            Reason::MoveConflict,
+            "The step does not fit the state of the API key's move, or belongs to another move",
+        ),
+        Rejection::CopyDiffers => Described::new(Reason::MoveConflict, "The target's copy differs from the source"),
         // Internal conditions, such as a collision of random ids or a command in the wrong Raft group. A client cannot
         // fix them.
         Rejection::IdInUse

@@ -3,6 +3,7 @@
 use api::{
     access::{GRACE_MS_DEFAULT, GRACE_MS_MAX, Rotate, Rotated, SetExpiry},
     account::{self, CacheWhenFull, Entities, MaxLimits, OneEntity, SetLimits},
+    moves::MoveState,
     request, response,
 };
 use axum::{body::Body, response::Response};
@@ -15,6 +16,7 @@ use state::{
     bounds,
     command::{Admin, KeyRef},
     ids::ApiKeyId,
+    moves::Residence,
 };
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -230,14 +232,16 @@ fn described(call: &KnownCall<'_>, both: &BothStores, subject: &Subject) -> Resu
 
 fn describe(both: &BothStores, entity: Entity) -> Result<account::Entity, Error> {
     let usage = account::Limits::new(both.usage(entity.scope)?, max_limits(&entity));
-    Ok(account::Entity::new(
+    let mut described = account::Entity::new(
         entity.name,
         entity.id.to_string(),
         entity.scope.to_string(),
         entity.aliases.iter().map(ToString::to_string).collect(),
         entity.expires_at_unix_ms.map(timestamp::format),
         usage,
-    ))
+    );
+    described.move_state = both.residence(entity.scope)?.as_ref().map(state_of);
+    Ok(described)
 }
 
 pub(crate) fn max_limits(entity: &Entity) -> MaxLimits {
@@ -264,5 +268,14 @@ pub(crate) fn id_or_hash(alias: &str) -> KeyRef {
     match Uuid::try_parse(alias) {
         Ok(id) => KeyRef::Id(ApiKeyId(id)),
         Err(_) => KeyRef::Hash(hash_api_key(alias)),
+    }
+}
+
+pub(super) fn state_of(residence: &Residence) -> MoveState {
+    match residence {
+        Residence::Leaving(_) => MoveState::Leaving,
+        Residence::Frozen(_) => MoveState::Frozen,
+        Residence::Moved(..) => MoveState::Moved,
+        Residence::Arriving(_) => MoveState::Arriving,
     }
 }

@@ -6,6 +6,7 @@ use api::{
 };
 use axum::{http::HeaderMap, response::Response};
 use base64::Engine as _;
+use node::rate_limit::Limited;
 use resp::answer::{Answer, Parser};
 use service::{
     Commands,
@@ -35,10 +36,26 @@ pub(crate) async fn execute(
     let (count, is_atomic) = (commands.len(), form == CommandsForm::Transaction);
     let commands = Commands { caller: call.known.clone(), client, database, commands, is_atomic };
     let replies = app.service.execute(commands).await?;
-    let json = app.long_texts.work(replies.len(), move || encode(&replies, form, count, in_base64)).await?;
+    let json = app.long_texts.work(replies.len(), move || encode(&replies, form, count, in_base64)).await;
+    let json =
+        json.map_err(|error| with_usual_status(error, call.known.caller.entity.limits.rate_per_second_data_limit))?;
     // The commands have run, so this must not fail as an overload, which says that nothing was done.
     let json = count_answer(&app.service.in_flight.answer_bytes, call.scope_in_flight(), json);
     Ok(written(json.map_err(|_| service::Error::OutcomeUnknown)?))
+}
+
+/// Gives a refusal for the rate limit or for rights the status that it has on other routes. A script that fails on its
+/// rights may have written before, and its message names the script.
+fn with_usual_status(error: Error, per_second: u64) -> Error {
+    match &error {
+        Error::Command(text) if text == "ERR rate limit exceeded" => {
+            service::Error::RateLimited(Limited { per_second, retry_after_s: 1 }).into()
+        }
+        Error::Command(text) if text.starts_with("NOPERM ") && !text.contains(" script: ") => {
+            service::Error::NotPermitted.into()
+        }
+        _ => error,
+    }
 }
 
 fn wants_base64(headers: &HeaderMap) -> Result<bool, Error> {

@@ -69,7 +69,9 @@ impl<'a> RequestEvent<'a> {
     /// Counts a data request in its tenant's statistics.
     fn count_for_tenant(&self, code: Option<Reason>, took: Duration, body_bytes: u64, bytes_out: Option<u64>) {
         let Some(known) = self.caller.as_ref().filter(|_| self.class != Class::System) else { return };
-        if self.path.is_some_and(Path::takes_commands) && code.is_none_or(|code| code == Reason::CommandFailed) {
+        let is_counted =
+            |code| matches!(code, Reason::CommandFailed | Reason::Code(Code::RateLimited | Code::Forbidden));
+        if self.path.is_some_and(Path::takes_commands) && code.is_none_or(is_counted) {
             return;
         }
         let bytes_in = body_bytes + self.parts.uri.query().map_or(0, str::len) as u64;
@@ -148,7 +150,7 @@ fn refusal(code: Reason) -> Option<Refusal> {
         (Reason::Code(Code::KeyTooLarge | Code::ValueTooLarge) | Reason::AnswerTooLarge, _) => Refusal::TooLarge,
         (Reason::Code(Code::Overloaded) | Reason::TooManyWatches, _) => Refusal::Overloaded,
         (Reason::Code(Code::DiskFull | Code::MemoryFull), _) => Refusal::NodeFull,
-        (_, 307 | 401 | 404 | 409 | 412) => return None,
+        (_, 307 | 401 | 404 | 409 | 412 | 421) => return None,
         (_, 403) => Refusal::Forbidden,
         (_, 429) => Refusal::RateLimited,
         (_, 500..) => Refusal::Unavailable,

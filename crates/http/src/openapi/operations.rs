@@ -1,6 +1,6 @@
 //! The summary, the body and the responses of each operation.
 
-use api::{access, account, header, many, operating, redis, request, response, stats, watch, write};
+use api::{access, account, header, many, moves, operating, redis, request, response, stats, watch, write};
 use schemars::JsonSchema;
 use serde_json::{Value, json};
 
@@ -180,6 +180,9 @@ pub(super) fn describe(operation: Operation, schemas: &mut Schemas) -> Described
         AdminDelete => to("Delete an API key and its data").about::<request::WhichKey>().gives::<response::Deleted>(),
         AdminRotate => to("Give an API key a new secret").about::<access::Rotate>().issues::<access::Rotated>(),
         AdminExpiry => to("Change when an API key expires").about::<access::SetExpiry>().gives_nothing(),
+        AdminMove => {
+            to("Perform a step of a tenant's move").about::<moves::Move>().gives::<moves::MoveStatus>().fails(&[409])
+        }
         AdminRightsSet => to("Change an API key's rights").about::<access::SetRights>().gives_nothing(),
         AdminRightsGet => to("Get an API key's rights").about::<request::WhichKey>().gives::<access::KeyRights>(),
         AdminLimitsSet => to("Change an API key's limits").about::<account::SetLimits>().gives_nothing(),

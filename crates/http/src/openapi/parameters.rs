@@ -146,6 +146,7 @@ pub(super) fn response_headers() -> Map<String, Value> {
         header::CURRENT_DISK_USAGE | header::CURRENT_MEMORY_USAGE => ("integer", "The bytes in use"),
         header::DISK_USAGE_LIMIT | header::MEMORY_USAGE_LIMIT => ("integer", "The quota in bytes"),
         header::MAX_VALUE_SIZE => ("integer", "The most bytes of a key or a value"),
+        header::MOVED_TO => ("string", "The URLs of the tenant's new cluster, separated by commas"),
         header::RATE_LIMIT => ("integer", "Requests per second"),
         header::RATE_BURST => ("integer", "The most requests in one burst"),
         "etag" => ("string", "The key's revision in quotes"),

@@ -92,7 +92,7 @@ fn required(body: &str) -> Value {
         "Touch" => json!({"required": ["ttl_ms"], "allOf": [either("key")]}),
         "Batch" => json!({"required": ["writes"]}),
         "Clear" => either("prefix"),
-        "WhichKey" | "Rotate" | "SetRights" => one_of(&["key", "key_uuid"]),
+        "WhichKey" | "Rotate" | "SetRights" | "Move" => one_of(&["key", "key_uuid"]),
         "SetExpiry" => json!({"required": ["expires_at"], "allOf": [one_of(&["key", "key_uuid"])]}),
         "SetLimits" => one_of(&["api_key", "key_uuid"]),
         "GrantAlias" | "Rights" => json!({"anyOf": [filled("read"), filled("write")]}),

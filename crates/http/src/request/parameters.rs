@@ -131,6 +131,7 @@ pub(crate) fn known(operation: Operation) -> &'static [&'static str] {
         | Operation::AdminDelete
         | Operation::AdminRotate
         | Operation::AdminExpiry
+        | Operation::AdminMove
         | Operation::AdminRightsSet
         | Operation::AdminRightsGet
         | Operation::AdminLimitsSet

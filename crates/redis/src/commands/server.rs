@@ -24,13 +24,14 @@ const NOTIFICATIONS: &str = "notify-keyspace-events";
 
 pub(super) fn config_get(call: &mut Call<'_>, args: Args<'_>) -> Result<(), Abort> {
     let Quotas { memory_bytes, policy, .. } = Quotas::of(call);
-    let memory_bytes = memory_bytes.to_string();
+    let (memory_bytes, value_bytes_max) = (memory_bytes.to_string(), call.value_bytes_max().to_string());
     let mut settings = vec![
         ("save", ""),
         ("appendonly", "yes"),
         ("databases", "2"),
         ("maxmemory", &memory_bytes),
         ("maxmemory-policy", policy),
+        ("proto-max-bulk-len", &value_bytes_max),
         (NOTIFICATIONS, notifications::SETTING),
     ];
     settings.retain(|(name, _)| {

@@ -10,6 +10,7 @@ use service::{
     Class,
     admission::callers::{Kind, KnownCaller},
 };
+use state::moves::Absence;
 use tokio::time::{Instant, sleep};
 
 use super::{Args, Error, PAUSE, Pipeline};
@@ -102,6 +103,7 @@ impl Pipeline<'_> {
                 Ok(caller) if matches!(caller.kind, Kind::Operator(_)) => return Err(Error::WrongPass),
                 Ok(caller) => return Ok(caller),
                 Err(service::Error::Unauthorized) => return Err(Error::WrongPass),
+                Err(moved @ service::Error::Absent(Absence::Moved(_))) => return Err(moved.into()),
                 Err(error) if Instant::now() + PAUSE >= deadline => return Err(error.into()),
                 Err(_) => sleep(PAUSE).await,
             }

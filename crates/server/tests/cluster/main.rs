@@ -9,6 +9,7 @@ mod expiry;
 mod failover;
 mod identities;
 mod lease;
+mod moves;
 mod older_insidb;
 mod peers;
 mod rates;

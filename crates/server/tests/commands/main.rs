@@ -14,6 +14,7 @@ mod feature_flags;
 mod first_hour;
 mod imports;
 mod lifecycle;
+mod migrate;
 mod mock_bucket;
 mod recipes;
 mod reference;

@@ -75,6 +75,8 @@ def admin_example(route, name, post):
             return {"body": tenant()}
         case "/api/expiry":
             return {"body": tenant() | {"expires_at": "2999-01-01T00:00:00Z"}}
+        case "/api/move":
+            return {"body": tenant() | {"step": "status"}}
         case "/rights/set":
             return {"body": tenant() | {"rights": ALL_RIGHTS}}
         case "/limits/set":

@@ -30,6 +30,8 @@ DOCUMENTED_REJECTIONS = [
     r"Only the Value Store has bump",
     # A schema does not know Redis's commands (docs/collections.md).
     r"^command_failed:|Give 1 to 10000 commands|Field `base64` must be base64",
+    # The steps of a move take opaque texts that a cluster has issued (docs/scaling.md).
+    r"This step needs the field|Field `urls` must have HTTP URLs",
     # A name is limited in bytes, and a schema counts characters.
     r"Field `name` must have 1 to 64 bytes",
 ]

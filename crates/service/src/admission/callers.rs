@@ -33,6 +33,7 @@ use sha2::{Digest, Sha256};
 use state::{
     api_keys::{Caller, Entity, Limits, Operator, Role, WhenFull},
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
+    moves::Absence,
     rights::Rights,
 };
 use storage::disk::DiskEngine;
@@ -49,6 +50,9 @@ use crate::{
 pub const KEY_BYTES_MAX: usize = 256;
 /// How often a request retries to take a token while it waits for this node to get a larger share of the rate limit.
 const TOKEN_POLL: Duration = Duration::from_millis(5);
+/// How often, and how many times, a refused request checks whether its tenant has moved.
+const MOVE_POLL: Duration = Duration::from_millis(10);
+const MOVE_POLLS_MAX: u32 = 70;
 
 /// The kind of API key that a caller has presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -223,7 +227,7 @@ impl Callers {
             return Ok(self.root.clone());
         }
         let known = self.find(hash)?;
-        self.refuse_expired(&known)?;
+        self.refuse_unserved(&known)?;
         Ok(known)
     }
 
@@ -249,7 +253,7 @@ impl Callers {
         if known.control_version != self.values.control_version() {
             *known = self.find(known.hash)?;
         }
-        self.refuse_expired(known)
+        self.refuse_unserved(known)
     }
 
     fn find(&self, hash: ApiKeyHash) -> Result<Arc<KnownCaller>, Error> {
@@ -262,12 +266,31 @@ impl Callers {
         }
     }
 
-    fn refuse_expired(&self, known: &KnownCaller) -> Result<(), Error> {
+    /// Refuses an API key that has expired, or whose tenant this cluster does not serve.
+    fn refuse_unserved(&self, known: &KnownCaller) -> Result<(), Error> {
         if known.caller.has_expired(|| self.env.unix_ms()) {
             known.count_refusal(Refusal::KeyExpired);
             return Err(Error::Unauthorized);
         }
-        Ok(())
+        match &known.caller.absence {
+            None => Ok(()),
+            Some(absence) => Err(Error::Absent(absence.clone())),
+        }
+    }
+
+    /// Delays the `refusal` of a request that may have met a freeze, and replaces it once the tenant has moved. The client
+    /// then goes to the target at once, instead of pausing for a second.
+    pub async fn await_move(&self, key: &str, refusal: &mut Error) {
+        for _ in 0..MOVE_POLLS_MAX {
+            match self.authenticate(key) {
+                Err(moved @ Error::Absent(Absence::Moved(_))) => return *refusal = moved,
+                Err(Error::Absent(Absence::Frozen)) => {}
+                // This node may not have applied the freeze that the leader has reported.
+                Ok(_) if matches!(refusal, Error::Absent(_)) => {}
+                Ok(_) | Err(_) => return,
+            }
+            sleep(MOVE_POLL).await;
+        }
     }
 
     /// The caller that represents the root key.
@@ -359,6 +382,7 @@ fn root_caller() -> Caller {
         is_alias: false,
         rights: Rights::All,
         grace_until_unix_ms: None,
+        absence: None,
         entity: Entity {
             id: ApiKeyId::ROOT,
             scope: ScopeId::ROOT,

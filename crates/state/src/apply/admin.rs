@@ -7,13 +7,14 @@
 
 use storage::Transaction;
 
-use super::operators;
+use super::{moves::residence, operators};
 use crate::{
     api_keys::{LimitsPatch, WhenFull},
     bounds::ALIASES_MAX,
     command::{Admin, KeyRef},
     ids::{ApiKeyHash, ApiKeyId, Keyspace, ScopeId},
     layout::{self, AliasRow, CachePolicy, Credential, Deletion, EntityRow, FormerSecret},
+    moves::{Alias, Identity, Residence},
     outcome::{Done, Fault, Rejection},
     rights::Rights,
     rows::{Abort, Rows},
@@ -44,7 +45,7 @@ pub(super) fn apply<T: Transaction>(
         Admin::DeleteKey(key) => delete_key(rows, key),
         Admin::SetLimits(key, patch) => set_limits(rows, key, *patch),
         Admin::SetCachePolicy(key, patch, when_full) => {
-            set_cache_policy(rows, key, *when_full)?;
+            set_cache_policy(rows, find_entity(rows, key)?.0, *when_full)?;
             set_limits(rows, key, *patch)
         }
         Admin::CreateAlias { owner, id, hash } => create_alias(rows, *owner, *id, *hash),
@@ -87,17 +88,73 @@ fn create_key<T: Transaction>(
     entity: &EntityRow,
     account: Account,
 ) -> Result<Done, Abort> {
-    let scope_in_use = entity.scope == ScopeId::ROOT
-        || rows.contains(&layout::account_key(entity.scope))?
-        || rows.contains(&layout::deletion_key(entity.scope))?;
-    if scope_in_use || id_in_use(rows, id, &entity.hash)? {
+    if id_in_use(rows, id, &entity.hash)? {
         return Err(Rejection::IdInUse.into());
     }
-    Opened::new(entity.scope, account).store(rows)?;
-    rows.store(&layout::entity_key(id), entity)?;
-    rows.store(&layout::credential_key(&entity.hash), &Credential { id, alias_of: None })?;
-    rows.count_entity_made();
+    open_scope(rows, entity.scope, account)?;
+    store_entity(rows, id, entity)?;
     Ok(Done::Accepted)
+}
+
+/// Creates the account of a new entity key.
+pub(super) fn open_scope<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, account: Account) -> Result<(), Abort> {
+    if scope == ScopeId::ROOT
+        || rows.contains(&layout::account_key(scope))?
+        || rows.contains(&layout::deletion_key(scope))?
+    {
+        return Err(Rejection::IdInUse.into());
+    }
+    Opened::new(scope, account).store(rows)?;
+    rows.count_entity_made();
+    Ok(())
+}
+
+fn store_entity<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, entity: &EntityRow) -> Result<(), Fault> {
+    rows.store(&layout::entity_key(id), entity)?;
+    rows.store(&layout::credential_key(&entity.hash), &Credential { id, alias_of: None })
+}
+
+/// Creates the rows of an API key that another cluster has sent, for an existing account. The caller rolls a refusal back.
+pub(super) fn store_identity<T: Transaction>(rows: &mut Rows<T>, of: &Identity, scope: ScopeId) -> Result<(), Abort> {
+    let &Identity { id, hash, expires_at_unix_ms, created_at_unix_ms, .. } = of;
+    if id_in_use(rows, id, &hash)? {
+        return Err(Rejection::IdInUse.into());
+    }
+    let (name, aliases) = (of.name.clone(), Vec::new());
+    let mut entity = EntityRow { scope, hash, name, expires_at_unix_ms, created_at_unix_ms, aliases };
+    store_entity(rows, id, &entity)?;
+    set_rights(rows, id, &of.rights)?;
+    set_cache_policy(rows, id, of.when_full)?;
+    if let Some((hash, until_unix_ms)) = of.former {
+        if rows.contains(&layout::credential_key(&hash))? {
+            return Err(Rejection::IdInUse.into());
+        }
+        rows.store(&layout::former_secret_key(id), &FormerSecret { hash, until_unix_ms })?;
+        rows.store(&layout::credential_key(&hash), &Credential { id, alias_of: None })?;
+    }
+    for Alias { id: alias, hash, name, rights } in &of.aliases {
+        add_alias(rows, (id, &mut entity), *alias, *hash)?;
+        set_rights(rows, *alias, rights)?;
+        if let Some(name) = name {
+            rows.store(&layout::alias_name_key(*alias), &layout::AliasName(name.clone()))?;
+        }
+    }
+    let mut opened = account_of(rows, scope)?;
+    opened.account.limits = Some(of.limits);
+    Ok(opened.store(rows)?)
+}
+
+/// Removes the rows of an entity key and of its aliases, and leaves its account.
+pub(super) fn forget_identity<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), Abort> {
+    let (_, entity) = find_any_entity(rows, &KeyRef::Id(id))?;
+    for alias in &entity.aliases {
+        forget_alias(rows, *alias)?;
+    }
+    rows.discard(&layout::credential_key(&entity.hash))?;
+    rows.discard(&layout::entity_key(id))?;
+    rows.discard(&layout::cache_policy_key(id))?;
+    rows.discard(&layout::rights_key(id))?;
+    Ok(forget_former_secret(rows, id)?)
 }
 
 fn id_in_use<T: Transaction>(rows: &Rows<T>, id: ApiKeyId, hash: &ApiKeyHash) -> Result<bool, Fault> {
@@ -108,16 +165,14 @@ fn id_in_use<T: Transaction>(rows: &Rows<T>, id: ApiKeyId, hash: &ApiKeyHash) ->
 }
 
 /// Revokes an API key and its aliases immediately. `cleanup.rs` removes the tenant's data in later steps.
-fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, Abort> {
-    let (id, entity) = find_entity(rows, key)?;
-    for alias in &entity.aliases {
-        forget_alias(rows, *alias)?;
+pub(super) fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, Abort> {
+    let (id, entity) = find_any_entity(rows, key)?;
+    // The target of the move may be about to serve the API key, which the deletion would not prevent.
+    if let Some(Residence::Frozen(_)) = residence(rows.read(), entity.scope)? {
+        return Err(Rejection::NotServed.into());
     }
-    rows.discard(&layout::credential_key(&entity.hash))?;
-    rows.discard(&layout::entity_key(id))?;
-    rows.discard(&layout::cache_policy_key(id))?;
-    rows.discard(&layout::rights_key(id))?;
-    forget_former_secret(rows, id)?;
+    forget_identity(rows, id)?;
+    rows.discard(&layout::residence_key(entity.scope))?;
     rows.count_entity_ended(entity.scope)?;
 
     let mut opened = account_of(rows, entity.scope)?;
@@ -177,8 +232,7 @@ fn set_limits<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, patch: LimitsPat
     Ok(Done::Accepted)
 }
 
-fn set_cache_policy<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, when_full: WhenFull) -> Result<(), Abort> {
-    let (id, _) = find_entity(rows, key)?;
+fn set_cache_policy<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, when_full: WhenFull) -> Result<(), Abort> {
     let row_key = layout::cache_policy_key(id);
     match when_full {
         WhenFull::Refuse => rows.discard(&row_key)?,
@@ -193,7 +247,15 @@ fn create_alias<T: Transaction>(
     id: ApiKeyId,
     hash: ApiKeyHash,
 ) -> Result<Done, Abort> {
-    let (_, mut entity) = find_entity(rows, &KeyRef::Id(owner))?;
+    add_alias(rows, (owner, &mut find_entity(rows, &KeyRef::Id(owner))?.1), id, hash)
+}
+
+fn add_alias<T: Transaction>(
+    rows: &mut Rows<T>,
+    (owner, entity): (ApiKeyId, &mut EntityRow),
+    id: ApiKeyId,
+    hash: ApiKeyHash,
+) -> Result<Done, Abort> {
     if entity.aliases.len() >= ALIASES_MAX {
         return Err(Rejection::TooManyAliases.into());
     }
@@ -201,7 +263,7 @@ fn create_alias<T: Transaction>(
         return Err(Rejection::IdInUse.into());
     }
     entity.aliases.push(id);
-    rows.store(&layout::entity_key(owner), &entity)?;
+    rows.store(&layout::entity_key(owner), entity)?;
     rows.store(&layout::alias_key(id), &AliasRow { hash, owner })?;
     rows.store(&layout::credential_key(&hash), &Credential { id, alias_of: Some(owner) })?;
     Ok(Done::Accepted)
@@ -234,7 +296,16 @@ fn forget_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), 
     Ok(())
 }
 
+/// Finds an entity key in order to change it. A change while the tenant is not served here would be lost.
 fn find_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId, EntityRow), Abort> {
+    let (id, entity) = find_any_entity(rows, key)?;
+    match residence(rows.read(), entity.scope)?.and_then(Residence::absence) {
+        Some(_) => Err(Rejection::NotServed.into()),
+        None => Ok((id, entity)),
+    }
+}
+
+fn find_any_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId, EntityRow), Abort> {
     let id = match key {
         KeyRef::Id(id) => *id,
         KeyRef::Hash(hash) => credential(rows, hash)?.id, // for an alias, the lookup below finds no entity
@@ -248,6 +319,6 @@ fn credential<T: Transaction>(rows: &Rows<T>, hash: &ApiKeyHash) -> Result<Crede
 }
 
 /// Loads the account of an entity's scope. The account exists as long as the entity does, so its absence is a fault.
-fn account_of<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Opened, Fault> {
+pub(super) fn account_of<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Opened, Fault> {
     Opened::find(rows, scope)?.ok_or(Fault::Unbalanced { scope })
 }

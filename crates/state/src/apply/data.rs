@@ -276,7 +276,7 @@ fn writable_account<'a, T: Transaction>(
     }
     match opened {
         Some(opened) if !opened.account.closed => Ok(opened),
-        Some(_) | None => Err(Rejection::ScopeGone.into()),
+        Some(_) | None => Err(super::moves::why_closed(rows.read(), scope)),
     }
 }
 

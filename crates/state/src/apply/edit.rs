@@ -17,10 +17,17 @@ use crate::{
 };
 
 /// The state's rows, with a savepoint before the first change. Edits of inline collections so need none.
-struct Guarded<'a, T: Transaction> {
+pub(super) struct Guarded<'a, T: Transaction> {
     rows: &'a mut Rows<T>,
     needs_savepoint: bool,
     savepoint: Option<Savepoint<T>>,
+}
+
+impl<'a, T: Transaction> Guarded<'a, T> {
+    /// The rows of a caller that has its own savepoint.
+    pub(super) fn by_caller(rows: &'a mut Rows<T>) -> Self {
+        Self { rows, needs_savepoint: false, savepoint: None }
+    }
 }
 
 impl<T: Transaction> MemberRows for Guarded<'_, T> {
@@ -87,7 +94,7 @@ impl Writer {
         if head.id.is_some() && (added_members > 0 || head.summary.bytes > before.bytes) {
             self.check_member_bounds(reap::counts(rows, self.scope)?, added_members)?;
         }
-        self.store_head(rows, key, row, &head.encode(), expires_at_ms)?;
+        self.store_head(rows, key, row, (&head.encode(), (row_members_before > 0).then_some(edit)), expires_at_ms)?;
         if edit.is_new {
             self.release(rows, row.stored()?)?;
         }
@@ -126,22 +133,28 @@ impl Writer {
         usage.replace(self.scope, Some(freed_bytes), Some(moved.size_bytes(to.as_bytes())), self.quota_bytes)?;
         let quota_bytes = self.quota_bytes.take();
         self.unlink(rows, from, &source, Removal::Requested)?;
-        self.store_head(rows, to, row, moved.value, moved.expires_at_ms)?;
+        self.store_head(rows, to, row, (moved.value, None), moved.expires_at_ms)?;
         self.quota_bytes = quota_bytes;
         Ok(self.release(rows, row.stored()?)?)
     }
 
-    fn store_head<T: Transaction>(
+    /// Stores a head. `edit` is given if it has changed a large collection in place.
+    pub(super) fn store_head<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
         key: &Key,
         row: &Target,
-        head: &[u8],
+        (head, edit): (&[u8], Option<&Edit>),
         expires_at_ms: Option<u64>,
     ) -> Result<(), Abort> {
         let new = StoredValue { is_collection: true, ..StoredValue::new(head, expires_at_ms) };
         let summary = Head::split(head)?.0.summary;
-        self.replace(rows, key, row, new, |keeps_expiry| Effect::Edit { summary, expires_at_ms, keeps_expiry })
+        self.replace(rows, key, row, new, |keeps_expiry| Effect::Edit {
+            summary,
+            expires_at_ms,
+            keeps_expiry,
+            members: edit.map(|edit| edit.without_values().into()),
+        })
     }
 
     /// Queues the rows of a collection for reaping, after its head was removed or replaced.

@@ -31,6 +31,9 @@ pub(super) fn apply<T: Transaction>(
 ) -> Result<Done, Abort> {
     let Expire { scope, slot, keys_max } = step;
     let (mut keys, mut done) = (0, true);
+    if super::is_arriving(rows.read(), scope)? {
+        return Ok(Done::Expired { keys, done });
+    }
     // A scope without an account was deleted. It has no keys, but may still have rows in the slot index.
     if let Some(mut opened) = Opened::find(rows, scope)? {
         let usage = opened.account.usage;

@@ -34,7 +34,7 @@ pub(super) fn apply<T: Transaction>(
     check_caller(rows.read(), keyspace, scope, api_key, control_index)?;
     let Some(mut opened) = Opened::find(rows, scope)? else { return Ok(Done::Accepted) };
     if opened.account.closed {
-        return Err(Rejection::ScopeGone.into());
+        return Err(super::moves::why_closed(rows.read(), scope));
     }
     if opened.account.usage.keys > DELETE_KEYS_MAX as u64 {
         return Err(Rejection::NotReady.into());

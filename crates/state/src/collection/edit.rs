@@ -52,6 +52,13 @@ impl Edit {
         self.changes = postcard::to_extend(&change, changes).expect("bytes always serialize");
     }
 
+    /// An edit that only names the same members.
+    pub(crate) fn without_values(&self) -> Self {
+        let mut names = Self::new(self.kind, self.is_new);
+        self.changes().for_each(|(name, _)| names.push(name, None));
+        names
+    }
+
     /// The changes, in order.
     pub fn changes(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         let mut rest = &self.changes[..];

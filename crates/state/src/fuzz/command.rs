@@ -12,6 +12,7 @@ use super::Target;
 use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
     apply::{Payload, StateMachine},
+    collection::{Edit, Kind, position},
     command::{
         Accessed, Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire,
         Expiry, Fence, Flush, KeyRef, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Seed, Write, Writes,
@@ -20,6 +21,7 @@ use crate::{
     ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Key, Value},
     listing::{Listing, Range},
+    moves::{Move, MoveId},
     rights::Rights,
 };
 
@@ -137,7 +139,25 @@ fn seeds() -> Vec<Vec<u8>> {
     let guarded = guard(Listing::Keys { ranges, hash: StateHash::default(), count: Some(0) });
     let bulk = guard(Listing::BulkKeys { ranges: Vec::new(), hash: StateHash::default(), count: None });
     let flush = Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 3 };
+    let edit = |kind, is_new, member: Option<&[u8]>| {
+        let mut edit = Edit::new(kind, is_new);
+        (0..3).for_each(|name| edit.push(&position(name), member));
+        Write::Edit { key: key("a"), edit: edit.into(), condition: Condition::Always, expiry: Some(Expiry::After(1)) }
+    };
+    let collections = [
+        edit(Kind::SortedSet, true, Some(&[1; 8])),
+        edit(Kind::Hash, true, Some(&[1; 400])),
+        Write::Rename { key: key("b"), from: key("a") },
+        edit(Kind::List, true, Some(&[2; 400])),
+        edit(Kind::List, false, None),
+        writes[0].clone(),
+    ];
+    let collections = in_mode(&data(ScopeId::ROOT, ApiKeyId::ROOT, &collections), Mode::Independent(Eviction::Off));
+    let departure = MoveId { cluster: id(9), index: 1 };
+    let departure = [Move::Leave(entity, departure), Move::Freeze(entity, departure), Move::Stay(entity, departure)];
     let batches = [
+        vec![collections, Command::Cleanup(Cleanup::Reap { scope: ScopeId::ROOT, rows_max: 2 })],
+        [create.clone()].into_iter().chain(departure.map(|step| Command::Move(step.into()))).collect(),
         vec![],
         vec![Command::Writes(root.clone())],
         vec![create.clone(), Command::Writes(own.clone())],

@@ -135,6 +135,12 @@ impl Collection {
         KeyRange { start: start.into(), end: Some(self.join(&[&[section + 1]]).into()) }
     }
 
+    /// The rows that hold members' values, from the one whose key has `rest` after the id.
+    pub(crate) fn named_from(self, rest: &[u8]) -> KeyRange {
+        let start = self.join(&[rest.max(&[BY_NAME])]).into();
+        KeyRange { start, end: Some(self.join(&[&[BY_NAME + 1]]).into()) }
+    }
+
     /// The member that a row of any section stands for.
     pub(crate) fn member(self, key: &[u8], value: &[u8]) -> Result<Member<'static>, Fault> {
         let (name, value) = match (self.name(key)?, key[PREFIX_BYTES + 1..].split_at_checked(size_of::<u64>())) {

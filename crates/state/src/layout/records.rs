@@ -9,6 +9,7 @@ use crate::{
     applied::Applied,
     command::{LastBackup, Seed},
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
+    moves::Residence,
     outcome::{Fault, WriteOutcome},
     registry::RegistryState,
     rights::Rights,
@@ -213,6 +214,9 @@ impl Record for Operator {
 }
 impl Record for LastBackup {
     const WHAT: &'static str = "the note of the last backup";
+}
+impl Record for Residence {
+    const WHAT: &'static str = "the record of a tenant's move";
 }
 impl Record for Deletion {
     const WHAT: &'static str = "a deletion";

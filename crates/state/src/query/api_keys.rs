@@ -8,6 +8,7 @@ use crate::{
     command::KeyRef,
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     layout::{self, AliasRow, CachePolicy, Credential, EntityRow, FormerSecret},
+    moves::Residence,
     outcome::Fault,
     rights::Rights,
 };
@@ -21,7 +22,8 @@ impl<V: View> Reader<V> {
         let rights = if is_alias { self.rights(id)?.within(&entity.rights) } else { entity.rights.clone() };
         let former: Option<FormerSecret> = self.load(&layout::former_secret_key(id))?;
         let grace_until_unix_ms = former.filter(|former| former.hash == *hash).map(|former| former.until_unix_ms);
-        Ok(Some(Caller { id, is_alias, entity, rights, grace_until_unix_ms }))
+        let absence = self.residence(entity.scope)?.and_then(Residence::absence);
+        Ok(Some(Caller { id, is_alias, entity, rights, grace_until_unix_ms, absence }))
     }
 
     /// Finds an entity key. Returns `None` for an alias.

@@ -12,6 +12,7 @@ mod eviction;
 mod grouping;
 mod host;
 mod model;
+mod moves;
 mod opening;
 mod precheck;
 mod random;

@@ -188,7 +188,10 @@ impl World {
                 self.clients.change_limits(self.now_ns, tenant, disk, memory);
             }
             Fault::DeleteTenant => self.clients.delete_tenant(self.now_ns, 0),
-            Fault::RotateKey => self.clients.rotate_key(self.now_ns),
+            Fault::RotateKey => {
+                self.clients.rotate_key(self.now_ns);
+                self.clients.freeze_key(self.now_ns);
+            }
             Fault::CopyNodes if self.copies.hosts.is_empty() => self.copy_nodes(random),
             Fault::MoveNodes => self.move_nodes(random),
             Fault::LoseNames if nodes > 1 => self.later(0, 0, End::Begin(Trial::Names)),

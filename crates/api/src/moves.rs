@@ -1,0 +1,121 @@
+//! The steps by which `insic keys move` moves a tenant between two clusters. `docs/scaling.md` gives their order.
+//!
+//! Identities, bookmarks and parcels are opaque base64 texts that one cluster writes and the other reads.
+
+use serde::{Deserialize, Serialize};
+
+use crate::request::present;
+
+/// The most bytes of [`Move::urls`], which the source sends in a header.
+pub const URLS_BYTES_MAX: usize = 2_048;
+
+/// One step of a move. Each may be repeated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum MoveStep {
+    /// Changes nothing.
+    #[default]
+    Status,
+    /// At the target, with `identity`: creates the API key without serving it, and begins a move.
+    Expect,
+    /// At the source, with `move_id`: binds the API key to that move.
+    Leave,
+    /// At the source, with `bookmark`: returns the next parcel.
+    Read,
+    /// As `read`, but first stops serving the tenant. A current parcel then lets the target take over.
+    Freeze,
+    /// At the target, with `parcel`: stores it.
+    Write,
+    /// At the source, with `move_id` and `urls`, after the target has taken over: refers clients to the target.
+    Finish,
+    /// At the target, with `move_id`: commits that it will never take over by this move, unless it has done so.
+    Cancel,
+    /// As `cancel`, and deletes the target's copy.
+    Discard,
+    /// At the source, with `move_id`, after the target has cancelled: serves the tenant again.
+    Stay,
+}
+
+/// Asks for one step.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Move {
+    /// The API key's secret.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// The key's public id, or its name if no other key has that name.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub key_uuid: Option<String>,
+    /// The step.
+    pub step: MoveStep,
+    /// From the source's status.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub identity: Option<String>,
+    /// From the status of either cluster.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub move_id: Option<String>,
+    /// From the target's status.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub bookmark: Option<String>,
+    /// From the source's answer to `read` or `freeze`.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub parcel: Option<String>,
+    /// The URLs at which the tenant's clients reach the target.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub urls: Vec<String>,
+}
+
+/// A tenant's part in a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum MoveState {
+    /// This cluster serves the tenant, while it is copied to another.
+    Leaving,
+    /// This cluster has stopped serving the tenant. The target may have taken over.
+    Frozen,
+    /// Another cluster has taken over.
+    Moved,
+    /// This cluster gets a copy, and does not serve it yet.
+    Arriving,
+}
+
+/// A cluster's status after a step.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct MoveStatus {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// The answering node's `max_value_size`.
+    pub max_value_size: u64,
+    /// The API key's public id. Absent if this cluster does not have the API key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_uuid: Option<String>,
+    /// The tenant's keys in the Value Store.
+    pub keys: u64,
+    /// Absent if the tenant is served and is not moving.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<MoveState>,
+    /// The running or completed move: the target's `cluster_id`, a colon, and a number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub move_id: Option<String>,
+    /// After `status`: the API key with the hashes of its secrets, its aliases, rights and limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<String>,
+    /// How far an arriving copy has got.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bookmark: Option<String>,
+    /// After `read` and `freeze`. Absent if the source no longer has the changes since the bookmark: the copy must then
+    /// begin again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parcel: Option<String>,
+    /// Whether all keys are copied and compared with this parcel, and no change is outstanding.
+    pub is_current: bool,
+    /// After `write`, `cancel` and `discard`: whether this cluster has taken over.
+    pub has_taken_over: bool,
+}

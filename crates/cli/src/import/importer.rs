@@ -1,0 +1,344 @@
+//! Turns records into writes, in their order and in bounded memory.
+//!
+//! Small keys wait for a group. A collection is held until its last record has come. If it outgrows one request, it is
+//! *staged* under another key page by page, and then renamed. So a key never holds a part of a collection.
+
+use std::{mem, slice};
+
+use api::write::TTL_MS_MAX;
+use insidb_client::{Cache, Error, Keyspace, Store};
+
+use super::{
+    Options,
+    entry::{Entry, Place, bytes, key_name, request_bytes},
+    tally::{Forecast, Reason, Tally},
+    writes::{self, STAGED_SUFFIX, Unwritten},
+};
+use crate::failure::{Exit, Failure};
+use crate::members::PAGE_MEMBERS;
+use crate::output::Output;
+use crate::progress::Progress;
+use crate::records::{Record, Type};
+
+/// A group is sent when it reaches one of these bounds. `max_value_size` may lower the bytes.
+const GROUP_KEYS: usize = 500;
+const GROUP_WORDS: usize = 4_000;
+const GROUP_BYTES: usize = 1 << 20;
+/// A size that is taken to be within `max_value_size`.
+const SHORT_BYTES: usize = 256;
+/// The most keys that are named in warnings. The last line counts all.
+const NAMED_MAX: u64 = 20;
+
+pub(super) struct Importer<'a, S> {
+    store: &'a Store<S>,
+    options: Options,
+    out: &'a mut Output,
+    progress: Progress,
+    /// How much of the source is read, and its whole size.
+    pub(super) share: Option<(u64, u64)>,
+    tally: Tally,
+    value_bytes_max: Option<usize>,
+    group: Group,
+    held: Option<Held>,
+}
+
+#[derive(Default)]
+struct Group {
+    entries: Vec<Entry>,
+    words: usize,
+    bytes: usize,
+}
+
+/// The collection of the last record.
+struct Held {
+    entry: Entry,
+    kind: Type,
+    /// The number of members under its staging key.
+    staged: u64,
+    /// Whether it is counted as not imported, so that its further records are passed over.
+    is_dropped: bool,
+}
+
+impl<'a, S: Keyspace> Importer<'a, S> {
+    pub(super) fn new(store: &'a Store<S>, options: Options, out: &'a mut Output) -> Self {
+        let (progress, tally, group) = (Progress::new(out.json), Tally::default(), Group::default());
+        Self { store, options, out, progress, share: None, tally, value_bytes_max: None, group, held: None }
+    }
+
+    pub(super) async fn value_bytes_max(&mut self) -> usize {
+        if self.value_bytes_max.is_none() {
+            self.value_bytes_max = writes::value_bytes_max(self.store).await;
+        }
+        *self.value_bytes_max.get_or_insert(usize::MAX)
+    }
+
+    pub(super) async fn add(&mut self, place: Place, record: Record) -> Result<(), Failure> {
+        let wrong = |cause: &str| {
+            let at = place.map(|(unit, number)| format!("{unit} {number}: ")).unwrap_or_default();
+            Failure::usage(format!("{at}{cause}"), "correct the line, and run the import again")
+        };
+        let mut entry = Entry::new(place, &record, &self.options.prefix).map_err(|cause| wrong(&cause))?;
+        // Most files have only short values, and need not ask for the bound.
+        let is_short = entry.kind.is_none() && entry.longest_bytes() <= SHORT_BYTES;
+        let is_too_large = !is_short && entry.longest_bytes() > self.value_bytes_max().await;
+        if record.continues {
+            let held = self.held.as_mut().filter(|held| held.entry.key == entry.key && entry.kind == Some(held.kind));
+            let held = held.ok_or_else(|| wrong("`continues` needs a line with the same key and type before it"))?;
+            if !held.is_dropped {
+                held.entry.usage_bytes += entry.usage_bytes - bytes(&entry.key).len() as u64;
+                held.entry.words.append(&mut entry.words);
+                if is_too_large {
+                    self.drop_held(Some(Reason::TooLarge)).await?;
+                }
+            }
+            return self.stage(false).await;
+        }
+        self.release().await?;
+        let reasons = [
+            (is_too_large, Reason::TooLarge),
+            (record.is_leased, Reason::Leased),
+            (bytes(&entry.key).is_empty(), Reason::EmptyKey),
+        ];
+        let reason = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason));
+        let is_dropped = reason.is_some() || entry.ttl_ms().is_none();
+        if let Some(reason) = reason {
+            self.leave_out(bytes(&entry.key), reason)?;
+        } else if is_dropped {
+            self.count_expired();
+        }
+        match entry.kind {
+            Some(kind) => self.held = Some(Held { entry, kind, staged: 0, is_dropped }),
+            None if is_dropped => {}
+            None => self.push(entry).await?,
+        }
+        self.stage(false).await
+    }
+
+    /// Gives up the collection of the last record: for a reason, or else because it has ended at the source.
+    pub(super) async fn drop_held(&mut self, reason: Option<Reason>) -> Result<(), Failure> {
+        let Some(held) = self.held.as_mut().filter(|held| !held.is_dropped) else { return Ok(()) };
+        let (key, staged) = (held.entry.key.clone(), mem::take(&mut held.staged));
+        (held.is_dropped, held.entry.words) = (true, Vec::new());
+        if staged > 0 {
+            writes::unstage(&key, self.store).await.map_err(|error| unwritten(key_name(bytes(&key)), error))?;
+        }
+        match reason {
+            Some(reason) => self.leave_out(bytes(&key), reason)?,
+            None => self.count_expired(),
+        }
+        Ok(())
+    }
+
+    pub(super) fn count_expired(&mut self) {
+        self.tally.expired += 1;
+    }
+
+    pub(super) fn leave_out(&mut self, key: &[u8], reason: Reason) -> Result<(), Failure> {
+        *self.tally.left_out.entry(reason).or_default() += 1;
+        if self.tally.left_out.values().sum::<u64>() > NAMED_MAX {
+            return Ok(());
+        }
+        self.warn(&format!("left out, {}: {}", reason.text(), key_name(key)))
+    }
+
+    pub(super) fn warn(&mut self, text: &str) -> Result<(), Failure> {
+        Ok(self.progress.suspend(|| self.out.notice(&format!("warning: {text}")))?)
+    }
+
+    /// Writes what is left, unless reading has failed, and reports the counts.
+    pub(super) async fn finish(mut self, read: Result<(), Failure>) -> Result<Exit, Failure> {
+        let written = async {
+            read?;
+            self.release().await?;
+            self.send().await?;
+            self.check_usage().await
+        };
+        if let Err(failure) = written.await {
+            return Err(self.fail(failure).await);
+        }
+        if let count @ 1.. = self.tally.shortened {
+            self.warn(&format!("{count} keys had more than ten years to live, and now expire in ten years"))?;
+        }
+        drop(self.progress);
+        if self.out.json {
+            self.out.json(&self.tally)?
+        } else {
+            self.out.line(&self.tally.line())?
+        }
+        Ok(if self.tally.is_complete() { Exit::Done } else { Exit::Negative })
+    }
+
+    /// Removes a staged collection, and adds the count to the failure.
+    async fn fail(self, failure: Failure) -> Failure {
+        if let Some(held) = self.held.filter(|held| held.staged > 0) {
+            // If this fails too, the staged key expires.
+            drop(writes::unstage(&held.entry.key, self.store).await);
+        }
+        drop(self.progress);
+        let count =
+            format!("{} keys were imported before the error", if self.options.dry_run { 0 } else { self.tally.keys });
+        match failure {
+            Failure::Usage { message, hint } => Failure::Usage { message: format!("{message}; {count}"), hint },
+            Failure::Unserved { message, hint, exit } => {
+                Failure::Unserved { message: format!("{message}; {count}"), hint, exit }
+            }
+            // The SDK's error keeps its code for `--json`.
+            failure => {
+                let is_open = matches!(failure, Failure::Client(Error::OutcomeUnknown { .. }));
+                let more = if is_open { ", and the last request may have imported more" } else { "" };
+                drop(self.out.notice(&format!("{count}{more}. The import can be run again")));
+                failure
+            }
+        }
+    }
+
+    async fn push(&mut self, entry: Entry) -> Result<(), Failure> {
+        let (Group { entries, words, bytes }, added_bytes) = (&self.group, entry.request_bytes());
+        // Values and collections take different routes.
+        let is_alike = entries.last().is_none_or(|last| last.kind.is_some() == entry.kind.is_some());
+        let is_full = entries.len() >= GROUP_KEYS || *words >= GROUP_WORDS || bytes + added_bytes > self.bytes_max();
+        if is_full || !is_alike {
+            self.send().await?;
+        }
+        (self.group.words, self.group.bytes) = (self.group.words + entry.words.len(), self.group.bytes + added_bytes);
+        self.group.entries.push(entry);
+        Ok(())
+    }
+
+    fn bytes_max(&self) -> usize {
+        self.value_bytes_max.map_or(GROUP_BYTES, |bytes| bytes.min(GROUP_BYTES))
+    }
+
+    /// Writes the group. If it is refused, writes its keys one by one to find the one at fault.
+    async fn send(&mut self) -> Result<(), Failure> {
+        let entries = mem::take(&mut self.group).entries;
+        let Some(first) = entries.first() else { return Ok(()) };
+        match self.write(&entries).await {
+            Err(Unwritten::Refused(_)) if entries.len() > 1 => {
+                // The group may have been too large. Later ones then keep to the bound.
+                self.value_bytes_max().await;
+                for entry in &entries {
+                    self.write(slice::from_ref(entry)).await.map_err(|error| unwritten(entry.name(), error))?;
+                }
+                Ok(())
+            }
+            written => written.map_err(|error| unwritten(first.name(), error)),
+        }
+    }
+
+    async fn write(&mut self, entries: &[Entry]) -> Result<(), Unwritten> {
+        let Options { only_missing, dry_run, .. } = self.options;
+        let were_set = if dry_run {
+            let sizes = writes::measure(entries, self.store).await?;
+            for (entry, size) in entries.iter().zip(&sizes).filter(|(_, size)| **size == 0 || !only_missing) {
+                self.tally.replaced_bytes += size;
+                let staging_bytes = if entry.is_staged { size + STAGED_SUFFIX.len() as u64 } else { 0 };
+                self.tally.staging_bytes = self.tally.staging_bytes.max(staging_bytes);
+            }
+            sizes.into_iter().map(|bytes| bytes == 0 || !only_missing).collect()
+        } else {
+            writes::set_all(entries, only_missing, self.store).await?
+        };
+        entries.iter().zip(were_set).for_each(|(entry, was_set)| self.count(entry, was_set));
+        self.show_progress();
+        Ok(())
+    }
+
+    fn count(&mut self, entry: &Entry, was_set: bool) {
+        if was_set {
+            (self.tally.keys, self.tally.bytes) = (self.tally.keys + 1, self.tally.bytes + entry.usage_bytes);
+            self.tally.shortened += u64::from(entry.ttl_ms().flatten().is_some_and(|ttl_ms| ttl_ms > TTL_MS_MAX));
+        } else {
+            self.tally.existing += 1;
+        }
+    }
+
+    fn show_progress(&self) {
+        self.progress.show_share(self.share, format!("{} keys", self.tally.keys));
+    }
+
+    /// Stages the held collection's members while they exceed one request. With `all`, it stages the rest too.
+    async fn stage(&mut self, all: bool) -> Result<(), Failure> {
+        let (bytes_max, key_bytes_max) = (self.bytes_max(), self.value_bytes_max.unwrap_or(usize::MAX));
+        while let Some(held) = self.held.as_mut().filter(|held| !held.is_dropped && !held.entry.words.is_empty()) {
+            let (mut page_bytes, words) = (0, &mut held.entry.words);
+            let members = words.chunks(held.kind.words()).take(PAGE_MEMBERS as usize).take_while(|member| {
+                page_bytes += request_bytes(member);
+                page_bytes <= bytes_max
+            });
+            let count = members.count().max(1) * held.kind.words();
+            if count == words.len() && !all {
+                break;
+            }
+            let page = words.drain(..count).collect();
+            if bytes(&held.entry.key).len() + STAGED_SUFFIX.len() > key_bytes_max {
+                return self.drop_held(Some(Reason::TooLarge)).await;
+            }
+            if self.options.dry_run {
+                held.entry.is_staged = true;
+                continue;
+            }
+            // The keys before it come first, so that an error leaves no gap.
+            self.send().await?;
+            let held = self.held.as_mut().expect("sending a group leaves it");
+            if held.staged == 0 && self.options.only_missing {
+                let sizes = writes::measure(slice::from_ref(&held.entry), self.store).await;
+                if sizes.map_err(|error| unwritten(held.entry.name(), error))? != [0] {
+                    (held.is_dropped, self.tally.existing) = (true, self.tally.existing + 1);
+                    break;
+                }
+            }
+            let staged = writes::stage((&held.entry.key, held.kind), held.staged, page, self.store).await;
+            held.staged = staged.map_err(|error| unwritten(held.entry.name(), error))?;
+            self.show_progress();
+        }
+        Ok(())
+    }
+
+    /// Writes the held collection, which is complete.
+    pub(super) async fn release(&mut self) -> Result<(), Failure> {
+        if let Some(small) = self.held.take_if(|held| held.staged == 0 && !held.is_dropped) {
+            return self.push(small.entry).await;
+        }
+        self.stage(true).await?;
+        if let Some(Held { entry, kind, staged, is_dropped: false }) = &self.held {
+            let was_set = writes::publish((entry, *kind), *staged, self.options.only_missing, self.store).await;
+            let was_set = was_set.map_err(|error| unwritten(entry.name(), error))?;
+            let held = self.held.take().expect("it was matched above");
+            self.count(&held.entry, was_set);
+        }
+        self.held = None;
+        Ok(())
+    }
+
+    /// Compares the imported bytes with the store's quota and usage.
+    async fn check_usage(&mut self) -> Result<(), Failure> {
+        if self.options.dry_run {
+            let (used_bytes, quota_bytes) = self.store.usage().await?;
+            let usage_bytes = (used_bytes + self.tally.bytes).saturating_sub(self.tally.replaced_bytes);
+            let peak_bytes = usage_bytes + self.tally.staging_bytes;
+            let fits = quota_bytes.is_none_or(|quota_bytes| peak_bytes <= quota_bytes);
+            self.tally.forecast = Some(Forecast { usage_bytes, peak_bytes, quota_bytes, fits });
+        } else if S::DATABASE == Cache::DATABASE
+            && let Ok((used_bytes, _)) = self.store.usage().await
+            && used_bytes < self.tally.bytes
+        {
+            let bytes = self.tally.bytes;
+            self.warn(&format!(
+                "the Cache holds {used_bytes} of the {bytes} imported bytes: keys were evicted, or have expired"
+            ))?;
+        }
+        Ok(())
+    }
+}
+
+fn unwritten(name: String, error: Unwritten) -> Failure {
+    match error {
+        Unwritten::Failed(error) => error.into(),
+        Unwritten::Refused(cause) => {
+            let is_quota = cause.contains("usage limit exceeded") || cause.contains("quota exceeded");
+            let hint = is_quota.then(|| "have the quota raised with `insic limits set`, and import again".to_owned());
+            Failure::Unserved { message: format!("{name}: {cause}"), hint, exit: Exit::Refused }
+        }
+    }
+}

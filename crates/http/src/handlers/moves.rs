@@ -1,0 +1,156 @@
+//! `POST /admin/api/move`: one step of a tenant's move between two clusters.
+
+use api::moves::{Move as Request, MoveState, MoveStatus, MoveStep, URLS_BYTES_MAX};
+use axum::response::Response;
+use base64::Engine as _;
+use consensus::env::random_bytes;
+use serde::{Serialize, de::DeserializeOwned};
+use service::{Bookmark, Service};
+use state::{
+    command::KeyRef,
+    ids::{ApiKeyId, ScopeId},
+    moves::{Identity, Move, MoveId, Parcel, Residence},
+    outcome::Rejection,
+};
+use tokio::time::Instant;
+
+use super::api_keys::{KEY_NAMES, Subject, state_of, subject};
+use crate::{
+    KnownCall,
+    error::Error,
+    request::{body::BodyBounds, bytes::BASE64},
+    response::json::json,
+};
+
+/// A parcel may exceed the bound of other bodies by this much, however small `max_value_size` is.
+const PARCEL_BYTES_EXTRA: usize = 4 << 20;
+
+pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let (app, service) = (call.call.app, &*call.call.app.service);
+    let bounds = BodyBounds { bytes_max: app.body_bounds.bytes_max + PARCEL_BYTES_EXTRA, ..app.body_bounds };
+    let text = call.call.payload.read(bounds).await?;
+    let mut request: Request = call.call.parse(text).await?;
+    let deadline = call.call.deadline();
+    let key = match subject(app, deadline, request.key.take(), request.key_uuid.take(), KEY_NAMES).await? {
+        Subject::Root => return Err(Error::Forbidden("The root key cannot be moved")),
+        Subject::Key(KeyRef::Id(id)) => id,
+        Subject::Key(by_secret) => service.entity(&by_secret, deadline).await?.id,
+    };
+    if let Some(audit) = &mut call.call.audit {
+        audit.note_move(key, request.step);
+    }
+    call.renew_caller()?;
+    let mut status = MoveStatus::default();
+    let has_handover = perform(service, key, &request, &mut status, deadline).await?;
+    describe(service, key, request.step, &mut status, deadline).await?;
+    // A parcel that does not continue the copy is ignored.
+    status.has_taken_over |= has_handover && status.key_uuid.is_some() && status.state != Some(MoveState::Arriving);
+    Ok(json(&status))
+}
+
+/// Performs the step, and notes its results. Returns whether it has written a parcel with a handover.
+async fn perform(
+    service: &Service,
+    key: ApiKeyId,
+    request: &Request,
+    status: &mut MoveStatus,
+    deadline: Instant,
+) -> Result<bool, Error> {
+    let move_id = || parse_id(request.move_id.as_deref());
+    let step = match request.step {
+        MoveStep::Status => return Ok(false),
+        MoveStep::Read | MoveStep::Freeze => {
+            let (bookmark, freezes) =
+                (decode("bookmark", &request.bookmark, |_| true)?, request.step == MoveStep::Freeze);
+            let parcel = service.read_parcel(key, bookmark, freezes, deadline).await?;
+            status.is_current = parcel.as_ref().is_some_and(|parcel| parcel.is_current);
+            status.parcel = parcel.as_ref().map(encode);
+            return Ok(false);
+        }
+        MoveStep::Write => {
+            let parcel = decode("parcel", &request.parcel, |parcel: &Parcel| parcel.key == key)?;
+            let has_handover = parcel.handover.is_some();
+            service.write_parcel(parcel, deadline).await?;
+            return Ok(has_handover);
+        }
+        MoveStep::Expect => {
+            let identity = decode("identity", &request.identity, |identity: &Identity| identity.id == key)?;
+            Move::Expect(identity, ScopeId(uuid::Builder::from_random_bytes(random_bytes(&*service.env)).into_uuid()))
+        }
+        MoveStep::Cancel | MoveStep::Discard => {
+            service.check_target(move_id()?)?;
+            Move::Cancel { key, index: move_id()?.index, deletes: request.step == MoveStep::Discard }
+        }
+        MoveStep::Leave => Move::Leave(key, move_id()?),
+        MoveStep::Finish => Move::Finish(key, move_id()?, checked_urls(&request.urls)?),
+        MoveStep::Stay => Move::Stay(key, move_id()?),
+        _ => return Err(Error::invalid("Field `step` is not known to this node")),
+    };
+    match service.step_move(step, deadline).await {
+        Err(service::Error::Refused { rejection: Rejection::TookOver, .. }) => status.has_taken_over = true,
+        Err(service::Error::Refused { rejection: Rejection::IdInUse, .. }) => {
+            return Err(Error::MoveConflict("This cluster has the API key already, or one of its aliases"));
+        }
+        done => done?,
+    }
+    Ok(false)
+}
+
+/// Fills in what the cluster knows of the API key.
+async fn describe(
+    service: &Service,
+    key: ApiKeyId,
+    step: MoveStep,
+    status: &mut MoveStatus,
+    deadline: Instant,
+) -> Result<(), Error> {
+    let reader = service.values().read(deadline).await.map_err(|_| service::Error::OutcomeUnknown)?;
+    (status.cluster_id, status.max_value_size) =
+        (service.cluster_id.to_string(), service.bounds.value_bytes_max as u64);
+    let Some(entity) = reader.entity(&KeyRef::Id(key))? else { return Ok(()) };
+    (status.key_uuid, status.keys) = (Some(key.to_string()), reader.usage(entity.scope)?.keys);
+    if step == MoveStep::Status {
+        status.identity = Some(encode(&reader.identity(&entity)?));
+    }
+    let Some(residence) = reader.residence(entity.scope)? else { return Ok(()) };
+    status.state = Some(state_of(&residence));
+    let mut move_id = residence.departure();
+    if let Residence::Arriving(arrival) = residence {
+        move_id = arrival.index.map(|index| MoveId { cluster: service.cluster_id, index });
+        status.bookmark = move_id.map(|move_id| encode(&Bookmark { move_id, progress: arrival.progress }));
+    }
+    status.move_id = move_id.map(|MoveId { cluster, index }| format!("{cluster}:{index}"));
+    Ok(())
+}
+
+fn parse_id(text: Option<&str>) -> Result<MoveId, Error> {
+    let parse =
+        |(cluster, index): (&str, &str)| Some(MoveId { cluster: cluster.parse().ok()?, index: index.parse().ok()? });
+    text.and_then(|text| text.split_once(':')).and_then(parse).ok_or_else(|| not_issued("move_id"))
+}
+
+fn checked_urls(urls: &[String]) -> Result<Vec<String>, Error> {
+    let is_url = |url: &String| {
+        (url.starts_with("http://") || url.starts_with("https://"))
+            && url.bytes().all(|byte| byte.is_ascii_graphic() && !b",@".contains(&byte))
+    };
+    if urls.iter().all(is_url) && (1..=URLS_BYTES_MAX).contains(&urls.iter().map(String::len).sum()) {
+        return Ok(urls.to_vec());
+    }
+    Err(Error::invalid(format!(
+        "Field `urls` must have HTTP URLs without a user, of up to {URLS_BYTES_MAX} bytes together"
+    )))
+}
+
+fn encode(value: &impl Serialize) -> String {
+    BASE64.encode(postcard::to_stdvec(value).expect("a move holds nothing that postcard refuses"))
+}
+
+fn decode<T: DeserializeOwned>(field: &str, text: &Option<String>, fits: impl Fn(&T) -> bool) -> Result<T, Error> {
+    let bytes = text.as_ref().and_then(|text| BASE64.decode(text).ok());
+    bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).filter(fits).ok_or_else(|| not_issued(field))
+}
+
+fn not_issued(field: &str) -> Error {
+    Error::invalid(format!("This step needs the field `{field}`, as a cluster has issued it for this API key"))
+}

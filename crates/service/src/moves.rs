@@ -1,0 +1,113 @@
+//! The steps of a tenant's move at one cluster. [`state::moves`] explains the protocol.
+//!
+//! A step that changes who serves the tenant is acknowledged like any change of API keys: once it is in force on every
+//! node.
+
+use serde::{Deserialize, Serialize};
+use state::{
+    api_keys::Entity,
+    applied::FEATURE_LEVEL_BULK,
+    bounds::EXPIRE_KEYS_MAX,
+    command::{Command, Expire, Fence, KeyRef},
+    ids::{ApiKeyId, Keyspace, ScopeId, Slot},
+    moves::{Move, MoveId, Parcel, Progress, Residence},
+    outcome::{Done, Outcome, Rejection},
+};
+use tokio::time::Instant;
+
+use super::{Consistency, Error, Service};
+
+/// The size of each part of a parcel. The target's other tenants wait while it applies one.
+const PARCEL_BYTES: usize = 256 * 1024;
+/// The most changes that one parcel covers.
+const PARCEL_CHANGES_MAX: usize = 8_192;
+
+/// Where a move goes on. The target issues it, and the source reads from it.
+#[derive(Serialize, Deserialize)]
+pub struct Bookmark {
+    /// The move.
+    pub move_id: MoveId,
+    /// The progress after the last parcel that the target has stored.
+    pub progress: Progress,
+}
+
+impl Service {
+    /// Applies a step other than [`Move::Freeze`] and [`Move::Receive`], and waits until it is in force.
+    pub async fn step_move(&self, step: Move, deadline: Instant) -> Result<(), Error> {
+        let done = self.commit_move(step, deadline).await;
+        // The request that made this cluster take over may have ended before its barrier.
+        if matches!(done, Ok(()) | Err(Error::Refused { rejection: Rejection::TookOver, .. })) {
+            self.await_in_force(deadline).await?;
+        }
+        done
+    }
+
+    /// The next parcel of a leaving tenant, or `None` if this node does not have the changes since the bookmark. With
+    /// `freezes`, this first stops serving the tenant, and a current parcel has the handover.
+    pub async fn read_parcel(
+        &self,
+        key: ApiKeyId,
+        Bookmark { move_id, progress }: Bookmark,
+        freezes: bool,
+        deadline: Instant,
+    ) -> Result<Option<Parcel>, Error> {
+        let Entity { scope, .. } = self.entity(&KeyRef::Id(key), deadline).await?;
+        let history = self.peer_service().watch(&self.values, scope).await?;
+        let cache_revision = if freezes { Some(self.freeze((key, scope), move_id, deadline).await?) } else { None };
+        let (reader, now_ms) = (self.values.read(deadline).await?, self.values.now_ms());
+        let entity = reader.entity(&KeyRef::Id(key))?.ok_or(Error::ApiKeyNotFound)?;
+        match reader.residence(entity.scope)? {
+            Some(Residence::Frozen(id)) if id == move_id => {}
+            Some(Residence::Leaving(id)) if id == move_id && !freezes => {}
+            _ => return Err(conflict()),
+        }
+        let changes = progress.revision.map(|revision| history.changes_after(revision, PARCEL_CHANGES_MAX));
+        let Some(changes) = changes.unwrap_or(Some(Vec::new())) else { return Ok(None) };
+        let pack = move || {
+            let mut parcel = reader.parcel((&entity, move_id), progress, &changes, (PARCEL_BYTES, now_ms))?;
+            if let Some(cache_revision) = cache_revision.filter(|_| parcel.is_current) {
+                parcel.handover = Some(reader.handover(&entity, cache_revision)?);
+            }
+            Ok(Some(parcel))
+        };
+        consensus::env::blocking(&*self.env, pack).await
+    }
+
+    /// Stops serving the tenant on all nodes. Returns its last revision in the Cache.
+    async fn freeze(&self, (key, scope): (ApiKeyId, ScopeId), id: MoveId, deadline: Instant) -> Result<u64, Error> {
+        self.commit_move(Move::Freeze(key, id), deadline).await?;
+        let control_index = self.await_in_force(deadline).await?;
+        self.tell_cache(&Command::Fence(Fence { scope, control_index }), deadline).await?;
+        // A key's copy expires a little later than the key. So a key that a client may have seen expired must be removed
+        // here, or it would reappear at the target.
+        let expire = Command::Expire(Expire { scope, slot: Slot::FIRST, keys_max: EXPIRE_KEYS_MAX });
+        while let Outcome::Done(Done::Expired { done: false, .. }) =
+            self.values.submit(expire.clone(), deadline).await?
+        {}
+        let revision = self.reader(Keyspace::Cache, Consistency::Linearizable, deadline).await?.usage(scope)?.revision;
+        Ok(self.feed(Keyspace::Cache).ok_or(Error::NoLeader)?.revision(revision))
+    }
+
+    /// Stores a parcel of an arriving tenant. One with a handover makes this cluster serve the tenant.
+    pub async fn write_parcel(&self, parcel: Parcel, deadline: Instant) -> Result<(), Error> {
+        self.check_target(parcel.move_id)?;
+        let Some(handover) = &parcel.handover else { return self.commit_move(Move::Receive(parcel), deadline).await };
+        let Entity { scope, .. } = self.entity(&KeyRef::Id(parcel.key), deadline).await?;
+        self.tell_cache(&Command::Move(Move::StartCache(scope, handover.cache_revision).into()), deadline).await?;
+        self.step_move(Move::Receive(parcel), deadline).await
+    }
+
+    /// Refuses a move that another cluster has issued.
+    pub fn check_target(&self, id: MoveId) -> Result<(), Error> {
+        if id.cluster == self.cluster_id { Ok(()) } else { Err(conflict()) }
+    }
+
+    async fn commit_move(&self, step: Move, deadline: Instant) -> Result<(), Error> {
+        self.await_level(FEATURE_LEVEL_BULK, deadline).await?;
+        self.commit_admin(Command::Move(step.into()), deadline).await.map(drop)
+    }
+}
+
+fn conflict() -> Error {
+    Error::Refused { rejection: Rejection::MoveConflict, keyspace: Keyspace::Values, revision: None }
+}

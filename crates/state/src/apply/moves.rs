@@ -1,0 +1,149 @@
+//! Applies the steps of a tenant's move. [`crate::moves`] explains them.
+//!
+//! The account of a tenant that is not served is closed, so that a write needs no further lookup to be refused.
+
+use storage::{Read, Transaction};
+
+use super::{admin, receive};
+use crate::{
+    applied::Applied,
+    command::KeyRef,
+    ids::{ApiKeyId, Keyspace, ScopeId},
+    layout::{self, EntityRow},
+    moves::{Arrival, Identity, Move, MoveId, Parcel, Residence},
+    outcome::{Done, Fault, Rejection},
+    rows::{Abort, Rows},
+    usage::{Account, Opened, Usage},
+};
+
+pub(super) fn apply<T: Transaction>(
+    rows: &mut Rows<T>,
+    next: &Applied,
+    first_revision: u64,
+    step: &Move,
+) -> Result<Done, Abort> {
+    if matches!(step, Move::StartCache(..)) != (next.keyspace == Keyspace::Cache) {
+        return Err(Rejection::WrongGroup.into());
+    }
+    let (index, savepoint) = (next.position.map_or(0, |position| position.index), rows.savepoint());
+    let applied = match step {
+        Move::Expect(identity, scope) => expect(rows, identity, *scope, index),
+        Move::Receive(parcel) => receive(rows, parcel, index, next.time_unix_ms),
+        Move::StartCache(scope, revision) => start_cache(rows, *scope, first_revision.max(*revision)),
+        Move::Cancel { key, index, deletes } => cancel(rows, *key, *index, *deletes),
+        Move::Leave(key, id) => depart(rows, *key, *id, |now| Some(now.or(Some(Residence::Leaving(*id))))),
+        Move::Freeze(key, id) => depart(rows, *key, *id, |now| {
+            matches!(now?, Residence::Leaving(_) | Residence::Frozen(_)).then_some(Some(Residence::Frozen(*id)))
+        }),
+        Move::Finish(key, id, urls) => depart(rows, *key, *id, |now| {
+            let moved = Residence::Moved(*id, urls.clone());
+            matches!(now?, Residence::Frozen(_) | Residence::Moved(..)).then_some(Some(moved))
+        }),
+        Move::Stay(key, id) => depart(rows, *key, *id, |_| Some(None)),
+    };
+    if applied.is_err() {
+        rows.rollback(savepoint);
+    }
+    applied.map(|()| Done::Accepted)
+}
+
+/// Changes the residence at the source. `change` returns the new one, or `None` to refuse the step.
+fn depart<T: Transaction>(
+    rows: &mut Rows<T>,
+    key: ApiKeyId,
+    id: MoveId,
+    change: impl FnOnce(Option<Residence>) -> Option<Option<Residence>>,
+) -> Result<(), Abort> {
+    let EntityRow { scope, .. } = rows.load(&layout::entity_key(key))?.ok_or(Rejection::NoSuchKey)?;
+    let now = residence(rows.read(), scope)?;
+    if now.as_ref().is_some_and(|now| now.departure() != Some(id)) {
+        return Err(Rejection::MoveConflict.into());
+    }
+    Ok(set_residence(rows, scope, change(now).ok_or(Rejection::MoveConflict)?)?)
+}
+
+fn expect<T: Transaction>(rows: &mut Rows<T>, identity: &Identity, scope: ScopeId, index: u64) -> Result<(), Abort> {
+    if arrival(rows, identity.id)?.is_some() {
+        admin::delete_key(rows, &KeyRef::Id(identity.id))?;
+    }
+    admin::open_scope(rows, scope, Account::default())?;
+    admin::store_identity(rows, identity, scope)?;
+    Ok(set_residence(rows, scope, Some(Residence::Arriving(Arrival { index: Some(index), ..Arrival::default() })))?)
+}
+
+fn receive<T: Transaction>(rows: &mut Rows<T>, parcel: &Parcel, index: u64, now_ms: u64) -> Result<(), Abort> {
+    let running = arrival(rows, parcel.key)?.filter(|(_, arrival)| arrival.index == Some(parcel.move_id.index));
+    let (scope, mut arrival) = running.ok_or(Rejection::MoveConflict)?;
+    if parcel.progress.parcels != arrival.progress.parcels + 1 {
+        return Ok(());
+    }
+    let usage = receive::store(rows, (scope, &mut arrival), parcel, index, now_ms)?;
+    let Some(handover) = &parcel.handover else {
+        arrival.progress = parcel.progress.clone();
+        return Ok(set_residence(rows, scope, Some(Residence::Arriving(arrival)))?);
+    };
+    if handover.usage != (usage.keys, usage.bytes) || handover.identity.id != parcel.key {
+        return Err(Rejection::CopyDiffers.into());
+    }
+    admin::forget_identity(rows, parcel.key)?;
+    admin::store_identity(rows, &handover.identity, scope)?;
+    rows.replace(&layout::takeover_key(parcel.key, parcel.move_id.index), None, &[]);
+    Ok(set_residence(rows, scope, None)?)
+}
+
+fn cancel<T: Transaction>(rows: &mut Rows<T>, key: ApiKeyId, index: u64, deletes: bool) -> Result<(), Abort> {
+    if rows.contains(&layout::takeover_key(key, index))? {
+        return Err(Rejection::TookOver.into());
+    }
+    match arrival(rows, key)?.filter(|(_, arrival)| arrival.index.is_none_or(|running| running == index)) {
+        Some(_) if deletes => admin::delete_key(rows, &KeyRef::Id(key)).map(drop),
+        Some((scope, _)) => Ok(set_residence(rows, scope, Some(Residence::Arriving(Arrival::default())))?),
+        None => Ok(()),
+    }
+}
+
+/// Creates the scope's account in the Cache. An existing account is left alone, because its scope may be served.
+fn start_cache<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, revision: u64) -> Result<(), Abort> {
+    receive::check_revision(revision)?;
+    if !rows.contains(&layout::account_key(scope))? && !rows.contains(&layout::deletion_key(scope))? {
+        let usage = Usage { revision: revision + 1, ..Usage::default() };
+        Opened::new(scope, Account { usage, ..Account::default() }).store(rows)?;
+    }
+    Ok(())
+}
+
+fn arrival<T: Transaction>(rows: &Rows<T>, key: ApiKeyId) -> Result<Option<(ScopeId, Arrival)>, Fault> {
+    let Some(EntityRow { scope, .. }) = rows.load(&layout::entity_key(key))? else { return Ok(None) };
+    Ok(if let Some(Residence::Arriving(arrival)) = residence(rows.read(), scope)? {
+        Some((scope, arrival))
+    } else {
+        None
+    })
+}
+
+pub(super) fn residence(read: &impl Read, scope: ScopeId) -> Result<Option<Residence>, Fault> {
+    layout::load(read, &layout::residence_key(scope))
+}
+
+/// Whether the scope is a copy that is not served yet. Its keys do not expire, because the source may still extend them.
+pub(crate) fn is_arriving(read: &impl Read, scope: ScopeId) -> Result<bool, Fault> {
+    Ok(matches!(residence(read, scope)?, Some(Residence::Arriving(_))))
+}
+
+/// The refusal of a write to a scope whose account is closed or missing.
+pub(super) fn why_closed(read: &impl Read, scope: ScopeId) -> Abort {
+    match residence(read, scope) {
+        Ok(residence) => residence.map_or(Rejection::ScopeGone, |_| Rejection::NotServed).into(),
+        Err(fault) => fault.into(),
+    }
+}
+
+fn set_residence<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, new: Option<Residence>) -> Result<(), Fault> {
+    match &new {
+        Some(new) => rows.store(&layout::residence_key(scope), new)?,
+        None => rows.discard(&layout::residence_key(scope))?,
+    }
+    let mut opened = admin::account_of(rows, scope)?;
+    opened.account.closed = new.and_then(Residence::absence).is_some();
+    opened.store(rows)
+}

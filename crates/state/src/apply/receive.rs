@@ -1,0 +1,115 @@
+//! Stores a parcel's keys and idempotency records in the arriving scope.
+//!
+//! It uses the writer of ordinary writes, so the copy's usage and indexes are right after every parcel. A parcel comes
+//! from outside the cluster: whatever is wrong with it is a refusal, and never a fault.
+
+use storage::Transaction;
+
+use super::{
+    admin::account_of,
+    edit::Guarded,
+    reap,
+    requests::IdempotencyRecords,
+    writer::{Target, Writer},
+};
+use crate::{
+    bounds::PURGE_BYTES_MAX,
+    changes::{Effect, Removal},
+    collection::{Edit, Head},
+    ids::{Keyspace, ScopeId},
+    layout::{self, RequestRecord, StoredValue},
+    moves::{Arrival, Content, Item, Parcel, digest},
+    outcome::Rejection,
+    rows::{Abort, Rows},
+    usage::Usage,
+};
+
+/// No revision comes near this. The ids of copied collections begin here, because other ids are revisions.
+const REVISION_END: u64 = 1 << 62;
+
+/// Returns the scope's new usage. The caller rolls a refused parcel back.
+pub(super) fn store<T: Transaction>(
+    rows: &mut Rows<T>,
+    (scope, arrival): (ScopeId, &mut Arrival),
+    parcel: &Parcel,
+    index: u64,
+    now_ms: u64,
+) -> Result<Usage, Abort> {
+    let mut opened = account_of(rows, scope)?;
+    let mut writer = Writer::unlimited(Keyspace::Values, scope, now_ms, opened.account.usage);
+    let revision = parcel.revision.max(writer.usage.revision);
+    check_revision(revision)?;
+    for item in &parcel.items {
+        if item.key.as_bytes().is_empty() || item.revision > revision {
+            return Err(Rejection::CopyDiffers.into());
+        }
+        writer.receive(rows, item, arrival)?;
+    }
+    let usage = Usage { revision, ..writer.usage };
+    opened.account.usage = usage;
+    opened.store(rows)?;
+
+    for (id, record) in &parcel.records {
+        check_revision(record.revision)?;
+        rows.store(&layout::request_record_key(scope, *id), &RequestRecord { index, at_ms: now_ms, ..record.clone() })?;
+    }
+    if let Some(revision) = parcel.records.iter().map(|(_, record)| record.revision).max() {
+        let ids = parcel.records.iter().map(|(id, _)| *id).collect();
+        IdempotencyRecords { scope, now_ms, revision }.list(rows, index, ids)?;
+    }
+    if let Some((from, bytes, expected)) = &parcel.digest
+        && (*bytes > PURGE_BYTES_MAX || digest(rows.read(), scope, from, *bytes)?.0 != *expected)
+    {
+        return Err(Rejection::CopyDiffers.into());
+    }
+    Ok(usage)
+}
+
+pub(super) fn check_revision(revision: u64) -> Result<(), Rejection> {
+    if revision < REVISION_END / 2 { Ok(()) } else { Err(Rejection::CopyDiffers) }
+}
+
+impl Writer {
+    fn receive<T: Transaction>(&mut self, rows: &mut Rows<T>, item: &Item, arrival: &mut Arrival) -> Result<(), Abort> {
+        let (key, row) = (&item.key, Target::read(rows.read(), self.keyspace, self.scope, &item.key)?);
+        let expires_at_ms = item.ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
+        // The writer gives a key the next revision.
+        self.usage.revision = item.revision.saturating_sub(1);
+        let (edit, has_rows) = match &item.content {
+            Content::Absent => return self.delete(rows, key, row, Removal::Requested),
+            Content::Value(value) => {
+                let effect = |keeps_expiry| Effect::Set { value: value.clone(), expires_at_ms, keeps_expiry };
+                self.replace(rows, key, &row, StoredValue::new(value.as_bytes(), expires_at_ms), effect)?;
+                return Ok(self.release(rows, row.stored()?)?);
+            }
+            Content::Inline(edit) => (edit, false),
+            Content::Rows(edit) => (edit, true),
+        };
+        let continued = continued(&row, edit)?.filter(|_| has_rows);
+        if continued.is_none() {
+            self.release(rows, row.stored()?)?;
+            arrival.collections += 1;
+        }
+        let new_id = REVISION_END + arrival.collections;
+        let mut head = continued.unwrap_or_else(|| Head::new(edit.kind));
+        head.id = head.id.or(has_rows.then_some(new_id));
+        let members_before = head.row_members();
+        for (name, value) in edit.changes() {
+            head.change(&mut Guarded::by_caller(rows), (self.scope, new_id), name, value)?;
+        }
+        head.first = edit.first;
+        reap::count(rows, self.keyspace, self.scope, head.row_members().wrapping_sub(members_before).cast_signed(), 0)?;
+        // The members that are copied so far may all be removed. Later ones then begin a new collection.
+        if head.summary.length == 0 {
+            return self.unlink(rows, key, &row, Removal::Requested);
+        }
+        self.store_head(rows, key, &row, (&head.encode(), None), expires_at_ms)
+    }
+}
+
+/// The head of the large collection that `edit` adds to, if the key holds one.
+fn continued(row: &Target, edit: &Edit) -> Result<Option<Head>, Abort> {
+    let stored = row.stored()?.filter(|stored| stored.is_collection && !edit.is_new);
+    let head = stored.map(|stored| Head::decode(stored.value)).transpose()?;
+    Ok(head.filter(|head| head.id.is_some() && head.summary.kind == edit.kind))
+}

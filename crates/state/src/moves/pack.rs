@@ -1,0 +1,270 @@
+//! Reads the next [`Parcel`] of a moving tenant from one view of the source.
+//!
+//! A change only says *which* key or members to send again. Their state always comes from the view. The copy may thus be
+//! ahead of the changes that it has got, which the remaining changes make harmless: once none remains, the copied keys
+//! equal the view's.
+
+use std::collections::BTreeSet;
+
+use storage::{KeyRange, View};
+
+use super::{
+    Content, Handover, Item, MoveId, OVERHEAD_BYTES, Parcel, Place, Progress, Stage,
+    digest::{digest, keys_from},
+};
+use crate::{
+    api_keys::Entity,
+    changes::{Change, Effect},
+    collection::{Edit, Head},
+    ids::{Keyspace, RequestId, ScopeId},
+    kv::{Key, Value},
+    layout::{
+        self, RequestCursor, RequestList, RequestRecord, StoredValue,
+        members::{Collection, PREFIX_BYTES},
+    },
+    outcome::Fault,
+    query::Reader,
+};
+
+/// Changes wait while this many large collections are incomplete, which bounds the size of a [`Progress`].
+const BACKLOG_MAX: usize = 4;
+/// Hashing is this many times cheaper than sending.
+const DIGEST_FACTOR: usize = 4;
+
+impl<V: View> Reader<V> {
+    /// The parcel that continues from `progress`. `changes` are the scope's first changes after [`Progress::revision`].
+    /// Changes, keys and idempotency records each take about `bytes_max`. `now_ms` is the group's time.
+    pub fn parcel(
+        &self,
+        (entity, move_id): (&Entity, MoveId),
+        mut progress: Progress,
+        changes: &[Change],
+        (bytes_max, now_ms): (usize, u64),
+    ) -> Result<Parcel, Fault> {
+        let (view, scope, revision) = (self.view(), entity.scope, self.usage(entity.scope)?.revision);
+        progress.parcels = progress.parcels.saturating_add(1);
+        progress.revision.get_or_insert(revision);
+        let mut packer = Packer { view, scope, now_ms, progress, items: Vec::new(), bytes_left: bytes_max };
+        packer.pack_changes(changes.iter().take_while(|change| change.revision <= revision))?;
+        packer.bytes_left = bytes_max;
+        packer.pack_backlog()?;
+        if packer.progress.stage == Stage::Copying {
+            packer.pack_keys()?;
+        }
+        packer.bytes_left = bytes_max;
+        let (records, has_all_records) = packer.records()?;
+
+        let Packer { mut progress, items, .. } = packer;
+        let has_all_changes = progress.revision == Some(revision) && progress.backlog.is_empty();
+        let mut compared = None;
+        if has_all_changes && progress.stage == Stage::Comparing {
+            let bytes = DIGEST_FACTOR * bytes_max;
+            let (hash, next) = digest(view, scope, &progress.place, bytes)?;
+            progress.stage = if next.is_some() { Stage::Comparing } else { Stage::Following };
+            compared = Some((std::mem::replace(&mut progress.place, next.unwrap_or_default()), bytes, hash));
+        }
+        let is_current = has_all_changes && has_all_records && progress.stage == Stage::Following;
+        let (key, digest) = (entity.id, compared);
+        Ok(Parcel { key, move_id, progress, is_current, handover: None, revision, items, records, digest })
+    }
+
+    /// The handover for a [current](Parcel::is_current) parcel of this view. The tenant's freeze must have been in force
+    /// on all nodes, and its expired keys removed, before the view was taken.
+    pub fn handover(&self, entity: &Entity, cache_revision: u64) -> Result<Handover, Fault> {
+        let usage = self.usage(entity.scope)?;
+        Ok(Handover { cache_revision, identity: self.identity(entity)?, usage: (usage.keys, usage.bytes) })
+    }
+}
+
+struct Packer<'a, V> {
+    view: &'a V,
+    scope: ScopeId,
+    now_ms: u64,
+    progress: Progress,
+    items: Vec<Item>,
+    bytes_left: usize,
+}
+
+impl<V: View> Packer<'_, V> {
+    fn pack_changes<'c>(&mut self, changes: impl Iterator<Item = &'c Change>) -> Result<(), Fault> {
+        let mut sent_whole = BTreeSet::new();
+        for change in changes {
+            if self.bytes_left == 0 || self.progress.backlog.len() >= BACKLOG_MAX {
+                break;
+            }
+            let key = &change.key;
+            let is_copied = self.progress.stage != Stage::Copying || key.as_bytes() < &self.progress.place.key[..];
+            if is_copied && !sent_whole.contains(key) {
+                let row = self.row(key.as_bytes())?;
+                let stored = row.as_deref().map(layout::decode_value).transpose()?;
+                match (&change.effect, stored.map(|stored| self.large(stored)).transpose()?.flatten()) {
+                    (Effect::Touch { .. }, Some(large)) => self.push_rows(key, large, large.edit()),
+                    (Effect::Edit { members: Some(members), .. }, Some(large)) => {
+                        if !self.pack_members(key, large, members)? {
+                            break;
+                        }
+                    }
+                    _ => {
+                        self.pack_whole(key, stored)?;
+                        sent_whole.insert(key);
+                    }
+                }
+            }
+            (self.progress.revision, self.progress.members_sent) = (Some(change.revision), 0);
+        }
+        Ok(())
+    }
+
+    /// Sends the members that one change has named. Returns whether all of them are sent.
+    fn pack_members(&mut self, key: &Key, large: Large<'_>, named: &Edit) -> Result<bool, Fault> {
+        let (mut edit, mut names) = (large.edit(), named.changes().skip(self.progress.members_sent).peekable());
+        // If the type differs, a later change replaces the whole collection.
+        if named.kind != edit.kind {
+            return Ok(true);
+        }
+        while let Some((name, _)) = names.next_if(|_| self.bytes_left > 0) {
+            let value = self.view.get(&large.collection.key(name))?;
+            edit.push(name, value.as_deref());
+            self.spend(name.len() + value.map_or(0, |value| value.len()));
+            self.progress.members_sent += 1;
+        }
+        self.push_rows(key, large, edit);
+        Ok(names.peek().is_none())
+    }
+
+    /// Replaces the target's key. A large collection that does not fit goes on in the backlog.
+    fn pack_whole(&mut self, key: &Key, stored: Option<StoredValue<'_>>) -> Result<(), Fault> {
+        self.progress.backlog.retain(|place| place.key != key.as_bytes());
+        let Some(stored) = stored else {
+            self.push(key, StoredValue::new(&[], None), Content::Absent);
+            return Ok(());
+        };
+        if let Some(large) = self.large(stored)? {
+            return self.pack_rows(key, large, &[]);
+        }
+        let content = if stored.is_collection {
+            let head = Head::decode(stored.value)?;
+            let mut edit = Edit::new(head.summary.kind, true);
+            edit.first = head.first;
+            head.inline().for_each(|(name, value)| edit.push(name, Some(value)));
+            Content::Inline(edit.into())
+        } else {
+            Content::Value(Value::new(stored.value, usize::MAX).expect("it has no bound"))
+        };
+        self.spend(stored.value.len());
+        self.push(key, stored, content);
+        Ok(())
+    }
+
+    /// Sends a large collection's members from the row `from` on, which is empty for the first.
+    fn pack_rows(&mut self, key: &Key, large: Large<'_>, from: &[u8]) -> Result<(), Fault> {
+        let (view, mut edit) = (self.view, large.edit());
+        edit.is_new = from.is_empty();
+        for row in view.scan(large.collection.named_from(from)) {
+            let (row_key, value) = row?;
+            if self.bytes_left == 0 && !edit.is_empty() {
+                let member = row_key[PREFIX_BYTES..].to_vec();
+                self.progress.backlog.push(Place { key: key.as_bytes().to_vec(), member });
+                break;
+            }
+            let member = large.collection.member(&row_key, &value)?;
+            edit.push(&member.name, Some(&member.value));
+            self.spend(member.name.len() + member.value.len());
+        }
+        self.push_rows(key, large, edit);
+        Ok(())
+    }
+
+    fn pack_backlog(&mut self) -> Result<(), Fault> {
+        while self.bytes_left > 0
+            && let Some(Place { key, member }) = self.progress.backlog.pop()
+        {
+            // If the key holds no large collection any more, a later change says so.
+            if let (Some(row), Ok(key)) = (self.row(&key)?, Key::new(key, usize::MAX))
+                && let Some(large) = self.large(layout::decode_value(&row)?)?
+            {
+                self.pack_rows(&key, large, &member)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn pack_keys(&mut self) -> Result<(), Fault> {
+        let view = self.view;
+        for row in view.scan(keys_from(self.scope, &self.progress.place.key)) {
+            let (row_key, row) = row?;
+            let key = layout::client_key(&row_key)?;
+            if self.bytes_left == 0 {
+                self.progress.place.key = key.to_vec();
+                return Ok(());
+            }
+            let key = Key::new(key, usize::MAX).map_err(|error| layout::damaged("a value's key", error))?;
+            self.pack_whole(&key, Some(layout::decode_value(&row)?))?;
+        }
+        (self.progress.stage, self.progress.place) = (Stage::Comparing, Place::default());
+        Ok(())
+    }
+
+    /// The next idempotency records, and whether they are the last.
+    fn records(&mut self) -> Result<(Vec<(RequestId, RequestRecord)>, bool), Fault> {
+        let (view, scope, mut records) = (self.view, self.scope, Vec::new());
+        let oldest: RequestCursor = layout::load(view, &layout::request_cursor_key(scope))?.unwrap_or_default();
+        let start = layout::request_list_key(scope, oldest.index.max(self.progress.request_index)).to_vec().into();
+        for row in view.scan(KeyRange { start, ..KeyRange::prefix(&layout::request_list_prefix(scope)) }) {
+            if self.bytes_left == 0 {
+                return Ok((records, false));
+            }
+            let (row_key, row) = row?;
+            for id in layout::decode::<RequestList>(&row)?.ids {
+                let Some(record) = view.get(&layout::request_record_key(scope, id))? else { continue };
+                self.spend(record.len());
+                records.push((id, layout::decode(&record)?));
+            }
+            self.progress.request_index = layout::request_list_index(&row_key)? + 1;
+        }
+        Ok((records, true))
+    }
+
+    fn row(&self, key: &[u8]) -> Result<Option<storage::Bytes>, Fault> {
+        Ok(self.view.get(&layout::value_key(Keyspace::Values, self.scope, key))?)
+    }
+
+    fn large<'r>(&self, stored: StoredValue<'r>) -> Result<Option<Large<'r>>, Fault> {
+        if !stored.is_collection {
+            return Ok(None);
+        }
+        let (Head { summary, first, id, .. }, _) = Head::split(stored.value)?;
+        Ok(id.map(|id| Large { stored, first, collection: Collection { scope: self.scope, id, kind: summary.kind } }))
+    }
+
+    fn push_rows(&mut self, key: &Key, large: Large<'_>, edit: Edit) {
+        self.push(key, large.stored, Content::Rows(edit.into()));
+    }
+
+    fn push(&mut self, key: &Key, stored: StoredValue<'_>, content: Content) {
+        let ttl_ms = stored.expires_at_ms.map(|at_ms| at_ms.saturating_sub(self.now_ms));
+        self.spend(key.as_bytes().len());
+        self.items.push(Item { key: key.clone(), revision: stored.revision, ttl_ms, content });
+    }
+
+    fn spend(&mut self, bytes: usize) {
+        self.bytes_left = self.bytes_left.saturating_sub(OVERHEAD_BYTES + bytes);
+    }
+}
+
+/// A collection whose members have rows.
+#[derive(Clone, Copy)]
+struct Large<'a> {
+    stored: StoredValue<'a>,
+    first: i64,
+    collection: Collection,
+}
+
+impl Large<'_> {
+    /// An edit without changes.
+    fn edit(self) -> Edit {
+        let mut edit = Edit::new(self.collection.kind, false);
+        edit.first = self.first;
+        edit
+    }
+}

@@ -1,0 +1,43 @@
+//! Reads a tenant's part in a move, and its identity.
+
+use storage::View;
+
+use super::{Alias, Identity, Residence};
+use crate::{
+    api_keys::Entity,
+    ids::{ApiKeyId, ScopeId},
+    layout::{self, AliasRow, EntityRow, FormerSecret},
+    outcome::Fault,
+    query::Reader,
+};
+
+impl<V: View> Reader<V> {
+    /// The scope's part in a move, if it has one.
+    pub fn residence(&self, scope: ScopeId) -> Result<Option<Residence>, Fault> {
+        layout::load(self.view(), &layout::residence_key(scope))
+    }
+
+    /// The identity of an entity key of this view.
+    pub fn identity(&self, entity: &Entity) -> Result<Identity, Fault> {
+        let (view, id, missing) = (self.view(), entity.id, || Fault::Unbalanced { scope: entity.scope });
+        let alias = |id: &ApiKeyId| {
+            let AliasRow { hash, .. } = layout::load(view, &layout::alias_key(*id))?.ok_or_else(missing)?;
+            Ok(Alias { id: *id, hash, name: self.alias_name(*id)?, rights: self.rights(*id)? })
+        };
+        let EntityRow { scope: _, hash, name, expires_at_unix_ms, created_at_unix_ms, aliases } =
+            layout::load(view, &layout::entity_key(id))?.ok_or_else(missing)?;
+        let former: Option<FormerSecret> = layout::load(view, &layout::former_secret_key(id))?;
+        Ok(Identity {
+            id,
+            hash,
+            name,
+            expires_at_unix_ms,
+            created_at_unix_ms,
+            limits: entity.limits,
+            when_full: entity.cache_when_full,
+            rights: entity.rights.clone(),
+            former: former.map(|former| (former.hash, former.until_unix_ms)),
+            aliases: aliases.iter().map(alias).collect::<Result<_, Fault>>()?,
+        })
+    }
+}

@@ -1,0 +1,314 @@
+//! Moves a tenant between two state machines while it is written, in parcels of a few keys.
+
+use std::sync::Arc;
+
+use proptest::{collection::vec, prelude::*, sample::select};
+use state::{
+    api_keys::{Entity, Limits},
+    apply::{Payload, StateMachine},
+    changes::Change,
+    collection::{Edit, Kind, Members, Order, Score, Source, position},
+    command::{Admin, Atomic, Batch, Cleanup, Command, Condition, Expire, Expiry, KeyRef, Mode, Once, Write, Writes},
+    ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, ScopeId, Slot},
+    moves::{Move, MoveId, Parcel, Residence},
+    outcome::{Done, Outcome, Rejection, WritesOutcome},
+};
+use storage::{Engine, KeyRange, MemoryEngine, Read};
+use uuid::Uuid;
+
+use crate::words::{parse_key, parse_value};
+
+const KEY: ApiKeyId = ApiKeyId(Uuid::from_u128(1));
+const NAMES: std::ops::RangeInclusive<char> = 'a'..='f';
+const ACCEPTED: Outcome = Outcome::Done(Done::Accepted);
+
+struct Side {
+    machine: StateMachine<MemoryEngine>,
+    index: u64,
+    now_ms: u64,
+    changes: Vec<Change>,
+}
+
+impl Side {
+    fn new(now_ms: u64) -> Self {
+        let machine = StateMachine::open(Arc::default(), Keyspace::Values).unwrap();
+        Self { machine, index: 0, now_ms, changes: Vec::new() }
+    }
+
+    /// Applies a command as a follower decodes it, and checks the whole state.
+    fn apply(&mut self, command: Command) -> Outcome {
+        let batch = postcard::to_stdvec(&Batch { time_unix_ms: self.now_ms, commands: vec![command] }).unwrap();
+        let (batch, mut applying) = (postcard::from_bytes(&batch).unwrap(), self.machine.begin());
+        self.index += 1;
+        applying.record(Some(Arc::new(|_| true)));
+        let outcome =
+            applying.apply(Position { term: 1, index: self.index }, Payload::Batch(&batch)).unwrap().remove(0);
+        self.changes.extend(applying.commit().unwrap().changes.into_iter().map(|(_, change)| change));
+        let (recount, applied) = (self.machine.reader().recount().unwrap(), self.machine.applied());
+        assert_eq!((recount.state_hash, recount.totals), (applied.state_hash, applied.totals));
+        outcome
+    }
+
+    fn step(&mut self, step: Move) -> Outcome {
+        self.apply(Command::Move(step.into()))
+    }
+
+    fn entity(&self) -> Entity {
+        self.machine.reader().entity(&KeyRef::Id(KEY)).unwrap().unwrap()
+    }
+
+    fn write(&mut self, write: Write, request: u64) -> WritesOutcome {
+        let writes: Arc<[Write]> = [write].into();
+        let mode = Mode::Atomic(Atomic { once: Some(Once::new(&request.to_be_bytes(), &writes)), ..Atomic::default() });
+        let writes = Writes { scope: self.entity().scope, api_key: KEY, ..Writes::of_root(writes, mode) };
+        let Outcome::Writes(outcome) = self.apply(Command::Writes(writes)) else { panic!() };
+        outcome
+    }
+
+    fn sweep(&mut self) {
+        self.apply(Command::Expire(Expire { scope: self.entity().scope, slot: Slot::FIRST, keys_max: 100 }));
+    }
+
+    /// Each key as text, with the time that it has left.
+    fn contents(&self) -> Vec<(String, Option<u64>)> {
+        let (reader, scope) = (self.machine.reader(), self.entity().scope);
+        let describe = |name: char| {
+            let stored = reader.get(scope, &parse_key(&name.to_string())).unwrap()?;
+            let members = Members::of(&stored).unwrap().map(|members| {
+                let order =
+                    if members.summary().kind == Kind::List { Order::Position(i64::MIN) } else { Order::Cursor(0) };
+                let all = members.scan(Source { rows: &reader, scope }, order).map(Result::unwrap);
+                (
+                    members.summary(),
+                    members.first(),
+                    Vec::from_iter(all.map(|it| (it.name.to_vec(), it.value.to_vec()))),
+                )
+            });
+            Some((format!("{name} {} {:?} {members:?}", stored.revision(), stored.value()), stored.ttl_ms(self.now_ms)))
+        };
+        NAMES.filter_map(describe).collect()
+    }
+}
+
+struct Pair {
+    source: Side,
+    target: Side,
+    id: MoveId,
+    /// The accepted writes, with their idempotency keys and outcomes.
+    written: Vec<(Write, u64, WritesOutcome)>,
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Set(char, u8, Option<u64>),
+    Edit(char, Kind, bool, Vec<(u8, Option<u8>)>),
+    Rename(char, char),
+    Touch(char, Option<u64>),
+    Delete(char),
+    /// Time passes, and both sides remove expired keys.
+    Wait(u64),
+    /// Carries a parcel of this size, which sees so many changes. It arrives twice.
+    Carry(usize, usize),
+}
+
+impl Pair {
+    fn new() -> Self {
+        let (mut source, mut target) = (Side::new(5_000_000), Side::new(1));
+        let (scope, hash, limits) = (ScopeId(Uuid::from_u128(2)), ApiKeyHash([3; 32]), Limits::default());
+        source.apply(Command::Admin(Admin::CreateKey {
+            id: KEY,
+            scope,
+            hash,
+            name: "a".into(),
+            limits,
+            expires_at_unix_ms: None,
+        }));
+        let id = expect(&source, &mut target);
+        assert_eq!(source.step(Move::Leave(KEY, id)), ACCEPTED);
+        Self { source, target, id, written: Vec::new() }
+    }
+
+    fn step(&mut self, step: &Step) {
+        let (key, condition) = (|name: &char| parse_key(&name.to_string()), Condition::Always);
+        let write = match step {
+            Step::Set(name, value, ttl_ms) => Write::Put {
+                key: key(name),
+                value: parse_value(&value.to_string()),
+                condition,
+                expiry: ttl_ms.map(Expiry::After),
+            },
+            Step::Edit(name, kind, is_new, changes) => {
+                let mut edit = Edit::new(*kind, *is_new);
+                edit.first = changes[0].0.into();
+                for (name, value) in changes {
+                    let name = if *kind == Kind::List { position((*name).into()).to_vec() } else { vec![*name; 150] };
+                    let value = value.map(|value| match kind {
+                        Kind::Hash | Kind::List => vec![value; 150],
+                        Kind::Set => Vec::new(),
+                        Kind::SortedSet => Score::new(value.into()).value().into(),
+                    });
+                    edit.push(&name, value.as_deref());
+                }
+                Write::Edit { key: key(name), edit: edit.into(), condition, expiry: Some(Expiry::Kept) }
+            }
+            Step::Rename(from, to) => Write::Rename { key: key(to), from: key(from) },
+            Step::Touch(name, ttl_ms) => Write::Touch { key: key(name), condition, ttl_ms: *ttl_ms },
+            Step::Delete(name) => Write::Delete { key: key(name), condition },
+            Step::Wait(time_ms) => {
+                for side in [&mut self.source, &mut self.target] {
+                    side.now_ms += time_ms;
+                    side.sweep();
+                }
+                return;
+            }
+            Step::Carry(bytes_max, changes_max) => {
+                let parcel = self.parcel(*bytes_max, *changes_max);
+                return (0..2).for_each(|_| assert_eq!(self.target.step(Move::Receive(parcel.clone())), ACCEPTED));
+            }
+        };
+        let request = self.source.index;
+        let outcome = self.source.write(write.clone(), request);
+        self.written.extend(outcome.result.is_ok().then_some((write, request, outcome)));
+    }
+
+    fn parcel(&self, bytes_max: usize, changes_max: usize) -> Parcel {
+        let residence = self.target.machine.reader().residence(self.target.entity().scope).unwrap();
+        let Some(Residence::Arriving(arrival)) = residence else { panic!("{residence:?}") };
+        let is_new = |change: &&Change| arrival.progress.revision.is_some_and(|sent| change.revision > sent);
+        let changes = Vec::from_iter(self.source.changes.iter().filter(is_new).take(changes_max).cloned());
+        let (entity, now_ms) = (self.source.entity(), self.source.now_ms);
+        self.source
+            .machine
+            .reader()
+            .parcel((&entity, self.id), arrival.progress, &changes, (bytes_max, now_ms))
+            .unwrap()
+    }
+
+    /// Freezes the tenant, and carries all but the parcel with the handover.
+    fn last_parcel(&mut self, bytes_max: usize) -> Parcel {
+        assert_eq!(self.source.step(Move::Freeze(KEY, self.id)), ACCEPTED);
+        self.source.sweep();
+        loop {
+            let mut parcel = self.parcel(bytes_max, usize::MAX);
+            if parcel.is_current {
+                parcel.handover = Some(self.source.machine.reader().handover(&self.source.entity(), 0).unwrap());
+                return parcel;
+            }
+            assert_eq!(self.target.step(Move::Receive(parcel)), ACCEPTED);
+        }
+    }
+
+    fn cancel(&mut self) -> Outcome {
+        self.target.step(Move::Cancel { key: KEY, index: self.id.index, deletes: false })
+    }
+}
+
+fn expect(source: &Side, target: &mut Side) -> MoveId {
+    let identity = source.machine.reader().identity(&source.entity()).unwrap();
+    assert_eq!(target.step(Move::Expect(identity, ScopeId(Uuid::from_u128(100 + u128::from(target.index))))), ACCEPTED);
+    MoveId { cluster: Uuid::nil(), index: target.index }
+}
+
+fn is_served(side: &mut Side) -> bool {
+    let refusal = side.write(Write::bump(parse_key("z"), 1), u64::MAX - side.index).result.err();
+    assert!(refusal.is_none_or(|refusal| refusal.rejection == Rejection::NotServed), "{refusal:?}");
+    refusal.is_none()
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let (key, ttl) =
+        (|| proptest::char::range(*NAMES.start(), *NAMES.end()), || proptest::option::weighted(0.3, 1..50_u64));
+    let kind = select(&[Kind::Hash, Kind::Hash, Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List][..]);
+    let changes = vec((0..16_u8, proptest::option::weighted(0.7, 0..4_u8)), 1..24);
+    let step = prop_oneof![
+        2 => (key(), any::<u8>(), ttl()).prop_map(|(name, value, ttl_ms)| Step::Set(name, value, ttl_ms)),
+        12 => (key(), kind, proptest::bool::weighted(0.3), changes).prop_map(|(name, kind, is_new, changes)| Step::Edit(name, kind, is_new, changes)),
+        2 => (key(), key()).prop_map(|(from, to)| Step::Rename(from, to)),
+        3 => (key(), ttl()).prop_map(|(name, ttl_ms)| Step::Touch(name, ttl_ms)),
+        1 => key().prop_map(Step::Delete),
+        2 => (1..20_u64).prop_map(Step::Wait),
+        8 => (1..1_500_usize, 0..12_usize).prop_map(|(bytes_max, changes_max)| Step::Carry(bytes_max, changes_max)),
+    ];
+    vec(step, 0..120)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn the_copy_equals_the_source(steps in steps(), bytes_max in 1..3_000_usize) {
+        let mut pair = Pair::new();
+        steps.iter().for_each(|step| pair.step(step));
+        let last = pair.last_parcel(bytes_max);
+        prop_assert_eq!(pair.target.step(Move::Receive(last)), ACCEPTED);
+        prop_assert_eq!(pair.source.contents(), pair.target.contents());
+        let usage = |side: &Side| side.machine.reader().usage(side.entity().scope).unwrap();
+        prop_assert_eq!(usage(&pair.source), usage(&pair.target));
+        for (write, request, first) in pair.written {
+            let again = pair.target.write(write, request);
+            prop_assert!(again.revision == first.revision && again.result.unwrap().is_replay);
+        }
+
+        // Deleting the tenant leaves no member, no deadline and no idempotency record.
+        let scope = pair.target.entity().scope;
+        pair.target.apply(Command::Admin(Admin::DeleteKey(KeyRef::Id(KEY))));
+        let purge = Command::Cleanup(Cleanup::Purge { scope, rows_max: 9 });
+        while matches!(pair.target.apply(purge.clone()), Outcome::Done(Done::Purged { done: false, .. })) {}
+        let view = pair.target.machine.engine().view();
+        prop_assert!([0x08, 0x0e, 0x10, 0x22, 0x23, 0x24, 0x25].iter().all(|tag| view.scan(KeyRange::prefix(&[*tag])).next().is_none()));
+    }
+}
+
+#[test]
+fn a_copy_does_not_expire_while_the_source_may_extend_it() {
+    let mut pair = Pair::new();
+    let members = (0..16).map(|name| (name, Some(1))).collect();
+    let steps = [Step::Edit('a', Kind::Hash, true, members), Step::Touch('a', Some(10)), Step::Carry(100_000, 9)];
+    steps.iter().chain(&[Step::Touch('a', None), Step::Wait(100_000)]).for_each(|step| pair.step(step));
+    assert_eq!(pair.target.machine.reader().expiries_due(Slot::FIRST, pair.target.now_ms).unwrap().scopes, []);
+    let last = pair.last_parcel(1_000);
+    assert_eq!(pair.target.step(Move::Receive(last)), ACCEPTED);
+    assert_eq!((pair.target.contents().len(), pair.target.contents()), (1, pair.source.contents()));
+}
+
+#[test]
+fn a_copy_that_differs_is_refused() {
+    let mut pair = Pair::new();
+    [Step::Set('a', 1, None), Step::Set('b', 1, None), Step::Carry(1, 9), Step::Set('a', 2, None)]
+        .iter()
+        .for_each(|step| pair.step(step));
+    // The history has a change of the wrong key.
+    pair.source.changes.last_mut().unwrap().key = parse_key("b");
+    assert_eq!(pair.target.step(Move::Receive(pair.parcel(1_000, 9))), Outcome::Refused(Rejection::CopyDiffers));
+}
+
+#[test]
+fn a_cancelled_move_never_takes_over_and_never_freezes_again() {
+    let (mut pair, conflict) = (Pair::new(), Outcome::Refused(Rejection::MoveConflict));
+    assert!(is_served(&mut pair.source) && !is_served(&mut pair.target));
+    let late = pair.last_parcel(1_000);
+    assert!(!is_served(&mut pair.source));
+    for change in [Admin::DeleteKey(KeyRef::Id(KEY)), Admin::SetExpiry(KeyRef::Id(KEY), Some(1))] {
+        assert_eq!(pair.source.apply(Command::Admin(change)), Outcome::Refused(Rejection::NotServed));
+    }
+    let other = MoveId { index: 77, ..pair.id };
+    for step in [Move::Leave(KEY, other), Move::Freeze(KEY, other), Move::Stay(KEY, other)] {
+        assert_eq!(pair.source.step(step), conflict);
+    }
+    assert_eq!((pair.cancel(), pair.source.step(Move::Stay(KEY, pair.id))), (ACCEPTED, ACCEPTED));
+    assert_eq!(pair.target.step(Move::Receive(late.clone())), conflict);
+    expect(&pair.source, &mut pair.target);
+    assert_eq!(pair.target.step(Move::Receive(late)), conflict);
+    assert_eq!(pair.source.step(Move::Freeze(KEY, pair.id)), conflict);
+    assert!(is_served(&mut pair.source) && !is_served(&mut pair.target));
+}
+
+#[test]
+fn a_takeover_cannot_be_cancelled_even_after_the_tenant_has_gone_on() {
+    let mut pair = Pair::new();
+    let last = pair.last_parcel(1_000);
+    assert_eq!(pair.target.step(Move::Receive(last)), ACCEPTED);
+    assert!(!is_served(&mut pair.source) && is_served(&mut pair.target));
+    pair.target.apply(Command::Admin(Admin::DeleteKey(KeyRef::Id(KEY))));
+    assert_eq!(pair.cancel(), Outcome::Refused(Rejection::TookOver));
+}
