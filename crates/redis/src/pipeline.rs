@@ -74,6 +74,8 @@ pub(super) struct Pipeline<'a> {
     /// The memory reserved for the large replies among them.
     unread: Vec<Reservation>,
     gathered: gather::Gathered,
+    /// The size of the executor's reply to the last gathered command.
+    last_reply_bytes: usize,
     pub(super) budget: TimeBudget,
     slot: Option<Reservation>,
     /// Whether the connection is closed after the buffered replies: after `QUIT`, or after a fatal error.
@@ -103,6 +105,7 @@ impl<'a> Pipeline<'a> {
             out: Vec::new(),
             unread: Vec::new(),
             gathered: gather::Gathered::default(),
+            last_reply_bytes: 0,
             budget: TimeBudget::new(),
             slot: None,
             is_over: false,

@@ -271,6 +271,7 @@ impl Pipeline<'_> {
         for end in &response.ends {
             self.out.extend_from_slice(&response.replies[start..*end]);
             order.advance(&mut self.out);
+            self.last_reply_bytes = if order.is_done() { end - start } else { 0 };
             start = *end;
         }
         self.count_response(response);

@@ -23,7 +23,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::{Args, Error, Load, Pipeline, Words};
+use super::{Args, Error, Load, Pipeline, Words, gather};
 use crate::{
     Redis,
     commands::blocking::Blocking,
@@ -65,6 +65,9 @@ impl Pipeline<'_> {
     pub(super) async fn pop(&mut self, args: Args<'_>) -> Result<(), Error> {
         let mut blocked = Blocked::new(self.redis, (self.session.database, self.scope()?), args)?;
         let (words, mut outage_since) = (Words::new(args), None);
+        if !self.gathered.is_empty() && self.attempt_with_earlier(&words, &blocked).await {
+            return Ok(());
+        }
         self.settle_earlier().await;
         loop {
             if self.budget.skips_rest() {
@@ -82,7 +85,7 @@ impl Pipeline<'_> {
                     sleep(OUTAGE_PAUSE).await;
                 }
                 Some(error) => return Err(error),
-                None if !matches!(&response.replies[..], b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") => {
+                None if !is_null(&response.replies) => {
                     self.out.extend_from_slice(&response.replies);
                     self.count_response(response);
                     return Ok(());
@@ -102,6 +105,24 @@ impl Pipeline<'_> {
             }
             self.end_waiting();
         }
+    }
+
+    /// Makes the first attempt in the turn of the gathered commands, which saves a round through the log. Returns whether the
+    /// pop is answered.
+    async fn attempt_with_earlier(&mut self, words: &Words, blocked: &Blocked<'_>) -> bool {
+        self.last_reply_bytes = 0;
+        self.gather(
+            Step::Single(Part::Pop { words: words.clone(), waiter: blocked.waiter() }),
+            gather::Kind::Other(Load::Light),
+        )
+        .await;
+        self.settle().await;
+        let start = self.out.len().saturating_sub(self.last_reply_bytes);
+        let is_empty = is_null(&self.out[start..]);
+        if is_empty {
+            self.out.truncate(start);
+        }
+        !is_empty
     }
 
     async fn attempt(&mut self, words: Words, blocked: &mut Blocked<'_>) -> Result<Response, Error> {
@@ -231,6 +252,10 @@ impl<'a> Blocked<'a> {
         }
         Ok(found)
     }
+}
+
+fn is_null(reply: &[u8]) -> bool {
+    matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
 }
 
 /// Returns false if the cursor has fallen too far behind.

@@ -157,6 +157,22 @@ fn blocked_clients_are_served_in_turn_and_one_that_has_gone_takes_nothing() {
 }
 
 #[test]
+fn a_pop_behind_other_commands_waits_only_if_they_leave_it_nothing() {
+    let cluster = turns::start();
+    let key = cluster.create_key(0, "tenant").0;
+    for (database, node) in [(0, 0), (1, 1), (0, 2)] {
+        let [mut consumer, mut producer] = [(); 2].map(|()| cluster.redis(node, &key, database));
+        let replies =
+            consumer.pipeline(&["RPUSH jobs a", "PING", "BRPOP jobs 0", "LPOP jobs", "BRPOP jobs 0.05", "PING"]);
+        assert_eq!(replies, ["1", "PONG", "[jobs a]", "nil", "nil", "PONG"]);
+        block(&mut consumer, "LPOP jobs\r\nBRPOP jobs 0", &mut producer, 1);
+        assert_eq!(consumer.read().unwrap(), "nil");
+        assert_eq!(producer.ask(&["RPUSH", "jobs", "b"]), "1");
+        assert_eq!(consumer.read().unwrap(), "[jobs b]");
+    }
+}
+
+#[test]
 fn a_queue_delivers_each_element_at_most_once_and_loses_none_when_leaders_die() {
     let mut cluster = turns::start();
     let key = cluster.create_key(0, "tenant").0;
