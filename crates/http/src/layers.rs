@@ -76,7 +76,8 @@ pub(crate) async fn answer(
         Ok(peer) => catch_panic(admit_and_operate(app, listener, path, peer, &parts, &mut payload, &mut event)).await,
         Err(refusal) => Err(Error::Connection(refusal)),
     };
-    let mut response = respond(app, answered, path, &parts).await;
+    let answered = outlast_freeze(app, answered, &parts).await;
+    let mut response = answered.unwrap_or_else(|error| refuse(app, &error, path, &parts));
     if !payload.settle().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -215,23 +216,21 @@ fn authorize(permission: Permission, kind: Kind) -> Result<(), Error> {
     }
 }
 
-/// Builds the response. A request that may have met the freeze of a move first waits for its end. This is not an
-/// `async fn`, which would enlarge the future of every request.
-fn respond<'a>(
+/// Delays the refusal of a request that may have met the freeze of a move. This is not an `async fn`, which would
+/// enlarge the future of every request.
+fn outlast_freeze<'a>(
     app: &'a App,
     answered: Result<Response, Error>,
-    path: Option<&'a Path>,
     parts: &'a Parts,
-) -> impl Future<Output = Response> {
+) -> impl Future<Output = Result<Response, Error>> {
     match answered {
-        Ok(response) => Either::Left(ready(response)),
         Err(Error::Service(mut error @ (service::Error::Absent(Absence::Frozen) | service::Error::Fenced))) => {
             Either::Right(Box::pin(async move {
                 app.service.callers.await_move(presented(&parts.headers).unwrap_or_default(), &mut error).await;
-                refuse(app, &error.into(), path, parts)
+                Err(error.into())
             }))
         }
-        Err(error) => Either::Left(ready(refuse(app, &error, path, parts))),
+        answered => Either::Left(ready(answered)),
     }
 }
 
