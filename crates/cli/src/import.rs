@@ -3,7 +3,7 @@
 //! 1. The source yields records: [`crate::records`] for files, and [`redis`] for a server.
 //! 2. The [`Importer`] checks them, joins the records of one collection, and gathers small keys into groups.
 //! 3. [`writes`] sends a group or a step of a large collection. A dry run only looks the keys up.
-//! 4. The [`Tally`] counts every key as set, expired or left out.
+//! 4. The [`tally`] counts every key as set, expired or left out.
 
 mod entry;
 mod importer;

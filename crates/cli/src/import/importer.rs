@@ -73,10 +73,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     }
 
     pub(super) async fn add(&mut self, place: Place, record: Record) -> Result<(), Failure> {
-        let wrong = |cause: &str| {
-            let at = place.map(|(unit, number)| format!("{unit} {number}: ")).unwrap_or_default();
-            Failure::usage(format!("{at}{cause}"), "correct the line, and run the import again")
-        };
+        let wrong = |cause: &str| Failure::usage(located(place, cause), "correct the line, and run the import again");
         let mut entry = Entry::new(place, &record, &self.options.prefix).map_err(|cause| wrong(&cause))?;
         // Most files have only short values, and need not ask for the bound.
         let is_short = entry.kind.is_none() && entry.longest_bytes() <= SHORT_BYTES;
@@ -102,7 +99,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         let reason = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason));
         let is_dropped = reason.is_some() || entry.ttl_ms().is_none();
         if let Some(reason) = reason {
-            self.leave_out(bytes(&entry.key), reason)?;
+            self.leave_out(place, bytes(&entry.key), reason)?;
         } else if is_dropped {
             self.count_expired();
         }
@@ -117,13 +114,13 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     /// Gives up the collection of the last record: for a reason, or else because it has ended at the source.
     pub(super) async fn drop_held(&mut self, reason: Option<Reason>) -> Result<(), Failure> {
         let Some(held) = self.held.as_mut().filter(|held| !held.is_dropped) else { return Ok(()) };
-        let (key, staged) = (held.entry.key.clone(), mem::take(&mut held.staged));
+        let (place, key, staged) = (held.entry.place, held.entry.key.clone(), mem::take(&mut held.staged));
         (held.is_dropped, held.entry.words) = (true, Vec::new());
         if staged > 0 {
             writes::unstage(&key, self.store).await.map_err(|error| unwritten(key_name(bytes(&key)), error))?;
         }
         match reason {
-            Some(reason) => self.leave_out(bytes(&key), reason)?,
+            Some(reason) => self.leave_out(place, bytes(&key), reason)?,
             None => self.count_expired(),
         }
         Ok(())
@@ -133,12 +130,12 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         self.tally.expired += 1;
     }
 
-    pub(super) fn leave_out(&mut self, key: &[u8], reason: Reason) -> Result<(), Failure> {
+    pub(super) fn leave_out(&mut self, place: Place, key: &[u8], reason: Reason) -> Result<(), Failure> {
         *self.tally.left_out.entry(reason).or_default() += 1;
         if self.tally.left_out.values().sum::<u64>() > NAMED_MAX {
             return Ok(());
         }
-        self.warn(&format!("left out, {}: {}", reason.text(), key_name(key)))
+        self.warn(&located(place, &format!("left out, {}: {}", reason.text(), key_name(key))))
     }
 
     pub(super) fn warn(&mut self, text: &str) -> Result<(), Failure> {
@@ -341,4 +338,9 @@ fn unwritten(name: String, error: Unwritten) -> Failure {
             Failure::Unserved { message: format!("{name}: {cause}"), hint, exit: Exit::Refused }
         }
     }
+}
+
+/// Begins a message with its place in the file, if it has one.
+fn located(place: Place, text: &str) -> String {
+    place.map_or_else(|| text.to_owned(), |(unit, number)| format!("{unit} {number}: {text}"))
 }

@@ -74,7 +74,7 @@ impl<S: Keyspace> Source<'_, '_, S> {
             match (&name[..], Type::named(&String::from_utf8_lossy(name))) {
                 (b"none", _) => self.importer.count_expired(),
                 (b"string", kind) | (_, kind @ Some(_)) => typed.push((*key, kind)),
-                (_, None) => self.importer.leave_out(key, Reason::OtherType)?,
+                (_, None) => self.importer.leave_out(None, key, Reason::OtherType)?,
             }
         }
         Ok(typed)
@@ -90,7 +90,7 @@ impl<S: Keyspace> Source<'_, '_, S> {
         let (mut small, mut small_bytes) = (Vec::new(), 0);
         for (&(key, kind), length) in keys.iter().zip(lengths) {
             match kind {
-                None if length > value_bytes_max => self.importer.leave_out(key, Reason::TooLarge)?,
+                None if length > value_bytes_max => self.importer.leave_out(None, key, Reason::TooLarge)?,
                 Some(kind) if length > SMALL_MEMBERS => self.read_large(key, kind).await?,
                 None | Some(_) => {
                     small.push((key, kind));
