@@ -64,25 +64,41 @@ impl Pair {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     }
 
-    /// Runs `insic`, with a fault at the first `step`. Returns its exit code and all that it has printed.
-    fn run(&mut self, arguments: &[&str], mut fault: Option<(&str, Fault)>) -> (Option<i32>, String) {
-        let mut command = self.spawn(arguments);
+    /// Runs `insic`, with a fault at each of the steps in turn. Returns its exit code and all that it has printed.
+    fn run(&mut self, arguments: &[&str], fault: Option<(&[&str], Fault)>) -> (Option<i32>, String) {
+        let (mut command, (mut steps, fault)) = (self.spawn(arguments), fault.unwrap_or((&[], Fault::KillCommand)));
         while command.try_wait().unwrap().is_none() {
             let Ok(passed) = self.steps.recv_timeout(Duration::from_millis(10)) else { continue };
-            match fault.take_if(|(step, _)| *step == passed.step) {
-                Some((_, Fault::KillCommand)) => command.kill().unwrap(),
-                Some((_, Fault::KillLeader(side))) => self.clusters[side].kill(self.clusters[side].leader()),
-                None => passed.answer(),
+            if steps.first() != Some(&&*passed.step) {
+                passed.answer();
+                continue;
+            }
+            steps = &steps[1..];
+            match fault {
+                Fault::KillCommand => command.kill().unwrap(),
+                Fault::KillLeader(side) => {
+                    self.restart_killed();
+                    self.clusters[side].kill(self.clusters[side].leader());
+                }
             }
         }
         let output = command.wait_with_output().unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(fault.is_none(), "the step never came: {printed}");
+        assert!(steps.is_empty(), "{steps:?} never came: {printed}");
         (output.status.code(), printed)
     }
 
-    fn carry(&mut self, name: &str, options: &[&str], fault: Option<(&str, Fault)>) -> (Option<i32>, String) {
+    fn carry(&mut self, name: &str, options: &[&str], fault: Option<(&[&str], Fault)>) -> (Option<i32>, String) {
         self.run(&[&["--profile", "source", "keys", "move", name, "--to", "target"], options].concat(), fault)
+    }
+
+    fn restart_killed(&mut self) {
+        for cluster in &mut self.clusters {
+            if let Some(node) = (0..cluster.nodes.len()).find(|node| !cluster.is_running(*node)) {
+                cluster.restart(node);
+                cluster.await_voters();
+            }
+        }
     }
 
     fn succeed(&mut self, name: &str, options: &[&str]) -> String {
@@ -131,47 +147,30 @@ fn filled(client: &mut Client) -> Vec<String> {
 
 fn move_with_fault_at_each_step(fault: Fault) {
     let (mut pair, keys) = (Pair::start(3), setting("INSIDB_MOVE_KEYS", 4_000));
-    for step in STEPS {
-        let (key, id) = pair.clusters[SOURCE].create_key(0, step);
-        fill(&mut pair.client(SOURCE, &key), keys);
-        let before = filled(&mut pair.client(SOURCE, &key));
-        pair.succeed(step, &["--prepare"]);
-        let traffic = Traffic::across(&pair.clusters.each_ref(), &key);
-        traffic.await_writes(30);
-        let (exit, mut printed) = pair.carry(step, &[], Some((step, fault)));
-        if fault == Fault::KillCommand {
-            printed = pair.succeed(step, &[]);
-        } else {
-            assert_eq!(exit, Some(0), "{step}: {printed}");
-        }
-        println!("{step}: {printed}");
-        traffic.await_writes(30);
-        traffic.stop();
-        for cluster in &mut pair.clusters {
-            (0..3).for_each(|node| {
-                if !cluster.is_running(node) {
-                    cluster.restart(node)
-                }
-            });
-            cluster.await_voters();
-        }
-        assert_eq!(pair.statuses(SOURCE, &key), [421].into(), "{step}");
-        assert!(before.len() as u64 == keys && before == filled(&mut pair.client(TARGET, &key)), "{step}");
-        // The recount at the end knows only the keys of the traffic.
-        for digit in 0..10 {
-            let prefix = json!({"prefix": format!("old/{digit}")});
-            wait_for("a clear", || {
-                (pair.client(TARGET, &key).post("/vs/clear", prefix.clone()).json()["done"] == true).then_some(())
-            });
-        }
-        traffic.end_and_check(&mut pair.clusters[TARGET]);
-        for cluster in &pair.clusters {
-            assert_eq!(
-                cluster.admin(0, "POST", "/admin/api/delete", &json!({ "key_uuid": id }).to_string()).status,
-                200
-            );
-        }
-    }
+    let (key, _) = pair.clusters[SOURCE].create_key(0, "shop");
+    fill(&mut pair.client(SOURCE, &key), keys);
+    let before = filled(&mut pair.client(SOURCE, &key));
+    pair.succeed("shop", &["--prepare"]);
+    let traffic = Traffic::across(&pair.clusters.each_ref(), &key);
+    traffic.await_writes(100);
+    let (exit, printed) = if fault == Fault::KillCommand {
+        STEPS.iter().for_each(|step| drop(pair.carry("shop", &[], Some((&[step], fault)))));
+        pair.carry("shop", &[], None)
+    } else {
+        pair.carry("shop", &[], Some((&STEPS, fault)))
+    };
+    assert_eq!(exit, Some(0), "{printed}");
+    println!("{printed}");
+    traffic.await_writes(100);
+    traffic.stop();
+    pair.restart_killed();
+    assert_eq!(pair.statuses(SOURCE, &key), [421].into());
+    let mut client = pair.client(TARGET, &key);
+    assert!(before.len() as u64 == keys && before == filled(&mut client));
+    // The recount at the end knows only the keys of the traffic.
+    let mut clear = || Some(client.post("/vs/clear", json!({"prefix": "old/"}))).filter(|answer| answer.status == 200);
+    while wait_for("a clear", &mut clear).json()["done"] != true {}
+    traffic.end_and_check(&mut pair.clusters[TARGET]);
 }
 
 #[test]
@@ -195,7 +194,7 @@ fn an_abort_at_each_step_leaves_one_cluster_that_serves() {
     for step in STEPS {
         let (key, _) = pair.clusters[SOURCE].create_key(0, step);
         fill(&mut pair.client(SOURCE, &key), 10);
-        pair.carry(step, &[], Some((step, Fault::KillCommand)));
+        pair.carry(step, &[], Some((&[step], Fault::KillCommand)));
         let is_frozen = matches!(step, "freeze" | "handover");
         let (_, list) = pair.run(&["--profile", "source", "keys", "list"], None);
         assert_eq!(list.contains("is frozen"), is_frozen, "{list}");
@@ -216,7 +215,7 @@ fn a_copy_begins_again_if_the_source_has_lost_its_history() {
     let mut pair = Pair::start(1);
     let (key, _) = pair.clusters[SOURCE].create_key(0, "shop");
     fill(&mut pair.client(SOURCE, &key), 4_000);
-    pair.carry("shop", &[], Some(("write", Fault::KillCommand)));
+    pair.carry("shop", &[], Some((&["write"], Fault::KillCommand)));
     assert_eq!(pair.client(SOURCE, &key).post("/vs/clear", json!({"prefix": "old/1"})).status, 200);
     let before = filled(&mut pair.client(SOURCE, &key));
     pair.clusters[SOURCE].kill(0);
@@ -252,7 +251,7 @@ fn everything_of_the_tenant_arrives_and_clients_follow() {
     // The target gets what has changed since the move was prepared.
     pair.succeed("shop", &["--prepare"]);
     assert_eq!(pair.client(TARGET, &former).get("/limits").json()["code"], "no_leader");
-    pair.carry("shop", &[], Some(("write", Fault::KillCommand)));
+    pair.carry("shop", &[], Some((&["write"], Fault::KillCommand)));
     let key = admin(&pair, SOURCE, "api/rotate", json!({})).json()["key"].as_str().unwrap().to_owned();
     let limits = json!({"limits": {"bytes_on_disk": 7_000_000, "cache_when_full": "evict"}});
     assert_eq!(admin(&pair, SOURCE, "limits/set", limits).status, 200);
