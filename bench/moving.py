@@ -9,7 +9,6 @@ import time
 from typing import Any
 
 import admin
-import pipelines
 from local import Cluster
 from pipelines import Rival
 from processes import ENVIRONMENT, end_with_parent, output, program
@@ -50,7 +49,7 @@ def import_keys(context: Any, rival: Rival, count: int) -> dict[str, Any]:
         command = [program("insic"), "--json", "--url", f"http://{cluster.nodes[0].public}", "import", f"redis://{source.addresses[0]}"]
         start = time.perf_counter()
         child = subprocess.Popen(command, stdout=subprocess.PIPE, env=ENVIRONMENT | {"INSIDB_API_KEY": cluster.key},
-                                 preexec_fn=end_with_parent)
+                                 preexec_fn=end_with_parent)  # noqa: PLW1509 - no other thread runs now
         peak_kib = 0
         while child.poll() is None:
             with contextlib.suppress(OSError, IndexError), open(f"/proc/{child.pid}/status") as status:
