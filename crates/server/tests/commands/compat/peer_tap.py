@@ -4,7 +4,8 @@ import contextlib
 import socket
 import threading
 from collections.abc import Iterator
-from typing import BinaryIO
+from dataclasses import dataclass
+from typing import BinaryIO, NamedTuple
 
 PREFACE_BYTES = 24
 DATA, HEADERS = 0, 1
@@ -22,11 +23,24 @@ METHODS = {
 OPENING_OF_APPENDS = bytes([1, 0])
 
 
+class Message(NamedTuple):
+    type: str
+    body: bytes
+    # The latest request of the same call. For a request, that is the body itself.
+    question: bytes
+
+
+@dataclass
+class Call:
+    method: str
+    question: bytes = b""
+
+
 class Tap:
-    """Collects messages as (type, bytes), in the order in which they pass."""
+    """Collects messages in the order in which they pass."""
 
     def __init__(self) -> None:
-        self.messages: list[tuple[str, bytes]] = []
+        self.messages: list[Message] = []
 
     def forward(self, listen: tuple[str, int], target: tuple[str, int]) -> None:
         listener = socket.create_server(listen)
@@ -40,12 +54,12 @@ class Tap:
             except OSError:
                 client.close()
                 continue
-            methods: dict[int, str] = {}
-            for arguments in (client, server, methods, True), (server, client, methods, False):
+            calls: dict[int, Call] = {}
+            for arguments in (client, server, calls, True), (server, client, calls, False):
                 threading.Thread(target=self.copy, args=arguments, daemon=True).start()
 
-    def copy(self, source: socket.socket, sink: socket.socket, methods: dict[int, str], is_request: bool) -> None:
-        """Copies one direction of a connection. `methods` has the method of each of its streams."""
+    def copy(self, source: socket.socket, sink: socket.socket, calls: dict[int, Call], is_request: bool) -> None:
+        """Copies one direction of a connection. `calls` has the call of each of its streams."""
         pending: dict[int, bytearray] = {}
         sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with contextlib.suppress(OSError), source.makefile("rb") as reader:
@@ -54,14 +68,21 @@ class Tap:
             for head, payload in frames(reader):
                 kind, stream = head[3], int.from_bytes(head[5:])
                 if kind == HEADERS and is_request:
-                    methods[stream] = method_of(payload)
+                    calls[stream] = Call(method_of(payload))
                 elif kind == DATA:
                     received = pending.setdefault(stream, bytearray())
                     received += payload
-                    name = METHODS[methods[stream]][0 if is_request else 1]
-                    self.messages += [(name, body) for body in take_bodies(received) if not is_opening(name, body)]
+                    for body in take_bodies(received):
+                        self.note(calls[stream], body, is_request)
                 sink.sendall(head + payload)
             sink.shutdown(socket.SHUT_WR)
+
+    def note(self, call: Call, body: bytes, is_request: bool) -> None:
+        name = METHODS[call.method][0 if is_request else 1]
+        if is_request:
+            call.question = body
+        if not is_opening(name, body):
+            self.messages.append(Message(name, body, call.question))
 
 
 def is_opening(name: str, body: bytes) -> bool:

@@ -1,142 +1,35 @@
 #!/usr/bin/env python3
 """Runs every kind of write through a cluster of a release, and stores what later versions are tested against.
 
-Needs root, and a release with feature level 5 or later. Run write.py first: it makes the folder. README.md describes
+Needs root, and a release with feature level 6 or later. Run write.py first: it makes the folder. README.md describes
 the files.
 """
 
 import argparse
-import http.client
+import contextlib
 import json
-import socket
-import subprocess
 import tarfile
 import tempfile
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+import uuid
 from pathlib import Path
 from typing import Any
 
-from peer_tap import Tap
+import record_collections
+import record_moves
+import record_peers
+from record_cluster import DAY_MS, ROOT, SECRET, Cluster, Json, Request, wait_for
 
-SECRET = "a secret for the stored directories alone"
 # Each node has a loopback address of its own, with the tap at port 1. Nobody listens there later, when a test starts
 # the nodes elsewhere.
 HOSTS = ["127.77.0.1", "127.77.0.2", "127.77.0.3"]
-# No checkpoint is due during the run, so a killed node must re-apply its whole log.
-SETTINGS = {"checkpoint_interval_ms": 3_600_000, "log_segment_bytes": 1 << 20, "max_value_size": 1 << 14}
-DAY_MS = 86_400_000
+# The only node of the cluster that tenants move to and from.
+OTHER_HOSTS = ["127.77.0.4"]
 # Longer than the rest of the run, and shorter than the downtime in replay.rs.
 BRIEF_TTL_MS = 60_000
-# Stands for the root key. No recorded request uses it, because it differs after a restore.
-ROOT = "root"
-RECORDED_HEADERS = ["x-insidb-revision", "x-insidb-ttl-ms", "idempotent-replayed"]
-# The variants of `Ask` and `Told`, in the order of their encoding.
-VARIANTS = {
-    "Ask": "Identify Join Change Status Renew Barrier AwaitApplied HashAt TransferCache Shares Handshake Process Time "
-    "FeatureLevel PinLevel Program",
-    "Told": "Identity Done NotLeader Refused Status Renewed Unknown Applied InForce Hash Shares Condemned Handshake "
-    "Process Time FeatureLevel Program",
-}
-# The second byte of a forwarded write and of its answer. All of these are kept.
-FORWARDED = {"Question": 4, "Answer": 3}
-
-Json = dict[str, Any]
-
-
-@dataclass
-class Request:
-    """A GET, or with a body a POST."""
-
-    key: str
-    path: str
-    body: Json | None = None
-    headers: dict[str, str] | None = None
-    method: str | None = None
-
-    def verb(self) -> str:
-        return self.method or ("GET" if self.body is None else "POST")
-
-
-class Cluster:
-    """Three nodes. Requests go to a follower, so that writes and their outcomes pass between the nodes."""
-
-    def __init__(self, insid: Path, home: Path) -> None:
-        self.insid, self.home = insid, home
-        self.environment = {"INSIDB_INSTANCE_SECRET": SECRET, "RUST_LOG": "error"}
-        self.nodes: list[subprocess.Popen[bytes]] = []
-        self.addresses: list[dict[str, str]] = []
-        self.root_key = ""
-        self.tap = Tap()
-
-    def start(self) -> None:
-        for number, host in enumerate(HOSTS):
-            data, config = self.home / f"data/node{number}", self.home / f"node{number}.toml"
-            settings: Json = SETTINGS | {
-                "data_dir": str(data),
-                **{f"{listener}_address": "127.0.0.1:0" for listener in ("public", "private", "resp")},
-                "peer_address": f"{host}:2",
-                "peer_advertise": f"{host}:1",
-                "join": [f"{other}:1" for other in HOSTS if number > 0],
-                "backup_every": "1d",
-                "backup_directory": str(self.home / "backups"),
-            }
-            config.write_text("".join(f"{name} = {json.dumps(value)}\n" for name, value in settings.items()))
-            self.tap.forward((host, 1), (host, 2))
-            run = [str(self.insid), "run", "--config", str(config)]
-            self.nodes.append(subprocess.Popen(run, env=self.environment, stdout=subprocess.DEVNULL))
-            wait_for((data / "addresses.json").exists)
-            self.addresses.append(json.loads((data / "addresses.json").read_text()))
-        print_key = [str(self.insid), "root-key", "--config", str(config)]
-        self.root_key = subprocess.check_output(print_key, env=self.environment, text=True).strip()
-        wait_for(self.is_in_step)
-
-    def is_in_step(self) -> bool:
-        """Whether all nodes vote in both groups, and have applied the same entries."""
-        answer, body = self.send(Request(ROOT, "/admin/cluster/status"))
-        nodes = json.loads(body)["nodes"] if answer.status == 200 else []
-        members = [node.get(group) or {} for node in nodes for group in ("values", "cache")]
-        voters = [member for member in members if member.get("role") in ("leader", "voter")]
-        return len(voters) == 2 * len(HOSTS) and len({node["values"]["applied_index"] for node in nodes}) == 1
-
-    def send(self, request: Request, node: int = 1) -> tuple[http.client.HTTPResponse, bytes]:
-        listener = "private" if request.path.startswith("/admin") else "public"
-        connection = http.client.HTTPConnection(self.addresses[node][listener], timeout=30)
-        headers = {"Authorization": self.root_key if request.key == ROOT else request.key} | (request.headers or {})
-        body = None if request.body is None else json.dumps(request.body)
-        connection.request(request.verb(), "/db/api/v1" + request.path, body, headers)
-        answer = connection.getresponse()
-        return answer, answer.read()
-
-    def expect(self, status: int, request: Request, node: int = 1) -> Any:
-        answer, body = self.send(request, node)
-        assert answer.status == status, f"{request}: {answer.status} {body[:200]!r}"
-        return json.loads(body) if body.startswith((b"{", b"[")) else body
-
-    def admin(self, path: str, **body: Any) -> Any:
-        return self.expect(200, Request(ROOT, f"/admin/{path}", body))
-
-    def tenant(self, name: str, **limits: Any) -> str:
-        key: str = self.admin("api/create", key_name=name)["key"]
-        self.admin("limits/set", key_uuid=name, limits={"rate_per_second_data_limit": 100_000} | limits)
-        return key
-
-    def redis(self, key: str, database: int, *pipelines: list[str]) -> None:
-        """Sends each list of inline commands at once. None may fail."""
-        host, port = self.addresses[1]["resp"].split(":")
-        with socket.create_connection((host, int(port)), timeout=30) as connection, connection.makefile("rb") as reader:
-            for commands in [f"AUTH {key}", f"SELECT {database}"], *pipelines:
-                connection.sendall("".join(f"{command}\r\n" for command in [*commands, "ECHO end"]).encode())
-                errors = [line for line in iter(reader.readline, b"end\r\n") if line.startswith(b"-")]
-                assert not errors, f"{commands}: {errors}"
-
-
-def wait_for(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.05)
+RECORDED_HEADERS = ["x-insidb-revision", "x-insidb-ttl-ms", "idempotent-replayed", "x-insidb-left-out"]
+# Fields whose values change with the time, the settings, or a restore.
+MASKED = {"ttl_ms": "<number>", "max_value_size": "<number>", "cluster_id": "<text>"}
 
 
 def write_over_http(cluster: Cluster, tenant: str, store: str) -> None:
@@ -246,6 +139,43 @@ def change_access(cluster: Cluster, tenant: str) -> list[Request]:
     ]
 
 
+def issue_once(cluster: Cluster) -> list[Request]:
+    """Secrets that are issued with an Idempotency-Key, a named alias, and changed expiries of API keys."""
+    operator = cluster.admin("operators/create", name="issuer", role="admin")["key"]
+    named, lapsed, renewed = map(cluster.tenant, ["named", "lapsed", "renewed"])
+    for name, expires_at in ("lapsed", "2020"), ("renewed", "2020"), ("renewed", "2199"):
+        cluster.admin("api/expiry", key_uuid=name, expires_at=f"{expires_at}-01-01T00:00:00Z")
+    grant = {"name": "worker", "read": [""]}
+    requests = [
+        Request(operator, "/admin/api/create", {"key_name": "once"}, {"Idempotency-Key": "create"}),
+        Request(operator, "/admin/api/rotate", {"key_uuid": "once"}, {"Idempotency-Key": "rotate"}),
+        Request(named, "/alias/grant", grant, {"Idempotency-Key": "grant"}),
+    ]
+    for request in requests:
+        cluster.expect(200, request)
+    cluster.expect(400, Request(named, "/alias/grant", grant))
+    return [*requests, *(Request(key, "/rights") for key in (named, lapsed, renewed))]
+
+
+def delete_in_bulk(cluster: Cluster) -> list[Request]:
+    """A flush of the Value Store, and a script that lists and deletes a thousand keys."""
+    tenant = cluster.tenant("bulk")
+    record_collections.write_large(cluster, tenant, 0, "flushed")
+    delete_all = """EVAL "return redis.call('DEL', unpack(redis.call('KEYS', '*')))" 0"""
+    fill = [f"SET {number} v" for number in range(1000)]
+    cluster.redis(tenant, 0, ["SET flushed/value v"], ["FLUSHDB"], fill, [delete_all], ["SET kept v"])
+    return [Request(tenant, "/vs/iterate?entries=true&types=all"), Request(tenant, "/limits")]
+
+
+def fill_memory(cluster: Cluster) -> None:
+    """Writes to a Cache that has reached `cache_bytes_max`, which evict a collection and values."""
+    tenant = cluster.tenant("hungry", cache_when_full="evict")
+    record_collections.write_large(cluster, tenant, 1, "evicted")
+    for number in range(80):
+        cluster.expect(200, Request(tenant, "/cache", {"key": f"k{number}", "value": "v" * 16_000}))
+    cluster.redis(tenant, 1, ["FLUSHDB"])
+
+
 def fill_quotas(cluster: Cluster) -> list[Request]:
     """A write over the quota of the Value Store, and a Cache that evicts."""
     tenant = cluster.tenant("small", bytes_on_disk=20, bytes_in_memory=100, cache_when_full="evict")
@@ -265,30 +195,36 @@ def change_leader(cluster: Cluster) -> None:
     wait_for(cluster.is_in_step)
 
 
-def run(cluster: Cluster) -> list[Request]:
-    """Does all writes, and returns the requests that show their effects."""
+def run(cluster: Cluster, other: Cluster) -> tuple[list[Request], list[Request]]:
+    """Does all writes. Returns the requests that show their effects, and those that go on from the stored state."""
+    record_peers.send_all_kinds(cluster)
     tenant = cluster.tenant("main")
     for database, store in enumerate(["/vs", "/cache"]):
         write_over_http(cluster, tenant, store)
         write_over_redis(cluster, tenant, database)
     # The Cache does not survive the restart, and must not count in the usage.
     cluster.redis(tenant, 1, ["FLUSHDB"])
-    requests = change_access(cluster, tenant) + fill_quotas(cluster)
+    requests = change_access(cluster, tenant) + issue_once(cluster) + fill_quotas(cluster) + delete_in_bulk(cluster)
+    collections, later_collections = record_collections.run(cluster)
+    moves, later_moves = record_moves.run(cluster, other)
+    fill_memory(cluster)
     change_leader(cluster)
     requests += write_once(cluster, tenant)
     wait_for(lambda: cluster.expect(200, Request(ROOT, "/admin/cluster/status"))["last_backup"])
     requests += [Request(tenant, f"/vs?key={key}") for key in ("expiring", "touched", "r/renamed")]
     everything = Request(tenant, "/vs/iterate?entries=true&limit=1000")
-    return [*requests, everything, Request(tenant, "/limits"), Request(tenant, "/alias/list")]
+    requests += [everything, Request(tenant, "/limits"), Request(tenant, "/alias/list")]
+    return requests + collections + moves, later_collections + later_moves
 
 
 def exchange(cluster: Cluster, request: Request) -> Json:
-    """A request with the release's answer. The text of a refusal, and the remaining time in a body, are left out."""
+    """A request with the release's answer. The text of a refusal, and the masked fields, are left out."""
     answer, body = cluster.send(request)
+    assert answer.status not in (429, 503), f"{request}: {body!r}"
     is_ok = answer.status == 200
 
     def mask(fields: Json) -> Json:
-        return {name: "<number>" if name == "ttl_ms" else value for name, value in fields.items()}
+        return {name: MASKED.get(name, value) for name, value in fields.items()}
 
     return {
         "key": request.key,
@@ -299,30 +235,56 @@ def exchange(cluster: Cluster, request: Request) -> Json:
         "status": answer.status,
         "answer_headers": {name: value for name in RECORDED_HEADERS if is_ok and (value := answer.getheader(name))},
         "answer": json.loads(body, object_hook=mask) if is_ok and body else None,
+        "needs_cluster_id": request.needs_cluster_id,
     }
 
 
-def peer_lines(messages: list[tuple[str, bytes]]) -> list[str]:
-    """One line for each forwarded write and its answer, and for each other variant and length."""
-    lines: dict[object, str] = {}
-    for name, body in messages:
-        label = f"{name}::{VARIANTS[name].split()[body[0]]}" if name in VARIANTS else name
-        is_forwarded = name in FORWARDED and body[1] == FORWARDED[name]
-        variant = body[1] if name in FORWARDED else None
-        if len(body) < 1024:
-            lines.setdefault(body if is_forwarded else (label, variant, len(body)), f"{label} {body.hex()}\n")
-    return sorted(lines.values())
+def change_boot_id(time_file: Path) -> None:
+    """Makes a node's saved time that of another boot (`consensus/src/group_time/file.rs`).
+
+    Until this machine reboots, a node would otherwise measure its downtime by the boot clock, which no test can set.
+    """
+    boot_id = uuid.UUID(Path("/proc/sys/kernel/random/boot_id").read_text().strip()).int
+    start_of_varint = bytes(0x80 | (boot_id >> shift) & 0x7F for shift in range(0, 70, 7))
+    body = bytearray(time_file.read_bytes()[4:])
+    body[body.index(start_of_varint)] ^= 1
+    time_file.write_bytes(crc32c(body).to_bytes(4, "little") + body)
+
+
+def crc32c(data: bytearray) -> int:
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = (crc >> 1) ^ (0x82F63B78 * (crc & 1))
+    return crc ^ 0xFFFFFFFF
 
 
 def anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo:
     return member.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
 
 
-def record(cluster: Cluster, folder: Path) -> None:
+def replay_text(replay: Json) -> str:
+    """JSON with one line for each exchange."""
+
+    def text(value: Any) -> str:
+        if isinstance(value, list):
+            return "[\n" + ",\n".join(json.dumps(item, separators=(",", ":")) for item in value) + "\n]"
+        return json.dumps(value)
+
+    return "{\n" + ",\n".join(f'"{name}": {text(value)}' for name, value in replay.items()) + "\n}\n"
+
+
+def record(cluster: Cluster, other: Cluster, folder: Path) -> None:
     cluster.start()
-    exchanges = [exchange(cluster, request) for request in run(cluster)]
+    other.start()
+    requests, later = run(cluster, other)
+    exchanges = [exchange(cluster, request) for request in requests]
     brief = cluster.tenant("brief")
     cluster.expect(200, Request(brief, "/vs", {"key": "brief", "value": "v", "ttl_ms": BRIEF_TTL_MS}))
+    # The backup follows at once, so it usually finds the rows of these collections before they are reaped.
+    record_collections.write_large(cluster, brief, 0, "unreaped")
+    cluster.expect(200, Request(brief, "/vs/clear", {"prefix": "unreaped/"}))
     (folder / "replay.backup.zst").write_bytes(cluster.expect(200, Request(ROOT, "/admin/backup")))
     wait_for(cluster.is_in_step)
     cluster.expect(200, Request(brief, "/vs?key=brief"))
@@ -332,11 +294,15 @@ def record(cluster: Cluster, folder: Path) -> None:
         node.wait()
     cluster.nodes[0].terminate()
     assert cluster.nodes[0].wait(60) == 0
+    for time_file in cluster.home.glob("data/node*/time"):
+        change_boot_id(time_file)
     with tarfile.open(folder / "replay.tar.gz", "w:gz", compresslevel=9) as archive:
         archive.add(cluster.home / "data", arcname=".", filter=anonymous)
     replay = {"secret": SECRET, "stopped_unix_s": int(time.time()), "brief_key": brief, "exchanges": exchanges}
-    (folder / "replay.json").write_text(json.dumps(replay, indent=1) + "\n")
-    (folder / "peers.txt").write_text("".join(peer_lines(cluster.tap.messages)))
+    cluster.restart()
+    replay["later"] = [exchange(cluster, request) for request in later]
+    (folder / "replay.json").write_text(replay_text(replay))
+    (folder / "peers.txt").write_text("".join(record_peers.lines(cluster.tap.messages)))
 
 
 def main() -> None:
@@ -347,14 +313,12 @@ def main() -> None:
     folder = Path(__file__).resolve().parent / arguments.version
     if not folder.is_dir():
         parser.error(f"{folder} does not exist: run write.py first")
-    with tempfile.TemporaryDirectory() as home:
-        cluster = Cluster(arguments.insid.resolve(), Path(home))
-        try:
-            record(cluster, folder)
-        finally:
-            for node in cluster.nodes:
-                node.kill()
-                node.wait()
+    with tempfile.TemporaryDirectory() as home, contextlib.ExitStack() as stack:
+        cluster = Cluster(arguments.insid.resolve(), Path(home, "stored"), HOSTS)
+        other = Cluster(arguments.insid.resolve(), Path(home, "other"), OTHER_HOSTS)
+        stack.callback(cluster.kill)
+        stack.callback(other.kill)
+        record(cluster, other, folder)
 
 
 if __name__ == "__main__":

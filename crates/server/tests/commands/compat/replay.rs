@@ -2,6 +2,7 @@
 //!
 //! Node 0 stopped in order, so it holds the state that the release computed. The other two were killed before their first
 //! checkpoint, so today's code computes their state from the log. The three state hashes must be equal.
+//! Both kinds of node must answer as the release did, and so must the writes that go on from the stored state.
 
 use std::{
     collections::BTreeMap,
@@ -35,10 +36,14 @@ struct Recording {
     stopped_unix_s: i64,
     /// The API key whose key `brief` had less than a minute to live.
     brief_key: String,
+    /// Requests that change nothing.
     exchanges: Vec<Exchange>,
+    /// Requests that change the stored state, and read the result. The release answered them after a restart.
+    #[serde(default)]
+    later: Vec<Exchange>,
 }
 
-/// A request that changes nothing, and the release's answer.
+/// A request, and the release's answer.
 #[derive(Deserialize)]
 struct Exchange {
     key: String,
@@ -49,6 +54,9 @@ struct Exchange {
     status: u16,
     answer_headers: BTreeMap<String, String>,
     answer: Option<Value>,
+    /// Whether it needs the cluster's id, which a restore replaces.
+    #[serde(default)]
+    needs_cluster_id: bool,
 }
 
 impl Recording {
@@ -67,16 +75,15 @@ impl Recording {
 
     /// The node with these listeners answers as the release did.
     fn check(&self, public: SocketAddr, private: SocketAddr) {
-        for exchange in &self.exchanges {
-            exchange.check(if exchange.path.starts_with("/admin") { private } else { public });
-        }
+        self.exchanges.iter().for_each(|exchange| exchange.check(public, private));
         assert_eq!(until_served(|| Client::connect(public).key(&self.brief_key).get("/vs?key=brief")).status, 404);
     }
 }
 
 impl Exchange {
-    fn check(&self, address: SocketAddr) {
+    fn check(&self, public: SocketAddr, private: SocketAddr) {
         let Self { key, method, path, body, .. } = self;
+        let address = if path.starts_with("/admin") { private } else { public };
         let headers: String = self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let answer =
             until_served(|| Client::connect(address).key(key).request_with(method, path, &headers, body.as_bytes()));
@@ -114,13 +121,14 @@ fn a_log_with_every_kind_of_write_gives_the_state_that_its_release_computed() {
         (0..3).for_each(|number| cluster.spawn(number));
         cluster.await_whole();
         check_hashes(&cluster);
-        recording.check(cluster.nodes[1].public, cluster.nodes[1].private);
+        cluster.nodes[..2].iter().for_each(|node| recording.check(node.public, node.private));
+        recording.later.iter().for_each(|exchange| exchange.check(cluster.nodes[0].public, cluster.nodes[0].private));
         check_hashes(&cluster);
     }
 }
 
 #[test]
-fn a_backup_keeps_expiry_rights_operators_and_idempotency_records() {
+fn a_backup_keeps_the_effect_of_every_kind_of_write() {
     for (version, recording) in Recording::all() {
         let home = tempfile::tempdir().unwrap();
         let (clock, data_dir) = (recording.clock(home.path()), home.path().join("data"));
@@ -130,5 +138,7 @@ fn a_backup_keeps_expiry_rights_operators_and_idempotency_records() {
         assert!(output.status.success(), "{output:?}");
         let server = Server::start_with(&data_dir, &[], &clock.environment());
         recording.check(server.public, server.private);
+        let later = recording.later.iter().filter(|exchange| !exchange.needs_cluster_id);
+        later.for_each(|exchange| exchange.check(server.public, server.private));
     }
 }
