@@ -234,22 +234,17 @@ fn the_stream_of_a_snapshot() {
     assert_message(&SnapshotAnswer::Failed("why".to_owned()), r#"01 02 03 "why""#);
 }
 
-/// The messages that a cluster of release a0312c3 exchanged during every kind of write. They were recorded with
-/// `record.py`.
+/// The messages that a cluster of each release exchanged during every kind of write. They were recorded with `record.py`.
 #[test]
 fn recorded_messages_keep_their_bytes() {
-    fn check<M: Serialize + DeserializeOwned + Debug>(recorded: &str, prefix: &str) {
-        let messages: Vec<&str> = recorded.lines().filter_map(|line| line.strip_prefix(prefix)).collect();
-        assert!(!messages.is_empty(), "no line begins with {prefix}");
-        for written in messages {
-            let message = decode::<M>(&bytes(written)).unwrap_or_else(|refusal| panic!("{written}: {}", refusal.0));
-            assert_message(&message, written);
+    fn check<M: Serialize + DeserializeOwned + Debug>(label: &str) {
+        for bytes in insidb_testkit::recorded::labelled(label) {
+            let message = decode::<M>(&bytes).unwrap_or_else(|refusal| panic!("{label} {bytes:02x?}: {}", refusal.0));
+            assert_eq!(encode(&message)[..], bytes, "{message:?}");
         }
     }
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../server/tests/commands/compat/a0312c3/peers.txt");
-    let recorded = std::fs::read_to_string(file).expect("the file is in the repository");
-    check::<Question>(&recorded, "Question ");
-    check::<Answer>(&recorded, "Answer ");
-    check::<Append>(&recorded, "Append ");
-    check::<Appended>(&recorded, "Appended ");
+    check::<Question>("Question");
+    check::<Answer>("Answer");
+    check::<Append>("Append");
+    check::<Appended>("Appended");
 }

@@ -96,3 +96,23 @@ impl Reporter for App {
         .boxed()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use insidb_testkit::recorded;
+
+    use super::{Health, Question, Report};
+
+    /// Nodes of earlier releases exchanged these bytes.
+    #[test]
+    fn recorded_reports_keep_their_bytes() {
+        for bytes in recorded::labelled("Report::Stats") {
+            assert!(matches!(recorded::round_trip("statistics", &bytes), Question::Stats(_)));
+        }
+        for bytes in recorded::labelled("Report::Health") {
+            assert!(matches!(recorded::round_trip("health", &bytes), Question::Health));
+        }
+        recorded::check::<Report>("Reported::Stats");
+        recorded::check::<Health>("Reported::Health");
+    }
+}

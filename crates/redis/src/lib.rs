@@ -31,6 +31,8 @@ mod database;
 mod decimal;
 mod errors;
 mod executor;
+#[cfg(test)]
+mod format_tests;
 mod glob;
 mod integer;
 mod lines;

@@ -4,11 +4,13 @@
 //! 2. [`Asker`] is one client. It chooses the next request for a key from the answers so far.
 //! 3. [`Reply`] translates an HTTP answer into an outcome for `insidb-oracle`.
 //! 4. [`streams`] is a whole workload of watchers and subscribers.
+//! 5. [`recorded`] reads the peer messages of earlier releases.
 //!
 //! Each suite sends the requests in its own way: over a socket, through the SDK, or over a simulated network.
 
 mod asker;
 mod random;
+pub mod recorded;
 mod reply;
 pub mod streams;
 
