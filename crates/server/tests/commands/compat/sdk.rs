@@ -1,11 +1,13 @@
-//! The Rust SDK's public interface. These modules use all that commit b9c4c64 offered, and `a0312c3` what that commit
-//! added. They change only when the SDK may break its callers.
+//! The Rust SDK's public interface. These modules use all that commit b9c4c64 offered. `a0312c3` and `r944e4c7` use
+//! what those commits added. They change only when the SDK may break its callers.
 
 mod a0312c3;
 mod bodies;
 mod calls;
 mod codes;
 mod errors;
+mod r944e4c7;
+mod shapes;
 
 use crate::harness::Server;
 
@@ -16,6 +18,7 @@ fn what_callers_construct_and_match_stays() {
     errors::check();
     calls::check_names();
     a0312c3::bodies::check();
+    r944e4c7::bodies::check();
 }
 
 #[test]
@@ -26,4 +29,5 @@ fn every_call_of_the_sdk_is_served() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(calls::check(&public, &private, &server.root_key)).unwrap();
     runtime.block_on(a0312c3::calls::check(&public, &private, &server.root_key)).unwrap();
+    runtime.block_on(r944e4c7::calls::check(&public, &private, &server.root_key)).unwrap();
 }
