@@ -4,7 +4,7 @@
 #   testing/upgrade.sh         builds that release from git, once, and keeps its insid in target/releases
 #   testing/upgrade.sh INSID   uses this program instead
 set -euo pipefail
-release_before=a0312c3
+release_before=944e4c7
 
 fail() {
     echo "upgrade.sh: $1" >&2

@@ -1,17 +1,27 @@
 //! A cluster of an earlier release is upgraded node by node under traffic. `EARLIER_INSID` names that release's program.
+//!
+//! That release may have a lower feature level than this one, or the same. Only a raised level keeps it from coming back.
 
 mod evicting_load;
 mod hash_watch;
+mod messages;
 mod scripts;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, process::Command};
 
 use serde_json::json;
 
 use self::{evicting_load::EvictingLoad, hash_watch::HashWatch};
-use crate::harness::{cluster::Cluster, history::Traffic, wait_for};
+use crate::harness::{
+    books::{check_books, check_hashes},
+    cluster::Cluster,
+    history::Traffic,
+    wait_for,
+};
 
 const GROUPS: [&str; 2] = ["values", "cache"];
+/// The feature level of this release.
+const LEVEL: u64 = state::applied::FEATURE_LEVEL as u64;
 
 #[derive(Clone, Copy)]
 enum Release {
@@ -28,11 +38,15 @@ impl Release {
             This => env!("CARGO_BIN_EXE_insid").into(),
         }
     }
+
+    fn version(self) -> Vec<u8> {
+        Command::new(self.program()).arg("--version").output().unwrap().stdout
+    }
 }
 
 #[test]
 #[ignore = "needs the insid of any earlier release, in EARLIER_INSID: run `just upgrade`"]
-fn an_earlier_release_is_upgraded_under_traffic_and_refuses_to_come_back() {
+fn an_earlier_release_is_upgraded_under_traffic_and_comes_back_only_at_its_own_level() {
     let mut upgrade = Upgrade::start();
     (0..3).for_each(|node| upgrade.restart(node, This));
     upgrade.end_and_check();
@@ -75,7 +89,7 @@ fn the_release_before_and_this_one_evict_and_expire_alike_and_hand_over_to_each_
 
 #[test]
 #[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
-fn scripts_share_a_counter_at_nodes_of_both_releases_whichever_leads() {
+fn scripts_and_messages_pass_between_nodes_of_both_releases_whichever_leads() {
     let mut upgrade = Upgrade::start();
     upgrade.cluster.has_resp = true;
     for (node, release) in [(0, This), (1, Earlier), (2, Earlier)] {
@@ -85,6 +99,7 @@ fn scripts_share_a_counter_at_nodes_of_both_releases_whichever_leads() {
         for (from, to) in transfers {
             transfer(&upgrade.cluster, *from, *to);
             scripts::count_at_all_nodes(&upgrade.cluster);
+            messages::pass_between_all_nodes(&upgrade.cluster);
         }
     };
     check(&upgrade, &[(0, 2), (2, 0)]);
@@ -128,7 +143,10 @@ impl Upgrade {
         let Self { cluster, key, releases, .. } = self;
         let outdated = (0..3).filter(|node| matches!(releases[*node], Earlier));
         let outdated: Vec<String> = outdated.map(|node| cluster.id(node)).collect();
-        assert_eq!(cluster.status(0)["outdated_nodes"].as_array().unwrap().len(), outdated.len());
+        // Nodes tell releases apart by their feature levels and versions.
+        let is_older = self.level < LEVEL || Earlier.version() != This.version();
+        let reported = cluster.status(0)["outdated_nodes"].as_array().unwrap().len();
+        assert_eq!(reported, if is_older { outdated.len() } else { 0 });
         let expiring = cluster.root(0).post("/vs", json!({"key": "session", "value": "v", "ttl_ms": 600_000}));
         let grant = cluster.client(0, key).post("/alias/grant", json!({"read": [""]}));
         for (answer, needed_level) in [(expiring, 2), (grant, 5)] {
@@ -142,21 +160,28 @@ impl Upgrade {
             }
         }
         if outdated.is_empty() {
-            wait_for("the level to be raised", || (feature_level(cluster) > self.level).then_some(()));
+            wait_for("the level of this release", || (feature_level(cluster) == LEVEL).then_some(()));
         } else {
             assert_eq!(feature_level(cluster), self.level, "the level was raised too early");
         }
     }
 
-    /// Checks the history and the states, and that the earlier release refuses an upgraded data directory.
+    /// Checks the history and the states, and starts the earlier release on an upgraded data directory. It must refuse
+    /// the directory if the level was raised, and otherwise serve as before.
     fn end_and_check(self) {
-        let Self { mut cluster, traffic, .. } = self;
+        let Self { mut cluster, traffic, key, level, .. } = self;
         traffic.end_and_check(&mut cluster);
         cluster.stop(1);
         cluster.program = Earlier.program();
         cluster.spawn(1);
-        assert_eq!(cluster.await_end(1), Some(1));
-        assert!(cluster.log_text(1).contains("Use the program that wrote it"));
+        if level < LEVEL {
+            assert_eq!(cluster.await_end(1), Some(1));
+            assert!(cluster.log_text(1).contains("Use the program that wrote it"));
+        } else {
+            cluster.await_whole();
+            check_books(&cluster, &key);
+            check_hashes(&cluster);
+        }
     }
 }
 

@@ -28,11 +28,11 @@ pub(super) fn count_at_all_nodes(cluster: &Cluster) {
     }
 }
 
-/// Returns all replies. Until the last node is upgraded, a script may still fail because of contention.
+/// Returns all replies. A script may fail while its node has not yet found the new leader.
 fn increment(mut redis: Redis) -> Vec<String> {
     let mut replies = Vec::new();
     wait_for("a node's scripts to succeed", || {
-        // A node of this release writes the key twice in one command, which the release before must apply too.
+        // The leader writes the key twice in one command, which both releases must apply alike.
         for reply in redis.pipeline(&[INCREMENT; 2]) {
             let is_expected = reply.contains("nothing was done") || reply.contains("outcome unknown");
             assert!(reply.parse::<usize>().is_ok() || is_expected, "{reply}");
