@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::DRIFT_DIVISOR;
 
-/// A reading is ignored if another one was measured more than this much closer to the last timestamp.
+/// A reading is stale if another one was measured more than this much closer to the last timestamp.
 const STALE_MS: u64 = 60_000;
 
 /// A lower bound on the time of one term's leader. The order of the fields is part of the peer protocol.
@@ -35,30 +35,44 @@ pub(super) struct Stamp {
 
 /// Chooses the reading that a new leader starts from.
 ///
-/// A reading from the last timestamp's term or later is a lower bound on the time by which all stored keys expire. A
-/// reading from an older term may be ahead of that time, and is used only if no member has a newer one. Stale readings
-/// are ignored (`STALE_MS`). Among the remaining boot-clock readings the greatest is the most accurate. Wall-clock
-/// readings are used only if there is no boot-clock reading, and the smallest is the safest.
+/// Without a reliable boot-clock reading, any wall clock may be ahead. The smallest of all readings is then the safest,
+/// however old it is: one member with a correct clock keeps keys from expiring early. That reading may be behind the
+/// last timestamp, which the leader takes as a floor.
 pub(super) fn best(readings: &[Reading], last: Stamp) -> Option<Reading> {
-    let term = readings.iter().map(|reading| reading.term).max()?.min(last.term);
-    let current = || readings.iter().filter(|reading| reading.term >= term);
-    // From its measurement to the last timestamp, the member's clock was not compared with the leader's, and may have
-    // drifted ahead.
-    let unchecked_ms = |reading: &Reading| last.time_ms.saturating_sub(reading.measured_ms);
-    let unchecked_max_ms = current().map(unchecked_ms).min()?.saturating_add(STALE_MS);
-    let of = |source| {
-        current().filter(move |it| it.source == source && unchecked_ms(it) <= unchecked_max_ms).map(|it| {
-            let gain_ms = unchecked_ms(it).div_ceil(DRIFT_DIVISOR.cast_unsigned());
-            Reading { time_ms: it.time_ms.saturating_sub(gain_ms), ..*it }
-        })
-    };
-    let time_ms = |reading: &Reading| reading.time_ms;
-    of(Source::BootClock).max_by_key(time_ms).or_else(|| of(Source::WallClock).min_by_key(time_ms))
+    by_boot_clock(readings, last)
+        .or_else(|| readings.iter().map(|it| it.without_drift(last)).min_by_key(|it| it.time_ms))
 }
 
 /// Whether the readings are good enough to start from. If not, the leader should wait for the remaining voters.
 pub(super) fn suffice(readings: &[Reading], last: Stamp) -> bool {
-    last.time_ms == 0 || best(readings, last).is_some_and(|it| it.source == Source::BootClock && it.term >= last.term)
+    last.time_ms == 0 || by_boot_clock(readings, last).is_some_and(|it| it.term >= last.term)
+}
+
+/// Returns the most accurate reliable reading of a boot clock, which is the greatest.
+///
+/// A reading from the last timestamp's term or later is a lower bound on the time by which all stored keys expire. A
+/// reading from an older term may be ahead of that time, and is used only if no member has a newer one. Stale readings
+/// are ignored (`STALE_MS`).
+fn by_boot_clock(readings: &[Reading], last: Stamp) -> Option<Reading> {
+    let term = readings.iter().map(|reading| reading.term).max()?.min(last.term);
+    let current = || readings.iter().filter(|reading| reading.term >= term);
+    let unchecked_max_ms = current().map(|it| it.unchecked_ms(last)).min()?.saturating_add(STALE_MS);
+    let reliable = current().filter(|it| it.source == Source::BootClock && it.unchecked_ms(last) <= unchecked_max_ms);
+    reliable.map(|it| it.without_drift(last)).max_by_key(|it| it.time_ms)
+}
+
+impl Reading {
+    /// The time from the measurement to the last timestamp, in which the member's clock was not compared with the
+    /// leader's.
+    fn unchecked_ms(self, last: Stamp) -> u64 {
+        last.time_ms.saturating_sub(self.measured_ms)
+    }
+
+    /// Subtracts what the member's clock may have gained while it was unchecked.
+    fn without_drift(self, last: Stamp) -> Self {
+        let gain_ms = self.unchecked_ms(last).div_ceil(DRIFT_DIVISOR.cast_unsigned());
+        Self { time_ms: self.time_ms.saturating_sub(gain_ms), ..self }
+    }
 }
 
 #[cfg(test)]
@@ -109,7 +123,18 @@ mod tests {
         let cut_off = |for_ms| Reading { measured_ms: LAST.time_ms - for_ms, ..reading(5, 1_004_050, BootClock) };
         assert_eq!(start(&[cut_off(50_000)]), (Some(1_003_950), true));
         assert_eq!(start(&[cut_off(50_000), reading(5, 1_004_000, BootClock)]), (Some(1_004_000), true));
-        assert_eq!(start(&[cut_off(900_000), reading(5, 1_004_000, WallClock)]), (Some(1_004_000), false));
+        assert_eq!(start(&[cut_off(900_000), reading(5, 1_004_000, BootClock)]), (Some(1_004_000), true));
+    }
+
+    #[test]
+    fn one_correct_clock_outweighs_a_wall_clock_that_is_ahead() {
+        let ahead = reading(5, 4_604_000, WallClock);
+        for source in [BootClock, WallClock] {
+            let of_older_term = reading(4, 1_004_000, source);
+            assert_eq!(start(&[ahead, of_older_term]), (Some(1_004_000), false));
+            let stale = Reading { measured_ms: LAST.time_ms - 900_000, ..reading(5, 1_004_000, source) };
+            assert_eq!(start(&[ahead, stale]), (Some(1_002_200), false));
+        }
     }
 
     #[test]
