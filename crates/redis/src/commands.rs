@@ -68,6 +68,8 @@ pub(super) struct Call<'a> {
     pub(super) deadline: Instant,
     /// The blocked client, if the command is an attempt of its pop.
     pub(super) waiter: Option<Waiter>,
+    /// How far the wall clock of the node that received the command is ahead of this node's, in milliseconds.
+    pub(super) clock_skew_ms: i64,
 }
 
 impl Call<'_> {

@@ -18,7 +18,11 @@ use state::{
 };
 use tokio::time::Instant;
 
-use super::{Cache, Error, Service, admission::callers::KnownCaller, permit};
+use super::{
+    Cache, Error, Service,
+    admission::callers::{KeyExpiry, KnownCaller},
+    permit,
+};
 
 /// The longest time that one step of eviction is expected to take.
 const STEP_TIME_MAX: Duration = Duration::from_millis(50);
@@ -35,6 +39,8 @@ pub struct WriteRequest<'a> {
     pub follows_redirects: bool,
     /// The caller's hold on its scope, which these writes pass.
     pub hold: Option<&'a WriteHold>,
+    /// Whether the expiry of the caller's API key has been checked.
+    pub key_expiry: KeyExpiry,
 }
 
 /// The results of writes that were not refused as a whole.
@@ -125,7 +131,7 @@ impl Service {
     /// The index comes second, so that the check sees all changes up to that index. A later change that revokes
     /// anything commits a fence with a higher index before it is acknowledged, and the fence refuses the write.
     fn admit<'a>(&'a self, request: WriteRequest<'a>) -> Result<Admitted<'a>, Error> {
-        let WriteRequest { caller, keyspace, deadline, follows_redirects, hold } = request;
+        let WriteRequest { caller, keyspace, deadline, follows_redirects, hold, key_expiry } = request;
         let (cache, control_index) = match keyspace {
             Keyspace::Values => (None, 0),
             Keyspace::Cache => {
@@ -133,7 +139,7 @@ impl Service {
                 (Some(cache), self.control_index())
             }
         };
-        self.callers.renew(caller)?;
+        self.callers.renew_with(caller, key_expiry)?;
         let on_follower = if follows_redirects { self.cluster.on_follower } else { OnFollower::Forward };
         Ok(Admitted { service: self, cache, control_index, caller: &caller.caller, deadline, on_follower, hold })
     }

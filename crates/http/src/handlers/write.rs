@@ -17,7 +17,7 @@ use axum::{
 };
 use base64::Engine as _;
 use serde::de::DeserializeOwned;
-use service::{WriteError, WriteRequest, Written};
+use service::{WriteError, WriteRequest, Written, admission::callers::KeyExpiry};
 use state::{
     command::{Atomic, Condition, Mode, Write},
     ids::Keyspace,
@@ -198,6 +198,7 @@ fn request<'a>(call: &'a mut KnownCall<'_>, keyspace: Keyspace) -> WriteRequest<
         // The console's policy forbids requests to another node.
         follows_redirects: !call.call.uri.path().starts_with(crate::console::API_BASE),
         hold: None,
+        key_expiry: KeyExpiry::Unchecked,
     }
 }
 

@@ -4,13 +4,14 @@ use super::{Args, Call, is, options::Unit};
 use crate::{errors::Error, views::Abort};
 
 impl Call<'_> {
-    /// The store's time from which an expiry argument counts: now for a relative time, or the Unix epoch (by this
-    /// node's wall clock) for an absolute time.
+    /// The store's time from which an expiry argument counts: now for a relative time, or the Unix epoch (by the
+    /// wall clock of the node that received the command) for an absolute time.
     pub(super) fn origin_ms(&self, unit: Unit) -> Result<i64, Abort> {
         // Called in both cases because it requests a view. The offset to Unix time is valid only once there is a view.
         let now_ms = self.transaction.now_ms()?;
         if unit.is_absolute {
-            Ok(self.redis.service.unix_offset_ms(self.transaction.database)?.saturating_neg())
+            let offset_ms = self.redis.service.unix_offset_ms(self.transaction.database)?;
+            Ok(offset_ms.saturating_add(self.clock_skew_ms).saturating_neg())
         } else {
             Ok(i64::try_from(now_ms).unwrap_or(i64::MAX))
         }

@@ -86,9 +86,9 @@ impl Quotas {
     }
 }
 
-/// `TIME`: the Unix time as seconds and microseconds.
+/// `TIME`: the Unix time as seconds and microseconds, by the clock that converts absolute expiries.
 pub(super) fn time(call: &mut Call<'_>, _: Args<'_>) -> Result<(), Abort> {
-    let now_ms = call.redis.service.env.unix_ms();
+    let now_ms = call.redis.service.env.unix_ms().saturating_add_signed(call.clock_skew_ms);
     let mut reply = call.reply();
     reply.array(2);
     reply.bytes((now_ms / 1_000).to_string().as_bytes());

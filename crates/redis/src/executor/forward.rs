@@ -28,11 +28,15 @@ const REPLIES_BYTES_MAX: usize = 64 << 20;
 /// The most bytes of a request that is forwarded. Each call of a script carries the script's source, so a short
 /// transaction can be a request of gigabytes.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
+/// Wall clocks that differ by less than this count as equal. The measured difference includes the message's transit time,
+/// which must not make `TIME` jump between the scripts of different nodes.
+const CLOCK_SKEW_MIN_MS: u64 = 100;
 
 /// A message from another node's Redis front end. The order of the variants is the format.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum PeerMessage {
-    /// Requests for the leader to execute.
+    /// Requests for the leader to execute. The sender's wall clock follows the message, in milliseconds since the Unix
+    /// epoch. Releases up to feature level 6 omit and ignore that trailer.
     Execute(Message),
     /// A question about this node's subscribers.
     Census(Question),
@@ -71,8 +75,8 @@ pub(super) async fn send(redis: &Redis, address: &str, jobs: Vec<Job>) {
         caller: (!first.caller.is_root()).then_some(first.caller.hash),
         requests: jobs.iter().map(|job| (job.request.clone(), wait_ms(job))).collect(),
     };
-    let (ask, wait_max) =
-        (Ask::Execute(PeerMessage::Execute(message).encode()), until.duration_since(now) + 2 * WAY_BACK);
+    let message = Opaque(encode(&(PeerMessage::Execute(message), redis.service.env.unix_ms())));
+    let (ask, wait_max) = (Ask::Execute(message), until.duration_since(now) + 2 * WAY_BACK);
     let failure = match redis.service.peer_service().peers().ask(address, &ask, wait_max).await {
         Ok(Told::Executed(Opaque(bytes))) => match postcard::from_bytes::<Vec<Response>>(&bytes) {
             Ok(responses) if responses.len() == jobs.len() => {
@@ -96,7 +100,11 @@ fn respond(redis: &Redis, job: Job, mut response: Response) {
 }
 
 impl Redis {
-    async fn receive(self: &Arc<Self>, Message { caller, requests }: Message) -> Vec<Response> {
+    async fn receive(
+        self: &Arc<Self>,
+        Message { caller, requests }: Message,
+        sent_unix_ms: Option<u64>,
+    ) -> Vec<Response> {
         let callers = &self.service.callers;
         let caller = match caller.map_or_else(|| Ok(callers.root()), |hash| callers.forwarded(hash)) {
             Ok(caller) => caller,
@@ -105,7 +113,10 @@ impl Redis {
                 return requests.iter().map(|(request, _)| Response::failed(request, &error)).collect();
             }
         };
-        let (now, origin) = (Instant::now(), Origin::Follower(Pool::new(Resource::AnswerBytes, REPLIES_BYTES_MAX, 0)));
+        let skew_ms = sent_unix_ms.and_then(|sent_ms| sent_ms.checked_signed_diff(self.service.env.unix_ms()));
+        let clock_skew_ms = skew_ms.filter(|skew_ms| skew_ms.unsigned_abs() >= CLOCK_SKEW_MIN_MS).unwrap_or(0);
+        let replies = Pool::new(Resource::AnswerBytes, REPLIES_BYTES_MAX, 0);
+        let (now, origin) = (Instant::now(), Origin::Follower { replies, clock_skew_ms });
         let job = |(request, ms)| Job::new(request, caller.clone(), now + Duration::from_millis(ms), origin.clone());
         let (jobs, waiters): (Vec<_>, Vec<_>) = requests.into_iter().map(job).unzip();
         if let Some(worker) = self.enqueue(jobs) {
@@ -119,10 +130,11 @@ impl Redis {
 impl Executor for Redis {
     fn execute(self: Arc<Self>, requests: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>> {
         async move {
-            let message = postcard::from_bytes(&requests).ok()?;
+            let (message, trailer) = postcard::take_from_bytes(&requests).ok()?;
+            let sent_unix_ms = postcard::from_bytes(trailer).ok();
             drop(requests);
             Some(match message {
-                PeerMessage::Execute(message) => encode(&self.receive(message).await),
+                PeerMessage::Execute(message) => encode(&self.receive(message, sent_unix_ms).await),
                 PeerMessage::Census(question) => encode(&question.answer(&self).await),
             })
         }

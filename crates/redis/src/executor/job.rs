@@ -45,8 +45,22 @@ pub(super) struct Job {
 pub(super) enum Origin {
     /// A connection to this node.
     Connection,
-    /// Another node. The pool bounds the large replies of all jobs in its message.
-    Follower(Arc<Pool>),
+    /// Another node.
+    Follower {
+        /// Bounds the large replies of all jobs in the node's message.
+        replies: Arc<Pool>,
+        /// How far that node's wall clock is ahead of this node's, in milliseconds.
+        clock_skew_ms: i64,
+    },
+}
+
+impl Origin {
+    pub(super) fn clock_skew_ms(&self) -> i64 {
+        match self {
+            Self::Connection => 0,
+            Self::Follower { clock_skew_ms, .. } => *clock_skew_ms,
+        }
+    }
 }
 
 /// Waits for the response to a job.

@@ -147,7 +147,8 @@ impl Turn {
             request.published_before,
         );
         let (out, version, deadline) = (&mut response.replies, request.version, job.deadline);
-        let mut call = Call { redis, session: None, version, transaction, out, deadline, waiter: None };
+        let clock_skew_ms = job.origin.clock_skew_ms();
+        let mut call = Call { redis, session: None, version, transaction, out, deadline, waiter: None, clock_skew_ms };
         let done = match step {
             Step::Single(part) => run_part(&mut call, part),
             Step::Exec { parts, watched } => transactions::execute(&mut call, parts, watched, run_part),
@@ -198,8 +199,8 @@ impl Turn {
             return Ok(response.reserved.iter_mut().try_for_each(|reserved| reserved.add(bytes - start))?);
         }
         let Some(reserved) = redis.reserve_reply(self.caller.scope_in_flight(), bytes)? else { return Ok(()) };
-        if let Origin::Follower(message) = &job.origin {
-            let mut in_message = Reservation::new(message, None);
+        if let Origin::Follower { replies, .. } = &job.origin {
+            let mut in_message = Reservation::new(replies, None);
             in_message.add(bytes)?;
             response.reserved.push(in_message);
         }

@@ -3,7 +3,10 @@
 use std::{mem, sync::Arc};
 
 use consensus::{WriteHold, env};
-use service::{WriteRequest, Written, admission::callers::KnownCaller};
+use service::{
+    WriteRequest, Written,
+    admission::callers::{KeyExpiry, KnownCaller},
+};
 use state::command::{Atomic, Mode, Write};
 use tokio::{task::yield_now, time::Instant};
 
@@ -177,7 +180,7 @@ impl Worker {
         loop {
             turn.views.provide(service, scope, need, first_load.latest_attempt(deadline)).await?;
             // The caller is checked after the view was taken, so it sees nothing that was written after its key ended.
-            service.callers.renew(&mut turn.caller)?;
+            service.callers.renew_with(&mut turn.caller, KeyExpiry::Checked)?;
             let ran = if load == Load::Light { turn.run(&self.redis) } else { self.run_apart(turn, load).await? };
             match ran {
                 Ok(ran) => return Ok(ran),
@@ -217,7 +220,8 @@ impl Worker {
         deadline: Instant,
         hold: Option<&WriteHold>,
     ) -> Result<Written, service::Error> {
-        let request = WriteRequest { caller, keyspace: self.id.1, deadline, follows_redirects: false, hold };
+        let (keyspace, key_expiry) = (self.id.1, KeyExpiry::Checked);
+        let request = WriteRequest { caller, keyspace, deadline, follows_redirects: false, hold, key_expiry };
         self.redis.service.write(request, writes, mode).await.map_err(|failed| failed.error)
     }
 }

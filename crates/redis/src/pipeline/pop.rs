@@ -129,6 +129,7 @@ impl Pipeline<'_> {
         while let Some(read) = self.read_early().now_or_never() {
             read?;
         }
+        self.check_caller()?;
         self.views.clear();
         let (database, version) = (self.session.database, self.session.version);
         let steps = Arc::new([Step::Single(Part::Pop { words, waiter: blocked.waiter() })]);

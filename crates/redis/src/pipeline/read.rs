@@ -91,7 +91,8 @@ impl Pipeline<'_> {
         let (start, version, deadline) = (out.len(), session.version, self.budget.deadline());
         let mut transaction = Transaction::new(&redis.service, views, &known.caller, session.database);
         transaction.has_extra_time = load != Load::Light;
-        let mut call = Call { redis, session: Some(session), version, transaction, out, deadline, waiter: None };
+        let mut call =
+            Call { redis, session: Some(session), version, transaction, out, deadline, waiter: None, clock_skew_ms: 0 };
         let done = run(&mut call, args);
         let Transaction { database, hits, misses, .. } = call.transaction;
         drop(call);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use service::{WriteRequest, Written};
+use service::{WriteRequest, Written, admission::callers::KeyExpiry};
 use state::{
     command::{Mode, Write},
     ids::Keyspace,
@@ -32,6 +32,13 @@ impl Pipeline<'_> {
 
     pub(super) fn request(&mut self, keyspace: Keyspace, deadline: Instant) -> Result<WriteRequest<'_>, Error> {
         let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
-        Ok(WriteRequest { caller, keyspace, deadline, follows_redirects: false, hold: None })
+        Ok(WriteRequest {
+            caller,
+            keyspace,
+            deadline,
+            follows_redirects: false,
+            hold: None,
+            key_expiry: KeyExpiry::Unchecked,
+        })
     }
 }

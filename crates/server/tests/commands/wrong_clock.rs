@@ -8,12 +8,12 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use crate::{
     backup::restore,
-    harness::{Server, preload},
+    harness::{Server, cluster::Cluster, preload, wait_for},
     tour::programs,
 };
 
@@ -112,4 +112,46 @@ fn keys_keep_their_time_after_the_clock_is_corrected() {
     assert_eq!(hours(redis(&server, 1, "PTTL copy")), 1, "in the Cache");
     redis::<()>(&server, 1, "COPY copy back DB 0");
     assert_eq!(hours(redis(&server, 0, "PTTL back")), 1, "back in the Value Store");
+}
+
+/// The leader executes a follower's scripts and most of its writes. Its wall clock must not decide them.
+#[test]
+fn absolute_times_follow_the_clock_of_the_node_that_receives_them() {
+    let home = tempdir().unwrap();
+    let clock = WrongClock::new(home.path(), 2 * HOUR_MS / 1000);
+    let mut cluster = Cluster::start(3);
+    let (key, uuid) = cluster.create_key(0, "tenant");
+    let expires_at = jiff::Timestamp::from_millisecond(unix_ms() + HOUR_MS).unwrap().to_string();
+    let expiry = json!({"key_uuid": uuid, "expires_at": expires_at}).to_string();
+    assert_eq!(cluster.admin(0, "POST", api::path::ADMIN_EXPIRY, &expiry).status, 200);
+    cluster.stop(0);
+    cluster.environment = clock.environment().map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    cluster.restart(0);
+    cluster.await_whole();
+    let ahead = json!({"node": cluster.id(0)}).to_string();
+
+    for database in [0, 1] {
+        let at_ms = unix_ms() + HOUR_MS;
+        let commands = [
+            format!("SET a v PXAT {at_ms}"),
+            "SET b v".to_owned(),
+            format!("PEXPIREAT b {at_ms}"),
+            "PTTL a".to_owned(),
+            "PTTL b".to_owned(),
+            "PEXPIRETIME a".to_owned(),
+            "EVAL return(redis.call('TIME')[1]*1000) 0".to_owned(),
+        ];
+        // An election in between fails the commands, or lets another node execute them.
+        let replies = wait_for("the node with the wrong clock to execute the commands", || {
+            cluster.admin(1, "POST", "/admin/cluster/transfer", &ahead);
+            let replies = cluster.redis(1, &key, database).pipeline(&commands);
+            let has_failed = replies.iter().any(|reply| reply.starts_with('-') && !reply.starts_with("-NOAUTH"));
+            let status = cluster.status(1);
+            let leads = [&status["leader"], &status["cache_leader"]] == [&json!(cluster.id(0)); 2];
+            (leads && !has_failed).then_some(replies)
+        });
+        let number = |at: usize| replies[at].parse::<i64>().unwrap_or_else(|_| panic!("{replies:?}"));
+        assert_eq!([number(3), number(4), number(5) - unix_ms(), number(6) - unix_ms()].map(hours), [1, 1, 1, 0]);
+    }
+    assert_eq!(cluster.client(0, &key).get("/vs?key=a").status, 401, "the key has expired by this node's clock");
 }

@@ -77,6 +77,16 @@ impl Kind {
     }
 }
 
+/// Whether the expiry of a request's API key has been checked. Only the wall clock of the node that received the request
+/// decides that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyExpiry {
+    /// This node has received the request, and checks the expiry now.
+    Unchecked,
+    /// The request was checked before it was submitted for execution, possibly on another node.
+    Checked,
+}
+
 /// An authenticated caller.
 #[derive(Debug)]
 pub struct KnownCaller {
@@ -227,7 +237,7 @@ impl Callers {
             return Ok(self.root.clone());
         }
         let known = self.find(hash)?;
-        self.refuse_unserved(&known)?;
+        self.refuse_unserved(&known, KeyExpiry::Unchecked)?;
         Ok(known)
     }
 
@@ -246,6 +256,14 @@ impl Callers {
     /// # Errors
     /// [`Error::Unauthorized`] when the API key is not valid any more; [`Error::NoLeader`] without a lease.
     pub fn renew(&self, known: &mut Arc<KnownCaller>) -> Result<(), Error> {
+        self.renew_with(known, KeyExpiry::Unchecked)
+    }
+
+    /// As [`Callers::renew`], for a request whose API key may have been checked for its expiry already.
+    ///
+    /// # Errors
+    /// As [`Callers::renew`].
+    pub fn renew_with(&self, known: &mut Arc<KnownCaller>, expiry: KeyExpiry) -> Result<(), Error> {
         self.check_lease()?;
         if known.is_root() {
             return Ok(());
@@ -253,7 +271,7 @@ impl Callers {
         if known.control_version != self.values.control_version() {
             *known = self.find(known.hash)?;
         }
-        self.refuse_unserved(known)
+        self.refuse_unserved(known, expiry)
     }
 
     fn find(&self, hash: ApiKeyHash) -> Result<Arc<KnownCaller>, Error> {
@@ -267,8 +285,8 @@ impl Callers {
     }
 
     /// Refuses an API key that has expired, or whose tenant this cluster does not serve.
-    fn refuse_unserved(&self, known: &KnownCaller) -> Result<(), Error> {
-        if known.caller.has_expired(|| self.env.unix_ms()) {
+    fn refuse_unserved(&self, known: &KnownCaller, expiry: KeyExpiry) -> Result<(), Error> {
+        if expiry == KeyExpiry::Unchecked && known.caller.has_expired(|| self.env.unix_ms()) {
             known.count_refusal(Refusal::KeyExpired);
             return Err(Error::Unauthorized);
         }
