@@ -9,12 +9,14 @@
 //! 3. A leader that has lost its quorum stops sending for a while, so that another member can be elected
 //!    (`leader_silence`).
 //! 4. A leader whose disk has stalled transfers leadership to a member whose disk works (`disk_watchdog`).
-//! 5. A leader transfers leadership before a graceful shutdown (`transfer`).
-//! 6. Each change of leader is logged (`leader_changes`).
+//! 5. A leader that its followers cannot reach transfers leadership too (`unreachable_leader`).
+//! 6. A leader transfers leadership before a graceful shutdown (`transfer`).
+//! 7. Each change of leader is logged (`leader_changes`).
 
 pub(crate) mod disk_watchdog;
 pub(crate) mod heartbeat;
 pub(crate) mod leader_changes;
 pub(crate) mod leader_silence;
 mod transfer;
+pub(crate) mod unreachable_leader;
 pub(crate) mod vote_hold;

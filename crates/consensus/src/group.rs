@@ -39,7 +39,7 @@ use crate::{
     checkpoint::{checkpointer::CheckpointStatus, source::CheckpointSource},
     clock::Clock,
     disk_space::DiskSpace,
-    election::vote_hold::VoteHold,
+    election::{unreachable_leader::LastRequests, vote_hold::VoteHold},
     env::Env,
     group_time::GroupTime,
     log::LocalLog,
@@ -82,6 +82,7 @@ struct Inner<E: Engine> {
     lease: Duration,
     clock: Arc<Clock>,
     contact: Arc<Contact>,
+    last_requests: Arc<LastRequests>,
     lease_read: Arc<LeaseRead>,
     recent_hashes: Arc<RecentHashes>,
     feed: Arc<Feed>,
@@ -97,7 +98,7 @@ struct Inner<E: Engine> {
     follower_reads: FollowerReads,
     backpressure: Arc<Backpressure>,
     memory_limit: MemoryLimit,
-    tasks: [AbortHandle; 4],
+    tasks: [AbortHandle; 5],
     checkpoints: watch::Receiver<CheckpointStatus>,
     /// The first fault outside openraft that requires the group to stop.
     fault: FirstFault,
@@ -199,6 +200,13 @@ impl<E: Engine> Group<E> {
     /// leader it is the age of its last quorum.
     pub fn staleness(&self) -> Option<Duration> {
         self.inner.contact.staleness()
+    }
+
+    /// Returns how long ago this member was last in touch with its group, or `None` if it never was. A follower is in
+    /// touch while messages pass between it and the leader in both directions, and it applies the entries that it lacks.
+    /// A leader is in touch while it has a quorum.
+    pub fn touch_age(&self) -> Option<Duration> {
+        self.inner.contact.touch_age()
     }
 
     /// Returns how long ago the leader last had a quorum, or `None` if unknown. The leader measures this itself. Other
@@ -357,6 +365,10 @@ impl<E: Engine> Group<E> {
 
     pub(crate) fn contact(&self) -> &Contact {
         &self.inner.contact
+    }
+
+    pub(crate) fn last_requests(&self) -> &LastRequests {
+        &self.inner.last_requests
     }
 
     pub(crate) fn snapshot_streams(&self) -> &SnapshotStreams {

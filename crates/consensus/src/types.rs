@@ -1,6 +1,6 @@
 //! The types that openraft is built with here.
 
-use std::{fmt, sync::Arc};
+use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use openraft::{EntryPayload, RaftTypeConfig, impls::leader_id_std, vote::RaftLeaderId};
 use serde::{Deserialize, Serialize};
@@ -133,4 +133,9 @@ pub(crate) fn position(log_id: &LogId) -> Position {
 /// The reverse of [`position`].
 pub(crate) fn log_id(position: Position) -> LogId {
     LogId::new(CommittedLeaderId::new(position.term), position.index)
+}
+
+/// Whether `members` include a majority of the voters, in both sets of a joint configuration.
+pub(crate) fn is_quorum(membership: &Membership, members: &BTreeSet<MemberId>) -> bool {
+    membership.get_joint_config().iter().all(|voters| 2 * voters.intersection(members).count() > voters.len())
 }

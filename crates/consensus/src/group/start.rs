@@ -34,6 +34,7 @@ use crate::{
         disk_watchdog::DiskWatchdog,
         heartbeat, leader_changes,
         leader_silence::{self, LeaderSilence},
+        unreachable_leader::{LastRequests, ReachabilityCheck},
         vote_hold::{self, VoteHold},
     },
     env::Env,
@@ -170,10 +171,21 @@ impl<E: Engine> Group<E> {
         });
         let forwarder = Forwarder::new(peers.clone(), raft.server_metrics());
         let proposals = ProposalQueues::start(raft.clone(), forwarder, backpressure.clone(), time.clone());
-        let follower_reads = FollowerReads::start(raft.clone(), peers.clone(), backpressure.clone(), time.clone());
+        let follower_reads =
+            FollowerReads::start(raft.clone(), peers.clone(), backpressure.clone(), time.clone(), contact.clone());
+        let last_requests = Arc::<LastRequests>::default();
+        let (requests, group) = (last_requests.clone(), options.name());
+        let reachability =
+            tokio::spawn(ReachabilityCheck { raft: raft.clone(), peers: peers.clone(), requests, group }.run());
         let (reads, file) = (follower_reads.clone(), options.time_file.clone());
         let keeper = tokio::spawn(Keeper { raft: raft.clone(), peers, reads, time: time.clone(), file }.run());
-        let tasks = [checkpointer.abort_handle(), compactor.abort_handle(), watchdog, keeper.abort_handle()];
+        let tasks = [
+            checkpointer.abort_handle(),
+            compactor.abort_handle(),
+            watchdog,
+            keeper.abort_handle(),
+            reachability.abort_handle(),
+        ];
         let (id, lease) = (options.group, options.lease());
         let quiet_period = QuietPeriod::new(Instant::now() + options.quiet);
         let memory_limit = MemoryLimit::new(options.state_bytes_max);
@@ -185,6 +197,7 @@ impl<E: Engine> Group<E> {
                 recent_hashes,
                 feed,
                 contact,
+                last_requests,
                 lease_read,
                 vote_hold,
                 quiet_period,

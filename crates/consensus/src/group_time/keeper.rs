@@ -22,7 +22,7 @@ use crate::{
         peer_client::PeerClient,
         wire::WireError,
     },
-    types::{MemberId, Peer, TypeConfig},
+    types::{MemberId, Peer, TypeConfig, is_quorum},
 };
 
 /// How often a follower measures the time.
@@ -191,8 +191,7 @@ impl<E: Engine> Keeper<E> {
             others.filter_map(|id| Some(self.ask(id, membership.get_node(&id)?, saved_term))).collect();
         let (mut answered, mut arrived) = (BTreeSet::from([own]), Vec::new());
         loop {
-            let is_majority = |voters: &BTreeSet<MemberId>| 2 * voters.intersection(&answered).count() > voters.len();
-            let has_quorum = membership.get_joint_config().iter().all(is_majority);
+            let has_quorum = is_quorum(membership, &answered);
             let now = self.time.env.boottime();
             let advance = |&(reading, at): &(Reading, Duration)| {
                 let since_ms = u64::try_from(now.saturating_sub(at).as_millis()).unwrap_or(u64::MAX);

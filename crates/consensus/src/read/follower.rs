@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use openraft::{Raft, async_runtime::watch::WatchReceiver as _, metrics::WaitError};
 use state::ids::Position;
 use storage::Engine;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    time::timeout,
+};
 
 use crate::{
     Error,
@@ -13,6 +16,7 @@ use crate::{
     group_time::GroupTime,
     propose::backpressure::Backpressure,
     transport::{
+        contact::Contact,
         message::{self, Answer, Question},
         peer_client::PeerClient,
         wire::WireError,
@@ -22,6 +26,9 @@ use crate::{
 
 /// The timeout for a read index request to the leader.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(1);
+/// A follower asks the leader at least this often, even without a read. The requests show the leader that the follower
+/// reaches it, and the responses show the follower that it is up to date.
+const IDLE_MAX: Duration = Duration::from_millis(1_100);
 /// How long a read waits for a member with a full disk to apply the read index. A member that keeps up with its leader
 /// needs less.
 const FULL_DISK_WAIT_MAX: Duration = Duration::from_millis(100);
@@ -45,9 +52,10 @@ impl FollowerReads {
         peers: PeerClient,
         backpressure: Arc<Backpressure>,
         time: Arc<GroupTime>,
+        contact: Arc<Contact>,
     ) -> Self {
         let (reads, arriving) = mpsc::unbounded_channel();
-        tokio::spawn(Follower { raft, peers, backpressure, time, of_earlier_release: None }.run(arriving));
+        tokio::spawn(Follower { raft, peers, backpressure, time, contact, of_earlier_release: None }.run(arriving));
         Self(reads)
     }
 
@@ -71,6 +79,7 @@ struct Follower<E: Engine> {
     peers: PeerClient,
     backpressure: Arc<Backpressure>,
     time: Arc<GroupTime>,
+    contact: Arc<Contact>,
     /// A leader that runs an earlier release, and does not support [`Question::ReadIndexAndTime`].
     of_earlier_release: Option<MemberId>,
 }
@@ -81,13 +90,14 @@ impl<E: Engine> Follower<E> {
         loop {
             let permit = answers.clone().acquire_owned().await.expect("the semaphore is never closed");
             let mut reads = Vec::new();
-            if arriving.recv_many(&mut reads, usize::MAX).await == 0 {
+            if timeout(IDLE_MAX, arriving.recv_many(&mut reads, usize::MAX)).await == Ok(0) {
                 return;
             }
             // A read that arrives from now on may begin after the leader has responded, so it must wait for the next
             // request.
             match self.ask().await {
                 Ok(index) => {
+                    self.contact.answered(index.map(log_id));
                     drop(tokio::spawn(tell(self.raft.clone(), self.backpressure.clone(), index, reads, permit)));
                 }
                 Err(error) => tell_all(reads, Err(error)),

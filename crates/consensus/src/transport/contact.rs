@@ -31,12 +31,22 @@ struct Heard {
     quorum_age: Option<Duration>,
 }
 
+/// What the leader's responses to this member's read index requests have shown.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    /// When a response last found this member up to date, or advancing.
+    at: Option<Moment>,
+    /// The entry that this member had applied at the last response.
+    applied: Option<LogId>,
+}
+
 /// One member's knowledge of the others.
 pub(crate) struct Contact {
     clock: Arc<Clock>,
     /// Set once the group is running. The network needs this struct earlier.
     metrics: OnceLock<Metrics>,
     heard: Mutex<Option<Heard>>,
+    progress: Mutex<Progress>,
     /// The members whose log has lost acknowledged entries, and when that was last seen.
     reverted: Mutex<BTreeMap<MemberId, Moment>>,
 }
@@ -60,7 +70,13 @@ impl MetricsChanges {
 impl Contact {
     /// Creates the tracker for a group that has not started yet.
     pub(crate) fn new(clock: Arc<Clock>) -> Self {
-        Self { clock, metrics: OnceLock::new(), heard: Mutex::default(), reverted: Mutex::default() }
+        Self {
+            clock,
+            metrics: OnceLock::new(),
+            heard: Mutex::default(),
+            progress: Mutex::default(),
+            reverted: Mutex::default(),
+        }
     }
 
     pub(crate) fn clock(&self) -> Arc<Clock> {
@@ -87,6 +103,25 @@ impl Contact {
     pub(crate) fn staleness(&self) -> Option<Duration> {
         let as_leader = if self.leads() { self.own_quorum_age() } else { None };
         as_leader.or_else(|| self.lock().map(|heard| self.clock.age_of(heard.at)))
+    }
+
+    /// Records the leader's response to a read index request.
+    pub(crate) fn answered(&self, read_index: Option<LogId>) {
+        let applied = self.metrics.get().and_then(|metrics| metrics.borrow_watched().last_applied);
+        let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        if applied >= read_index || applied > progress.applied {
+            progress.at = Some(Moment::now());
+        }
+        progress.applied = applied;
+    }
+
+    /// See [`Group::touch_age`](crate::Group::touch_age).
+    pub(crate) fn touch_age(&self) -> Option<Duration> {
+        let as_leader = if self.leads() { self.own_quorum_age() } else { None };
+        as_leader.or_else(|| {
+            let progress_at = self.progress.lock().unwrap_or_else(PoisonError::into_inner).at?;
+            Some(self.staleness()?.max(self.clock.age_of(progress_at)))
+        })
     }
 
     /// How long ago the leader last had a quorum, as far as this member knows. None when it never heard.

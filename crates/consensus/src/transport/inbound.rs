@@ -83,6 +83,7 @@ impl<E: Engine> Group<E> {
             Question::Propose(forwarded) => self.propose_forwarded(forwarded).await,
             Question::ReadIndex => Answer::ReadIndex(self.read_index().await),
             Question::ReadIndexAndTime => {
+                self.last_requests().note(route.from);
                 Answer::ReadIndexAndTime(self.read_index().await.map(|index| (index, self.now_ms())))
             }
             Question::Time { saved_term } => Answer::Time(self.time().reading_after(saved_term).await),

@@ -57,6 +57,18 @@ pub fn is_idempotent(question: &[u8]) -> bool {
     matches!(decode::<Question>(question), Ok(question) if !matches!(question, Question::Propose(_)))
 }
 
+/// Whether a request serves elections or replication, rather than a client. It may be sent over several paths at once.
+pub fn is_for_quorum(question: &[u8]) -> bool {
+    decode(question).is_ok_and(|question| match question {
+        Question::Vote(_)
+        | Question::PreVote(_)
+        | Question::Append(_)
+        | Question::Transfer(_)
+        | Question::Time { .. } => true,
+        Question::Propose(_) | Question::ReadIndex | Question::ReadIndexAndTime => false,
+    })
+}
+
 /// Whether a question asks for a vote on behalf of a transfer. Simulated networks delay these.
 pub fn is_transfer_vote(question: &[u8]) -> bool {
     matches!(decode(question), Ok(Question::Vote(request)) if request.is_transfer)
