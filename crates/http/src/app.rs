@@ -55,8 +55,8 @@ impl App {
         }
         self.service.check_cache_vote()?;
         self.service.callers.check_shares()?;
-        // Check the lease last, so that the result is fresh. Without a lease the node refuses data requests.
-        Ok(self.service.callers.check_lease()?)
+        // This includes the lease. It comes last, so that the result is fresh.
+        Ok(self.service.check_in_touch()?)
     }
 
     /// Whether the listener serves the console.

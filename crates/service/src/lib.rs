@@ -46,6 +46,7 @@ mod read;
 mod reclaim;
 pub mod stats;
 mod streams;
+mod touch;
 mod ttl;
 pub mod watch;
 mod write;
@@ -58,6 +59,7 @@ pub use messages::Messages;
 pub use moves::Bookmark;
 pub use read::{AnyReader, BothStores, Consistency};
 pub use streams::{Following, StreamSignal};
+pub use touch::OUTAGE_TIME_MAX;
 pub use ttl::Location;
 pub use write::{WriteError, WriteRequest, Written};
 
@@ -120,6 +122,7 @@ pub struct Service {
     accessed: AccessedKeys,
     reclaimer: reclaim::Reclaimer,
     streams: tokio::sync::watch::Sender<bool>,
+    lost_touch: touch::LostTouch,
     watches: watch::WatchCounts,
     executor: OnceLock<Weak<dyn CommandExecutor>>,
 }
@@ -144,6 +147,7 @@ impl Service {
             accessed: AccessedKeys::default(),
             reclaimer: reclaim::Reclaimer::default(),
             streams: Default::default(),
+            lost_touch: touch::LostTouch::default(),
             watches: watch::WatchCounts::default(),
             executor: OnceLock::new(),
         }

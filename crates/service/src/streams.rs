@@ -9,13 +9,13 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{AnyReader, Error, Service};
+use super::{AnyReader, Error, Service, touch::Outages};
 
 /// How often the node looks for a reason to end streams.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Changes whenever a stream may have to end: after a change of API keys or rights, of the node's lease, or of the
-/// Cache's generation. Its value is whether the node is stopping.
+/// Cache's generation, and when the node loses touch with a store. Its value is whether the node is stopping.
 pub type StreamSignal = watch::Receiver<bool>;
 
 /// A cursor that begins where a linearizable view ends.
@@ -43,10 +43,11 @@ impl Service {
 
     /// Raises the signal whenever there is a reason. Never returns.
     pub async fn signal_streams(&self) {
-        let mut last = None;
+        let (mut last, mut outages) = (None, Outages::default());
         loop {
             let generation = self.cache().map(|cache| cache.generation);
-            let now = Some((self.values.control_version(), self.callers.check_lease().is_ok(), generation));
+            let lost_touch = self.poll_touch(&mut outages);
+            let now = Some((self.values.control_version(), self.callers.check_lease().is_ok(), generation, lost_touch));
             if std::mem::replace(&mut last, now) != now {
                 self.streams.send_modify(|_| ());
             }

@@ -39,8 +39,6 @@ const EVENTS_BYTES_MAX: usize = 32 * 1024;
 const PAGE_KEYS: u32 = 256;
 /// A snapshot must be read within this time, because its view keeps old data from being freed.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(300);
-/// A stream ends if its node has not heard from the store's leader for this long.
-const STALENESS_MAX: Duration = Duration::from_secs(5);
 
 /// What a client asks to watch.
 pub struct WatchRequest {
@@ -177,6 +175,7 @@ impl Service {
     pub async fn watch(self: &Arc<Self>, request: WatchRequest) -> Result<Watch, WatchError> {
         let WatchRequest { caller, keyspace, filter, has_all_types, start, watches_max, deadline } = request;
         permit(caller.caller.rights.may_read(filter.as_bytes()))?;
+        self.check_may_wait(keyspace)?;
         let counted = Counted::new(self, caller.caller.id, watches_max).ok_or(WatchError::TooMany)?;
         let after = if let WatchStart::After(after) = start { Some(after) } else { None };
         let signal = self.stream_signal();
@@ -213,12 +212,12 @@ impl Watch {
                 self.phase = Phase::Ended;
                 vec![WatchEvent::Reset]
             });
-            let (now, is_due) = (Instant::now(), Instant::now() >= self.alive_at);
-            if !self.may_go_on(is_due) {
+            let now = Instant::now();
+            if !self.may_go_on() {
                 self.phase = Phase::Ended;
                 return None;
             }
-            if is_due && !matches!(self.phase, Phase::Ended) {
+            if now >= self.alive_at && !matches!(self.phase, Phase::Ended) {
                 self.alive_at = now + ALIVE_INTERVAL;
                 events
                     .push(WatchEvent::Alive(self.cursor.up_to_date().filter(|_| matches!(self.phase, Phase::Changes))));
@@ -307,12 +306,12 @@ impl Watch {
     }
 
     /// Whether the node may still serve the stream, and the caller may still read it.
-    fn may_go_on(&mut self, checks_leader: bool) -> bool {
+    fn may_go_on(&mut self) -> bool {
         let service = &self.counted.0;
         !*self.signal.borrow()
             && service.callers.renew(&mut self.caller).is_ok()
             && self.caller.caller.rights.may_read(self.filter.as_bytes())
-            && (!checks_leader || service.staleness(self.keyspace).is_ok_and(|staleness| staleness < STALENESS_MAX))
+            && service.check_may_wait(self.keyspace).is_ok()
     }
 }
 

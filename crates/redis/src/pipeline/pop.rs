@@ -12,7 +12,7 @@ use std::{io, sync::Arc, time::Duration};
 use feed::{Cursor, Feed, Filter};
 use futures_util::{FutureExt, future::select_all};
 use resp::reply::Writer;
-use service::StreamSignal;
+use service::{OUTAGE_TIME_MAX, StreamSignal};
 use state::{
     collection::Kind,
     ids::{Keyspace, ScopeId},
@@ -31,8 +31,6 @@ use crate::{
     lines::{GRACE, LineId, PLACE_TIME_MAX, Waiter},
 };
 
-/// How long a waiter outlasts a store without a leader. After that it gets the error, and can go to another node.
-const OUTAGE_TIME_MAX: Duration = Duration::from_secs(5);
 /// The pause between attempts during an outage.
 const OUTAGE_PAUSE: Duration = Duration::from_millis(50);
 /// The most bytes of further commands that are read while a pop waits.
@@ -81,6 +79,7 @@ impl Pipeline<'_> {
                     if attempted_at >= since + OUTAGE_TIME_MAX || blocked.has_timed_out() || is_stopping {
                         return Err(error);
                     }
+                    blocked.check_may_wait()?;
                     self.begin_waiting().await;
                     sleep(OUTAGE_PAUSE).await;
                 }
@@ -92,11 +91,13 @@ impl Pipeline<'_> {
                 }
                 None if is_stopping => return Err(service::Error::NoLeader.into()),
                 None => {
+                    blocked.check_may_wait()?;
                     (outage_since, blocked.waiter.has_waited) = (None, true);
                     self.begin_waiting().await;
                     let _counted = self.session.meter.count_blocked();
                     let has_turn = self.await_turn(&mut blocked, attempted_at + PLACE_TIME_MAX - OUTAGE_TIME_MAX).await;
                     self.end_waiting();
+                    blocked.check_may_wait()?;
                     if !has_turn? {
                         Writer::new(&mut self.out, self.session.version).null_array();
                         return Ok(());
@@ -218,6 +219,10 @@ impl<'a> Blocked<'a> {
         let (waiter, until) =
             (Waiter { ticket, wait_ms: 0, has_waited: false }, timeout.and_then(|it| Instant::now().checked_add(it)));
         Ok(Self { redis, place, kind, keys, waiter, until, following: None, signal: service.stream_signal() })
+    }
+
+    fn check_may_wait(&self) -> Result<(), Error> {
+        Ok(self.redis.service.check_may_wait(self.place.0)?)
     }
 
     fn has_timed_out(&self) -> bool {

@@ -92,7 +92,7 @@ pub(crate) enum Closed {
     Missed,
     CostlyPattern,
     NotPermitted,
-    NoLease,
+    LostTouch,
 }
 
 impl fmt::Display for Closed {
@@ -102,7 +102,7 @@ impl fmt::Display for Closed {
             Self::Missed => "the subscriber may have missed a message",
             Self::CostlyPattern => "a pattern of the subscriber takes too long to match",
             Self::NotPermitted => "the subscriber's API key or right has ended",
-            Self::NoLease => "the subscriber's node has lost its lease",
+            Self::LostTouch => "the subscriber's node has lost touch with a store",
         })
     }
 }

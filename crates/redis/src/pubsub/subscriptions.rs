@@ -20,8 +20,6 @@ use super::{
 };
 use crate::{Redis, errors::Error};
 
-/// How long a subscriber outlasts its node's lease. A change of leader takes less.
-const LEASELESS_TIME_MAX: Duration = Duration::from_secs(5);
 /// How often a subscriber is checked while its node has no lease, or if its API key has an expiry.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -38,12 +36,14 @@ pub(crate) struct Subscriptions {
     /// The caller whose rights cover all of them.
     checked: Arc<KnownCaller>,
     signal: StreamSignal,
-    leaseless_since: Option<Instant>,
+    /// Whether the node held its lease at the last check.
+    has_lease: bool,
 }
 
 impl Subscriptions {
     /// Joins the hub of the caller's scope, without a subscription so far.
     pub(crate) fn new(redis: &Redis, id: u64, caller: &Arc<KnownCaller>) -> Result<Self, Error> {
+        check_may_wait(&redis.service)?;
         let mailbox = Mailbox::new();
         Ok(Self {
             id,
@@ -53,7 +53,7 @@ impl Subscriptions {
             hearing_notifications: 0,
             checked: caller.clone(),
             signal: redis.service.stream_signal(),
-            leaseless_since: None,
+            has_lease: true,
         })
     }
 
@@ -137,13 +137,14 @@ impl Subscriptions {
     /// Checks the caller again, and updates it. Returns whether messages may be delivered now.
     pub(crate) fn check(&mut self, service: &Service, caller: &mut Arc<KnownCaller>) -> Result<bool, Closed> {
         self.signal.mark_unchanged();
-        match service.callers.renew(caller) {
-            Ok(()) => self.leaseless_since = None,
-            Err(service::Error::NoLeader) => {
-                let since = self.leaseless_since.get_or_insert_with(Instant::now);
-                return if since.elapsed() < LEASELESS_TIME_MAX { Ok(false) } else { Err(Closed::NoLease) };
-            }
+        check_may_wait(service).map_err(|_| Closed::LostTouch)?;
+        self.has_lease = match service.callers.renew(caller) {
+            Ok(()) => true,
+            Err(service::Error::NoLeader) => false,
             Err(_) => return Err(Closed::NotPermitted),
+        };
+        if !self.has_lease {
+            return Ok(false);
         }
         if !Arc::ptr_eq(caller, &self.checked) {
             let rights = &caller.caller.rights;
@@ -169,7 +170,7 @@ impl Subscriptions {
 
     /// Waits until there may be a message to deliver, or the caller must be checked again.
     pub(crate) fn woken(&self) -> impl Future<Output = ()> + use<> {
-        let (mailbox, has_lease) = (self.mailbox.clone(), self.leaseless_since.is_none());
+        let (mailbox, has_lease) = (self.mailbox.clone(), self.has_lease);
         let mut signal = self.signal.clone();
         let is_polled = !has_lease || self.checked.caller.has_expired(|| u64::MAX);
         async move {
@@ -181,6 +182,11 @@ impl Subscriptions {
             }
         }
     }
+}
+
+/// A subscriber waits for both stores, because a message may be in either log.
+fn check_may_wait(service: &Service) -> Result<(), service::Error> {
+    STORES.into_iter().try_for_each(|store| service.check_may_wait(store))
 }
 
 impl Drop for Subscriptions {

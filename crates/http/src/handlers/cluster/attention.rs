@@ -15,6 +15,8 @@ const DISK_LOW_PERCENT: u64 = 15;
 const CERTIFICATE_DAYS_MIN: i64 = 14;
 /// A member that lacks more log entries than this is not merely busy.
 const LAG_ENTRIES_MAX: u64 = 10_000;
+/// A running member that has not answered its leader for this long is cut off from that leader.
+const SILENCE_MAX_MS: u64 = 3_000;
 
 type Problem = (Level, String);
 
@@ -69,11 +71,16 @@ fn replication(node: &ClusterNode) -> Vec<Problem> {
     if !node.reachable {
         return vec![(Error, "does not answer. Start it, or replace it if it is lost.".to_owned())];
     }
+    let unheard = members(node).into_iter().filter_map(|(name, member)| {
+        let silent_s = member?.last_contact_ms.filter(|silent_ms| *silent_ms > SILENCE_MAX_MS)? / 1_000;
+        let problem = format!("has not answered the {name}'s leader for {silent_s} s");
+        Some((Error, format!("{problem}. Check the network between the peer ports of these two nodes.")))
+    });
     let lagging = members(node).into_iter().filter_map(|(name, member)| {
         let lag = member?.lag.filter(|lag| *lag > LAG_ENTRIES_MAX)?;
         Some((Warning, format!("is {lag} log entries behind in the {name}. Check its disk and network.")))
     });
-    lagging.collect()
+    unheard.chain(lagging).collect()
 }
 
 /// The problems that a node reports itself, as the ends of sentences about it.

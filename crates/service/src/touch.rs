@@ -1,0 +1,72 @@
+//! The one rule for when a node has lost touch with a store.
+//!
+//! A node is *in touch* with a store while it holds its lease, and its member of the store's Raft group
+//! [is in touch](consensus::Group::touch_age) with the group. Otherwise the node is not ready.
+//!
+//! Watchers, subscribers and blocked clients wait for this node's replica, so they cannot tell an idle store from a node
+//! that gets no log. They outlast a short outage such as an election. After [`OUTAGE_TIME_MAX`] the node has *lost touch*,
+//! and they end, so that their clients can go to another node.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use state::ids::Keyspace;
+use tokio::time::Instant;
+
+use super::{Error, Service};
+
+/// How long waiting clients outlast an outage of their node or store.
+pub const OUTAGE_TIME_MAX: Duration = Duration::from_secs(5);
+/// A member that was last in touch this long ago is in an outage. An idle follower checks only once a second, and may
+/// then have to wait for an election.
+const TOUCH_AGE_MAX: Duration = Duration::from_secs(3);
+
+const STORES: [(Keyspace, &str); 2] = [(Keyspace::Values, "Value Store"), (Keyspace::Cache, "Cache")];
+
+/// For each of [`STORES`], whether the node has lost touch with it.
+#[derive(Default)]
+pub(super) struct LostTouch([AtomicBool; 2]);
+
+/// For each of [`STORES`], when its outage began.
+#[derive(Default)]
+pub(super) struct Outages([Option<Instant>; 2]);
+
+impl Service {
+    /// Fails unless this node is in touch with both stores now.
+    pub fn check_in_touch(&self) -> Result<(), Error> {
+        if STORES.iter().all(|(store, _)| self.is_in_touch(*store)) { Ok(()) } else { Err(Error::NoLeader) }
+    }
+
+    /// Fails if clients must not wait for this store on this node. The [`StreamSignal`](crate::StreamSignal) changes when
+    /// that begins.
+    pub fn check_may_wait(&self, store: Keyspace) -> Result<(), Error> {
+        let is_lost = self.lost_touch.0[usize::from(store == Keyspace::Cache)].load(Ordering::Relaxed);
+        // The flag lags by one poll, which must not refuse the clients of a node that has just become ready.
+        if is_lost && !self.is_in_touch(store) { Err(Error::NoLeader) } else { Ok(()) }
+    }
+
+    /// Updates and returns, for each store, whether the node has lost touch with it.
+    pub(super) fn poll_touch(&self, outages: &mut Outages) -> [bool; 2] {
+        [0, 1].map(|at| {
+            let ((store, name), since) = (STORES[at], &mut outages.0[at]);
+            *since = (!self.is_in_touch(store)).then(|| since.unwrap_or_else(Instant::now));
+            let is_lost = since.is_some_and(|since| since.elapsed() >= OUTAGE_TIME_MAX);
+            match (self.lost_touch.0[at].swap(is_lost, Ordering::Relaxed), is_lost) {
+                (false, true) => tracing::warn!(store = name, "this node is out of touch with the store's leader"),
+                (true, false) => tracing::info!(store = name, "this node is in touch with the store's leader"),
+                (false, false) | (true, true) => {}
+            }
+            is_lost
+        })
+    }
+
+    fn is_in_touch(&self, store: Keyspace) -> bool {
+        let age = match store {
+            Keyspace::Values => self.values.touch_age(),
+            Keyspace::Cache => self.cache.load().as_ref().and_then(|cache| cache.group.touch_age()),
+        };
+        age.is_some_and(|age| age < TOUCH_AGE_MAX) && self.callers.check_lease().is_ok()
+    }
+}
