@@ -9,12 +9,14 @@
 //! 2. `decide` chooses the next step, as a pure function.
 //! 3. `member` starts a member of a generation.
 //! 4. `suspicion` decides when a generation is abandoned (rule 6).
+//! 5. `relay` carries the members' messages around a failed link, which can save the generation.
 
 pub(super) mod decide;
 pub(super) mod driver;
 mod member;
 #[cfg(test)]
 mod model;
+pub(super) mod relay;
 pub(super) mod suspicion;
 
 use consensus::Group;

@@ -1,6 +1,6 @@
 //! Dispatches the messages that arrive from other nodes.
 //!
-//! 1. A Raft message goes to the group and generation that it names.
+//! 1. A Raft message goes to the group and generation that it names, or on to the node that it names (`cache_group/relay.rs`).
 //! 2. Any other request goes to the module that handles it. Raft messages and most requests must first pass the fence,
 //!    which refuses processes that this node has not accepted.
 //! 3. Some requests are for the leader of the `values` group. Any other node replies `NotLeader`, with the leader's
@@ -35,7 +35,7 @@ use state::{
 use storage::Engine;
 
 use crate::{
-    cache_group::Cache,
+    cache_group::{Cache, relay::Relay},
     cluster::{Cluster, Dispatch},
     data_dir::format::Format,
     feature_level,
@@ -67,6 +67,7 @@ pub struct PeerService {
     pub(crate) admin: Admin,
     pub(crate) handshakes: Handshakes,
     pub(crate) shares: ShareAllocator,
+    pub(crate) relay: Relay,
     pub(crate) format: Arc<Format>,
     pub(crate) has_highest_level: AtomicBool,
     /// A weak reference, because the executor owns this service.
@@ -214,7 +215,10 @@ impl Inbound for PeerService {
             self.cluster.fence.check_member(sender)?;
             match route.group {
                 GroupId::Values => self.cluster.values.receive(&route, message).await,
-                GroupId::Cache { .. } => self.running_cache()?.group.receive(&route, message).await,
+                GroupId::Cache { .. } => match self.relay.next_hop(&route) {
+                    Some(hop) => self.relay.pass_call(hop, message).await,
+                    None => self.running_cache()?.group.receive(&route, message).await,
+                },
             }
         }
         .boxed()
@@ -230,7 +234,10 @@ impl Inbound for PeerService {
             self.cluster.fence.check_member(sender)?;
             match route.group {
                 GroupId::Values => self.cluster.values.receive_stream(&route, frames).await,
-                GroupId::Cache { .. } => self.running_cache()?.group.receive_stream(&route, frames).await,
+                GroupId::Cache { .. } => match self.relay.next_hop(&route) {
+                    Some(hop) => self.relay.pass_stream(hop, frames).await,
+                    None => self.running_cache()?.group.receive_stream(&route, frames).await,
+                },
             }
         }
         .boxed()

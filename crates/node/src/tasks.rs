@@ -12,6 +12,7 @@ use tokio::{
 use crate::{
     cache_group::{
         driver::Driver,
+        relay::Relay,
         suspicion::{OwnSuspicion, SuspicionExchange},
     },
     cluster::Cluster,
@@ -54,6 +55,7 @@ impl Shared {
             admin: Admin::new(leadership.clone(), health.clone()),
             handshakes: Handshakes::new(cluster.clone(), leadership.clone(), options.data_dir.clone()),
             shares: ShareAllocator::default(),
+            relay: Relay::new(cluster.values.clone(), cluster.peers.clone()),
             format: Arc::new(format),
             has_highest_level: Default::default(),
             executor: Default::default(),
@@ -123,7 +125,7 @@ impl Tasks {
             values: cluster.values.clone(),
             address: cluster.address.clone(),
             cache: cluster.cache.clone(),
-            wire: cluster.peers.clone(),
+            wire: peer_service.relay.clone(),
             env: options.env.clone(),
             runtime: options.runtimes.cache.clone(),
             suspicion_exchange: suspicion_exchange.clone(),

@@ -12,7 +12,6 @@ use arc_swap::ArcSwapOption;
 use consensus::{
     Error, Group,
     env::Env,
-    transport::wire::Wire,
     types::{MemberId, Peer},
 };
 use state::{
@@ -31,6 +30,7 @@ use super::{
     Cache,
     decide::{LeaderView, Observation, Step, decide},
     member::{self, Limits},
+    relay::Relay,
     suspicion::{OwnSuspicion, SuspicionExchange},
 };
 use crate::{
@@ -43,7 +43,7 @@ use crate::{
 };
 
 /// The state of the driver task.
-pub(crate) struct Driver<W> {
+pub(crate) struct Driver {
     /// The `values` group, which keeps the registry.
     pub(crate) values: Group<DiskEngine>,
     /// This node's peer address. Empty on a node without peers.
@@ -51,7 +51,7 @@ pub(crate) struct Driver<W> {
     /// This process's member; empty while there is none.
     pub(crate) cache: Arc<ArcSwapOption<Cache>>,
     /// The transport to the other members.
-    pub(crate) wire: W,
+    pub(crate) wire: Relay,
     /// Time and randomness.
     pub(crate) env: Arc<dyn Env>,
     /// Where the members' tasks run.
@@ -74,7 +74,7 @@ pub(crate) struct Driver<W> {
     pub(crate) handed_over: Option<Duration>,
 }
 
-impl<W: Wire> Driver<W> {
+impl Driver {
     /// Runs until the task is aborted.
     pub(crate) async fn run(mut self) {
         let mut is_failing = false;
@@ -97,9 +97,13 @@ impl<W: Wire> Driver<W> {
 
     /// Executes one step. Returns false if the driver should wait before the next one.
     async fn step(&mut self) -> anyhow::Result<bool> {
-        let reader = self.values.local();
-        let registry = reader.registry()?;
-        let seen = self.observe(registry);
+        let mut reader = self.values.local();
+        let mut seen = self.observe(reader.registry()?);
+        if seen.suspects && seen.drop_generation.is_some() {
+            // The order may rest on a registration that this node has yet to apply, and that restarts its timer.
+            reader = self.values.read(Instant::now() + STEP_WAIT_MAX).await?;
+            seen = self.observe(reader.registry()?);
+        }
         match decide(&seen) {
             Step::Wait => return Ok(false),
             Step::Register { previous } => self.register(previous).await?,
@@ -146,10 +150,12 @@ impl<W: Wire> Driver<W> {
         let node = self.values.member().node;
         let cache = self.cache.load_full();
         let quorum_age = cache.as_ref().and_then(|cache| cache.group.quorum_age());
+        self.wire.observe(quorum_age);
         let values_confirmed = self.values.quorum_age().is_some_and(|age| age <= CONTACT_AGE_MAX);
         let suspects = match registry.nodes.get(&node) {
             Some(Standing::In { generation, .. }) => {
                 let now = self.env.boottime();
+                self.own_suspicion.note_nodes_out(&registry);
                 self.own_suspicion.observe(*generation, quorum_age, values_confirmed, now, self.reset_after)
             }
             Some(Standing::Out { .. } | Standing::Unregistered) | None => {

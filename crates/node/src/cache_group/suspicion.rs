@@ -2,7 +2,7 @@
 //! suspect it to drop it (`ARCHITECTURE.md`, the volatile group, rule 6).
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -55,9 +55,22 @@ pub(crate) struct OwnSuspicion {
     since: Option<(u64, Duration)>,
     /// The time of the previous observation.
     observed_at: Duration,
+    /// The registered nodes that were outside the generation at the previous observation.
+    nodes_out: BTreeSet<NodeId>,
 }
 
 impl OwnSuspicion {
+    /// Restarts the timer if a further node has registered. That node may reach members which cannot reach each other,
+    /// and needs time to restore their quorum (`relay.rs`).
+    pub(crate) fn note_nodes_out(&mut self, registry: &RegistryState) {
+        let out = registry.nodes.iter().filter(|(_, standing)| matches!(standing, Standing::Out { .. }));
+        let out: BTreeSet<NodeId> = out.map(|(node, _)| *node).collect();
+        if !out.is_subset(&self.nodes_out) {
+            self.since = None;
+        }
+        self.nodes_out = out;
+    }
+
     /// Records an observation, and returns whether the generation is suspected. `quorum_age` is the time since its
     /// leader last had a quorum, as far as this process knows. The generation is suspected once that time reaches
     /// `after`, with a confirmed `values` leader throughout.
