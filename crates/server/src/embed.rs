@@ -166,6 +166,13 @@ impl Embedded {
         self.node.cache().load().as_ref().map(|cache| cache.generation)
     }
 
+    /// The number of the cache group's voters, if this node is one of them and no change of members is in progress.
+    pub fn settled_cache_voters(&self) -> Option<usize> {
+        let cache = self.node.cache().load_full()?;
+        let members = cache.group.members();
+        (members.is_settled && members.voters.contains(&cache.group.member())).then_some(members.voters.len())
+    }
+
     /// The node's status in the `values` group, and in the cache group if it is a member.
     pub fn group_states(&self) -> (GroupState, Option<GroupState>) {
         let status = self.node.peer_service().status();

@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use insidb_testkit::{Random, streams::Liveness};
 use rustix::process::Signal;
 use tokio::{runtime::Runtime, time::sleep};
 
@@ -17,7 +18,7 @@ use crate::{
     clients::World,
     cluster::{Cluster, NODES},
     record::{CacheFate, Event},
-    schedule::{Action, Role, Schedule, Step},
+    schedule::{Action, HalfCut, Role, Schedule, Step},
     watch::Watch,
 };
 
@@ -33,6 +34,7 @@ pub(crate) struct Nemesis<'a> {
     pub(crate) cluster: Cluster,
     pub(crate) watch: Watch,
     pub(crate) world: &'a World,
+    pub(crate) root_key: &'a str,
     pub(crate) runtime: Runtime,
 }
 
@@ -101,6 +103,9 @@ impl Nemesis<'_> {
 
     /// Makes a fault, holds it, and ends it.
     fn perform(&mut self, Step { action, also, hold, .. }: Step) -> anyhow::Result<CacheFate> {
+        if let Action::HalfCut(..) = action {
+            return self.perform_until_live(action);
+        }
         let Begun { victims, others_go_on, cache } = self.begin(action)?;
         let begun = Instant::now();
         if others_go_on {
@@ -125,6 +130,22 @@ impl Nemesis<'_> {
         })
     }
 
+    /// Makes a fault, and holds it until the liveness checks have passed or failed.
+    fn perform_until_live(&mut self, action: Action) -> anyhow::Result<CacheFate> {
+        let (world, random) = (self.world, Random::new(self.world.seed).fork("liveness"));
+        let checked = match self.runtime.block_on(Liveness::prepare(world, self.root_key, random)) {
+            Ok(mut liveness) => {
+                let begun = self.begin(action)?;
+                let checked = self.runtime.block_on(liveness.check());
+                self.end(action, &begun.victims)?;
+                checked.and(self.runtime.block_on(liveness.finish()))
+            }
+            Err(violation) => Err(violation),
+        };
+        checked.or_else(|violation| world.recorder.wrong(format!("during {action:?}: {violation}")))?;
+        Ok(CacheFate::Kept)
+    }
+
     /// The node with this role, and the next node.
     fn pair(&self, role: Role) -> Vec<usize> {
         let first = self.place(role);
@@ -140,6 +161,7 @@ impl Nemesis<'_> {
             | Action::Isolate(role)
             | Action::Mute(role)
             | Action::Deafen(role)
+            | Action::HalfCut(role, _)
             | Action::RestartOne(role) => (vec![self.place(role)], true, Kept),
             Action::MoveClock(role, _) => (vec![self.place(role)], true, Kept),
             Action::KillTwo(role) => (self.pair(role), false, Lost),
@@ -168,6 +190,7 @@ impl Nemesis<'_> {
                 self.cut(|from, to| ends.contains(&from) && ends.contains(&to))?;
             }
             Action::Split => self.cut(|_, _| true)?,
+            Action::HalfCut(_, cut) => self.cut_half(victims[0], cut)?,
             Action::FillDisk => {
                 if let Some((_, disk)) = &self.cluster.means.disk {
                     disk.fill()?;
@@ -203,9 +226,12 @@ impl Nemesis<'_> {
             Action::PauseOne(_) | Action::PauseTwo(_) | Action::PauseAll => {
                 victims.iter().try_for_each(|number| self.cluster.signal(*number, Signal::CONT))
             }
-            Action::Isolate(_) | Action::Mute(_) | Action::Deafen(_) | Action::CutLink(_) | Action::Split => {
-                self.cluster.means.network.as_mut().map_or(Ok(()), |network| network.mend())
-            }
+            Action::Isolate(_)
+            | Action::Mute(_)
+            | Action::Deafen(_)
+            | Action::CutLink(_)
+            | Action::Split
+            | Action::HalfCut(..) => self.cluster.means.network.as_mut().map_or(Ok(()), |network| network.mend()),
             Action::FillDisk => {
                 self.world.is_flooding.store(false, Ordering::Relaxed);
                 self.cluster.means.disk.as_ref().map_or(Ok(()), |(_, disk)| disk.free())
@@ -222,6 +248,21 @@ impl Nemesis<'_> {
         let Some(network) = &mut self.cluster.means.network else { return Ok(()) };
         let ways = (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to)));
         ways.filter(|(from, to)| from != to && which(*from, *to)).try_for_each(|(from, to)| network.cut(from, to))
+    }
+
+    fn cut_half(&mut self, victim: usize, cut: HalfCut) -> anyhow::Result<()> {
+        let (next, third, port) = ((victim + 1) % NODES, (victim + 2) % NODES, self.cluster.addresses[victim].peer);
+        match (cut, &mut self.cluster.means.network) {
+            (HalfCut::ClosePort, Some(network)) => {
+                [next, third].into_iter().try_for_each(|from| network.close_port(from, port))?
+            }
+            _ => self.cut(|from, to| from != third && to != third)?,
+        }
+        if cut == HalfCut::LinkAndRestart {
+            self.cluster.kill(third)?;
+            self.cluster.spawn_missing()?;
+        }
+        Ok(())
     }
 
     fn set_clock(&self, number: usize, seconds: i64) -> anyhow::Result<()> {

@@ -1,12 +1,13 @@
 //! A test network made of Linux network namespaces: one per node, and a hub that bridges them and hosts the clients.
 //!
-//! A partition is a blackhole route in the sender's namespace, so it can be one-way. Clients can always reach all
+//! A partition is a blackhole route in the sender's namespace, so it can be one-way. A blackhole rule there closes one
+//! port of the receiver. Clients can always reach all
 //! nodes. A thread enters the hub with `setns`, so the program need not be restarted inside the namespace.
 
 use std::{
     fs::File,
     io,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     os::fd::AsFd,
     process::{Command, Stdio},
 };
@@ -19,6 +20,8 @@ pub(crate) struct Network {
     nodes: usize,
     /// The links that are currently cut, as (sender, receiver).
     cuts: Vec<(usize, usize)>,
+    /// The ports that are currently closed, as (sender, receiver's address).
+    closed: Vec<(usize, SocketAddr)>,
 }
 
 fn ip(arguments: &[&str]) -> anyhow::Result<()> {
@@ -32,7 +35,8 @@ fn ip(arguments: &[&str]) -> anyhow::Result<()> {
 impl Network {
     /// Creates the namespaces and the bridge.
     pub(crate) fn make(nodes: usize) -> anyhow::Result<Self> {
-        let network = Self { hub: format!("insidb-bb-{}", std::process::id()), nodes, cuts: Vec::new() };
+        let network =
+            Self { hub: format!("insidb-bb-{}", std::process::id()), nodes, cuts: Vec::new(), closed: Vec::new() };
         network.build()?;
         Ok(network)
     }
@@ -81,12 +85,23 @@ impl Network {
         Ok(())
     }
 
-    /// Restores all links that were cut.
+    /// Drops the packets that node `from` sends to this port.
+    pub(crate) fn close_port(&mut self, from: usize, to: SocketAddr) -> anyhow::Result<()> {
+        self.closed.push((from, to));
+        self.rule("add", from, to)
+    }
+
+    /// Restores all links that were cut, and all ports that were closed.
     pub(crate) fn mend(&mut self) -> anyhow::Result<()> {
         for (from, to) in std::mem::take(&mut self.cuts) {
             self.route("del", from, to)?;
         }
-        Ok(())
+        std::mem::take(&mut self.closed).into_iter().try_for_each(|(from, to)| self.rule("del", from, to))
+    }
+
+    fn rule(&self, change: &str, from: usize, to: SocketAddr) -> anyhow::Result<()> {
+        let (host, port) = (to.ip().to_string(), to.port().to_string());
+        ip(&["-n", &self.namespace(from), "rule", change, "to", &host, "ipproto", "tcp", "dport", &port, "blackhole"])
     }
 
     fn route(&self, change: &str, from: usize, to: usize) -> anyhow::Result<()> {

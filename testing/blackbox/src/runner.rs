@@ -120,10 +120,11 @@ fn means(options: &Options, dir: &Path, recorder: &Recorder) -> anyhow::Result<(
         kinds.remove(&kind);
         recorder.event(&Event::Skipped { kind, why: format!("{why:#}") })
     };
-    if options.faults.contains(&FaultKind::Partition) {
+    let cuts = [FaultKind::Partition, FaultKind::HalfCut].into_iter().filter(|kind| options.faults.contains(kind));
+    if cuts.clone().next().is_some() {
         match Network::make(NODES) {
             Ok(network) => means.network = Some(network),
-            Err(why) => skip(FaultKind::Partition, &why)?,
+            Err(why) => cuts.into_iter().try_for_each(|kind| skip(kind, &why))?,
         }
     }
     if options.faults.contains(&FaultKind::DiskFull) {
@@ -204,7 +205,7 @@ fn faults(
 ) -> anyhow::Result<Cluster> {
     let runtime = self::runtime(door)?;
     let watch = Watch::new(&world.nodes, root_key)?;
-    let nemesis = Nemesis { cluster, watch, world, runtime };
+    let nemesis = Nemesis { cluster, watch, world, root_key, runtime };
     nemesis.run(schedule, duration)
 }
 

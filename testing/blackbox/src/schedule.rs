@@ -26,11 +26,13 @@ pub enum FaultKind {
     Transfer,
     /// A node comes back with an empty disk.
     Wipe,
+    /// A node's peer port is closed or one link is down, until the cluster has shown that it stays live.
+    HalfCut,
 }
 
 impl FaultKind {
     /// All kinds of fault.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Kill,
         Self::Pause,
         Self::Partition,
@@ -39,6 +41,7 @@ impl FaultKind {
         Self::Restart,
         Self::Transfer,
         Self::Wipe,
+        Self::HalfCut,
     ];
 }
 
@@ -93,6 +96,19 @@ pub(crate) enum Action {
     /// Transfers leadership this many times.
     Transfer(u64),
     Wipe(Role),
+    /// Lasts until the liveness checks have passed, instead of for the step's time.
+    HalfCut(Role, HalfCut),
+}
+
+/// A cut that leaves a majority able to talk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HalfCut {
+    /// Drops the packets for this node's peer port. The connections that it opens still work.
+    ClosePort,
+    /// Cuts the link between this node and one other.
+    Link,
+    /// Cuts that link, and restarts the third node.
+    LinkAndRestart,
 }
 
 impl Action {
@@ -106,6 +122,7 @@ impl Action {
             Self::RestartOne(_) | Self::RestartAllInTurn => FaultKind::Restart,
             Self::Transfer(_) => FaultKind::Transfer,
             Self::Wipe(_) => FaultKind::Wipe,
+            Self::HalfCut(..) => FaultKind::HalfCut,
         }
     }
 }
@@ -144,7 +161,8 @@ impl Schedule {
         let is_first = !self.first.is_empty();
         let kind = self.first.pop().unwrap_or_else(|| *self.random.pick(&self.kinds));
         let action = self.action(kind);
-        let also = (!is_first && self.random.below(3) == 0).then(|| self.also()).flatten();
+        let also =
+            (!is_first && kind != FaultKind::HalfCut && self.random.below(3) == 0).then(|| self.also()).flatten();
         let calm = Duration::from_millis(200 + self.random.below(1_800));
         // The durations range from shorter than an election to longer than an election, a lease, and the Cache's reset
         // timeout.
@@ -191,6 +209,9 @@ impl Schedule {
             (FaultKind::Restart, _) => Action::RestartAllInTurn,
             (FaultKind::Transfer, _) => Action::Transfer(1 + which % 3),
             (FaultKind::Wipe, _) => Action::Wipe(role),
+            (FaultKind::HalfCut, 0..=4) => Action::HalfCut(role, HalfCut::ClosePort),
+            (FaultKind::HalfCut, 5..=6) => Action::HalfCut(role, HalfCut::Link),
+            (FaultKind::HalfCut, _) => Action::HalfCut(role, HalfCut::LinkAndRestart),
         }
     }
 }
@@ -208,7 +229,7 @@ mod tests {
         };
         assert_eq!(steps(7), steps(7));
         assert_ne!(steps(7), steps(8));
-        let first: BTreeSet<FaultKind> = steps(7)[..8].iter().map(|step| step.action.kind()).collect();
+        let first: BTreeSet<FaultKind> = steps(7)[..kinds.len()].iter().map(|step| step.action.kind()).collect();
         assert_eq!(first, kinds);
         let few = BTreeSet::from([FaultKind::Kill]);
         let mut schedule = Schedule::new(1, &few).unwrap();

@@ -361,6 +361,16 @@ impl Host {
         self.was_clock_wrong |= offset_ms != 0;
     }
 
+    /// Sets a wrong wall clock that excuses nothing, because a reachable machine has the right time.
+    pub(crate) fn set_outvoted_wall_clock(&mut self, offset_ms: i64) {
+        self.wall_offset_ms = offset_ms;
+    }
+
+    /// Corrects the wall clock. The node's saved time rests on the wrong one until it saves again.
+    pub(crate) fn correct_outvoted_wall_clock(&mut self) {
+        self.was_clock_wrong |= std::mem::take(&mut self.wall_offset_ms) != 0;
+    }
+
     /// Whether the node may count its downtime by a wall clock that is or was wrong.
     pub(crate) fn may_misjudge_downtime(&self) -> bool {
         self.was_clock_wrong && self.has_rebooted && !self.has_served()

@@ -42,6 +42,9 @@ pub enum Invariant {
     Streams,
     /// After the faults, the cluster serves again within a bound.
     ServesAgain,
+    /// During a lasting fault, a majority that can talk serves both stores and keeps the Cache. No client waits in
+    /// silence, and the status names the nodes that do not serve.
+    Live,
     /// A copy of a running node's directory that is started elsewhere serves no client, and reports that it is a copy
     /// when it exits.
     CopiesStayOut,

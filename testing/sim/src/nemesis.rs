@@ -65,6 +65,14 @@ pub enum Fault {
     DelayTransferVotes,
     /// A leader is cut off. The last acknowledgements of its followers arrive when they may have elected another.
     DelayAcks,
+    /// A node's peer port is closed for long, while the connections that it opens work.
+    ClosePort,
+    /// The link between two nodes is down for long.
+    CutLink,
+    /// The link between two nodes is down for long, and a third node restarts meanwhile.
+    CutLinkAndRestart,
+    /// The leader's machine fails, and later the others. All reboot, and only the former leader's wall clock is right.
+    RebootWithWrongClocks,
 }
 
 /// Every fault, with its weight in the random choice.
@@ -97,6 +105,10 @@ const FAULTS: &[(Fault, u64)] = &[
     (Fault::RotateKey, 5),
     (Fault::DelayTransferVotes, 5),
     (Fault::DelayAcks, 5),
+    (Fault::ClosePort, 3),
+    (Fault::CutLink, 2),
+    (Fault::CutLinkAndRestart, 2),
+    (Fault::RebootWithWrongClocks, 3),
 ];
 
 /// Faults to come.

@@ -102,6 +102,8 @@ struct Ends {
 #[derive(Default)]
 struct Link {
     is_cut: bool,
+    /// Whether the receiver's peer port is closed. Connections that the receiver opens still work.
+    is_closed: bool,
     held: Vec<Parcel>,
 }
 
@@ -145,7 +147,7 @@ impl State {
         let Some(parcel) = self.delayed_votes.intercept(from, to, parcel) else { return };
         let is_stream = parcel.lane().is_some() || matches!(parcel, Parcel::Broken { .. });
         let link = self.links.entry((from, to)).or_default();
-        if link.is_cut {
+        if link.is_cut || (link.is_closed && parcel.is_for_listener()) {
             if is_stream || self.random.chance(500) {
                 link.held.push(parcel);
             }
@@ -229,14 +231,19 @@ impl Net {
         self.state().links.entry((from, to)).or_default().is_cut = true;
     }
 
+    /// Cuts the connections that `from` opens to `to`.
+    pub(crate) fn close_port(&self, from: Place, to: Place) {
+        self.state().links.entry((from, to)).or_default().is_closed = true;
+    }
+
     /// Heals all cuts. Held messages are delivered, and some connections break.
     pub(crate) fn heal(&self) {
         let mut state = self.state();
         let cut: Vec<(Place, Place)> =
-            state.links.iter().filter(|(_, link)| link.is_cut).map(|(ends, _)| *ends).collect();
+            state.links.iter().filter(|(_, link)| link.is_cut || link.is_closed).map(|(ends, _)| *ends).collect();
         for (from, to) in cut {
             let link = state.links.entry((from, to)).or_default();
-            link.is_cut = false;
+            (link.is_cut, link.is_closed) = (false, false);
             let held = std::mem::take(&mut link.held);
             for parcel in held {
                 state.send(from, to, parcel);

@@ -18,7 +18,7 @@ use insidb_testkit::{
 
 use crate::network::{Net, Place, Socket};
 
-/// The machine of these clients. Its index is above those of all other machines.
+/// The machine of these clients. Its index is above those of all nodes and copies.
 const PLACE: Place = 1_000;
 
 /// The running clients.
@@ -29,8 +29,10 @@ pub(crate) struct Streams {
     pub(crate) transcript: Option<Transcript>,
 }
 
-struct Machine {
+/// The clients' access to the simulated network and time.
+pub(crate) struct Machine {
     net: Net,
+    place: Place,
     nodes: usize,
     now_ns: Cell<u64>,
     is_calm: Cell<bool>,
@@ -40,18 +42,14 @@ struct Machine {
 
 impl Streams {
     pub(crate) fn new(net: Net, nodes: usize, root_key: String, random: Random) -> Self {
-        let (now_ns, is_calm, received) = Default::default();
-        let machine = Rc::new(Machine { net, nodes, now_ns, is_calm, received });
+        let machine = Machine::new(net, PLACE, nodes);
         let own = machine.clone();
         let clients = async move { streams::run(&*own, &root_key, random).await }.boxed_local();
         Self { machine, clients, transcript: None }
     }
 
     pub(crate) fn step(&mut self, now_ns: u64) {
-        self.machine.now_ns.set(now_ns);
-        for (id, bytes) in self.machine.net.segments(PLACE) {
-            self.machine.received.borrow_mut().entry(id).or_default().push_back(bytes);
-        }
+        self.machine.advance(now_ns);
         if self.transcript.is_none() {
             self.transcript = (&mut self.clients).now_or_never();
         }
@@ -60,6 +58,21 @@ impl Streams {
     /// Tells the clients that the last fault has ended.
     pub(crate) fn calm(&self) {
         self.machine.is_calm.set(true);
+    }
+}
+
+impl Machine {
+    pub(crate) fn new(net: Net, place: Place, nodes: usize) -> Rc<Self> {
+        let (now_ns, is_calm, received) = Default::default();
+        Rc::new(Self { net, place, nodes, now_ns, is_calm, received })
+    }
+
+    /// Sets the time, and takes the bytes that have arrived.
+    pub(crate) fn advance(&self, now_ns: u64) {
+        self.now_ns.set(now_ns);
+        for (id, bytes) in self.net.segments(self.place) {
+            self.received.borrow_mut().entry(id).or_default().push_back(bytes);
+        }
     }
 }
 
@@ -84,7 +97,7 @@ impl Cluster for Machine {
     }
 
     async fn connect(&self, node: usize, listener: Listener) -> Option<Socket> {
-        Some(self.net.connect(PLACE, node, listener))
+        Some(self.net.connect(self.place, node, listener))
     }
 
     async fn send(&self, socket: &mut Socket, bytes: Vec<u8>) {

@@ -9,6 +9,7 @@ use server::embed::{Embedded, GroupState, Usage};
 use self::{
     copies::Copies,
     faults::{End, Trial},
+    lasting::Lasting,
 };
 use crate::{
     clients::Clients,
@@ -29,7 +30,9 @@ use crate::{
 mod asking;
 mod copies;
 mod faults;
+mod lasting;
 mod names;
+mod reboot;
 
 const MS_NS: u64 = 1_000_000;
 /// The simulation's time step: the minimum interval between two external events at a node.
@@ -112,6 +115,8 @@ struct World {
     hosts: Vec<Host>,
     copies: Copies,
     trial: Option<Trial>,
+    lasting: Option<Lasting>,
+    has_had_lasting: bool,
     /// When to check that the nodes keep working without name resolution.
     names_judged_ns: Option<u64>,
     clients: Clients,
@@ -160,6 +165,8 @@ impl World {
             hosts,
             copies: Copies::default(),
             trial: None,
+            lasting: None,
+            has_had_lasting: false,
             names_judged_ns: None,
             clients,
             streams: None,
@@ -214,7 +221,7 @@ impl World {
         let mut nemesis = Nemesis::new(self.random.fork("nemesis"), &options.faults, self.now_ns, until);
         let (root_key, random) = (server::embed::root_key(SECRET), self.random.fork("streams"));
         self.streams = Some(Streams::new(self.net.clone(), nodes, root_key, random));
-        while self.now_ns < until {
+        while self.now_ns < until || self.is_in_lasting_trial() {
             if self.now_ns + BURST_LEAD_NS == nemesis.next_at() {
                 self.clients.redis.burst(self.now_ns);
             }
@@ -274,6 +281,7 @@ impl World {
         }
         self.mind_copies()?;
         self.mind_names()?;
+        self.mind_lasting()?;
         if let Some(finding) = self.clients.findings.first() {
             return Err(Violation { invariant: Invariant::Answers, detail: finding.clone() });
         }

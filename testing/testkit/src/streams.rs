@@ -7,7 +7,10 @@
 //! 4. Aliases watch and subscribe, and are deleted meanwhile.
 //! 5. After the last fault, each watcher must see a key expire, and each subscriber must receive a new message. Then
 //!    the tenants are deleted.
+//!
+//! [`Liveness`] checks further clients during one lasting fault.
 
+mod liveness;
 mod pubsub;
 mod watching;
 mod wire;
@@ -25,6 +28,7 @@ use insidb_oracle::{
 };
 use serde_json::{Value, json};
 
+pub use self::liveness::Liveness;
 use crate::Random;
 
 const MS_NS: u64 = 1_000_000;
@@ -98,15 +102,7 @@ struct Caller<'a> {
 /// Runs the clients until they have finished after the last fault. Polling it is harmless at any time, so it also works
 /// without wakers.
 pub async fn run(cluster: &impl Cluster, root_key: &str, random: Random) -> Transcript {
-    let mut clients = Clients {
-        cluster,
-        random: RefCell::new(random),
-        tenants: Vec::new(),
-        transcript: RefCell::default(),
-        calm_ns: Cell::new(None),
-        have_expired: Default::default(),
-        have_received: Default::default(),
-    };
+    let mut clients = Clients::new(cluster, random);
     for _ in 0..2 {
         let created = clients.insist(root_key, path::ADMIN_CREATE, json!({"key_name": "streams"})).await;
         clients.tenants.push(created["key"].as_str().unwrap_or_default().to_owned());
@@ -118,7 +114,19 @@ pub async fn run(cluster: &impl Cluster, root_key: &str, random: Random) -> Tran
     clients.transcript.into_inner()
 }
 
-impl<C: Cluster> Clients<'_, C> {
+impl<'a, C: Cluster> Clients<'a, C> {
+    fn new(cluster: &'a C, random: Random) -> Self {
+        Self {
+            cluster,
+            random: RefCell::new(random),
+            tenants: Vec::new(),
+            transcript: RefCell::default(),
+            calm_ns: Cell::new(None),
+            have_expired: Default::default(),
+            have_received: Default::default(),
+        }
+    }
+
     /// Never returns.
     async fn work(&self) {
         join5(

@@ -109,6 +109,11 @@ impl Parcel {
         })
     }
 
+    /// Whether the parcel travels to a node's peer port, on a connection that its sender has opened.
+    pub(super) fn is_for_listener(&self) -> bool {
+        matches!(self, Self::Call { .. }) || self.lane().is_some_and(|(_, to_opener)| !to_opener)
+    }
+
     /// The stream and direction within which the parcel must stay in order, if any.
     pub(super) fn lane(&self) -> Option<(u64, bool)> {
         match self {

@@ -30,6 +30,9 @@ pub(super) enum End {
     ReleaseTransferVotes,
     Cut(Place, Place),
     ReleaseAcks(Place, Place),
+    Kill(Place),
+    Reboot { right: Place },
+    CorrectClocks,
 }
 
 /// A fault that begins only while all nodes serve, and no other fault stops one or cuts it off.
@@ -39,6 +42,10 @@ pub(super) enum Trial {
     Copies,
     /// Names do not resolve.
     Names,
+    /// A cut lasts until the liveness checks have passed.
+    Lasting(Fault),
+    /// All machines reboot, most with wrong clocks.
+    Reboot,
 }
 
 /// Whether this fault leaves all nodes running and connected.
@@ -68,7 +75,8 @@ impl World {
     }
 
     pub(super) fn begin(&mut self, fault: Fault, random: &mut Random) {
-        if self.trial.is_some() && !spares_nodes(fault) {
+        let spoils_reboot = self.trial == Some(Trial::Reboot) && fault == Fault::SetWallClock;
+        if (self.trial.is_some() && !spares_nodes(fault)) || spoils_reboot {
             return;
         }
         let nodes = self.hosts.len();
@@ -195,6 +203,11 @@ impl World {
             Fault::CopyNodes if self.copies.hosts.is_empty() => self.copy_nodes(random),
             Fault::MoveNodes => self.move_nodes(random),
             Fault::LoseNames if nodes > 1 => self.later(0, 0, End::Begin(Trial::Names)),
+            Fault::ClosePort | Fault::CutLink | Fault::CutLinkAndRestart if nodes > 2 && !self.has_had_lasting => {
+                self.has_had_lasting = true;
+                self.later(0, 0, End::Begin(Trial::Lasting(fault)));
+            }
+            Fault::RebootWithWrongClocks if nodes > 2 => self.later(0, 0, End::Begin(Trial::Reboot)),
             _ => return,
         }
         self.trace.note(self.now_ns, &format!("fault {fault:?} at {place}"));
@@ -241,9 +254,23 @@ impl World {
         match trial {
             _ if !is_next || !is_calm || !self.all_serve() => self.later(20, 20, End::Begin(trial)),
             Trial::Copies => self.start_copies(),
-            Trial::Names if !self.all_follow() => self.later(20, 20, End::Begin(trial)),
+            _ if !self.all_follow() => self.later(20, 20, End::Begin(trial)),
             Trial::Names => self.lose_names(),
+            _ if !self.all_vote() || self.is_removal_pending() => self.later(20, 20, End::Begin(trial)),
+            Trial::Lasting(fault) => self.prepare_lasting(fault),
+            Trial::Reboot => self.crash_leader_first(),
         }
+    }
+
+    /// Whether a node may still have to exit, because its removal was requested.
+    fn is_removal_pending(&self) -> bool {
+        self.removed.is_some_and(|place| !self.hosts[place].was_wiped())
+    }
+
+    /// Whether a trial has begun that must not be cut short by the end of the run.
+    pub(super) fn is_in_lasting_trial(&self) -> bool {
+        let is_rebooting = |end: &End| matches!(end, End::Reboot { .. });
+        self.lasting.is_some() || self.ends.values().any(is_rebooting)
     }
 
     /// Whether all nodes are up and have served since their last start.
@@ -283,6 +310,12 @@ impl World {
                 let late = self.net.release_transfer_votes() as u64;
                 *self.clients.counts.entry("delayed votes of transfers").or_default() += late;
             }
+            End::Kill(place) => {
+                self.hosts[place].end(&self.net, None);
+                self.later(20, 1_000, End::Start(place));
+            }
+            End::Reboot { right } => self.reboot(right),
+            End::CorrectClocks => self.correct_clocks(),
             End::Cut(from, to) => self.net.cut(from, to),
             End::ReleaseAcks(from, to) => self.net.release_acks(from, to),
         }

@@ -2,5 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod half_cut;
 mod mutations;
 mod seeds;

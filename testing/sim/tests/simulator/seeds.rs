@@ -3,7 +3,7 @@
 use std::process::Command;
 
 /// Runs the simulator, and returns its output. Panics if an invariant is violated.
-fn sim(arguments: &[&str]) -> String {
+pub(crate) fn sim(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_insidb-sim")).args(arguments).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
@@ -11,7 +11,7 @@ fn sim(arguments: &[&str]) -> String {
 }
 
 /// The number of a line of what it says.
-fn count(said: &str, what: &str) -> u64 {
+pub(crate) fn count(said: &str, what: &str) -> u64 {
     let line = said.lines().find_map(|line| line.trim_start().strip_suffix(what));
     line.unwrap_or_else(|| panic!("{what} is not in {said}")).trim().parse().unwrap()
 }

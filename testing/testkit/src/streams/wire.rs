@@ -104,8 +104,17 @@ impl<'a, C: Cluster> Clients<'a, C> {
 
     /// Sends a request to any node, and reads its response.
     pub(super) async fn post(&self, key: &str, path: &str, body: &Value) -> Option<Response> {
-        let (response, mut connection) =
-            self.request(self.node(None), key, ("POST", path, "", &body.to_string())).await?;
+        self.exchange(self.node(None), key, ("POST", path, &body.to_string())).await
+    }
+
+    /// Sends a request, and reads its response.
+    pub(super) async fn exchange(
+        &self,
+        node: usize,
+        key: &str,
+        (method, path, body): (&str, &str, &str),
+    ) -> Option<Response> {
+        let (response, mut connection) = self.request(node, key, (method, path, "", body)).await?;
         while connection.receive().await.is_some() {}
         let is_whole = serde_json::from_slice::<Value>(&connection.received).is_ok();
         (is_whole || response.status != 200).then_some(Response { body: connection.received, ..response })
