@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
+import { request } from "node:http";
 import { delimiter, join } from "node:path";
 import { test } from "node:test";
 import { chromium } from "playwright-core";
@@ -67,4 +68,46 @@ test("the example shows live flags in Chromium", async (t) => {
   await db.values.delete("flags/sale");
   await page.locator("#sale").waitFor({ state: "hidden" });
   await status(/^Live$/);
+});
+
+test("Chromium never shows one tenant the value of another", async (t) => {
+  const origin = await serve(t, (_, response) => response.end());
+  const cluster = await Cluster.start({ env: { INSIDB_CORS_ORIGINS: origin } });
+  t.after(() => cluster.stop());
+  const [first, second] = [await cluster.tenant(), await cluster.tenant()];
+  assert.equal(await first.db.values.set("k", "of the first"), await second.db.values.set("k", "of the second"));
+  // Until it is upgraded, this node lets browsers store values, as earlier releases did.
+  let [isUpgraded, revalidations] = [false, 0];
+  const upgrading = await serve(t, (incoming, outgoing) => {
+    const { method, headers, url = "" } = incoming;
+    if (headers["if-none-match"]) revalidations++;
+    const forwarded = request(cluster.first.url + url, { method, headers }, (response) => {
+      if (!isUpgraded) response.headers["cache-control"] = "no-cache";
+      response.pipe(outgoing.writeHead(response.statusCode ?? 502, response.headers));
+    });
+    forwarded.end();
+  });
+
+  const browser = await chromium.launch({ executablePath: findChromium() });
+  t.after(() => browser.close());
+  const page = await browser.newPage();
+  await page.goto(origin);
+  const read = (node: string, key: string, cache: string, headers = {}) => {
+    const options = JSON.stringify({ cache, headers: { authorization: key, ...headers } });
+    return page.evaluate(
+      `fetch("${node}/db/api/v1/vs/raw?key=k", ${options}).then((it) => it.ok ? it.text() : it.status)`,
+    );
+  };
+  for (const cache of ["default", "no-cache", "force-cache"]) {
+    assert.equal(await read(cluster.first.url, first.key, cache), "of the first");
+    assert.equal(await read(cluster.first.url, second.key, cache), "of the second");
+  }
+  for (const cache of ["default", "no-cache"]) {
+    isUpgraded = false;
+    assert.equal(await read(upgrading, first.key, cache), "of the first");
+    [isUpgraded, revalidations] = [true, 0];
+    assert.equal(await read(upgrading, second.key, cache), "of the second");
+    assert.equal(revalidations, 1, "the browser had not stored the first value");
+  }
+  assert.equal(await read(cluster.first.url, first.key, "no-store", { "if-none-match": '"1"' }), 304);
 });

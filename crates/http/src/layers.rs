@@ -251,11 +251,12 @@ fn refuse(app: &App, error: &Error, path: Option<&Path>, parts: &Parts) -> Respo
     response
 }
 
-/// Adds the common headers. Unless the handler has set `Cache-Control`, responses are `no-store`, since each is
-/// specific to one caller and one moment.
+/// Adds the common headers. Every response is `no-store`, whatever its handler has set: a cache finds a response by its
+/// URL, and URLs and entity tags are equal across tenants. `Vary` would not help, since a cache may offer the tag of
+/// another variant (RFC 9111, section 4.3.1).
 fn finish(app: &App, class: Class, id: &RequestId, method: &Method, response: &mut Response) {
     response.headers_mut().insert(REQUEST_ID.clone(), id.header());
-    response.headers_mut().entry(CACHE_CONTROL).or_insert(const { HeaderValue::from_static("no-store") });
+    response.headers_mut().insert(CACHE_CONTROL, const { HeaderValue::from_static("no-store") });
     if class == Class::Cache
         && !response.headers().contains_key(header::CACHE_GENERATION)
         && let Some(cache) = app.service.cache()

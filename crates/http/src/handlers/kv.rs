@@ -7,7 +7,7 @@ use axum::{
     body::Body,
     http::{
         HeaderName, HeaderValue, StatusCode,
-        header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS},
+        header::{CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS},
     },
     response::Response,
 };
@@ -88,7 +88,8 @@ pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
     let key = call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?;
     let found = find(&mut call, keyspace, consistency(&query)?, &key).await?;
     // Parsed after the read, so that the future need not hold it.
-    let precondition = Precondition::parse(call.call.headers)?;
+    let headers = call.call.headers;
+    let precondition = Precondition::parse(headers)?.filter(|it| !it.may_come_from_browser_cache(headers));
     let is_current =
         precondition.map(|precondition| precondition.allows(found.stored.revision())).transpose()? == Some(false);
     let mut response = if is_current {
@@ -107,7 +108,6 @@ pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
     let headers = response.headers_mut();
     headers.insert(ETAG, entity_tag(found.stored.revision()));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     Ok(response)
 }
 

@@ -4,7 +4,7 @@
 
 use axum::http::{
     HeaderMap, HeaderName, HeaderValue,
-    header::{IF_MATCH, IF_NONE_MATCH},
+    header::{IF_MATCH, IF_NONE_MATCH, PRAGMA, USER_AGENT},
 };
 use state::command::Condition;
 
@@ -41,6 +41,18 @@ impl Precondition {
                 Some(tags) => Condition::RevisionNotAmong(revisions(tags.into_iter())),
             }))),
         }
+    }
+
+    /// Whether a browser may have added this condition itself, to revalidate a stored response.
+    ///
+    /// Earlier releases let browsers store raw values, and a 304 would show such a value to whichever tenant asks now.
+    /// Chromium sends the same headers for a page's own `If-None-Match`, unless the page bypasses the cache, which adds
+    /// `Pragma` (WHATWG Fetch, "HTTP-network-or-cache fetch"). Every browser engine names Gecko in `User-Agent`.
+    pub(crate) fn may_come_from_browser_cache(&self, headers: &HeaderMap) -> bool {
+        let has = |name, text| headers.get(name).and_then(|it| it.to_str().ok()).is_some_and(|it| it.contains(text));
+        matches!(self, Self::NoneMatch(Condition::RevisionNotAmong(_)))
+            && has(USER_AGENT, "Gecko")
+            && !has(PRAGMA, "no-cache")
     }
 
     /// The condition of a write.

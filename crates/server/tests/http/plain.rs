@@ -27,7 +27,7 @@ fn any_bytes_are_put_and_got_back() {
         assert_eq!((got.status, &*got.body), (200, PICTURE));
         assert_eq!(got.header("content-type"), Some("application/octet-stream"));
         assert_eq!(got.header("x-content-type-options"), Some("nosniff"));
-        assert_eq!(got.header("cache-control"), Some("no-cache"));
+        assert_eq!(got.header("cache-control"), Some("no-store"));
         assert!(got.header("x-insidb-ttl-ms").is_some());
         let head = client.request("HEAD", &path, "");
         assert_eq!((head.status, head.header("content-length")), (200, Some("10")));
