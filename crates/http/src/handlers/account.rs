@@ -22,7 +22,7 @@ use super::{
     rights,
     secrets::{Issued, issue},
 };
-use crate::{KnownCall, error::Error, response::json::json};
+use crate::{KnownCall, error::Error, request::authorization::is_from_older_client, response::json::json};
 
 /// How long a ping waits for a feature level that is about to rise.
 const LEVEL_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -51,7 +51,19 @@ pub(crate) async fn ping(call: KnownCall<'_>) -> Result<Response, Error> {
     };
     // Clients treat any level above 1 as support for the whole API, so report 1 until the cluster has idempotency keys.
     let level = call.call.app.service.peer_service().level();
-    Ok(json(&Ping::new(ping, if level >= FEATURE_LEVEL_ONCE { level } else { FEATURE_LEVEL_FIRST })))
+    let level = if level >= FEATURE_LEVEL_ONCE { level } else { FEATURE_LEVEL_FIRST };
+    if is_from_older_client(call.call.headers) {
+        return Ok(json(&PingOfStrings { ping, feature_level: level.to_string() }));
+    }
+    Ok(json(&Ping::new(ping, level)))
+}
+
+/// The ping for the older InsiDB's Go client, which decodes it as a map of strings.
+#[derive(serde::Serialize)]
+struct PingOfStrings {
+    #[serde(flatten)]
+    ping: response::Ping,
+    feature_level: String,
 }
 
 /// `/alias/set`.

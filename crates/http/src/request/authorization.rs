@@ -1,6 +1,9 @@
 //! The API key in the `Authorization` header.
 
-use axum::http::{HeaderMap, header::AUTHORIZATION};
+use axum::http::{
+    HeaderMap,
+    header::{ACCEPT, AUTHORIZATION},
+};
 use service::admission::callers::KEY_BYTES_MAX;
 
 use crate::error::Error;
@@ -25,6 +28,12 @@ pub(crate) fn presented(headers: &HeaderMap) -> Result<&str, Error> {
         return Err(Error::Unauthorized(MALFORMED));
     }
     Ok(key)
+}
+
+/// Whether a request has the headers of the older InsiDB's Go client: an API key without `Bearer`, and no `Accept`.
+pub(crate) fn is_from_older_client(headers: &HeaderMap) -> bool {
+    let is_bare = |value: &[u8]| !value.trim_ascii().contains(&b' ');
+    !headers.contains_key(ACCEPT) && headers.get(AUTHORIZATION).is_some_and(|value| is_bare(value.as_bytes()))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 mod alias_names;
 mod bounds;
+mod caching;
 mod collections;
 mod concurrency;
 mod console;
@@ -18,6 +19,7 @@ mod keys;
 mod late_body;
 mod many;
 mod mistakes;
+mod older_client;
 mod operators;
 mod parameters;
 mod plain;
