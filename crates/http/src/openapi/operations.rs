@@ -51,7 +51,7 @@ impl Described<'_> {
     }
 
     fn takes_bytes(self) -> Self {
-        let content = json!({"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}});
+        let content = json!({"application/octet-stream": bytes()});
         Self { body: Some(json!({"content": content})), ..self }
     }
 
@@ -125,6 +125,15 @@ impl Described<'_> {
     }
 }
 
+/// A body of any bytes. Generated clients return a body only if it has a schema.
+fn bytes() -> Value {
+    json!({"schema": {"type": "string", "format": "binary"}})
+}
+
+fn text() -> Value {
+    json!({"schema": {"type": "string"}})
+}
+
 pub(super) fn describe(operation: Operation, schemas: &mut Schemas) -> Described<'_> {
     use Operation::*;
     let blank = Described { summary: "", body: None, responses: Vec::new(), errors: Vec::new(), headers: &[], schemas };
@@ -147,7 +156,7 @@ pub(super) fn describe(operation: Operation, schemas: &mut Schemas) -> Described
         Batch(_) => {
             to("Apply writes atomically").takes::<write::Batch>().writes().gives::<many::Written>().fails(&[404])
         }
-        GetRaw(_) => to("Get a value as bytes").reads().gives_media("application/octet-stream", json!({})),
+        GetRaw(_) => to("Get a value as bytes").reads().gives_media("application/octet-stream", bytes()),
         PutRaw(_) => to("Set a value from bytes").takes_bytes().writes().status(201, "Created").status(204, "Replaced"),
         DeleteRaw(_) => to("Delete a key").writes().status(204, "Success"),
         Clear(_) => to("Delete the keys with a prefix").takes::<write::Clear>().writes().gives::<many::Cleared>(),
@@ -194,7 +203,7 @@ pub(super) fn describe(operation: Operation, schemas: &mut Schemas) -> Described
         AdminEntityByAlias => to("Get the API key of an alias").about::<request::Alias>().gives::<account::OneEntity>(),
         AdminStats => to("Get the tenants' statistics").gives::<stats::Stats>(),
         AdminOps => to("Get the node's operations per second").gives::<response::Ops>(),
-        Backup => to("Stream a backup of the Value Store").gives_media("application/zstd", json!({})),
+        Backup => to("Stream a backup of the Value Store").gives_media("application/zstd", bytes()),
         Reload => to("Reload the node's settings and certificates").gives::<operating::Reloaded>(),
         OperatorsCreate => {
             to("Create an operator").takes::<access::CreateOperator>().issues::<access::CreatedOperator>()
@@ -205,9 +214,9 @@ pub(super) fn describe(operation: Operation, schemas: &mut Schemas) -> Described
         ClusterAdd => to("Add a node").takes::<request::ClusterAdd>().changes_cluster(),
         ClusterRemove => to("Remove a node").takes::<request::ClusterRemove>().changes_cluster(),
         ClusterTransfer => to("Transfer the leadership").may_take::<request::ClusterTransfer>().changes_cluster(),
-        Live => to("Check that the process runs").gives_media("text/plain", json!({})),
-        Ready => to("Check that the node serves").gives_media("text/plain", json!({})),
-        Metrics => to("Get the metrics for Prometheus").gives_media("application/openmetrics-text", json!({})),
+        Live => to("Check that the process runs").gives_media("text/plain", text()),
+        Ready => to("Check that the node serves").gives_media("text/plain", text()),
+        Metrics => to("Get the metrics for Prometheus").gives_media("application/openmetrics-text", text()),
         OpenApi => to("Get this description").gives_media("application/json", json!({})),
         ConsoleFile(_) => unreachable!("the console is not part of the API"),
     }

@@ -1,5 +1,8 @@
 //! Adds the rules that handlers check after parsing to the schemas of requests. `crates/server/tests/openapi` compares
-//! them with a running server.
+//! them with a running server, and calls that server through generated clients.
+//!
+//! Generators read a `oneOf` or `anyOf` beside `properties` as a union, and drop the properties. So such rules go into an
+//! `allOf`.
 
 use api::{
     access::GRACE_MS_MAX,
@@ -25,14 +28,14 @@ pub(super) fn restrict(mut schemas: Map<String, Value>) -> Map<String, Value> {
                 refuse_null(property);
             }
             extend(property, range(name, field));
+            // openapi-typescript would require a field that has a default.
+            property.as_object_mut().unwrap().remove("default");
         }
         extend(schema, required(name));
     }
     let (mut setnx, mut legacy) = (schemas["Set"].clone(), schemas["Iterate"].clone());
-    for field in CONDITIONS {
-        (setnx["properties"][field], schemas["CompareAndSwap"]["properties"][field]) = (json!(false), json!(false));
-    }
-    setnx["properties"]["keep_ttl"] = json!(false);
+    forbid(&mut setnx, &[&CONDITIONS[..], &["keep_ttl"]].concat());
+    forbid(&mut schemas["CompareAndSwap"], &CONDITIONS);
     let Value::Object(listed) = &mut legacy["properties"] else { unreachable!("it is a struct") };
     listed.retain(|field, _| ["prefix", "prefix_base64", "after", "after_base64", "offset"].contains(&field.as_str()));
     listed.insert("limit".to_owned(), json!({"type": "integer", "minimum": 0, "maximum": u64::MAX}));
@@ -58,7 +61,7 @@ fn batch_write(schemas: &Map<String, Value>) -> Value {
     ];
     let write = |(op, body): (&str, &str)| {
         let mut write = schemas[body].clone();
-        write["properties"].as_object_mut().unwrap().retain(|_, field| *field != false);
+        write.as_object_mut().unwrap().remove("not");
         write["properties"]["op"] = json!({"const": op});
         if body == "Delete" {
             write["allOf"] = json!([either("key")]);
@@ -68,11 +71,17 @@ fn batch_write(schemas: &Map<String, Value>) -> Value {
         extend(&mut write, json!({"title": op, "required": required, "additionalProperties": false}));
         write.as_object_mut().unwrap().remove("description");
         if op == "check" {
-            extend(&mut write, one_of(&CONDITIONS));
+            write["allOf"].as_array_mut().unwrap().push(one_of(&CONDITIONS));
         }
         write
     };
     json!({"description": "One write of a batch.", "oneOf": bodies.map(write)})
+}
+
+/// Refuses these fields. The schema `false` would say the same, but openapi-python-client cannot parse it.
+fn forbid(schema: &mut Value, names: &[&str]) {
+    schema["properties"].as_object_mut().unwrap().retain(|field, _| !names.contains(&field.as_str()));
+    schema["not"] = json!({"anyOf": one_of(names)["oneOf"]});
 }
 
 fn one_of(names: &[&str]) -> Value {
@@ -91,11 +100,11 @@ fn required(body: &str) -> Value {
         "Bump" => json!({"required": ["value"], "allOf": [either("key")]}),
         "Touch" => json!({"required": ["ttl_ms"], "allOf": [either("key")]}),
         "Batch" => json!({"required": ["writes"]}),
-        "Clear" => either("prefix"),
-        "WhichKey" | "Rotate" | "SetRights" | "Move" => one_of(&["key", "key_uuid"]),
+        "Clear" => json!({"allOf": [either("prefix")]}),
+        "WhichKey" | "Rotate" | "SetRights" | "Move" => json!({"allOf": [one_of(&["key", "key_uuid"])]}),
         "SetExpiry" => json!({"required": ["expires_at"], "allOf": [one_of(&["key", "key_uuid"])]}),
-        "SetLimits" => one_of(&["api_key", "key_uuid"]),
-        "GrantAlias" | "Rights" => json!({"anyOf": [filled("read"), filled("write")]}),
+        "SetLimits" => json!({"allOf": [one_of(&["api_key", "key_uuid"])]}),
+        "GrantAlias" | "Rights" => json!({"allOf": [{"anyOf": [filled("read"), filled("write")]}]}),
         _ => Value::Null,
     }
 }

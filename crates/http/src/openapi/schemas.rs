@@ -37,10 +37,19 @@ impl Schemas {
             fields(&mut schema)
                 .filter(|(name, _)| !required.contains(&json!(name)))
                 .for_each(|(_, it)| refuse_null(it));
+            if name == "Reply" {
+                end_recursion(&mut schema);
+            }
             (name, tidy(schema, ""))
         });
         requests.chain(responses).collect()
     }
+}
+
+/// Leaves the items of a reply's array open. openapi-typescript turns a union that contains itself into a circular type.
+fn end_recursion(reply: &mut Value) {
+    let array = reply["anyOf"].as_array_mut().unwrap().iter_mut().find(|choice| choice["type"] == "array");
+    array.unwrap()["items"] = json!({"description": "Another reply."});
 }
 
 /// Points references into `components`, and drops what only Rust needs.

@@ -1,8 +1,9 @@
-"""Starts a node, and runs schemathesis over openapi.json: `run.py INSID [OPTION...]`.
+"""Starts a node, and checks openapi.json against it: `run.py INSID [OPTION...]`.
 
-1. The public listener's operations run with a tenant's API key.
-2. The private listener's operations run with the root key. They come second, because they may delete that tenant.
-3. Each operation must have succeeded at least once. Otherwise only its errors were compared with the description.
+1. The clients that test.sh has generated make their calls.
+2. The public listener's operations run with a tenant's API key.
+3. The private listener's operations run with the root key. They come later, because they may delete that tenant.
+4. Each operation must have succeeded at least once. Otherwise only its errors were compared with the description.
 """
 
 import contextlib
@@ -99,6 +100,8 @@ def main(insid, *options):
         env |= {"CHECK_PEER_ADDRESS": f"127.0.0.1:{held.getsockname()[1]}", "PYTHONDONTWRITEBYTECODE": "1"}
         tenant, other = (post(urls["private"], root, "/admin/api/create", key_name=it)["key"] for it in ("a", "b"))
         env |= {"CHECK_ALIAS": post(urls["public"], other, "/alias/set")["alias"]}
+        for calls in [sys.executable, "calls.py"], ["node", "calls.js"]:
+            subprocess.run([*calls, urls["public"], urls["private"], root], cwd=HERE / "generated", env=env, check=True)
         keys = {"public": tenant, "private": root}
         results = [
             check(listener, urls[listener], Path(name), env | {"CHECK_API_KEY": key}, options)
