@@ -6,8 +6,9 @@ import { InsiDBError, type ErrorDetails } from "./error.js";
 const NO_EFFECT = ["no_leader", "no_quorum", "overloaded", "disk_full", "memory_full", "upgrade_unfinished"];
 const TRANSIENT_STATUSES = [307, 408, 429, 502, 503, 504];
 /** Node's codes for failures before the first byte of a request. A browser does not tell why a request failed. */
-const NEVER_SENT =
-  /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|^UNABLE_TO_VERIFY/;
+const NEVER_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$/;
+/** Node's codes for a certificate that it does not accept. The request was not sent either. */
+const UNTRUSTED = /CERT|^UNABLE_TO_|^(INVALID_CA|INVALID_PURPOSE|PATH_LENGTH_EXCEEDED|HOSTNAME_MISMATCH)$/;
 
 /** The error for a write that may or may not have been applied. */
 export function outcomeUnknown(reason: string, details: ErrorDetails): InsiDBError {
@@ -28,12 +29,15 @@ export function broken(node: string, thrown: unknown, isWrite = false): InsiDBEr
   while (cause instanceof Error && cause.cause instanceof Error) cause = cause.cause;
   const { code = "", syscall, message = "" } = (cause ?? {}) as { code?: string; syscall?: string; message?: string };
   const reason = `No answer from ${node}: ${message.trim() || code}`;
-  if (isWrite && syscall !== "connect" && !NEVER_SENT.test(code)) return outcomeUnknown(reason, { cause });
-  const advice = "document" in globalThis ? "its cors_origins lists this page" : "the URL is right";
-  return new InsiDBError("unreachable", `${reason}. Check that the node runs and that ${advice}`, {
-    isRetrySafe: true,
-    cause,
-  });
+  const isUntrusted = UNTRUSTED.test(code);
+  if (isWrite && syscall !== "connect" && !isUntrusted && !NEVER_SENT.test(code))
+    return outcomeUnknown(reason, { cause });
+  const advice = isUntrusted
+    ? "the URL's host matches the node's certificate, and that NODE_EXTRA_CA_CERTS has its issuer"
+    : "document" in globalThis
+      ? "the node runs, that the browser trusts its certificate, and that its cors_origins lists this page"
+      : "the node runs and that the URL is right";
+  return new InsiDBError("unreachable", `${reason}. Check that ${advice}`, { isRetrySafe: true, cause });
 }
 
 /** The error for a response that is not a success. */

@@ -8,6 +8,7 @@
 import { checkAtLeast, checkOptions, invalid, toJson } from "./arguments.js";
 import { InsiDBError } from "./error.js";
 import { broken, parseObject, refused, unexpected } from "./failure.js";
+import { Failures, Referral } from "./failures.js";
 import { pauseMs } from "./retry.js";
 import { schedule, sleep } from "./time.js";
 
@@ -90,6 +91,7 @@ export class Transport {
     const first = this.preferred;
     let unknown: InsiDBError | undefined;
     let inRound: InsiDBError | undefined;
+    const failures = new Failures();
     for (let tried = 1; ; tried++) {
       const index = (first + tried - 1) % this.nodes.length;
       try {
@@ -99,15 +101,16 @@ export class Transport {
       } catch (thrown) {
         if (!(thrown instanceof InsiDBError)) throw thrown;
         if (thrown.status !== undefined && thrown.status >= 400 && thrown.status < 500) this.preferred = index;
+        failures.record(this.node(index), thrown);
         if (thrown.code === "outcome_unknown") unknown ??= thrown;
         if (unknown && call.hasCommands) throw unknown;
         // Within a round, prefer one node's refusal to another's silence, because it has a reason and a time to wait.
         const error: InsiDBError = thrown.code === "unreachable" ? (inRound ?? thrown) : thrown;
         const pause = pauseMs(error, tried, this.nodes.length, this.triesMax);
-        if (pause === null) throw unknown ?? error;
+        if (pause === null) throw unknown ?? failures.explain(error);
         inRound = pause === 0 ? error : undefined;
         await sleep(pause, call.signal);
-        if (call.signal?.aborted) throw unknown ?? error;
+        if (call.signal?.aborted) throw unknown ?? failures.explain(error);
       }
     }
   }
@@ -127,10 +130,8 @@ export class Transport {
         const response = await fetch(url, { ...request, headers, redirect: "manual" });
         if (response.ok) return response;
         const error = refused(node, response, await response.text(), isWrite);
-        if (error.code === "moved" && this.#knowsTarget(response)) {
-          // The tenant's new cluster is among the nodes, so this one is skipped like a node that is down.
-          throw new InsiDBError("unreachable", `${node}: ${error.message}`, { isRetrySafe: true, cause: error });
-        }
+        const targets = error.code === "moved" ? this.#knownTargets(response) : [];
+        if (targets.length > 0) throw new Referral(node, targets, error);
         const location =
           error.code === "leader_elsewhere" && redirects < REDIRECTS_MAX && response.headers.get("location");
         const leader = location && new URL(location, url);
@@ -142,10 +143,10 @@ export class Transport {
     }
   }
 
-  /** Whether the client was given one of the URLs that a tenant has moved to. The API key goes to no other. */
-  #knowsTarget({ headers }: Response): boolean {
+  /** The nodes that a tenant has moved to, as far as the client was given their URLs. The API key goes to no other. */
+  #knownTargets({ headers }: Response): string[] {
     const targets = (headers.get("x-insidb-moved-to") ?? "").split(",").map((url) => parseUrl(url)?.origin);
-    return this.nodes.some((node) => targets.includes(new URL(node).origin));
+    return this.nodes.filter((node) => targets.includes(new URL(node).origin));
   }
 
   async #try<T>(

@@ -7,6 +7,7 @@
 import { checkAtLeast, checkOptions, checkText, invalid } from "./arguments.js";
 import { InsiDBError } from "./error.js";
 import { broken, parseObject, unexpected } from "./failure.js";
+import { Failures } from "./failures.js";
 import { frames, type Frame } from "./frames.js";
 import { backoffMs, pauseMs } from "./retry.js";
 import { onAbort, sleep } from "./time.js";
@@ -119,6 +120,7 @@ export class Watch implements AsyncIterableIterator<WatchEvent> {
     const nodes = this.#transport.nodes.length;
     let isOpen = false;
     let failures = 0;
+    const whileOpening = new Failures();
     try {
       for (let index = this.#transport.preferred; !signal.aborted; index++) {
         const node = this.#transport.node(index);
@@ -141,7 +143,10 @@ export class Watch implements AsyncIterableIterator<WatchEvent> {
         }
         failures = performance.now() - firstEventAt >= STEADY_AFTER_MS ? 1 : failures + 1;
         if (error && !isOpen) {
-          await sleep(this.#openingPauseMs(error, failures), signal);
+          whileOpening.record(node, error);
+          const pause = this.#openingPauseMs(error, failures);
+          if (pause === null) throw whileOpening.explain(error);
+          await sleep(pause, signal);
           continue;
         }
         if (error && isFinal(error)) throw error;
@@ -154,13 +159,11 @@ export class Watch implements AsyncIterableIterator<WatchEvent> {
     }
   }
 
-  /** The pause before the next try to open the watch. Throws `error` to give up. */
-  #openingPauseMs(error: InsiDBError, tried: number): number {
+  /** The pause before the next try to open the watch. Null means to give up. */
+  #openingPauseMs(error: InsiDBError, tried: number): number | null {
     const { nodes, triesMax } = this.#transport;
     if (error.code === "too_many_watches" && tried < nodes.length) return 0;
-    const pause = pauseMs(error, tried, nodes.length, triesMax);
-    if (pause === null) throw error;
-    return pause;
+    return pauseMs(error, tried, nodes.length, triesMax);
   }
 
   /** Yields the complete events of one connection. Returns at a reset. */

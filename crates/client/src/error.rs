@@ -18,9 +18,9 @@ pub enum Error {
     /// The client could not connect to any node. Nothing was sent.
     #[error("cannot reach {node}: {reason}")]
     Unreachable {
-        /// The node that was tried last.
+        /// The node that was tried last. After the tenant has moved, it is a node of the new cluster.
         node: String,
-        /// The error of the operating system or the TLS library.
+        /// The error of the operating system or the TLS library, followed by those of the other nodes.
         reason: String,
     },
     /// A read was sent, but no complete answer arrived. It is safe to retry.

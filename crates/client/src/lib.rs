@@ -37,6 +37,7 @@ mod commands;
 mod cursor;
 mod entry;
 mod error;
+mod failures;
 mod lock;
 mod mirror;
 mod once;

@@ -11,6 +11,7 @@ use reqwest::{StatusCode, Url};
 
 use crate::call::{Call, Effect, Listener};
 use crate::error::{ConfigError, Error};
+use crate::failures::{Failures, referral};
 use crate::once::Once;
 use crate::refusal::Refusal;
 use crate::retry::{Policy, RateLimitWait};
@@ -38,6 +39,11 @@ impl Nodes {
 
     pub(crate) fn url(&self, index: usize) -> &Url {
         &self.urls[index]
+    }
+
+    /// The name of a node in messages.
+    pub(crate) fn name(&self, index: usize) -> String {
+        node(&self.urls[index])
     }
 
     /// The index of the node that answered last.
@@ -95,6 +101,7 @@ impl Transport {
         let mut round: Option<Error> = None;
         let mut waited = Duration::ZERO;
         let mut unknown: Option<Error> = None;
+        let mut failures = Failures::default();
         loop {
             let index = (first + tried as usize) % nodes.urls.len();
             tried += 1;
@@ -115,6 +122,7 @@ impl Transport {
                 }
                 Err(error) => error,
             };
+            failures.record(nodes.name(index), &error);
             let wait = self.rate_limit_wait.as_ref().filter(|_| !call.is_probe);
             if let Some(pause) = wait.and_then(|wait| wait.pause(waited, &error)) {
                 tokio::time::sleep(pause).await;
@@ -139,7 +147,7 @@ impl Transport {
                     // A zero pause means that the same round continues.
                     round = pause.is_zero().then_some(error);
                 }
-                Some(_) | None => return Err(unknown.unwrap_or(error)),
+                Some(_) | None => return Err(unknown.unwrap_or_else(|| failures.explain(error))),
             }
         }
     }
@@ -164,14 +172,17 @@ impl Transport {
 
     /// Starts a read with a streamed answer, at the first node that is reachable. The usual timeout does not apply.
     pub(crate) async fn open(&self, call: &Call, nodes: &Nodes) -> Result<reqwest::Response, Error> {
-        let mut unreachable = None;
+        let (mut unreachable, mut failures) = (None, Failures::default());
         for url in nodes.urls.iter().map(|base| call.url(base)) {
             match self.open_at(call, &url).await {
-                Err(error @ Error::Unreachable { .. }) => unreachable = Some(error),
+                Err(error @ Error::Unreachable { .. }) => {
+                    failures.record(node(&url), &error);
+                    unreachable = Some(error);
+                }
                 opened => return opened,
             }
         }
-        Err(unreachable.unwrap_or_else(|| ConfigError::NoAdminUrl.into()))
+        Err(unreachable.map_or_else(|| ConfigError::NoAdminUrl.into(), |error| failures.explain(error)))
     }
 
     /// One try of [`Transport::open`].
@@ -211,10 +222,10 @@ impl Transport {
         request
     }
 
-    /// Whether the client was given one of the URLs that a tenant has moved to. The API key goes to no other.
-    fn knows_target(&self, headers: &HeaderMap) -> bool {
+    /// The nodes that a tenant has moved to, as far as the client was given their URLs. The API key goes to no other.
+    fn known_targets(&self, headers: &HeaderMap) -> Vec<String> {
         let urls = headers.get(api::header::MOVED_TO).and_then(|urls| urls.to_str().ok()).unwrap_or_default();
-        urls.split(',').filter_map(|url| url.parse().ok()).any(|url| self.public.at(&url).is_some())
+        urls.split(',').filter_map(|url| Some(self.public.name(self.public.at(&url.parse().ok()?)?))).collect()
     }
 
     /// Reads the whole response, and returns an error if it is a refusal.
@@ -241,9 +252,10 @@ impl Transport {
         if status.is_success() {
             return Ok(Success { headers: response.headers().clone(), body, node, status: status.as_u16() });
         }
-        if status == StatusCode::MISDIRECTED_REQUEST && self.knows_target(response.headers()) {
-            // The tenant's new cluster is among the nodes, so this one is skipped like a node that is down.
-            return Err(Error::Unreachable { node, reason: "the API key has moved to another cluster".to_owned() });
+        if status == StatusCode::MISDIRECTED_REQUEST
+            && let targets @ [_, ..] = self.known_targets(response.headers()).as_slice()
+        {
+            return Err(referral(node, targets));
         }
         if status.is_client_error() || status.is_server_error() {
             refused.clone_from(response.headers());

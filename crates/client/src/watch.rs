@@ -23,6 +23,7 @@ pub use self::event::{Change, ChangeKind, WatchEvent};
 use crate::call::{Call, Effect, Listener};
 use crate::client::Client;
 use crate::error::{ConfigError, Error};
+use crate::failures::Failures;
 use crate::store::{Keyspace, Store};
 
 /// A connection that lasts this long ends the back-off. A node that drops every stream at once does not.
@@ -208,7 +209,7 @@ impl Watch {
         let client = self.client.clone();
         let transport = client.transport();
         let nodes = transport.public.count();
-        let (mut tried, mut waited) = (0, Duration::ZERO);
+        let (mut tried, mut waited, mut failures) = (0, Duration::ZERO, Failures::default());
         loop {
             let error = match self.read().await {
                 Ok(event) => {
@@ -217,6 +218,7 @@ impl Watch {
                 }
                 Err(error) => error,
             };
+            failures.record(transport.public.name(self.node), &error);
             self.disconnect(Some(&error));
             let rate_limit_wait = transport.rate_limit_wait.as_ref().filter(|_| !is_too_many(&error));
             let pause = if let Some(pause) = rate_limit_wait.and_then(|wait| wait.pause(waited, &error)) {
@@ -226,7 +228,7 @@ impl Watch {
                 tried += 1;
                 let is_worth_another_node = lacks_route(&error) || is_too_many(&error);
                 let pause = (is_worth_another_node && (tried as usize) < nodes).then_some(Duration::ZERO);
-                pause.or_else(|| transport.policy.pause(tried, nodes, &error)).ok_or(error)?
+                pause.or_else(|| transport.policy.pause(tried, nodes, &error)).ok_or_else(|| failures.explain(error))?
             };
             self.connect_at = Instant::now() + pause;
         }
