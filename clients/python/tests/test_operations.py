@@ -1,4 +1,6 @@
+import enum
 import pickle
+from typing import Any
 
 import pytest
 from servers import wait_for
@@ -162,3 +164,20 @@ def test_refusals_say_whether_a_retry_is_safe(connect, node, fails):
     error = fails("rate_limited", lambda: [slow.values.get("a") for _ in range(200)])
     assert error.is_retry_safe
     assert error.retry_after_ms >= 1000
+
+
+def test_a_member_of_an_enum_is_sent_as_its_value(db: Any) -> None:
+    red = enum.Enum("Color", {"RED": "red"}, type=str).RED
+    two = enum.Enum("Size", {"TWO": 2}, type=int).TWO
+    half = enum.Enum("Share", {"HALF": 0.5}, type=float).HALF
+    with db.values.mirror(red) as mirror:
+        view = mirror.view()
+        db.values.set(red, red)
+        assert mirror.changed(view, timeout_ms=60_000)["red"].value == "red"
+    commands = [["GET", red], ["RPUSH", "list", red, two, half], ["LRANGE", "list", 0, -1]]
+    assert db.values.pipeline(commands) == ["red", 3, ["red", "2", "0.5"]]
+    assert db.values.bump("n", two) == 2
+    assert db.values.batch(Batch().bump("n", two))[0].sum == 4
+    assert list(db.values.keys(red)) == ["red"]
+    assert len(db.stats(two)["minutes"]) == 2
+    db.values.watch(after=two).close()

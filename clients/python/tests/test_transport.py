@@ -1,6 +1,11 @@
+import socket
+from typing import Any
+
 import httpx
 import pytest
 from servers import Cluster, forward, stand_in
+
+from insidb._proxy import is_loopback
 
 
 @pytest.mark.parametrize("urls", ["", [], "127.0.0.1:8080", "ftp://127.0.0.1", "http://a:b@127.0.0.1", "http://[::"])
@@ -91,3 +96,49 @@ def test_a_moved_tenant_is_followed_only_to_a_url_that_the_client_was_given(conn
         fails("moved", connect(source, key).values.bump, "n")
         assert connect([source, node.urls[0]], key).values.bump("n") == 1
         connect([source, node.urls[0]], key).values.watch().close()
+
+
+def test_an_error_names_the_cause_and_the_cluster_that_failed(
+    connect: Any, tls_node: Cluster, dead_url: str, fails: Any
+) -> None:
+    new = tls_node.urls[0]
+    moved = {"json": {"code": "moved", "detail": "Moved"}, "headers": {"X-InsiDB-Moved-To": new}}
+    with stand_in(lambda _: httpx.Response(421, **moved)) as old:
+        for urls in [new, dead_url], [new, dead_url, old], [old, new, dead_url]:
+            values = connect(urls, "key", tries_max=1).values
+            for error in fails("unreachable", values.get, "a"), fails("unreachable", values.watch):
+                assert f"Cannot reach {new}: [SSL: CERTIFICATE_VERIFY_FAILED]" in error.message
+                assert "ca_file" in error.message
+                assert (f"Cannot reach {dead_url}: Connection refused" in error.message) == (old not in urls)
+                assert error.message.endswith(f"moved there from {old}") == (old in urls)
+                assert error.__cause__
+
+
+def test_a_proxy_is_used_only_for_other_machines_and_unless_it_is_switched_off(
+    connect: Any, node: Cluster, key: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    local = node.urls[0]
+    remote, resolve = local.replace("127.0.0.1", "db.test"), socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *rest, **options: resolve("127.0.0.1", *rest, **options))
+    proxied: list[str] = []
+
+    def relay(request: httpx.Request) -> httpx.Response:
+        proxied.append(request.url.host)
+        return forward(request, local)
+
+    with stand_in(relay) as proxy, stand_in(lambda _: None) as broken:
+        monkeypatch.setenv("http_proxy", proxy)
+        for name in "no_proxy", "NO_PROXY":
+            monkeypatch.delenv(name, raising=False)
+        connect(local, key).ping()
+        connect([broken, local, remote], key).ping()
+        connect(remote, key, use_proxy=False).ping()
+        assert proxied == []
+        connect(remote, key).ping()
+        assert proxied == ["db.test"]
+
+
+def test_every_spelling_of_loopback_is_known() -> None:
+    local = ["127.0.0.1", "127.8.9.1", "127.1", "0.0.0.0", "[::1]", "[::ffff:127.0.0.1]", "LOCALHOST.", "a.localhost"]
+    hosts = [*local, "10.0.0.1", "[2001:db8::1]", "localhost.example", "127.0.0.1.example"]
+    assert [host for host in hosts if is_loopback(httpx.URL(f"http://{host}:8080"))] == local

@@ -7,6 +7,7 @@ import json
 from collections import deque
 
 from ._data import Change, ChangeKind, Event, read_change
+from ._text import text_of
 
 _KINDS: dict[bytes, ChangeKind] = {b"set": "set", b"touch": "touch", b"delete": "delete"}
 
@@ -32,7 +33,7 @@ class Assembly:
     def start(self) -> dict[str, str]:
         """The URL parameters with which the next connection begins."""
         if self.revision is not None:
-            return {"after": str(self.revision)}
+            return {"after": text_of(self.revision)}
         return {"snapshot": "true"} if self._has_snapshot else {}
 
     def feed(self, chunk: bytes) -> bool:

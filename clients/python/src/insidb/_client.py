@@ -7,6 +7,7 @@ from typing import Any, ClassVar, Self, cast
 from ._account import Limits, Ping, Stats
 from ._runtime import Asyncio, Runtime
 from ._store import AsyncStore, AsyncValueStore
+from ._text import text_of
 from ._transport import Call, Transport
 
 
@@ -23,8 +24,9 @@ class AsyncInsiDB:
         ca_file: str | os.PathLike[str] | None = None,
         timeout_ms: int = 15_000,
         tries_max: int = 4,
+        use_proxy: bool = True,
     ) -> None:
-        self._transport = Transport(type(self)._runtime, urls, api_key, ca_file, timeout_ms, tries_max)
+        self._transport = Transport(type(self)._runtime, urls, api_key, ca_file, timeout_ms, tries_max, use_proxy)
         self.values = AsyncValueStore(self._transport, "/vs")
         self.cache = AsyncStore(self._transport, "/cache")
 
@@ -38,7 +40,7 @@ class AsyncInsiDB:
 
     async def stats(self, minutes: int = 60) -> Stats:
         """The API key's requests, refusals and latency in the last 1 to 60 minutes."""
-        return cast(Stats, await self._get("/stats", minutes=str(minutes)))
+        return cast(Stats, await self._get("/stats", minutes=text_of(minutes)))
 
     async def close(self) -> None:
         """Ends all connections, watches and mirrors. Locks that are still held expire."""

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, TypeAlias
 
 from ._error import InsiDBError
+from ._text import text_of
 
 Command: TypeAlias = Sequence[str | bytes | int | float]
 Reply: TypeAlias = "str | bytes | int | InsiDBError | list[Reply] | None"
@@ -15,7 +16,7 @@ def encode_commands(commands: Iterable[Command]) -> list[Any]:
         if isinstance(argument, bytes):
             return {"base64": base64.b64encode(argument).decode()}
         if isinstance(argument, str | int | float) and not isinstance(argument, bool):
-            return str(argument)
+            return text_of(argument)
         raise TypeError("An argument of a command must be str, bytes, int or float")
 
     listed = list(commands)

@@ -1,5 +1,9 @@
 """The client's one error, and whether an error response proves that a write was not applied."""
 
+import os
+import ssl
+from collections.abc import Sequence
+
 import httpx
 
 # With any other code, a 5xx response leaves the outcome of a write unknown.
@@ -12,6 +16,9 @@ class InsiDBError(Exception):
     `is_retry_safe` says that the same call may succeed later, and cannot apply a write twice.
     `status` and `headers` are those of the response, if there was one.
     """
+
+    # The nodes that the tenant has moved to, if this error is a referral.
+    _targets: Sequence[str] = ()
 
     def __init__(
         self,
@@ -70,13 +77,29 @@ def refused(response: httpx.Response, *, is_write: bool) -> InsiDBError:
 
 def broken(url: httpx.URL, cause: Exception, *, is_write: bool) -> InsiDBError:
     """The error for a connection that failed. Once it was established, a write may have been applied."""
-    node, reason = node_name(url), str(cause) or type(cause).__name__
+    node, reason = node_name(url), _reason(cause)
     if isinstance(cause, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError):
         return InsiDBError("unreachable", f"Cannot reach {node}: {reason}", is_retry_safe=True)
     if is_write:
         message = f"No answer from {node}: {reason}. The write may have been applied, so read before you repeat it"
         return InsiDBError("outcome_unknown", message)
     return InsiDBError("interrupted", f"No answer from {node}: {reason}", is_retry_safe=True)
+
+
+def _reason(error: BaseException) -> str:
+    """The cause that the operating system or the TLS library gave. With asyncio, httpx's own message lacks it."""
+    cause: BaseException | None = error
+    while cause:
+        if isinstance(cause, ssl.SSLCertVerificationError):
+            return f"{cause}. Check that the URL's host matches the node's certificate, and that ca_file has its issuer"
+        if isinstance(cause, ConnectionError) and cause.errno:
+            return os.strerror(cause.errno)
+        if isinstance(cause, OSError) and cause.errno and not isinstance(cause, ssl.SSLWantReadError):
+            return str(cause)
+        # httpcore raises some errors `from None`, and keeps their cause as the argument.
+        inner = cause.exceptions if isinstance(cause, BaseExceptionGroup) else (cause.__cause__, *cause.args)
+        cause = next((it for it in inner if isinstance(it, BaseException)), None)
+    return str(error) or type(error).__name__
 
 
 def unreadable(response: httpx.Response, *, is_write: bool) -> InsiDBError:

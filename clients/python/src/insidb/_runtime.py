@@ -10,6 +10,8 @@ from typing import Any, Protocol, TypeVar
 
 import httpx
 
+from ._proxy import is_loopback
+
 T = TypeVar("T")
 
 
@@ -57,12 +59,14 @@ class _AsyncioSignal(asyncio.Event):
 class Asyncio:
     """The runtime of `AsyncInsiDB`."""
 
-    def __init__(self, **pool: Any) -> None:
-        self._http = httpx.AsyncClient(**pool)
+    def __init__(self, use_proxy: bool, **pool: Any) -> None:
+        self._direct = httpx.AsyncClient(trust_env=False, **pool)
+        self._remote = httpx.AsyncClient(**pool) if use_proxy else self._direct
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def send(self, request: httpx.Request, *, is_stream: bool) -> httpx.Response:
-        response = await self._http.send(request, stream=is_stream)
+        http = self._direct if is_loopback(request.url) else self._remote
+        response = await http.send(request, stream=is_stream)
         if not response.is_success:
             await response.aread()
         return response
@@ -91,7 +95,8 @@ class Asyncio:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await self._http.aclose()
+        await self._direct.aclose()
+        await self._remote.aclose()
 
 
 class _ThreadSignal(threading.Event):
@@ -102,11 +107,13 @@ class _ThreadSignal(threading.Event):
 class Threads:
     """The runtime of `InsiDB`. Its coroutines block and never suspend."""
 
-    def __init__(self, **pool: Any) -> None:
-        self._http = httpx.Client(**pool)
+    def __init__(self, use_proxy: bool, **pool: Any) -> None:
+        self._direct = httpx.Client(trust_env=False, **pool)
+        self._remote = httpx.Client(**pool) if use_proxy else self._direct
 
     async def send(self, request: httpx.Request, *, is_stream: bool) -> httpx.Response:
-        response = self._http.send(request, stream=is_stream)
+        http = self._direct if is_loopback(request.url) else self._remote
+        response = http.send(request, stream=is_stream)
         if not response.is_success:
             response.read()
         return response
@@ -136,7 +143,8 @@ class Threads:
         threading.Thread(target=finish, args=(work,), name="insidb", daemon=True).start()
 
     async def close(self) -> None:
-        self._http.close()
+        self._direct.close()
+        self._remote.close()
 
 
 def finish(work: Awaitable[T]) -> T:

@@ -11,6 +11,7 @@ from ._error import InsiDBError
 from ._lock import AsyncLock, acquire
 from ._mirror import AsyncMirror
 from ._opening import opening
+from ._text import text_of
 from ._transport import Call, Transport
 from ._watch import AsyncWatch
 from ._writes import Batch, Value, body, revision
@@ -227,7 +228,7 @@ class AsyncValueStore(AsyncStore):
         idempotency_key: str | None = None,
     ) -> int:
         """Adds to the key's integer, and returns the sum, which is at least 0. `ttl_ms` applies only to a new key."""
-        fields = body(key, {"value": str(amount)}, ttl_ms=ttl_ms, if_revision=if_revision, if_value=if_value)
+        fields = body(key, {"value": text_of(amount)}, ttl_ms=ttl_ms, if_revision=if_revision, if_value=if_value)
         return await self._transport.write(
             "POST", "/vs/bump", fields, lambda response: int(response.json()["data"]), idempotency_key=idempotency_key
         )

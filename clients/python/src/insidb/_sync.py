@@ -146,7 +146,8 @@ class InsiDB(_Context[AsyncInsiDB]):
     `urls` are the public listeners of the nodes, as a list or separated by commas. `urls` and `api_key` default to
     the environment variables `INSIDB_URL` and `INSIDB_API_KEY`. With `ca_file`, the client trusts only the
     certificates in that PEM file. `timeout_ms` is the longest silence of a node in one try, and `tries_max` is the
-    number of rounds over unavailable nodes.
+    number of rounds over unavailable nodes. With `use_proxy=False`, the client ignores the environment's proxy
+    settings. It never uses a proxy for a loopback address.
     """
 
     ping = _blocking(AsyncInsiDB.ping)
@@ -162,7 +163,10 @@ class InsiDB(_Context[AsyncInsiDB]):
         ca_file: str | os.PathLike[str] | None = None,
         timeout_ms: int = 15_000,
         tries_max: int = 4,
+        use_proxy: bool = True,
     ) -> None:
-        super().__init__(_OnThreads(urls, api_key, ca_file=ca_file, timeout_ms=timeout_ms, tries_max=tries_max))
+        super().__init__(
+            _OnThreads(urls, api_key, ca_file=ca_file, timeout_ms=timeout_ms, tries_max=tries_max, use_proxy=use_proxy)
+        )
         self.values = ValueStore(self._core.values)
         self.cache = Store(self._core.cache)

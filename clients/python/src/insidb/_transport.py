@@ -13,6 +13,8 @@ import httpx
 
 from . import _retry
 from ._error import InsiDBError, broken, node_name, refused, unreadable
+from ._failures import Failures, referral
+from ._proxy import is_loopback
 from ._runtime import Runtime
 
 T = TypeVar("T")
@@ -59,6 +61,7 @@ class Transport:
         ca_file: str | os.PathLike[str] | None,
         timeout_ms: int,
         tries_max: int,
+        use_proxy: bool,
     ) -> None:
         if timeout_ms <= 0 or tries_max <= 0:
             raise ValueError("timeout_ms and tries_max must be above 0")
@@ -74,7 +77,13 @@ class Transport:
         self._has_write_level = False
         # Each watch holds a connection, so a bounded pool would let watches starve the renewal of a lock.
         limits = httpx.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=10)
-        self.runtime = runtime(verify=ssl.create_default_context(cafile=ca_file), limits=limits)
+        # A client of loopback nodes does not even read the proxy settings, which may be ones that httpx refuses.
+        use_proxy = use_proxy and not all(is_loopback(httpx.URL(url)) for url in self.urls)
+        self.runtime = runtime(use_proxy, verify=ssl.create_default_context(cafile=ca_file), limits=limits)
+
+    def name(self, node: int) -> str:
+        """Names a node in a message."""
+        return node_name(httpx.URL(self.urls[node]))
 
     async def call(self, call: Call, parse: Callable[[httpx.Response], T]) -> T:
         """Sends `call` until a node answers it or refuses it for good, or the tries are used up."""
@@ -108,13 +117,15 @@ class Transport:
         return await self.call(Call(method, path, body, idempotency_key=key, timeout_seconds=timeout_seconds), parse)
 
     async def _send(self, call: Call) -> httpx.Response:
-        first, tried = self.preferred, 0
+        first, tried, failures = self.preferred, 0, Failures()
         unknown: InsiDBError | None = None
         said: InsiDBError | None = None
         while True:
+            node = (first + tried) % len(self.urls)
             try:
-                return await self.send_to((first + tried) % len(self.urls), call)
+                return await self.send_to(node, call)
             except InsiDBError as failure:
+                failures.record(self.name(node), failure)
                 # A node's response in this round says more than another node's silence, and has a time to wait.
                 error = said if said and failure.code == "unreachable" else failure
             tried += 1
@@ -123,7 +134,7 @@ class Transport:
             pause = _retry.pause(error, tried, len(self.urls), self.tries_max)
             if pause is None or (unknown and call.has_commands):
                 # If a retry is refused, the earlier try may still be applied.
-                raise unknown or error
+                raise unknown or failures.explain(error)
             said = None if pause else error
             await self.runtime.sleep(pause)
 
@@ -139,9 +150,8 @@ class Transport:
             if response.status_code != 307 or not leader or leader.url.scheme not in (url.scheme, "https"):
                 break
             url = leader.url
-        if response.status_code == 421 and self._knows_target(response):
-            # The tenant's new cluster is among the nodes, so this one is skipped like a node that is down.
-            raise InsiDBError("unreachable", refused(response, is_write=False).message, is_retry_safe=True)
+        if response.status_code == 421 and (targets := self._known_targets(response)):
+            raise referral(node_name(url), targets)
         if response.status_code < 500:
             answered = (index for index, base in enumerate(self.urls) if str(url).startswith(base))
             self.preferred = next(answered, node)
@@ -149,13 +159,13 @@ class Transport:
             raise refused(response, is_write=call.is_write)
         return response
 
-    def _knows_target(self, response: httpx.Response) -> bool:
-        """Whether the client was given one of the URLs that a tenant has moved to. The API key goes to no other."""
+    def _known_targets(self, response: httpx.Response) -> list[str]:
+        """The nodes that a tenant has moved to, as far as the client was given them. The API key goes to no other."""
         try:
             targets = {node_name(httpx.URL(url)) for url in response.headers.get("X-InsiDB-Moved-To", "").split(",")}
         except httpx.InvalidURL:
-            return False
-        return any(node_name(httpx.URL(url)) in targets for url in self.urls)
+            return []
+        return [name for name in map(self.name, range(len(self.urls))) if name in targets]
 
     async def _exchange(self, url: httpx.URL, call: Call) -> httpx.Response:
         if self._is_closed:

@@ -11,6 +11,8 @@ from . import _retry
 from ._assembly import Assembly
 from ._data import Event
 from ._error import InsiDBError, broken, unreadable
+from ._failures import Failures
+from ._text import text_of
 from ._transport import Call, Transport
 
 # A node sends `alive` every 10 s.
@@ -40,7 +42,11 @@ class AsyncWatch:
             raise TypeError(f"prefix must be str, not {type(prefix).__name__}")
         self._transport = transport
         self._path = f"{path}/watch"
-        self._query = {"prefix": prefix, "exact": str(bool(exact)).lower(), "values": str(bool(values)).lower()}
+        self._query = {
+            "prefix": text_of(prefix),
+            "exact": str(bool(exact)).lower(),
+            "values": str(bool(values)).lower(),
+        }
         self._assembly = Assembly(snapshot, after)
         self._connection: _Connection | None = None
         self._node = transport.preferred
@@ -82,15 +88,17 @@ class AsyncWatch:
 
     async def _open(self) -> Self:
         """Reads up to the first event, which fixes the starting point. Gives up like any other read."""
-        tried, nodes = 0, len(self._transport.urls)
+        tried, nodes, failures = 0, len(self._transport.urls), Failures()
         while True:
             try:
                 await self._fill()
             except InsiDBError as error:
                 tried += 1
+                failures.record(self._transport.name(self._node), error)
                 pause = _retry.pause(error, tried, nodes, self._transport.tries_max)
                 if pause is None:
-                    raise
+                    explained = failures.explain(error)
+                    raise explained from explained.__cause__
                 self._node, self._connect_at = (self._node + 1) % nodes, time.monotonic() + pause
             else:
                 if self._closed.is_set():

@@ -5,6 +5,8 @@ from typing import Any, Self
 
 import httpx
 
+from ._text import text_of
+
 Value = str | bytes
 
 
@@ -59,7 +61,7 @@ class Batch:
         if_revision: int | None = None,
         if_value: Value | None = None,
     ) -> Self:
-        fields = body(key, {"value": str(amount)}, ttl_ms=ttl_ms, if_revision=if_revision, if_value=if_value)
+        fields = body(key, {"value": text_of(amount)}, ttl_ms=ttl_ms, if_revision=if_revision, if_value=if_value)
         return self._add("bump", fields)
 
     def touch(
