@@ -6,8 +6,6 @@ mkdir -p -- "$1"
 out=$(CDPATH='' cd -- "$1" && pwd)
 cd "$(dirname "$0")"
 
-[ -x node_modules/.bin/tsc ] || npm ci --include=dev --no-audit --no-fund --loglevel=error >&2
-npm run --silent build >&2
-cp ../../LICENSE .
-archive=$(npm pack --silent --ignore-scripts --pack-destination "$out")
+rm -rf dist
+archive=$(npm pack --silent --pack-destination "$out")
 echo "$out/$archive"

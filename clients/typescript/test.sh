@@ -8,7 +8,7 @@ for name in INSID INSIC; do
 done
 cd "$(dirname "$0")"
 
-npm ci --include=dev --no-audit --no-fund --loglevel=error
+npm ci --include=dev --no-audit --no-fund --loglevel=error --ignore-scripts
 npm run --silent build
 rm -rf build
 node_modules/.bin/tsc --project test
