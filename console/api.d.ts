@@ -23,6 +23,7 @@ interface Entity {
   aliases: string[];
   expires_at: string | null;
   usage: Limits;
+  move_state?: "leaving" | "frozen" | "moved" | "arriving";
 }
 
 type CollectionType = "hash" | "set" | "zset" | "list";

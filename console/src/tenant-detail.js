@@ -19,7 +19,7 @@ import {
   WHEN_FULL,
 } from "./tenant-dialogs.js";
 import { chart, peak, reasons, usageTiles } from "./usage.js";
-import { badge, button, empty, facts, loading, pageHead } from "./widgets.js";
+import { badge, button, empty, facts, loading, notice, pageHead } from "./widgets.js";
 
 const REFRESH_MS = 5000;
 
@@ -36,8 +36,21 @@ const ADVICE = {
   unavailable: "The cluster had no leader or no quorum. See the Cluster screen.",
 };
 
-/** @param {Entity} entity */
-export const statusBadge = (entity) => isExpired(entity) && badge(isRevoked(entity) ? "Revoked" : "Expired", "error");
+const MOVES = {
+  leaving: "This tenant is being copied to another cluster, and is still served here.",
+  frozen: "A move has paused this tenant. If the pause lasts, run “insic keys move” again.",
+  moved: "This tenant has moved to another cluster. This is its old copy, and changes here do not reach the tenant.",
+  arriving: "This tenant is being copied from another cluster, and is not served here yet.",
+};
+
+/**
+ * The badges of a tenant that is not simply active.
+ * @param {Entity} entity
+ */
+export function statusBadge(entity) {
+  const expiry = isExpired(entity) && badge(isRevoked(entity) ? "Revoked" : "Expired", "error");
+  return entity.move_state ? span("", badge(words(entity.move_state), "warning"), " ", expiry) : expiry;
+}
 
 /** @type {(session: Session, id: string, signal: AbortSignal) => HTMLElement} */
 export function tenantPage(session, id, signal) {
@@ -63,7 +76,7 @@ export function tenantPage(session, id, signal) {
 /** @type {(title: string, ...content: Child[]) => HTMLElement} */
 const panel = (title, ...content) => h("section", { class: "card padded stack" }, h("h2", {}, title), ...content);
 
-/** @type {(session: Session, entity: Entity, traffic: Traffic | undefined, refresh: () => void) => HTMLElement[]} */
+/** @type {(session: Session, entity: Entity, traffic: Traffic | undefined, refresh: () => void) => Child} */
 function describe(session, entity, traffic, refresh) {
   /** @type {(label: string, dialog: typeof editLimits, kind?: "danger") => HTMLElement | false} */
   const action = (label, dialog, kind) =>
@@ -96,6 +109,7 @@ function describe(session, entity, traffic, refresh) {
   );
   return [
     pageHead(printable(entity.key_name), span("mono", entity.key_uuid)),
+    entity.move_state && notice("warning", MOVES[entity.move_state]),
     div("tiles", usageTiles(entity.usage, traffic)),
     div(
       "panes",

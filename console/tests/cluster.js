@@ -4,13 +4,14 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
 export const REPOSITORY = fileURLToPath(new URL("../..", import.meta.url));
 export const TIMEOUT_MS = 60_000;
 const INSID = process.env.INSID ?? resolve(REPOSITORY, process.env.CARGO_TARGET_DIR ?? "target", "debug/insid");
+export const INSIC = process.env.INSIC ?? join(dirname(INSID), "insic");
 
 /** Waits until `condition` returns something true, and returns that. */
 export async function until(what, condition) {

@@ -1,6 +1,12 @@
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
+import { promisify } from "node:util";
 import { audit, button, confirm, field, link, MARKUP, see, setUp } from "./browser.js";
+import { INSIC, startCluster } from "./cluster.js";
 
 const world = setUp();
 const names = (page) => page.getByRole("table").getByRole("link").allTextContents();
@@ -147,4 +153,31 @@ test("the limits dialog explains a huge number, and a node that is slow to answe
   await see(page, "Still waiting for the node");
   await (await held).continue();
   await see(page, "of 2 GiB");
+});
+
+test("a tenant that is leaving or has moved is not called active", async (t) => {
+  const other = await startCluster();
+  t.after(() => other.stop());
+  const { id } = await world.cluster.tenant("mover");
+  const step = (cluster, name, fields) => cluster.root.call("admin/api/move", { key_uuid: id, step: name, ...fields });
+  const { identity } = await step(world.cluster, "status");
+  const { move_id } = await step(other, "expect", { identity });
+  await step(world.cluster, "leave", { move_id });
+  const page = await openTenants(t);
+  await see(page.getByRole("row", { name: "mover" }), "Leaving");
+  await link(page, "mover").click();
+  await see(page, "is still served here");
+
+  const profiles = mkdtempSync(join(tmpdir(), "insidb-console-"));
+  t.after(() => rmSync(profiles, { recursive: true }));
+  const insic = ({ nodes: [node], root }, ...command) => {
+    const urls = ["--url", `http://${node.public}`, "--admin-url", `http://${node.private}`];
+    return promisify(execFile)(INSIC, [...urls, "--key", root.key, ...command], { env: { XDG_CONFIG_HOME: profiles } });
+  };
+  await insic(other, "login", "--profile", "other");
+  await insic(world.cluster, "keys", "move", id, "--to", "other");
+  await see(page, "has moved to another cluster");
+  await page.getByText("Moved", { exact: true }).waitFor();
+  assert.equal(await page.getByText("Active", { exact: true }).count(), 0);
+  await audit(page);
 });

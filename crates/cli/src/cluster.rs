@@ -28,7 +28,7 @@ pub(crate) enum Command {
     },
     /// Remove a node permanently. The node need not be running
     Remove {
-        /// The node's id, or a unique prefix of it. On a terminal, a prefix must be confirmed
+        /// The node's id, or a unique prefix of it. At a shell's prompt, a prefix must be confirmed
         node: String,
         #[command(flatten)]
         confirmation: Confirmation,

@@ -1,28 +1,34 @@
 //! The question that precedes a change which cannot be undone.
+//!
+//! Only a person who has typed the command is asked. A terminal as standard input does not prove that, because a script
+//! inherits the terminal that it was started from. When in doubt, nothing is asked.
 
+use std::fs;
 use std::io::{self, IsTerminal};
 
 use clap::Args;
+use rustix::process::{Signal, getpgrp, getpid};
 
 use crate::output::Output;
+use crate::settings::environment;
 
 /// The option that skips the question.
 #[derive(Args)]
 pub(crate) struct Confirmation {
-    /// Do not ask for confirmation. Nothing is asked unless standard input is a terminal
+    /// Do not ask for confirmation. Only a command typed at a shell's prompt asks, and never with --json
     #[arg(long, short)]
     yes: bool,
 }
 
 impl Confirmation {
     /// Whether [`Confirmation::ask`] will ask the user.
-    pub(crate) fn is_needed(&self) -> bool {
-        !self.yes && io::stdin().is_terminal()
+    pub(crate) fn is_needed(&self, out: &Output) -> bool {
+        !self.yes && !out.json && was_typed()
     }
 
     /// Asks `question` if that is needed, and returns whether the command may go on.
     pub(crate) fn ask(&self, question: &str, out: &mut Output) -> io::Result<bool> {
-        if !self.is_needed() {
+        if !self.is_needed(out) {
             return Ok(true);
         }
         out.notice(&format!("{question} Type yes to continue:"))?;
@@ -34,4 +40,25 @@ impl Confirmation {
         }
         Ok(is_confirmed)
     }
+}
+
+/// Whether an interactive shell has started this program as a job. A script's commands share the script's process group.
+fn was_typed() -> bool {
+    io::stdin().is_terminal() && getpgrp() == getpid() && is_child_of_prompt().unwrap_or(false)
+}
+
+/// Whether the parent is an interactive shell that has started this very program. `None` if `/proc` does not tell.
+fn is_child_of_prompt() -> Option<bool> {
+    let status = fs::read_to_string(format!("/proc/{}/status", std::os::unix::process::parent_id())).ok()?;
+    let field = |name: &str| Some(status.lines().find_map(|line| line.strip_prefix(name))?.trim());
+    let signals = |name| u128::from_str_radix(field(name)?, 16).ok();
+    let has = |set: u128, signal: Signal| set & (1 << (signal.as_raw() - 1)) != 0;
+    let (ignored, caught) = (signals("SigIgn:")?, signals("SigCgt:")?);
+    // POSIX has an interactive shell survive both signals. A script with `set -m` also starts jobs, but does not.
+    let is_interactive = has(ignored, Signal::TSTP) && has(ignored | caught, Signal::TERM);
+    if !is_interactive || !matches!(field("Name:")?, "bash" | "zsh") {
+        return Some(is_interactive);
+    }
+    // A script that ends with `exec insic` hands over its job. These shells export the program that they started as `_`.
+    Some(fs::canonicalize(environment("_")?).ok()? == std::env::current_exe().ok()?)
 }

@@ -195,12 +195,12 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         Command::Move(command) => return moving::run(command, client.admin(), session).await,
         Command::List => print_list(&all(&client).await?, out)?,
         Command::Show(Show { alias: Some(alias), .. }) => {
-            let entity = client.admin().entity_by_alias(stdin.secret(alias)?).await?;
+            let entity = client.admin().account_by_alias(stdin.secret(alias)?).await?;
             print_one(&entity, out)?;
         }
         Command::Show(Show { key, alias: None }) => {
             let key = named(key.expect("required without an alias"), stdin)?;
-            print_one(&client.admin().entity(key).await?, out)?;
+            print_one(&client.admin().account(key).await?, out)?;
         }
     }
     Ok(Exit::Done)
@@ -212,7 +212,7 @@ fn is_past(time: &str) -> bool {
 }
 
 async fn delete(admin: &Admin, key: ApiKey, confirmation: &Confirmation, out: &mut Output) -> Result<Exit, Failure> {
-    let entity = if confirmation.is_needed() {
+    let entity = if confirmation.is_needed(out) {
         Some(admin.entity(key.clone()).await?)
     } else {
         // The lookup needs the Cache too. A leaked key must be deleted even while the Cache is unavailable.
@@ -294,25 +294,18 @@ fn print_list(entities: &[account::Entity], out: &mut Output) -> Result<(), Fail
     });
     out.table(["NAME", "UUID", "DISK", "MEMORY", "RATE/S", "EXPIRES"], rows.collect())?;
     for entity in entities {
-        let state = match entity.move_state {
-            None => continue,
-            Some(MoveState::Leaving) => "is leaving: it is served here while `insic keys move` copies it",
-            Some(MoveState::Frozen) => "is frozen: nobody may serve it until `insic keys move` is run again",
-            Some(MoveState::Moved) => "has moved to another cluster: `insic keys delete --if-moved` removes this copy",
-            Some(_) => {
-                "is arriving from another cluster, and is not served here yet. If that move is given up, `insic keys delete` removes this copy"
-            }
-        };
-        out.remark(&format!("{} ({}) {state}", entity.key_name, entity.key_uuid))?;
+        if let Some(state) = entity.move_state {
+            out.remark(&format!("{} ({}) {}", entity.key_name, entity.key_uuid, describe_move(state)))?;
+        }
     }
     Ok(())
 }
 
-fn print_one(entity: &response::Entity, out: &mut Output) -> Result<(), Failure> {
+fn print_one(entity: &account::Entity, out: &mut Output) -> Result<(), Failure> {
     if out.json {
         return Ok(out.json(entity)?);
     }
-    let response::Limits { usage, max_limits } = &entity.usage;
+    let (usage, max_limits) = (&entity.usage.usage, &entity.usage.max_limits.numbers);
     let aliases = if entity.aliases.is_empty() { "none".to_owned() } else { entity.aliases.join(", ") };
     out.line(&format!("name     {}", entity.key_name))?;
     out.line(&format!("uuid     {}", entity.key_uuid))?;
@@ -322,7 +315,22 @@ fn print_one(entity: &response::Entity, out: &mut Output) -> Result<(), Failure>
     out.line(&format!("disk     {}", of(usage.bytes_on_disk, max_limits.bytes_on_disk)))?;
     out.line(&format!("memory   {}", of(usage.bytes_in_memory, max_limits.bytes_in_memory)))?;
     out.line(&format!("rate/s   {}", limit(max_limits.rate_per_second_data_limit, |rate| rate.to_string())))?;
+    if let Some(state) = entity.move_state {
+        out.line(&format!("move     {}", describe_move(state)))?;
+    }
     Ok(())
+}
+
+/// A tenant's part in a move, as the predicate of a sentence.
+fn describe_move(state: MoveState) -> &'static str {
+    match state {
+        MoveState::Leaving => "is leaving: it is served here while `insic keys move` copies it",
+        MoveState::Frozen => "is frozen: nobody may serve it until `insic keys move` is run again",
+        MoveState::Moved => "has moved to another cluster: `insic keys delete --if-moved` removes this copy",
+        _ => {
+            "is arriving from another cluster, and is not served here yet. If that move is given up, `insic keys delete` removes this copy"
+        }
+    }
 }
 
 /// Formats usage against a limit, such as `1024 of 1GiB`.

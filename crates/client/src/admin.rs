@@ -268,6 +268,24 @@ impl Admin {
         Ok(self.client.read_json::<response::OneEntity>(&call).await?.entity)
     }
 
+    /// As [`Admin::entity`], with the fields added after the first release, such as the state of a move.
+    ///
+    /// # Errors
+    /// `api_key_not_found`; see [`Error`].
+    pub async fn account(&self, key: ApiKey) -> Result<account::Entity, Error> {
+        let call = call(Effect::Read, path::ADMIN_ENTITY).json(&key.which());
+        Ok(self.client.read_json::<account::OneEntity>(&call).await?.entity)
+    }
+
+    /// As [`Admin::entity_by_alias`], with the fields added after the first release.
+    ///
+    /// # Errors
+    /// `api_key_not_found`; see [`Error`].
+    pub async fn account_by_alias(&self, alias: impl Into<String>) -> Result<account::Entity, Error> {
+        let call = call(Effect::Read, path::ADMIN_ENTITY_BY_ALIAS).json(&request::Alias { alias: alias.into() });
+        Ok(self.client.read_json::<account::OneEntity>(&call).await?.entity)
+    }
+
     /// Returns the API key that owns an alias, given the alias's secret or public id.
     ///
     /// # Errors

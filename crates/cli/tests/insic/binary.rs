@@ -1,6 +1,6 @@
 //! Running `insic`.
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -62,12 +62,27 @@ impl Insic {
         Finished::with_input(self.command(arguments), input)
     }
 
-    /// Runs a command line on a pseudo-terminal from util-linux's `script`, and types `typed`. Everything that the terminal
-    /// shows is returned as standard output.
-    pub(crate) fn on_terminal(&self, typed: &str, line: &str) -> Finished {
-        let mut script = self.program("script", &["-qec", &format!("\"$INSIC\" {line}"), "/dev/null"]);
-        script.env("INSIC", env!("CARGO_BIN_EXE_insic"));
-        Finished::with_input(script, typed.as_bytes())
+    /// Types `insic` with these arguments at a prompt of bash, and then `typed`.
+    pub(crate) fn on_terminal(&self, typed: &str, arguments: &str) -> Finished {
+        self.at_prompt("bash --norc --noediting", &format!("\"$INSIC\" {arguments}"), typed)
+    }
+
+    /// Types a command line, and then `typed`, into an interactive shell on a pseudo-terminal from util-linux's `script`.
+    /// `$INSIC` names the program. Everything that the command shows is returned as standard output.
+    pub(crate) fn at_prompt(&self, shell: &str, line: &str, typed: &str) -> Finished {
+        let mut script = self.program("script", &["-qec", &format!("exec {shell} -i"), "/dev/null"]);
+        script.env("INSIC", env!("CARGO_BIN_EXE_insic")).env("HOME", self.home.path()).current_dir(self.home.path());
+        let mut script = script.stdin(Stdio::piped()).spawn().unwrap();
+        let (mut keyboard, mut screen) = (script.stdin.take().unwrap(), BufReader::new(script.stdout.take().unwrap()));
+        // A shell may read ahead, so the answer is typed only once the command line has begun to run.
+        writeln!(keyboard, "stty -echo; printf '\\1'; {line}; exit 2>/dev/null").unwrap();
+        screen.skip_until(1).unwrap();
+        // Ignore a broken pipe: a program that does not read its input may have exited.
+        let _ = keyboard.write_all(typed.as_bytes());
+        drop(keyboard);
+        let mut stdout = Vec::new();
+        screen.read_to_end(&mut stdout).unwrap();
+        Finished::of(std::process::Output { stdout, ..script.wait_with_output().unwrap() })
     }
 
     pub(crate) fn profiles(&self) -> PathBuf {

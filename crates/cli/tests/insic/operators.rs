@@ -82,11 +82,51 @@ fn deleting_a_key_is_confirmed_on_a_terminal() {
         ("keys delete shop", "\n", true, false),
         ("keys delete shop --yes", "", false, true),
         ("keys delete -y shop", "", false, true),
+        ("--json keys delete shop", "no\n", false, true),
     ] {
         let server = Server::start(deletion());
         let run = Insic::of(&server).on_terminal(typed, line);
         assert_eq!(run.stdout.contains("Delete API key `a shop`"), asks, "{line}: {run:?}");
         assert_eq!((run.exit, server.requests().len()), if deletes { (0, 2) } else { (1, 1) }, "{line}: {run:?}");
+    }
+}
+
+/// Each script has the terminal as its standard input. A question would get the answer `no`.
+#[test]
+fn only_a_typed_command_asks_for_confirmation() {
+    const DELETE: &str = r#""$INSIC" keys delete shop"#;
+    for (shell, line, script, asks) in [
+        ("sh", DELETE, String::new(), true),
+        ("bash --norc", &format!("NAME=value {DELETE}"), String::new(), true),
+        ("bash --norc", "bash script", DELETE.to_owned(), false),
+        ("bash --norc", "sh script", DELETE.to_owned(), false),
+        ("sh", "sh script", DELETE.to_owned(), false),
+        ("bash --norc", "bash script", format!("exec {DELETE}"), false),
+        ("bash --norc", "sh script", format!("exec {DELETE}"), false),
+        ("bash --norc", "bash script", format!("set -m; trap : TERM; {DELETE}; exit"), false),
+        ("bash --norc", "sh script", format!("set -m; {DELETE}; exit"), false),
+        ("bash --norc", &format!("{DELETE} </dev/null"), String::new(), false),
+    ] {
+        let server = Server::start(deletion());
+        let insic = Insic::of(&server);
+        std::fs::write(insic.home.path().join("script"), &script).unwrap();
+        let run = insic.at_prompt(shell, line, "no\n");
+        let found = (run.stdout.contains("Type yes"), run.exit, server.requests().len());
+        assert_eq!(found, if asks { (true, 1, 1) } else { (false, 0, 2) }, "{shell}: {line}: {script}: {run:?}");
+    }
+}
+
+#[test]
+fn a_shown_key_has_the_state_of_its_move() {
+    for state in ["leaving", "frozen", "moved", "arriving"] {
+        let entity = entity("shop", &format!(r#"{LIMITS},"move_state":"{state}""#));
+        let server = Server::start(vec![Reply::json(200, &format!(r#"{{"entity":{entity}}}"#)); 3]);
+        let insic = Insic::of(&server);
+        for arguments in [&["keys", "show", "shop"][..], &["keys", "show", "--alias", "a1"]] {
+            let shown = insic.run(arguments).stdout;
+            assert!(shown.lines().any(|line| line.starts_with("move ") && line.contains(state)), "{shown}");
+        }
+        insic.run(&["--json", "keys", "show", "shop"]).is(0, &format!("{entity}\n"));
     }
 }
 
