@@ -65,6 +65,10 @@ lua N="2000" SEED="1":
 commands N="2000" SEED="1":
     INSIDB_NO_SKIPS=1 INSIDB_COMMAND_CALLS={{N}} INSIDB_COMMAND_SEED={{SEED}} cargo test -p insidb-server --test redis differential::commands -- --nocapture
 
+# Take a CSV export through LibreOffice Calc, which must be installed, and import it again.
+spreadsheet:
+    cargo test --workspace --test commands migrate::spreadsheet -- --ignored
+
 # Fuzz decoders, layout and messages, guided by coverage, so many seconds each (needs a C++ compiler).
 fuzz SECONDS="600" *TARGETS:
     fuzz/run.sh {{SECONDS}} {{TARGETS}}

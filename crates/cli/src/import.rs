@@ -2,11 +2,15 @@
 //!
 //! 1. The source yields records: [`crate::records`] for files, and [`redis`] for a server.
 //! 2. The [`Importer`] checks them, joins the records of one collection, and gathers small keys into groups.
-//! 3. [`writes`] sends a group or a step of a large collection. A dry run only looks the keys up.
+//! 3. [`writes`] sends a group or a step of a large collection. A dry run makes a [`forecast`] instead.
 //! 4. The [`tally`] counts every key as set, expired or left out.
+//!
+//! An import that ends with exit code 0 and no warning has copied everything as it was.
 
 mod entry;
+mod forecast;
 mod importer;
+mod info;
 mod redis;
 mod tally;
 mod writes;
@@ -15,7 +19,6 @@ use std::{
     cell::Cell,
     fs::File,
     io::{self, BufReader, Read, stdin},
-    path::PathBuf,
     rc::Rc,
 };
 
@@ -35,8 +38,9 @@ A file's format is recognized by its content: JSON lines or CSV as `insic export
 columns `key` and `value`, or the output of `etcdctl get -w json` or `consul kv export`. From Redis, all strings, hashes,
 sets, sorted sets and lists are read with their times to live. The password may be in REDISCLI_AUTH.
 
-Existing keys are overwritten, and other keys are kept. An import that broke off can be run again. The exit code is 1 if
-keys that have not expired were left out, or if a dry run finds the quota too small.";
+Existing keys are overwritten and counted, and other keys are kept. An import that broke off can be run again. The exit
+code is 1 if keys that have not expired were left out, or if a dry run finds the quota too small. Exit code 0 without a
+warning means that everything arrived as it was.";
 
 #[derive(Args)]
 #[command(about = ABOUT, long_about = LONG_ABOUT)]
@@ -50,9 +54,8 @@ pub(crate) struct Import {
     /// From Redis: only keys that match this pattern of SCAN
     #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
     pattern: Option<String>,
-    /// From Redis over TLS: trust only the CA certificates in this PEM file
-    #[arg(long, value_name = "FILE")]
-    source_ca: Option<PathBuf>,
+    #[command(flatten)]
+    tls: redis::Tls,
     #[command(flatten)]
     options: Options,
 }
@@ -71,15 +74,15 @@ struct Options {
 }
 
 pub(crate) async fn run<S: Keyspace>(import: Import, store: &Store<S>, session: &mut Session) -> Result<Exit, Failure> {
-    let Import { source, format, pattern, source_ca, options } = import;
+    let Import { source, format, pattern, tls, options } = import;
     let is_url = source.contains("://") && !std::path::Path::new(&source).exists();
-    if (is_url && format.is_some()) || (!is_url && (pattern.is_some() || source_ca.is_some())) {
+    if (is_url && format.is_some()) || (!is_url && (pattern.is_some() || tls.is_given())) {
         let hint = "to import from a server, give its URL: insic import redis://127.0.0.1:6379/0";
-        return Err(Failure::usage("--format is for files, and --match and --source-ca are for Redis", hint));
+        return Err(Failure::usage("--format is for files, and --match and the --source options are for Redis", hint));
     }
     let mut importer = Importer::new(store, options, &mut session.out);
     let read = if is_url {
-        redis::read(&source, pattern, source_ca.as_deref(), &mut importer).await
+        redis::read(&source, pattern, &tls, &mut importer).await
     } else {
         read_file(&source, format, &mut importer).await
     };
@@ -101,14 +104,20 @@ async fn read_file<S: Keyspace>(
     };
     let bytes = Rc::default();
     let mut records = Records::open(Box::new(BufReader::new(Counted { file, bytes: Rc::clone(&bytes) })), format)?;
-    while let Some((number, record)) = records.read()? {
-        importer.share = size.map(|size| (bytes.get(), size));
-        importer.add(Some((records.unit(), number)), record).await?;
-    }
+    let read = async {
+        while let Some((number, record)) = records.read()? {
+            importer.share = size.map(|size| (bytes.get(), size));
+            importer.add(Some((records.unit(), number)), record).await?;
+        }
+        Ok::<_, Failure>(())
+    };
+    let read = read.await;
     if bytes.get() == 0 {
         importer.warn("the input is empty. If it comes from a pipe, check the command before it")?;
     }
-    records.warnings().iter().try_for_each(|warning| importer.warn(warning))
+    // After an error, the warnings still apply to the keys that were imported before it.
+    records.warnings().iter().try_for_each(|warning| importer.warn(warning))?;
+    read
 }
 
 /// Counts the bytes that are read, for the progress bar.

@@ -39,6 +39,16 @@ pub(crate) fn unix_ms() -> u64 {
 /// A record, and the number of its first line or of its entry.
 pub(crate) type Numbered = (u64, Record);
 
+/// The most keys that warnings of one kind name. The others are counted.
+pub(crate) const NAMED_MAX: u64 = 20;
+
+/// Names a key in a message.
+pub(crate) fn key_name(key: &[u8]) -> String {
+    let shown = &key[..key.len().min(100)];
+    let text = str::from_utf8(shown).map_or_else(|_| shown.escape_ascii().to_string(), str::to_owned);
+    format!("key `{text}{}`", if shown.len() < key.len() { "…" } else { "" })
+}
+
 const FORMAT_HINT: &str = "import JSON lines as `insic export` writes them, a CSV file whose header names the columns key and value, \
     or the output of `etcdctl get -w json` or `consul kv export`";
 
@@ -72,7 +82,8 @@ impl Format {
     /// The format of a text that begins with `start`.
     fn of(start: &[u8]) -> Result<Self, Failure> {
         let start: String = String::from_utf8_lossy(start).split_whitespace().collect();
-        let is_etcd = ["header", "kvs", "count"].iter().any(|field| start.starts_with(&format!("{{\"{field}\":")));
+        let is_etcd =
+            ["header", "kvs", "more", "count"].iter().any(|field| start.starts_with(&format!("{{\"{field}\":")));
         Ok(match start.as_bytes() {
             _ if is_etcd => Self::Etcd,
             [] | [b'{' | 0x1a, ..] => Self::Jsonl,
@@ -148,7 +159,7 @@ fn read_json(lines: &mut Lines) -> Result<Option<Numbered>, Failure> {
         match if error.is_eof() { lines.next_filled()? } else { None } {
             Some(line) => text += &line.text,
             None => {
-                let hint = r#"each line must be one complete object of strings: {"key":"a","value":"1"}"#;
+                let hint = r#"each line must be one complete object, such as {"key":"a","value":"1"}"#;
                 return Err(refused(first.number, cause(&error), hint));
             }
         }
@@ -244,6 +255,35 @@ mod tests {
         }
     }
 
+    /// An earlier release read only `key` and `value`, and so imported all of these.
+    #[test]
+    fn no_further_column_stops_an_import() {
+        for (columns, cells, warning) in [
+            ("ttl", "600", "column `ttl` was not imported, because its unit is unknown"),
+            ("Expires At", "May", "column `Expires At` was not imported, because its unit is unknown"),
+            ("base64", "/w==", "column `base64` was not imported"),
+            ("Value", "2", "column `Value` was not imported"),
+            ("ttl_ms", "-1", "`ttl_ms` was not imported"),
+            ("ttl_ms", "600.000", "`ttl_ms` was not imported"),
+            ("expires_at_ms", "1.8E+12", "`expires_at_ms` was not imported"),
+            ("ttl_ms,expires_at_ms", "5,5", "`ttl_ms` was not imported, because the row has `expires_at_ms`"),
+            ("value_base64", "/w==", "`value_base64` was not imported, because the row has `value`"),
+            ("key_base64", "/w==", "`key_base64` was not imported, because the row has `key`"),
+        ] {
+            let found = outcome(format!("key,value,{columns}\na,1,{cells}\n"));
+            assert!(found.starts_with(&format!("2:a=1 | line 2: {warning}")), "{found}");
+        }
+        assert_eq!(outcome("_key,key,value\n7,a,1\n"), "2:a=1 | line 2: column `_key` was not imported");
+    }
+
+    #[test]
+    fn an_expiry_may_be_any_form_of_a_whole_number() {
+        for expiry in ["1800000000000", "\"1800000000000\"", "1800000000000.0", "1.8e12"] {
+            let (all, _) = records(format!(r#"{{"key":"a","value":"","expires_at_ms":{expiry}}}"#).as_bytes()).unwrap();
+            assert_eq!(all[0].1.expires_at_ms, Some(1_800_000_000_000), "{expiry}");
+        }
+    }
+
     #[test]
     fn columns_for_expiry_and_base64_are_used() {
         let before_ms = unix_ms();
@@ -271,19 +311,12 @@ mod tests {
             (&b"name;value\na;b\n"[..], "line 1: no header names the columns"),
             (b"'key','value'\n'a','b'\n", "line 1: no header names the columns"),
             (b"| key | value |\n|---|---|\n", "line 1: no header names the columns"),
-            (b"key,value,ttl_ms\na,1,600.000\n", "line 2: `ttl_ms` must be a whole number"),
             (b"key,value\na,b,c\n", "line 2: the row has 3 cells, but the header has 2"),
             (b"key,value\r\na,1\r\nb", "line 3: the row has 1 cell, but the header has 2"),
             (b"key,value\na,1\nb,\"two\nc,3\n", "line 3: a quotation mark is never closed"),
             (b"key\tvalue\na\t\"Hi\nb\t2\nc\t27\" screen\n", "line 2: a quoted cell ends on line 4, and text follows"),
             (b"key,value\na,\"Hi\" she said\n", "line 2: a quoted cell ends on line 2, and text follows"),
-            (b"key,value,Value\n", "line 1: the header names the column `value` twice"),
-            (b"key,value,ttl\n", "line 1: the unit of column `ttl` is unknown"),
-            (b"key,value,Expires At\n", "line 1: the unit of column `Expires At` is unknown"),
-            (b"key,value,base64\n", "line 1: the meaning of column `base64` is unknown"),
-            (b"key,value,expires_at_ms\na,1,1.8E+12\n", "line 2: `expires_at_ms` must be a whole number"),
-            (b"key,value,ttl_ms\na,1,0\n", "line 2: `ttl_ms` must be a whole number"),
-            (b"key,value,ttl_ms,expires_at_ms\na,1,5,5\n", "line 2: the row has both"),
+            (b"{\"key\":\"a\",\"expires_at_ms\":\"May\"}", "line 1: `expires_at_ms` must be a whole number"),
             (b"key,value\na,1\ncaf\xe9,2\n", "line 3: the text is not UTF-8"),
             (b"{\"key\":\"caf\xe9\"}", "line 1: the text is not UTF-8"),
             (b"k\0e\0y\0", "the file cannot be imported: it holds NUL characters"),

@@ -2,7 +2,11 @@
 
 use insidb_client::Value;
 
-use crate::records::{Member, Record, Text, Type, unix_ms};
+use super::writes::{SCRIPT_BYTES, STAGED_SUFFIX};
+use crate::records::{Member, Record, Text, Type, key_name, unix_ms};
+
+/// An upper bound on the bytes that a node adds to a write when it weighs a command.
+const WRITE_OVERHEAD_BYTES: usize = 80;
 
 /// Where a file has a record: the word for what is counted, and the number.
 pub(super) type Place = Option<(&'static str, u64)>;
@@ -16,6 +20,12 @@ pub(super) struct Entry {
     pub(super) words: Vec<Value>,
     /// What the key and all its members count against the quota.
     pub(super) usage_bytes: u64,
+    /// The number of all its members.
+    pub(super) members: u64,
+    /// The size of all its members in a collection's head, which decides whether the collection is large.
+    pub(super) packed_bytes: usize,
+    /// The packed size of its largest member.
+    member_bytes_max: usize,
     pub(super) expires_at_ms: Option<u64>,
     /// In a dry run: whether the collection would be staged.
     pub(super) is_staged: bool,
@@ -34,15 +44,37 @@ impl Entry {
             key => Value::Bytes([prefix.as_bytes(), bytes(&key)].concat()),
         };
         let usage_bytes = (bytes(&key).len() + content_bytes) as u64;
+        let packed = || record.kind.into_iter().flat_map(|kind| packed_sizes(kind, &words));
+        let (members, packed_bytes, member_bytes_max) = (packed().count() as u64, packed().sum(), packed().max());
         Ok(Self {
             place,
             key,
             kind: record.kind,
             words,
             usage_bytes,
+            members,
+            packed_bytes,
+            member_bytes_max: member_bytes_max.unwrap_or(0),
             expires_at_ms: record.expires_at_ms,
             is_staged: false,
         })
+    }
+
+    /// Adds the members of a record that continues the collection.
+    pub(super) fn append(&mut self, mut more: Self) {
+        self.usage_bytes += more.usage_bytes - bytes(&more.key).len() as u64;
+        (self.members, self.packed_bytes) = (self.members + more.members, self.packed_bytes + more.packed_bytes);
+        self.member_bytes_max = self.member_bytes_max.max(more.member_bytes_max);
+        self.words.append(&mut more.words);
+    }
+
+    /// The size of the largest command that a collection needs and that cannot be split. 0 for a value.
+    pub(super) fn command_bytes(&self) -> usize {
+        let suffix_bytes = if self.is_staged { STAGED_SUFFIX.len() } else { 0 };
+        let write_bytes = bytes(&self.key).len() + suffix_bytes + WRITE_OVERHEAD_BYTES;
+        // Renaming a staged collection checks both keys, names both again, and then sets the expiry.
+        let rename_bytes = if self.is_staged { 5 * write_bytes } else { 0 };
+        self.kind.map_or(0, |_| rename_bytes.max(SCRIPT_BYTES + write_bytes + self.member_bytes_max))
     }
 
     /// The time to live in milliseconds. `None` if the key has expired, and `Some(None)` if it never expires.
@@ -67,12 +99,6 @@ impl Entry {
     }
 }
 
-pub(super) fn key_name(key: &[u8]) -> String {
-    let shown = &key[..key.len().min(100)];
-    let text = str::from_utf8(shown).map_or_else(|_| shown.escape_ascii().to_string(), str::to_owned);
-    format!("key `{text}{}`", if shown.len() < key.len() { "…" } else { "" })
-}
-
 pub(super) fn request_bytes(words: &[Value]) -> usize {
     words.iter().map(|word| 16 + bytes(word).len()).sum()
 }
@@ -85,12 +111,32 @@ pub(super) fn bytes(value: &Value) -> &[u8] {
     }
 }
 
+/// The size of each member as a node packs it: a name and a value, each after its length as a varint.
+fn packed_sizes(kind: Type, words: &[Value]) -> impl Iterator<Item = usize> {
+    let packed = |length: usize| length + length.max(1).ilog2() as usize / 7 + 1;
+    words.chunks(kind.words()).map(move |member| {
+        let (name, value) = match kind {
+            Type::Hash => (bytes(&member[0]).len(), bytes(&member[1]).len()),
+            Type::Set => (bytes(&member[0]).len(), 0),
+            Type::Zset => (bytes(&member[1]).len(), size_of::<f64>()),
+            Type::List => (size_of::<i64>(), bytes(&member[0]).len()),
+        };
+        packed(name) + packed(value)
+    })
+}
+
+/// Whether `ZADD` takes the text as a score. It refuses digits that round to zero or to infinity.
+fn is_score(text: &str) -> bool {
+    let has_digits =
+        text.split(['e', 'E']).next().is_some_and(|mantissa| mantissa.contains(|c| matches!(c, '1'..='9')));
+    text.parse::<f64>().is_ok_and(|score| !(score.is_nan() || (has_digits && (score.is_infinite() || score == 0.0))))
+}
+
 /// The arguments that add a record's members, and the bytes that they count.
 fn member_words(kind: Type, record: &Record) -> Result<(Vec<Value>, usize), String> {
     let (Some(members @ [_, ..]), None, None) = (record.members.as_deref(), &record.value, &record.value_base64) else {
         return Err("a line with `type` must have one or more `members`, and no value".to_owned());
     };
-    let is_score = |score: &str| score.parse::<f64>().is_ok_and(|score| !score.is_nan());
     let (mut words, mut total) = (Vec::new(), 0);
     for member in members {
         match (kind, member) {

@@ -3,34 +3,33 @@
 //! Small keys wait for a group. A collection is held until its last record has come. If it outgrows one request, it is
 //! *staged* under another key page by page, and then renamed. So a key never holds a part of a collection.
 
-use std::{mem, slice};
+use std::{mem, ops::Range, slice};
 
 use api::write::TTL_MS_MAX;
 use insidb_client::{Cache, Error, Keyspace, Store};
 
 use super::{
     Options,
-    entry::{Entry, Place, bytes, key_name, request_bytes},
-    tally::{Forecast, Reason, Tally},
-    writes::{self, STAGED_SUFFIX, Unwritten},
+    entry::{Entry, Place, bytes, request_bytes},
+    forecast::DryRun,
+    tally::{Alteration, Reason, Tally},
+    writes::{Access, STAGED_SUFFIX, TOO_MANY_MEMBERS, Unwritten, Writer},
 };
 use crate::failure::{Exit, Failure};
 use crate::members::PAGE_MEMBERS;
 use crate::output::Output;
 use crate::progress::Progress;
-use crate::records::{Record, Type};
+use crate::records::{NAMED_MAX, Record, Type, key_name};
 
 /// A group is sent when it reaches one of these bounds. `max_value_size` may lower the bytes.
 const GROUP_KEYS: usize = 500;
 const GROUP_WORDS: usize = 4_000;
 const GROUP_BYTES: usize = 1 << 20;
-/// A size that is taken to be within `max_value_size`.
-const SHORT_BYTES: usize = 256;
-/// The most keys that are named in warnings. The last line counts all.
-const NAMED_MAX: u64 = 20;
+/// The years 2001 to 2286 in seconds, which are all in 1970 as milliseconds.
+const UNIX_SECONDS: Range<u64> = 1_000_000_000..10_000_000_000;
 
 pub(super) struct Importer<'a, S> {
-    store: &'a Store<S>,
+    writer: Writer<'a, S>,
     options: Options,
     out: &'a mut Output,
     progress: Progress,
@@ -38,6 +37,10 @@ pub(super) struct Importer<'a, S> {
     pub(super) share: Option<(u64, u64)>,
     tally: Tally,
     value_bytes_max: Option<usize>,
+    /// The Cache's count of evicted keys before the import.
+    evicted_keys: Option<u64>,
+    /// Set by the first group of a dry run.
+    dry_run: Option<DryRun>,
     group: Group,
     held: Option<Held>,
 }
@@ -62,28 +65,31 @@ struct Held {
 impl<'a, S: Keyspace> Importer<'a, S> {
     pub(super) fn new(store: &'a Store<S>, options: Options, out: &'a mut Output) -> Self {
         let (progress, tally, group) = (Progress::new(out.json), Tally::default(), Group::default());
-        Self { store, options, out, progress, share: None, tally, value_bytes_max: None, group, held: None }
+        let writer = Writer { store, only_missing: options.only_missing, overwritten: Some(0) };
+        let (share, value_bytes_max, evicted_keys, dry_run, held) = (None, None, None, None, None);
+        Self { writer, options, out, progress, share, tally, value_bytes_max, evicted_keys, dry_run, group, held }
     }
 
+    /// The node's `max_value_size`. The first call precedes all writes, and also notes the count of evicted keys.
     pub(super) async fn value_bytes_max(&mut self) -> usize {
         if self.value_bytes_max.is_none() {
-            self.value_bytes_max = writes::value_bytes_max(self.store).await;
+            self.value_bytes_max = self.writer.value_bytes_max().await;
+            if S::DATABASE == Cache::DATABASE {
+                self.evicted_keys = self.writer.evicted_keys().await;
+            }
         }
         *self.value_bytes_max.get_or_insert(usize::MAX)
     }
 
     pub(super) async fn add(&mut self, place: Place, record: Record) -> Result<(), Failure> {
         let wrong = |cause: &str| Failure::usage(located(place, cause), "correct the line, and run the import again");
-        let mut entry = Entry::new(place, &record, &self.options.prefix).map_err(|cause| wrong(&cause))?;
-        // Most files have only short values, and need not ask for the bound.
-        let is_short = entry.kind.is_none() && entry.longest_bytes() <= SHORT_BYTES;
-        let is_too_large = !is_short && entry.longest_bytes() > self.value_bytes_max().await;
+        let entry = Entry::new(place, &record, &self.options.prefix).map_err(|cause| wrong(&cause))?;
+        let is_too_large = entry.longest_bytes() > self.value_bytes_max().await;
         if record.continues {
             let held = self.held.as_mut().filter(|held| held.entry.key == entry.key && entry.kind == Some(held.kind));
             let held = held.ok_or_else(|| wrong("`continues` needs a line with the same key and type before it"))?;
             if !held.is_dropped {
-                held.entry.usage_bytes += entry.usage_bytes - bytes(&entry.key).len() as u64;
-                held.entry.words.append(&mut entry.words);
+                held.entry.append(entry);
                 if is_too_large {
                     self.drop_held(Some(Reason::TooLarge)).await?;
                 }
@@ -101,6 +107,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         if let Some(reason) = reason {
             self.leave_out(place, bytes(&entry.key), reason)?;
         } else if is_dropped {
+            self.tally.in_seconds += u64::from(entry.expires_at_ms.is_some_and(|at| UNIX_SECONDS.contains(&at)));
             self.count_expired();
         }
         match entry.kind {
@@ -117,7 +124,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         let (place, key, staged) = (held.entry.place, held.entry.key.clone(), mem::take(&mut held.staged));
         (held.is_dropped, held.entry.words) = (true, Vec::new());
         if staged > 0 {
-            writes::unstage(&key, self.store).await.map_err(|error| unwritten(key_name(bytes(&key)), error))?;
+            self.writer.unstage(&key).await.map_err(|error| unwritten(key_name(bytes(&key)), error))?;
         }
         match reason {
             Some(reason) => self.leave_out(place, bytes(&key), reason)?,
@@ -138,6 +145,13 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         self.warn(&located(place, &format!("left out, {}: {}", reason.text(), key_name(key))))
     }
 
+    /// Reports a key that may differ from the source's.
+    pub(super) fn altered(&mut self, key: &[u8], cause: Alteration) -> Result<(), Failure> {
+        let count = self.tally.altered.entry(cause).or_default();
+        *count += 1;
+        if *count > NAMED_MAX { Ok(()) } else { self.warn(&format!("{} {}", key_name(key), cause.text())) }
+    }
+
     pub(super) fn warn(&mut self, text: &str) -> Result<(), Failure> {
         Ok(self.progress.suspend(|| self.out.notice(&format!("warning: {text}")))?)
     }
@@ -153,9 +167,8 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         if let Err(failure) = written.await {
             return Err(self.fail(failure).await);
         }
-        if let count @ 1.. = self.tally.shortened {
-            self.warn(&format!("{count} keys had more than ten years to live, and now expire in ten years"))?;
-        }
+        self.tally.overwritten = self.writer.overwritten;
+        self.tally.warnings().iter().try_for_each(|warning| self.warn(warning))?;
         drop(self.progress);
         if self.out.json {
             self.out.json(&self.tally)?
@@ -169,7 +182,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     async fn fail(self, failure: Failure) -> Failure {
         if let Some(held) = self.held.filter(|held| held.staged > 0) {
             // If this fails too, the staged key expires.
-            drop(writes::unstage(&held.entry.key, self.store).await);
+            drop(self.writer.unstage(&held.entry.key).await);
         }
         drop(self.progress);
         let count =
@@ -191,10 +204,8 @@ impl<'a, S: Keyspace> Importer<'a, S> {
 
     async fn push(&mut self, entry: Entry) -> Result<(), Failure> {
         let (Group { entries, words, bytes }, added_bytes) = (&self.group, entry.request_bytes());
-        // Values and collections take different routes.
-        let is_alike = entries.last().is_none_or(|last| last.kind.is_some() == entry.kind.is_some());
         let is_full = entries.len() >= GROUP_KEYS || *words >= GROUP_WORDS || bytes + added_bytes > self.bytes_max();
-        if is_full || !is_alike {
+        if is_full {
             self.send().await?;
         }
         (self.group.words, self.group.bytes) = (self.group.words + entry.words.len(), self.group.bytes + added_bytes);
@@ -212,8 +223,6 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         let Some(first) = entries.first() else { return Ok(()) };
         match self.write(&entries).await {
             Err(Unwritten::Refused(_)) if entries.len() > 1 => {
-                // The group may have been too large. Later ones then keep to the bound.
-                self.value_bytes_max().await;
                 for entry in &entries {
                     self.write(slice::from_ref(entry)).await.map_err(|error| unwritten(entry.name(), error))?;
                 }
@@ -224,21 +233,23 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     }
 
     async fn write(&mut self, entries: &[Entry]) -> Result<(), Unwritten> {
-        let Options { only_missing, dry_run, .. } = self.options;
-        let were_set = if dry_run {
-            let sizes = writes::measure(entries, self.store).await?;
-            for (entry, size) in entries.iter().zip(&sizes).filter(|(_, size)| **size == 0 || !only_missing) {
-                self.tally.replaced_bytes += size;
-                let staging_bytes = if entry.is_staged { size + STAGED_SUFFIX.len() as u64 } else { 0 };
-                self.tally.staging_bytes = self.tally.staging_bytes.max(staging_bytes);
-            }
-            sizes.into_iter().map(|bytes| bytes == 0 || !only_missing).collect()
+        let were_set = if self.options.dry_run {
+            let value_bytes_max = self.value_bytes_max().await;
+            let dry_run = self.take_dry_run().await?;
+            self.dry_run.insert(dry_run).write(entries, value_bytes_max, &mut self.writer).await?
         } else {
-            writes::set_all(entries, only_missing, self.store).await?
+            self.writer.set_all(entries).await?
         };
         entries.iter().zip(were_set).for_each(|(entry, was_set)| self.count(entry, was_set));
         self.show_progress();
         Ok(())
+    }
+
+    async fn take_dry_run(&mut self) -> Result<DryRun, Error> {
+        match self.dry_run.take() {
+            Some(dry_run) => Ok(dry_run),
+            None => DryRun::start(self.writer.store).await,
+        }
     }
 
     fn count(&mut self, entry: &Entry, was_set: bool) {
@@ -279,13 +290,13 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             self.send().await?;
             let held = self.held.as_mut().expect("sending a group leaves it");
             if held.staged == 0 && self.options.only_missing {
-                let sizes = writes::measure(slice::from_ref(&held.entry), self.store).await;
-                if sizes.map_err(|error| unwritten(held.entry.name(), error))? != [0] {
+                let sizes = self.writer.measure(vec![held.entry.key.clone()], Access::Read).await;
+                if sizes.map_err(|error| unwritten(held.entry.name(), error))?[0].bytes > 0 {
                     (held.is_dropped, self.tally.existing) = (true, self.tally.existing + 1);
                     break;
                 }
             }
-            let staged = writes::stage((&held.entry.key, held.kind), held.staged, page, self.store).await;
+            let staged = self.writer.stage(&held.entry.key, held.kind, held.staged, page).await;
             held.staged = staged.map_err(|error| unwritten(held.entry.name(), error))?;
             self.show_progress();
         }
@@ -299,7 +310,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         }
         self.stage(true).await?;
         if let Some(Held { entry, kind, staged, is_dropped: false }) = &self.held {
-            let was_set = writes::publish((entry, *kind), *staged, self.options.only_missing, self.store).await;
+            let was_set = self.writer.publish(entry, *kind, *staged).await;
             let was_set = was_set.map_err(|error| unwritten(entry.name(), error))?;
             let held = self.held.take().expect("it was matched above");
             self.count(&held.entry, was_set);
@@ -308,22 +319,22 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         Ok(())
     }
 
-    /// Compares the imported bytes with the store's quota and usage.
+    /// Completes the forecast of a dry run, or checks that the Cache has kept its keys.
     async fn check_usage(&mut self) -> Result<(), Failure> {
         if self.options.dry_run {
-            let (used_bytes, quota_bytes) = self.store.usage().await?;
-            let usage_bytes = (used_bytes + self.tally.bytes).saturating_sub(self.tally.replaced_bytes);
-            let peak_bytes = usage_bytes + self.tally.staging_bytes;
-            let fits = quota_bytes.is_none_or(|quota_bytes| peak_bytes <= quota_bytes);
-            self.tally.forecast = Some(Forecast { usage_bytes, peak_bytes, quota_bytes, fits });
-        } else if S::DATABASE == Cache::DATABASE
-            && let Ok((used_bytes, _)) = self.store.usage().await
-            && used_bytes < self.tally.bytes
-        {
-            let bytes = self.tally.bytes;
-            self.warn(&format!(
-                "the Cache holds {used_bytes} of the {bytes} imported bytes: keys were evicted, or have expired"
-            ))?;
+            let forecast = self.take_dry_run().await?.finish(&self.writer).await;
+            self.tally.forecast = Some(forecast.map_err(|error| unwritten("the existing keys".to_owned(), error))?);
+        } else if S::DATABASE == Cache::DATABASE {
+            let (bytes, evicted_keys) = (self.tally.bytes, self.writer.evicted_keys().await);
+            if let Some(count @ 1..) = evicted_keys.zip(self.evicted_keys).map(|(now, then)| now.saturating_sub(then)) {
+                self.warn(&format!("{count} keys were evicted from the Cache during the import"))?;
+            } else if let Ok((used_bytes, _)) = self.writer.store.usage().await
+                && used_bytes < bytes
+            {
+                self.warn(&format!(
+                    "the Cache holds {used_bytes} of the {bytes} imported bytes: keys were evicted, or have expired"
+                ))?;
+            }
         }
         Ok(())
     }
@@ -333,7 +344,8 @@ fn unwritten(name: String, error: Unwritten) -> Failure {
     match error {
         Unwritten::Failed(error) => error.into(),
         Unwritten::Refused(cause) => {
-            let is_quota = cause.contains("usage limit exceeded") || cause.contains("quota exceeded");
+            let is_quota =
+                ["usage limit exceeded", "quota exceeded", TOO_MANY_MEMBERS].iter().any(|it| cause.contains(it));
             let hint = is_quota.then(|| "have the quota raised with `insic limits set`, and import again".to_owned());
             Failure::Unserved { message: format!("{name}: {cause}"), hint, exit: Exit::Refused }
         }

@@ -2,18 +2,31 @@
 //!
 //! For each page of `SCAN`, one pipeline asks for the keys' types and one for their sizes. Strings and small collections
 //! are then read whole, in pipelines of bounded size, and large collections page by page.
+//! The [`survey`] reports what such a scan can miss.
 
+mod address;
 mod connection;
-
-use std::path::Path;
+mod survey;
+mod tls;
+mod walk;
 
 use insidb_client::{Keyspace, Reply};
 
-use self::connection::{Connection, refused};
-use super::{entry::bytes, importer::Importer, tally::Reason};
+pub(super) use self::tls::Tls;
+use self::{
+    address::Address,
+    connection::{Connection, refused},
+    survey::Survey,
+    walk::Walk,
+};
+use super::{
+    entry::bytes,
+    importer::Importer,
+    tally::{Alteration, Reason},
+};
 use crate::failure::Failure;
-use crate::members::{Pages, parse_members, scanned};
-use crate::records::{Record, Type, unix_ms};
+use crate::members::{parse_members, scanned};
+use crate::records::{Member, Record, Type, unix_ms};
 
 const SCAN_COUNT: &[u8] = b"1000";
 /// A collection of up to this many members is read with one command, and so as of one moment.
@@ -29,17 +42,22 @@ type Typed<'k> = (&'k [u8], Option<Type>);
 pub(super) async fn read<S: Keyspace>(
     url: &str,
     pattern: Option<String>,
-    ca: Option<&Path>,
+    tls: &Tls,
     importer: &mut Importer<'_, S>,
 ) -> Result<(), Failure> {
-    let mut source = Source { redis: Connection::open(url, ca).await?, importer };
-    if matches!(source.redis.ask(&[b"INFO", b"cluster"]).await?, Reply::Bytes(info) if info.ends_with(b"cluster_enabled:1\r\n"))
-    {
-        source
-            .importer
-            .warn("the server is a node of a Redis Cluster, and has only its own keys: import each primary")?;
+    let address = Address::parse(url)?;
+    if address.has_options {
+        importer.warn("the options at the end of the URL are ignored, as in redis-cli")?;
     }
-    let total = match (source.redis.ask(&[b"DBSIZE"]).await?, &pattern) {
+    let mut redis = Connection::open(&address, tls).await?;
+    let keys = redis.ask(&[b"DBSIZE"]).await?;
+    if matches!(&keys, Reply::Error(error) if error.starts_with("NOAUTH")) {
+        return Err(refused("DBSIZE", &keys));
+    }
+    let (survey, warnings) = Survey::start(address.database, &mut redis).await?;
+    warnings.iter().try_for_each(|warning| importer.warn(warning))?;
+    let mut source = Source { redis, survey, importer };
+    let total = match (keys, &pattern) {
         (Reply::Integer(keys), None) => Some(keys.unsigned_abs()),
         _ => None,
     };
@@ -52,6 +70,8 @@ pub(super) async fn read<S: Keyspace>(
             keys.iter().filter_map(|key| if let Reply::Bytes(key) = key { Some(&key[..]) } else { None }).collect();
         let typed = source.types(&keys).await?;
         source.read_keys(&typed).await?;
+        let warnings = source.survey.check(&mut source.redis).await?;
+        warnings.iter().try_for_each(|warning| source.importer.warn(warning))?;
         (cursor, seen) = (next, seen + keys.len() as u64);
         source.importer.share = total.map(|total| (seen.min(total), total));
     }
@@ -60,6 +80,7 @@ pub(super) async fn read<S: Keyspace>(
 
 struct Source<'a, 'i, S> {
     redis: Connection,
+    survey: Survey,
     importer: &'a mut Importer<'i, S>,
 }
 
@@ -112,7 +133,7 @@ impl<S: Keyspace> Source<'_, '_, S> {
             self.redis.send(&[b"PTTL", key]);
         }
         // The server executes the pipeline now, however long its replies wait to be read.
-        let now_ms = unix_ms();
+        let (now_ms, mut hashes) = (unix_ms(), Vec::new());
         for &(key, kind) in keys {
             let (content, ttl) = (self.redis.reply().await?, self.redis.reply().await?);
             let (record, exists) = with_expiry(key, now_ms, ttl)?;
@@ -123,42 +144,65 @@ impl<S: Keyspace> Source<'_, '_, S> {
                 (Reply::Array(items), Some(of)) => Some(Record { kind, members: parse_members(of, items), ..record }),
                 _ => return Err(refused("the content of a key", &content)),
             };
+            if let Some(record) = &record {
+                hashes.extend(self.send_field_ttls(key, record).then_some(key));
+            }
             match record.filter(|_| exists) {
                 Some(record) => self.importer.add(None, record).await?,
                 None => self.importer.count_expired(),
+            }
+        }
+        for key in hashes {
+            if self.has_field_ttl().await? {
+                self.importer.altered(key, Alteration::FieldExpiries)?;
             }
         }
         self.importer.release().await
     }
 
     async fn read_large(&mut self, key: &[u8], kind: Type) -> Result<(), Failure> {
-        let (mut next, mut member_bytes, mut continues) = (Some(0), 16 * MEMBER_BYTES, false);
-        while let Some(from) = next {
-            let pages = Pages::new(key.into(), kind, member_bytes);
-            self.redis.send(&pages.command(from).iter().map(bytes).collect::<Vec<_>>());
-            self.redis.send(&[b"PTTL", key]);
-            let before_bytes = self.redis.read_bytes();
-            let (page, ttl) = (self.redis.reply().await?, self.redis.reply().await?);
-            let (record, exists) = with_expiry(key, unix_ms(), ttl)?;
-            let (members, after) = pages.parse(from, &page).ok_or_else(|| refused("the members of a key", &page))?;
-            if !exists {
-                break;
-            }
-            if !members.is_empty() {
-                member_bytes = (self.redis.read_bytes() - before_bytes) / members.len() as u64;
-                self.importer
-                    .add(None, Record { kind: Some(kind), members: Some(members), continues, ..record })
-                    .await?;
-                continues = true;
-            }
-            next = after;
+        let (mut walk, mut expires, mut has_field_ttl) = (Walk::new(key, kind), false, false);
+        while let Some(record) = walk.next(&mut self.redis).await? {
+            expires = record.expires_at_ms.is_some();
+            has_field_ttl = has_field_ttl || (self.send_field_ttls(key, &record) && self.has_field_ttl().await?);
+            self.importer.add(None, record).await?;
         }
-        match (continues, next) {
-            (true, None) => return self.importer.release().await,
-            (true, Some(_)) => self.importer.drop_held(None).await?,
-            (false, _) => self.importer.count_expired(),
+        if walk.members == 0 {
+            self.importer.count_expired();
+            return Ok(());
         }
-        Ok(())
+        if walk.has_vanished {
+            self.importer.drop_held(None).await?;
+            return if expires { Ok(()) } else { self.importer.altered(key, Alteration::ChangedWhileRead) };
+        }
+        if walk.has_changed(&mut self.redis).await? {
+            self.importer.altered(key, Alteration::ChangedWhileRead)?;
+        }
+        if has_field_ttl {
+            self.importer.altered(key, Alteration::FieldExpiries)?;
+        }
+        self.importer.release().await
+    }
+
+    /// Queues `HPTTL` for the fields of a record, if any may expire. Returns whether it did.
+    fn send_field_ttls(&mut self, key: &[u8], record: &Record) -> bool {
+        if !self.survey.has_field_expiries || record.kind != Some(Type::Hash) {
+            return false;
+        }
+        let field = |member: &Member| if let Member::Pair(field, _) = member { field.value().ok() } else { None };
+        let fields: Vec<_> = record.members.iter().flatten().filter_map(field).collect();
+        let count = fields.len().to_string();
+        let start: [&[u8]; 4] = [b"HPTTL", key, b"FIELDS", count.as_bytes()];
+        self.redis.send(&start.into_iter().chain(fields.iter().map(bytes)).collect::<Vec<_>>());
+        true
+    }
+
+    /// Reads the reply to `HPTTL`. -1 is a field without an expiry, and -2 one that has just expired.
+    async fn has_field_ttl(&mut self) -> Result<bool, Failure> {
+        match self.redis.reply().await? {
+            Reply::Array(ttls) => Ok(ttls.iter().any(|ttl| *ttl != Reply::Integer(-1))),
+            reply => Err(refused("HPTTL", &reply)),
+        }
     }
 }
 

@@ -1,13 +1,21 @@
 //! The requests of an import.
 //!
-//! Values go in batches, which every release accepts and which are retried safely. Collections and `--only-missing` need
-//! scripts: one script writes many keys, each whole or not at all, for one token of the rate limit.
+//! A group of values goes in a batch, which every release accepts and which is retried safely. A group with a collection,
+//! and `--only-missing`, need scripts: one script writes many keys of any type, each whole or not at all, for one token of
+//! the rate limit.
+
+use std::{collections::BTreeSet, time::Duration};
 
 use api::write::{Op, TTL_MS_MAX};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use insidb_client::{Batch, BatchWrite, Error, Keyspace, Reply, Store, Value};
+use tokio::time::sleep;
 
-use super::entry::{Entry, bytes};
+use super::{
+    entry::{Entry, bytes},
+    info::Info,
+};
+use crate::members::Command;
 use crate::records::Type;
 use crate::retries;
 
@@ -15,22 +23,31 @@ use crate::retries;
 const STAGED_TTL_MS: u64 = 3_600_000;
 /// Follows the key of a collection while it is staged. As a suffix, it keeps the key within the caller's rights.
 pub(super) const STAGED_SUFFIX: &[u8] = b"\xffinsic-import";
+/// A part of the refusal at the limit on members.
+pub(super) const TOO_MANY_MEMBERS: &str = "large collections may have";
+/// A write waits this often for the members of overwritten collections to be freed, with `REAP_PAUSE` in between.
+const REAP_TRIES: u32 = 50;
+const REAP_PAUSE: Duration = Duration::from_millis(200);
 
 /// Takes whether to keep existing keys, and for each key its command, its time to live, and the counted arguments. Returns
-/// 1 for each key that it has set.
+/// for each key 0 if it has kept the key, 1 if it has created it, and 2 if it has overwritten it.
 const SET_ALL: &str = "
 local at, set = 2, {}
 for number, key in ipairs(KEYS) do
   local command, ttl, last = ARGV[at], ARGV[at + 1], at + 2 + ARGV[at + 2]
-  set[number] = ARGV[1] == '1' and 1 - redis.call('EXISTS', key) or 1
-  if set[number] == 1 then
-    redis.call('DEL', key)
+  local exists = redis.call('EXISTS', key)
+  set[number] = ARGV[1] == '1' and 1 - exists or 1 + exists
+  if set[number] > 0 then
+    if exists == 1 then redis.call('DEL', key) end
     redis.call(command, key, unpack(ARGV, at + 3, last))
     if ttl ~= '' then redis.call('PEXPIRE', key, ttl) end
   end
   at = last + 1
 end
 return set";
+
+/// The size of the longest script that writes. It counts against the bytes of its command.
+pub(super) const SCRIPT_BYTES: usize = SET_ALL.len();
 
 /// Takes the commands that count and add, the length so far, a time to live, and the members. Returns the new length.
 const STAGE: &str = "
@@ -40,18 +57,43 @@ redis.call(ARGV[2], KEYS[1], unpack(ARGV, 5))
 redis.call('PEXPIRE', KEYS[1], ARGV[4])
 return redis.call(ARGV[1], KEYS[1])";
 
-/// Takes the command that counts, the length, a time to live, and whether to keep an existing key.
+/// Takes the command that counts, the length, a time to live, and whether to keep an existing key. Returns a number
+/// of [`SET_ALL`].
 const PUBLISH: &str = "
 if redis.call(ARGV[1], KEYS[1]) ~= tonumber(ARGV[2]) then return -1 end
-if ARGV[4] == '1' and redis.call('EXISTS', KEYS[2]) == 1 then redis.call('DEL', KEYS[1]) return 0 end
+local exists = redis.call('EXISTS', KEYS[2])
+if ARGV[4] == '1' and exists == 1 then redis.call('DEL', KEYS[1]) return 0 end
 redis.call('RENAME', KEYS[1], KEYS[2])
 if ARGV[3] == '' then redis.call('PERSIST', KEYS[2]) else redis.call('PEXPIRE', KEYS[2], ARGV[3]) end
-return 1";
+return 1 + exists";
 
+/// Takes whether the keys must be writable. Returns the two numbers of a [`Size`] for each key.
 const MEASURE: &str = "
-local sizes = {}
-for number, key in ipairs(KEYS) do sizes[number] = redis.call('MEMORY', 'USAGE', key) or 0 end
+local sizes, counts = {}, {hash = 'HLEN', set = 'SCARD', zset = 'ZCARD', list = 'LLEN'}
+for number, key in ipairs(KEYS) do
+  if ARGV[1] == '1' and not redis.acl_check_cmd('SET', key, '') then
+    return redis.error_reply('NOPERM the rights of this API key do not allow writing that key')
+  end
+  local bytes = redis.call('MEMORY', 'USAGE', key)
+  local count = bytes and counts[redis.call('TYPE', key).ok]
+  local is_large = count and redis.call('OBJECT', 'ENCODING', key) ~= 'listpack'
+  sizes[2 * number - 1], sizes[2 * number] = bytes or 0, is_large and redis.call(count, key) or 0
+end
 return sizes";
+
+/// The usage of a key, which is 0 if it does not exist.
+pub(super) struct Size {
+    pub(super) bytes: u64,
+    /// The members that count against the limit on members, which are those of a large collection.
+    pub(super) members: u64,
+}
+
+/// The right that an API key needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    Read,
+    Write,
+}
 
 /// Why a request has failed.
 pub(super) enum Unwritten {
@@ -71,66 +113,118 @@ impl From<Error> for Unwritten {
     }
 }
 
-/// The node's `max_value_size`. `None` if its release does not tell.
-pub(super) async fn value_bytes_max<S: Keyspace>(store: &Store<S>) -> Option<usize> {
-    let command = ["CONFIG", "GET", "proto-max-bulk-len"].map(Value::from).to_vec();
-    let Reply::Array(setting) = retries::read(vec![command], store).await.ok()?.pop()? else { return None };
-    let Reply::Bytes(number) = setting.get(1)? else { return None };
-    str::from_utf8(number).ok()?.parse().ok()
+pub(super) struct Writer<'a, S> {
+    pub(super) store: &'a Store<S>,
+    pub(super) only_missing: bool,
+    /// The number of keys that it has overwritten. `None` if the cluster could not tell.
+    pub(super) overwritten: Option<u64>,
 }
 
-/// Writes whole keys, which are all values or all collections. Returns for each whether it was set.
-pub(super) async fn set_all<S: Keyspace>(
-    entries: &[Entry],
-    only_missing: bool,
-    store: &Store<S>,
-) -> Result<Vec<bool>, Unwritten> {
-    if !only_missing && entries.iter().all(|entry| entry.kind.is_none()) {
-        store.batch(&entries.iter().map(set).collect::<Batch>()).await?;
-        return Ok(vec![true; entries.len()]);
+impl<S: Keyspace> Writer<'_, S> {
+    /// The node's `max_value_size`. `None` if its release does not tell.
+    pub(super) async fn value_bytes_max(&self) -> Option<usize> {
+        let Reply::Array(setting) = self.ask(["CONFIG", "GET", "proto-max-bulk-len"].map(Value::from).into()).await?
+        else {
+            return None;
+        };
+        let Reply::Bytes(number) = setting.get(1)? else { return None };
+        str::from_utf8(number).ok()?.parse().ok()
     }
-    let mut arguments = vec![flag(only_missing)];
-    for entry in entries {
-        let name = entry.kind.map_or("SET", |kind| commands(kind)[1]);
-        arguments.extend([name.into(), ttl_word(entry), entry.words.len().to_string().into()]);
-        arguments.extend(entry.words.iter().cloned());
+
+    /// The number of the tenant's keys that the Cache has evicted. `None` if the API key may not know it.
+    pub(super) async fn evicted_keys(&self) -> Option<u64> {
+        Info::of(&self.ask(vec!["INFO".into(), "stats".into()]).await?)?.number("evicted_keys")
     }
-    let script = script(SET_ALL, entries.iter().map(|entry| entry.key.clone()).collect(), arguments);
-    Ok(numbers(retries::write(script, store).await?, entries.len())?.into_iter().map(|set| set == 1).collect())
-}
 
-/// Adds members to a collection's staging key, which must have `length` members. Returns its new length.
-pub(super) async fn stage<S: Keyspace>(
-    (key, kind): (&Value, Type),
-    length: u64,
-    words: Vec<Value>,
-    store: &Store<S>,
-) -> Result<u64, Unwritten> {
-    let numbers = [length, STAGED_TTL_MS].map(|number| number.to_string().into());
-    let arguments = commands(kind).map(Value::from).into_iter().chain(numbers).chain(words).collect();
-    staged(retries::write(script(STAGE, vec![staging(key)], arguments), store).await?)
-}
+    /// Writes whole keys. Returns for each whether it was set.
+    pub(super) async fn set_all(&mut self, entries: &[Entry]) -> Result<Vec<bool>, Unwritten> {
+        if !self.only_missing && entries.iter().all(|entry| entry.kind.is_none()) {
+            let overwritten = self.overwritten_after(entries).await;
+            self.store.batch(&entries.iter().map(set).collect::<Batch>()).await?;
+            self.overwritten = overwritten;
+            return Ok(vec![true; entries.len()]);
+        }
+        let mut arguments = vec![flag(self.only_missing)];
+        for entry in entries {
+            let name = entry.kind.map_or("SET", |kind| commands(kind)[1]);
+            arguments.extend([name.into(), ttl_word(entry), entry.words.len().to_string().into()]);
+            arguments.extend(entry.words.iter().cloned());
+        }
+        let script = script(SET_ALL, entries.iter().map(|entry| entry.key.clone()).collect(), arguments);
+        // A refused group does not wait, because its keys are then written one by one.
+        let reply =
+            if entries.len() == 1 { self.grow(script).await? } else { retries::write(script, self.store).await? };
+        Ok(numbers(reply, entries.len())?.into_iter().map(|result| self.was_set(result)).collect())
+    }
 
-/// Puts a staged collection in the place of its key. Returns whether it was set.
-pub(super) async fn publish<S: Keyspace>(
-    (entry, kind): (&Entry, Type),
-    length: u64,
-    only_missing: bool,
-    store: &Store<S>,
-) -> Result<bool, Unwritten> {
-    let arguments = vec![commands(kind)[0].into(), length.to_string().into(), ttl_word(entry), flag(only_missing)];
-    let script = script(PUBLISH, vec![staging(&entry.key), entry.key.clone()], arguments);
-    Ok(staged(retries::write(script, store).await?)? == 1)
-}
+    /// Adds members to a collection's staging key, which must have `length` members. Returns its new length.
+    pub(super) async fn stage(
+        &self,
+        key: &Value,
+        kind: Type,
+        length: u64,
+        words: Vec<Value>,
+    ) -> Result<u64, Unwritten> {
+        let numbers = [length, STAGED_TTL_MS].map(|number| number.to_string().into());
+        let arguments = commands(kind).map(Value::from).into_iter().chain(numbers).chain(words).collect();
+        staged(self.grow(script(STAGE, vec![staging(key)], arguments)).await?)
+    }
 
-pub(super) async fn unstage<S: Keyspace>(key: &Value, store: &Store<S>) -> Result<(), Unwritten> {
-    Ok(retries::write(vec!["DEL".into(), staging(key)], store).await.map(drop)?)
-}
+    /// Puts a staged collection in the place of its key. Returns whether it was set.
+    pub(super) async fn publish(&mut self, entry: &Entry, kind: Type, length: u64) -> Result<bool, Unwritten> {
+        let arguments =
+            vec![commands(kind)[0].into(), length.to_string().into(), ttl_word(entry), flag(self.only_missing)];
+        let script = script(PUBLISH, vec![staging(&entry.key), entry.key.clone()], arguments);
+        let result = staged(retries::write(script, self.store).await?)?;
+        Ok(self.was_set(result))
+    }
 
-/// The bytes that each key uses now, or 0 if it does not exist.
-pub(super) async fn measure<S: Keyspace>(entries: &[Entry], store: &Store<S>) -> Result<Vec<u64>, Unwritten> {
-    let script = script(MEASURE, entries.iter().map(|entry| entry.key.clone()).collect(), Vec::new());
-    numbers(retries::read(vec![script], store).await?.remove(0), entries.len())
+    pub(super) async fn unstage(&self, key: &Value) -> Result<(), Unwritten> {
+        Ok(retries::write(vec!["DEL".into(), staging(key)], self.store).await.map(drop)?)
+    }
+
+    /// The present usage of each key. Refused if the API key lacks the right for one.
+    pub(super) async fn measure(&self, keys: Vec<Value>, access: Access) -> Result<Vec<Size>, Unwritten> {
+        let count = keys.len();
+        let script = script(MEASURE, keys, vec![flag(access == Access::Write)]);
+        let numbers = numbers(retries::read(vec![script], self.store).await?.remove(0), 2 * count)?;
+        Ok(numbers.as_chunks::<2>().0.iter().map(|&[bytes, members]| Size { bytes, members }).collect())
+    }
+
+    pub(super) fn count_overwritten(&mut self, keys: u64) {
+        self.overwritten = self.overwritten.map(|before| before + keys);
+    }
+
+    fn was_set(&mut self, result: u64) -> bool {
+        self.count_overwritten(u64::from(result == 2));
+        result > 0
+    }
+
+    /// The count of overwritten keys once a batch has set these. The response to a batch does not have it.
+    async fn overwritten_after(&self, entries: &[Entry]) -> Option<u64> {
+        let (before, mut seen) = (self.overwritten?, BTreeSet::new());
+        let keys = entries.iter().map(|entry| &entry.key).filter(|key| seen.insert(bytes(key)));
+        let command = ["EXISTS".into()].into_iter().chain(keys.cloned()).collect();
+        let existing = number(self.ask(command).await?).ok()?;
+        Some(before + existing + (entries.len() - seen.len()) as u64)
+    }
+
+    /// Executes a write that adds members. Those of overwritten collections count until the node has freed them.
+    async fn grow(&self, script: Command) -> Result<Reply, Error> {
+        let tries = if self.overwritten == Some(0) { 0 } else { REAP_TRIES };
+        for _ in 0..tries {
+            match retries::write(script.clone(), self.store).await {
+                Err(Error::Refused(refusal)) if refusal.detail.contains(TOO_MANY_MEMBERS) => sleep(REAP_PAUSE).await,
+                result => return result,
+            }
+        }
+        retries::write(script, self.store).await
+    }
+
+    /// Executes a read that the import can do without.
+    async fn ask(&self, command: Command) -> Option<Reply> {
+        retries::read(vec![command], self.store).await.ok()?.pop()
+    }
 }
 
 fn set(entry: &Entry) -> BatchWrite {

@@ -27,6 +27,11 @@ struct Entry {
     /// A number from etcdctl, and a string from etcd's HTTP gateway.
     #[serde(default, alias = "Session")]
     lease: serde_json::Value,
+    /// Consul Enterprise has both.
+    #[serde(alias = "Namespace")]
+    namespace: Option<String>,
+    #[serde(alias = "Partition")]
+    partition: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,15 +46,29 @@ pub(super) struct Document {
     is_etcd: bool,
     inside: Inside,
     entries: u64,
-    /// The number of keys that etcd has, by its own count.
-    counted: u64,
-    with_value: u64,
     with_flags: u64,
+    with_namespace: u64,
+    present: Counts,
+    /// The warnings for the first document that lacks keys, and for the first that lacks values.
+    lacks_keys: Option<String>,
+    lacks_values: Option<String>,
+}
+
+/// The counts of one document. A file may have several, such as one for each prefix.
+#[derive(Default)]
+struct Counts {
+    entries: u64,
+    with_value: u64,
+    /// The number of keys that etcd has, by its own count. Some versions stop counting at the limit.
+    counted: u64,
+    /// Whether etcd says that it has left keys out.
+    has_more: bool,
 }
 
 impl Document {
     pub(super) fn new(file: Box<dyn BufRead>, is_etcd: bool) -> Self {
-        Self { file, is_etcd, inside: Inside::Nothing, entries: 0, counted: 0, with_value: 0, with_flags: 0 }
+        let (inside, present, lacks_keys, lacks_values) = (Inside::Nothing, Counts::default(), None, None);
+        Self { file, is_etcd, inside, entries: 0, with_flags: 0, with_namespace: 0, present, lacks_keys, lacks_values }
     }
 
     /// The next entry and its number. Several documents may follow each other.
@@ -61,7 +80,10 @@ impl Document {
                 (_, None, _) => return Err(self.cut_off()),
                 (Inside::Nothing, Some(b'{'), true) | (Inside::Array, Some(b']'), true) => Inside::Object,
                 (Inside::Nothing, Some(b'['), false) => Inside::Array,
-                (Inside::Object, Some(b'}'), _) | (Inside::Array, Some(b']'), false) => Inside::Nothing,
+                (Inside::Object, Some(b'}'), _) | (Inside::Array, Some(b']'), false) => {
+                    self.end_document();
+                    Inside::Nothing
+                }
                 (inside @ (Inside::Object | Inside::Array), Some(b','), _) => inside,
                 (Inside::Array, Some(b'{'), _) => return self.entry().map(Some),
                 (Inside::Object, Some(b'"'), _) => {
@@ -75,16 +97,31 @@ impl Document {
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let Self { entries, counted, with_flags, .. } = *self;
+        let Self { with_flags, with_namespace, .. } = *self;
         let warnings = [
-            (counted > entries, format!("the file has {entries} of etcd's {counted} keys; export without --limit")),
-            (
-                entries > 1 && self.with_value == 0,
-                "all values are empty; was the file made with --keys-only?".to_owned(),
-            ),
-            (with_flags > 0, format!("{with_flags} keys have flags, which were not imported")),
+            self.lacks_keys.clone(),
+            self.lacks_values.clone(),
+            (with_flags > 0).then(|| format!("{with_flags} keys have flags, which were not imported")),
+            (with_namespace > 0)
+                .then(|| format!("{with_namespace} keys have a namespace or a partition, which was not imported")),
         ];
-        warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
+        warnings.into_iter().flatten().collect()
+    }
+
+    fn end_document(&mut self) {
+        let Counts { entries, with_value, counted, has_more } = std::mem::take(&mut self.present);
+        if counted > entries {
+            self.lacks_keys
+                .get_or_insert(format!("the file has {entries} of etcd's {counted} keys; export without --limit"));
+        } else if has_more {
+            self.lacks_keys
+                .get_or_insert(format!("etcd has more than the file's {entries} keys; export without --limit"));
+        }
+        // etcd writes an empty value as it writes one that is left out. In Consul, one empty key is a folder.
+        if with_value == 0 && entries > u64::from(!self.is_etcd) {
+            let text = format!("all values of {entries} keys are empty; were they exported with --keys-only?");
+            self.lacks_values.get_or_insert(text);
+        }
     }
 
     /// Reads a field of etcd's object, or the beginning of its array.
@@ -97,22 +134,27 @@ impl Document {
         }
         let value: serde_json::Value = self.value()?;
         match &*name {
-            "count" => self.counted += value.as_u64().unwrap_or(0),
-            "header" | "more" => {}
+            // etcd's HTTP gateway writes numbers as strings.
+            "count" => self.present.counted = value.as_u64().or_else(|| value.as_str()?.parse().ok()).unwrap_or(0),
+            "more" => self.present.has_more = value == true,
+            "header" => {}
             _ => return Err(self.wrong(format!("unexpected field `{name}`"))),
         }
         Ok(())
     }
 
     fn entry(&mut self) -> Result<Numbered, Failure> {
-        let Entry { key, value, flags, lease } = self.value()?;
+        let Entry { key, value, flags, lease, namespace, partition } = self.value()?;
         let decode = |field, text| STANDARD.decode(text).map_err(|_| self.wrong(format!("`{field}` is not base64")));
         let key = if self.is_etcd { decode("key", key)? } else { key.into_bytes() };
         let value = decode("value", value.unwrap_or_default())?;
         let is_leased = !(lease.is_null() || lease == 0 || lease == "0" || lease == "");
         self.entries += 1;
-        self.with_value += u64::from(!value.is_empty());
+        self.present.entries += 1;
+        self.present.with_value += u64::from(!value.is_empty());
         self.with_flags += u64::from(flags != 0);
+        let is_named = |name: &Option<String>| name.as_deref().is_some_and(|name| !matches!(name, "" | "default"));
+        self.with_namespace += u64::from(is_named(&namespace) || is_named(&partition));
         Ok((self.entries, Record { is_leased, ..Record::new(&key, None).with_value(&value) }))
     }
 

@@ -9,13 +9,19 @@ use std::io;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, ValueEnum};
 
-use super::{Record, record::Collection};
+use super::{NAMED_MAX, Record, record::Collection};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
 const COLUMNS: [&str; 6] = ["key", "value", "expires_at_ms", "key_base64", "value_base64", "collection_json"];
-/// Excel cuts a cell off after this many characters.
-const CELL_CHARS_MAX: usize = 32_767;
+/// Excel cuts a cell off after this many UTF-16 code units, and so does LibreOffice when it saves in Excel's format.
+pub(super) const CELL_CHARS_MAX: usize = 32_767;
+/// LibreOffice cuts a cell off after this many when it reads a CSV file.
+pub(super) const LIBREOFFICE_CELL_CHARS_MAX: usize = 65_535;
+/// The rows of a sheet in both programs, without the header.
+const ROWS_MAX: u64 = (1 << 20) - 1;
+/// Characters that XML does not have, and that a saved sheet therefore loses.
+const NONCHARACTERS: [char; 2] = ['\u{fffe}', '\u{ffff}'];
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
@@ -33,7 +39,9 @@ pub(crate) struct Printer {
     #[arg(skip)]
     has_header: bool,
     #[arg(skip)]
-    long_cells: u64,
+    rows: u64,
+    #[arg(skip)]
+    long_rows: u64,
 }
 
 impl Printer {
@@ -45,15 +53,27 @@ impl Printer {
         let (key, key_base64) = cells(Some(&record.key), record.key_base64.as_ref());
         let (value, value_base64) = cells(record.value.as_ref(), record.value_base64.as_ref());
         let expiry = record.expires_at_ms.map(|at_ms| at_ms.to_string()).unwrap_or_default();
-        let collection = match (record.kind, record.members.clone()) {
-            (Some(kind), Some(members)) => {
-                crate::escape::json(&Collection { kind, continues: record.continues, members })?.replace(';', "\\u003b")
+        let mut collection = String::new();
+        if let (Some(kind), Some(members)) = (record.kind, &record.members) {
+            collection =
+                crate::escape::json(&Collection { kind, continues: record.continues, members: members.clone() })?;
+            for c in NONCHARACTERS.into_iter().chain([';']) {
+                collection = collection.replace(c, &format!("\\u{:04x}", u32::from(c)));
             }
-            _ => String::new(),
-        };
+            if is_long(&collection) && members.len() > 1 {
+                let (first, second) = members.split_at(members.len() / 2);
+                self.print(&Record { members: Some(first.to_vec()), ..record.clone() }, out)?;
+                return self.print(&Record { members: Some(second.to_vec()), continues: true, ..record.clone() }, out);
+            }
+        }
         let row = [key, value, &expiry, &key_base64, &value_base64, &collection];
-        self.long_cells +=
-            row.iter().filter(|cell| cell.encode_utf16().nth(CELL_CHARS_MAX - 1).is_some()).count() as u64;
+        self.rows += 1;
+        if row.iter().any(|cell| is_long(cell)) {
+            self.long_rows += 1;
+            if self.long_rows <= NAMED_MAX {
+                out.notice(&format!("warning: {} has a cell that a spreadsheet would cut off", record.name()))?;
+            }
+        }
         print_row(row, out)
     }
 
@@ -61,10 +81,13 @@ impl Printer {
         if self.format == Format::Csv {
             self.print_header(out)?;
         }
-        if let count @ 1.. = self.long_cells {
+        if let count @ 1.. = self.long_rows {
             out.notice(&format!(
-                "warning: {count} cells are too long for Excel, which would cut them off when it saves"
+                "warning: {count} rows have cells that are too long for Excel. Do not import them from a saved sheet"
             ))?;
+        }
+        if self.rows > ROWS_MAX {
+            out.notice(&format!("warning: a spreadsheet loads only {ROWS_MAX} of the {} rows", self.rows))?;
         }
         Ok(Exit::Done)
     }
@@ -79,6 +102,11 @@ impl Printer {
     }
 }
 
+/// Whether a spreadsheet would cut the cell off, which also holds an apostrophe.
+fn is_long(cell: &str) -> bool {
+    cell.encode_utf16().nth(CELL_CHARS_MAX - 1).is_some()
+}
+
 /// The cells for a text and for its base64, one of which is empty.
 fn cells<'a>(text: Option<&'a String>, base64: Option<&String>) -> (&'a str, String) {
     match (text, base64) {
@@ -88,12 +116,12 @@ fn cells<'a>(text: Option<&'a String>, base64: Option<&String>) -> (&'a str, Str
     }
 }
 
-/// Whether a text can stand in a cell. A spreadsheet that expects semicolons misreads the quoting, and begins a new cell
-/// after each semicolon and line break.
+/// Whether a text can stand in a cell. LibreOffice turns carriage returns into line feeds, and drops tabs from a sheet that it
+/// saves. A spreadsheet that expects semicolons misreads the quoting, and begins a new cell after each semicolon and line feed.
 fn is_safe(text: &str) -> bool {
-    let is_formula = |cell: &str| cell.trim_start_matches(['"', ' ', '\t']).starts_with(['=', '+', '-', '@']);
-    !text.contains(|c: char| c.is_control() && !"\t\r\n".contains(c))
-        && !text.split([';', '\r', '\n']).skip(1).any(is_formula)
+    let is_formula = |cell: &str| cell.trim_start_matches(['"', ' ']).starts_with(['=', '+', '-', '@']);
+    !text.contains(|c: char| (c.is_control() && c != '\n') || NONCHARACTERS.contains(&c))
+        && !text.split([';', '\n']).skip(1).any(is_formula)
 }
 
 fn print_row(cells: [&str; 6], out: &mut Output) -> io::Result<()> {

@@ -2,7 +2,9 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use insidb_client::Value;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+
+use super::key_name;
 
 /// A key in the JSON Lines format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,11 +29,28 @@ pub(crate) struct Record {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<Vec<Member>>,
     /// In milliseconds since the Unix epoch; none: it never expires.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "expiry", skip_serializing_if = "Option::is_none")]
     pub(crate) expires_at_ms: Option<u64>,
     /// Whether the key ends with a lease of etcd or a session of Consul, whose time is unknown.
     #[serde(skip)]
     pub(crate) is_leased: bool,
+}
+
+/// Reads an expiry. Tools that convert tables write it in quotation marks, or with `.0`.
+fn expiry<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    let text = match serde_json::Value::deserialize(deserializer)? {
+        serde_json::Value::Null => return Ok(None),
+        serde_json::Value::String(text) if text.is_empty() => return Ok(None),
+        serde_json::Value::String(text) => text,
+        other => other.to_string(),
+    };
+    let wrong = || D::Error::custom("`expires_at_ms` must be a whole number of milliseconds since 1970");
+    parse_ms(&text).map(Some).ok_or_else(wrong)
+}
+
+/// A whole number. It may end with `.0`, as pandas writes the numbers of a column that has empty cells.
+pub(super) fn parse_ms(text: &str) -> Option<u64> {
+    text.strip_suffix(".0").unwrap_or(text).parse().ok()
 }
 
 /// The fields of a [`Record`] that share one cell of a table.
@@ -66,7 +85,7 @@ impl Type {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(untagged, expecting = "a member must be a string, or an array of two strings")]
 pub(crate) enum Member {
     /// A field and its value, or a member and its score.
@@ -76,7 +95,7 @@ pub(crate) enum Member {
 }
 
 /// Bytes, as a string where they are UTF-8.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Text {
     Text(String),
@@ -131,6 +150,12 @@ impl Record {
             (None, Some(base64)) => decode("value_base64", base64),
             _ => Err("exactly one of `value` and `value_base64` must be given".to_owned()),
         }
+    }
+
+    /// Names the key in a message.
+    pub(crate) fn name(&self) -> String {
+        let decoded = self.key_base64.as_ref().and_then(|base64| STANDARD.decode(base64).ok());
+        key_name(decoded.as_deref().unwrap_or(self.key.as_bytes()))
     }
 
     /// Whether the record has any field of a collection.

@@ -2,7 +2,14 @@
 
 use text::file::BYTE_ORDER_MARK;
 
-use super::{FORMAT_HINT, Numbered, Record, cells::Dialect, lines::Lines, record::Collection, refused, unix_ms};
+use super::{
+    FORMAT_HINT, NAMED_MAX, Numbered, Record,
+    cells::Dialect,
+    lines::Lines,
+    printer::{CELL_CHARS_MAX, LIBREOFFICE_CELL_CHARS_MAX},
+    record::{Collection, parse_ms},
+    refused, unix_ms,
+};
 use crate::failure::Failure;
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
@@ -10,8 +17,7 @@ const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 const HEADER_LINES_MAX: usize = 10;
 
 const NO_HEADER: &str = "no header names the columns key and value";
-const EXPIRY_HINT: &str = "use a column `ttl_ms` (milliseconds to live) or `expires_at_ms` (milliseconds since 1970), \
-    in plain digits, and with an empty cell for a key that never expires";
+const EXPIRY_HINT: &str = "name it `ttl_ms` (milliseconds to live) or `expires_at_ms` (milliseconds since 1970)";
 
 /// The columns that are imported.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,6 +57,8 @@ pub(super) struct Table {
     /// One for each name; `None` for a column that is not imported.
     columns: Vec<Option<Column>>,
     warnings: Warnings,
+    /// The number of rows with a cell that seems to be cut off.
+    cut_rows: u64,
 }
 
 impl Table {
@@ -67,7 +75,7 @@ impl Table {
                     warnings.add(number, text);
                 }
                 let names = dialect.split(line, lines)?;
-                return Ok(Self { dialect, columns: columns(number, &names)?, names, warnings });
+                return Ok(Self { dialect, columns: columns(number, &names)?, names, warnings, cut_rows: 0 });
             }
             // Excel reads the separator from such a line.
             if let Some(declared) = line.text.trim_start_matches('"').strip_prefix("sep=") {
@@ -84,7 +92,8 @@ impl Table {
         while let Some(line) = lines.next_filled()? {
             let number = line.number;
             // Skip the repeated header of a concatenated file.
-            let is_header = |text: &str| text.split(self.dialect.separator).map(Column::named).eq(self.columns.clone());
+            let header = || self.names.iter().map(|name| Column::named(name));
+            let is_header = |text: &str| text.split(self.dialect.separator).map(Column::named).eq(header());
             if line.text.strip_prefix(BYTE_ORDER_MARK).is_some_and(is_header) {
                 continue;
             }
@@ -100,6 +109,7 @@ impl Table {
                 return Err(refused(number, cause, hint));
             }
             self.inspect(number, &cells);
+            let is_cut = self.looks_cut(&cells);
             // The header says which columns have protective apostrophes: see `printer.rs`.
             for (cell, _) in cells
                 .iter_mut()
@@ -108,7 +118,14 @@ impl Table {
             {
                 cell.remove(0);
             }
-            return Ok(Some((number, self.record(number, &cells)?)));
+            let record = self.record(number, &cells)?;
+            if is_cut {
+                self.cut_rows += 1;
+                let name = if self.cut_rows > NAMED_MAX { "a further key".to_owned() } else { record.name() };
+                let cause = "has the length at which a spreadsheet cuts cells off; compare it with the original";
+                self.warnings.add(number, &format!("a cell of {name} {cause}"));
+            }
+            return Ok(Some((number, record)));
         }
         Ok(None)
     }
@@ -121,21 +138,33 @@ impl Table {
         self.warnings.0.iter().map(show).collect()
     }
 
-    fn record(&self, line: u64, cells: &[String]) -> Result<Record, Failure> {
+    fn record(&mut self, line: u64, cells: &[String]) -> Result<Record, Failure> {
         let cell = |column| self.columns.iter().position(|it| *it == Some(column)).map_or("", |at| &*cells[at]);
-        let milliseconds = |column, name| match cell(column).trim() {
-            "" => Ok(None),
-            text => parse_ms(text).map(Some).ok_or_else(|| {
-                refused(line, format!("`{name}` must be a whole number of milliseconds, 1 or more"), EXPIRY_HINT)
-            }),
+        let mut ignore = |name, cause: &str| self.warnings.add(line, &format!("`{name}` was not imported, {cause}"));
+        // Of two columns for the same thing, the first wins.
+        let mut second = |(first, first_name), (column, name)| match (cell(first), cell(column).trim()) {
+            ("", text) | (_, text @ "") => text,
+            _ => {
+                ignore(name, &format!("because the row has `{first_name}`"));
+                ""
+            }
         };
-        let at_ms = milliseconds(Column::ExpiresAtMs, "expires_at_ms")?;
-        let expires_at_ms = match milliseconds(Column::TtlMs, "ttl_ms")? {
-            None => at_ms,
-            Some(ttl_ms) if at_ms.is_none() => Some(unix_ms().saturating_add(ttl_ms)),
-            Some(_) => return Err(refused(line, "the row has both `ttl_ms` and `expires_at_ms`", "empty one of them")),
+        let key_base64 = second((Column::Key, "key"), (Column::KeyBase64, "key_base64"));
+        let (value, base64) =
+            (cell(Column::Value), second((Column::Value, "value"), (Column::ValueBase64, "value_base64")));
+        let (at, ttl) = (cell(Column::ExpiresAtMs).trim(), cell(Column::TtlMs).trim());
+        let mut milliseconds = |text: &str, name| {
+            let ms = parse_ms(text).filter(|ms| *ms > 0);
+            if ms.is_none() && !text.is_empty() {
+                ignore(name, "because it is not a whole number of milliseconds, 1 or more, in plain digits");
+            }
+            ms
         };
-        let (value, base64) = (cell(Column::Value), cell(Column::ValueBase64).trim());
+        let (at_ms, ttl_ms) = (milliseconds(at, "expires_at_ms"), milliseconds(ttl, "ttl_ms"));
+        if at_ms.is_some() && ttl_ms.is_some() {
+            ignore("ttl_ms", "because the row has `expires_at_ms`");
+        }
+        let expires_at_ms = at_ms.or_else(|| ttl_ms.map(|ttl_ms| unix_ms().saturating_add(ttl_ms)));
         let collection = Some(cell(Column::CollectionJson)).filter(|json| !json.is_empty()).map(serde_json::from_str);
         let collection: Option<Collection> = collection.transpose().map_err(|error| {
             let hint = "a spreadsheet may have cut the cell off: import the file as it was exported";
@@ -143,7 +172,7 @@ impl Table {
         })?;
         Ok(Record {
             key: cell(Column::Key).to_owned(),
-            key_base64: Some(cell(Column::KeyBase64).trim().to_owned()).filter(|base64| !base64.is_empty()),
+            key_base64: (!key_base64.is_empty()).then(|| key_base64.to_owned()),
             value: ((base64.is_empty() && collection.is_none()) || !value.is_empty()).then(|| value.to_owned()),
             kind: collection.as_ref().map(|collection| collection.kind),
             continues: collection.as_ref().is_some_and(|collection| collection.continues),
@@ -151,6 +180,16 @@ impl Table {
             is_leased: false,
             value_base64: (!base64.is_empty()).then(|| base64.to_owned()),
             expires_at_ms,
+        })
+    }
+
+    /// Whether an imported cell has exactly the length that Excel or LibreOffice leaves of a longer one.
+    fn looks_cut(&self, cells: &[String]) -> bool {
+        let imported = cells.iter().zip(&self.columns).filter(|(_, column)| column.is_some());
+        imported.filter(|(cell, _)| cell.len() >= CELL_CHARS_MAX - 1).any(|(cell, _)| {
+            // A spreadsheet may drop the apostrophe, or half of a surrogate pair.
+            let chars = cell.encode_utf16().count();
+            [CELL_CHARS_MAX, LIBREOFFICE_CELL_CHARS_MAX].iter().any(|max| (max - 1..=*max).contains(&chars))
         })
     }
 
@@ -167,9 +206,14 @@ impl Table {
         for (at, cell) in cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()) {
             match (self.columns[at], self.names[at].trim()) {
                 (None, "") => self.warnings.add(line, &format!("column {} has no name, and was not imported", at + 1)),
-                (None, name) => self.warnings.add(line, &format!("column `{name}` was not imported")),
+                (None, name) => self.warnings.add(line, &format!("column `{name}` was not imported{}", advice(name))),
                 (Some(Column::Key | Column::Value), name) if !name.starts_with('\'') => {
                     has_spaces |= cell.trim_matches([' ', '\u{a0}']) != cell
+                }
+                // An export has its carriage returns in base64.
+                (Some(Column::Key | Column::Value), _) if cell.contains('\r') => {
+                    self.warnings
+                        .add(line, "a carriage return was kept, which a change of line endings may have added");
                 }
                 (Some(_), _) => {}
             }
@@ -178,11 +222,6 @@ impl Table {
             self.warnings.add(line, "a key or value starts or ends with a space, which was kept");
         }
     }
-}
-
-/// A positive whole number. It may end with `.0`, as pandas writes the numbers of a column that has empty cells.
-fn parse_ms(text: &str) -> Option<u64> {
-    text.strip_suffix(".0").unwrap_or(text).parse().ok().filter(|ms| *ms > 0)
 }
 
 /// The table's dialect, if `line` is a header with this separator.
@@ -198,28 +237,26 @@ fn has_key_and_value(columns: &[Option<Column>]) -> bool {
     (has(Column::Key) || has(Column::KeyBase64)) && (has(Column::Value) || has(Column::ValueBase64))
 }
 
-/// The columns of a header. Refuses a name that suggests an expiry or an encoding, since skipping it would change the data.
-fn columns(line: u64, names: &[String]) -> Result<Vec<Option<Column>>, Failure> {
-    let mut columns = Vec::new();
-    for name in names {
-        let (column, letters, name) = (Column::named(name), letters(name), name.trim());
-        let is_expiry = ["ttl", "pttl", "timetolive"].iter().any(|start| letters.starts_with(start));
-        match column {
-            Some(_) if columns.contains(&column) => {
-                let cause = format!("the header names the column `{}` twice", name.to_lowercase());
-                return Err(refused(line, cause, "rename or remove one of them"));
-            }
-            None if is_expiry || letters.contains("expir") => {
-                let hint = format!("{EXPIRY_HINT}; or remove the column");
-                return Err(refused(line, format!("the unit of column `{name}` is unknown"), &hint));
-            }
-            None if letters.contains("base64") || letters.ends_with("b64") => {
-                let hint = "name it `value_base64` if it holds the values; or remove the column";
-                return Err(refused(line, format!("the meaning of column `{name}` is unknown"), hint));
-            }
-            Some(_) | None => columns.push(column),
-        }
+/// More words for a column that is not imported, if its name suggests an expiry or an encoding.
+fn advice(name: &str) -> String {
+    let letters = letters(name);
+    if ["ttl", "pttl", "timetolive"].iter().any(|start| letters.starts_with(start)) || letters.contains("expir") {
+        format!(", because its unit is unknown, so it makes no key expire. To use it, {EXPIRY_HINT}")
+    } else if letters.contains("base64") || letters.ends_with("b64") {
+        ". If it holds the values, name it `value_base64`".to_owned()
+    } else {
+        String::new()
     }
+}
+
+/// The columns of a header. Of several names for one column, the first of the shortest is used: `key` rather than `_key`.
+fn columns(line: u64, names: &[String]) -> Result<Vec<Option<Column>>, Failure> {
+    let chosen = |column| {
+        let named = names.iter().enumerate().filter(|(_, name)| Column::named(name) == Some(column));
+        named.min_by_key(|(_, name)| name.trim().len()).map(|(at, _)| at)
+    };
+    let column = |(at, name): (usize, &String)| Column::named(name).filter(|column| chosen(*column) == Some(at));
+    let columns: Vec<_> = names.iter().enumerate().map(column).collect();
     if has_key_and_value(&columns) { Ok(columns) } else { Err(refused(line, NO_HEADER, FORMAT_HINT)) }
 }
 

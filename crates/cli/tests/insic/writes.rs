@@ -185,17 +185,23 @@ fn lock_runs_a_command_that_nobody_else_runs() {
     insic.run(&["lock", "report", "--ttl", "5ms", "--", "true"]).is(2, "");
 }
 
+/// Answers an import of one value: the requests for `max_value_size` and for existing keys, and then the batch.
+fn import_target() -> Server {
+    let bodies = [r#"[{"result":[]}]"#, r#"[{"result":0}]"#, r#"{"revision":1,"results":[{"revision":1}]}"#];
+    Server::of_this_release(bodies.map(|body| Reply::json(200, body)))
+}
+
 #[test]
 fn import_shortens_an_expiry_beyond_ten_years_and_says_so() {
-    let server = Server::of_this_release([Reply::json(200, r#"{"revision":1,"results":[{"revision":1}]}"#)]);
+    let server = import_target();
     let run = Insic::of(&server).pipe(br#"{"key":"a","value":"1","expires_at_ms":33177600000000}"#, &["import", "-"]);
     run.is(0, "1 keys imported\n").says("1 keys had more than ten years to live");
-    assert!(server.requests()[0].body.contains(r#""ttl_ms":315360000000"#));
+    assert!(server.requests()[2].body.contains(r#""ttl_ms":315360000000"#));
 }
 
 #[test]
 fn import_sends_every_column_that_it_knows_and_warns_of_the_others() {
-    let server = Server::of_this_release([Reply::json(200, r#"{"revision":1,"results":[{"revision":1}]}"#)]);
+    let server = import_target();
     let insic = Insic::of(&server);
     insic.pipe(b"", &["import", "-"]).is(0, "0 keys imported\n");
     insic.pipe(b"key,value\na,\"1\nb,2\n", &["import", "-"]).is(2, "").says("line 2: a quotation mark is never closed");
@@ -203,6 +209,6 @@ fn import_sends_every_column_that_it_knows_and_warns_of_the_others() {
     assert!(server.requests().is_empty());
     let run = insic.pipe(b"key,value_base64,ttl_ms,owner\na,/wA=,600000,ada\n", &["import", "-"]);
     run.is(0, "1 keys imported\n").says("warning: line 2: column `owner` was not imported");
-    let sent = &server.requests()[0].body;
+    let sent = &server.requests()[2].body;
     assert!(sent.starts_with(r#"{"writes":[{"op":"set","key":"a","value_base64":"/wA=","ttl_ms":"#), "{sent}");
 }

@@ -75,11 +75,14 @@ fn every_type_arrives_equal_by_export_by_extract_and_by_restore() {
     let expected = contents(&server, &key);
     assert!(backup::insic(server.private, &server.root_key, &[&path("backup")]).status.success());
     let target = server.create_key("target");
-    for arguments in [&["export"][..], &["backup", "extract", &path("backup"), "--key", "source"]] {
+    for (arguments, said) in [
+        (&["export"][..], "8 keys imported\n"),
+        (&["backup", "extract", &path("backup"), "--key", "source"], "8 keys imported; 8 were overwritten\n"),
+    ] {
         let (exit, lines) = insic(&server, &key, arguments);
         assert_eq!((exit, lines.matches(r#""continues":true"#).count()), (Some(0), 6), "{lines:.500}");
         fs::write(path("lines"), lines).unwrap();
-        assert_eq!(insic(&server, &target, &["import", &path("lines")]), (Some(0), "8 keys imported\n".to_owned()));
+        assert_eq!(insic(&server, &target, &["import", &path("lines")]), (Some(0), said.to_owned()));
         assert!(contents(&server, &target) == expected, "{arguments:?}");
     }
     assert!(insic(&server, &key, &["ls", "--long", "l"]).1.contains("large list (list of 2500)"));

@@ -3,7 +3,10 @@
 //! `INSIDB_TEST_REDIS` names another program for `redis-server`, such as `valkey-server`.
 
 mod files;
+mod limits;
 mod servers;
+mod sources;
+mod spreadsheet;
 
 use std::{
     io::Write,
@@ -41,6 +44,12 @@ impl Ran {
         self
     }
 
+    /// Checks for success without a warning.
+    #[track_caller]
+    fn is_quiet(&self, words: &str) {
+        assert_eq!(self.is(0, words).2, "");
+    }
+
     /// The count in the error of an import that broke off.
     fn imported_before(&self) -> u64 {
         self.2.split(" keys were imported before").next().unwrap().rsplit(' ').next().unwrap().parse().unwrap()
@@ -49,8 +58,12 @@ impl Ran {
 
 impl Tenant {
     fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    fn start_with(env: &[(&str, &str)]) -> Self {
         let dir = tempdir().unwrap();
-        let server = Server::start(&dir.path().join("node"));
+        let server = Server::start_with(&dir.path().join("node"), &[], env);
         let key = server.create_key("shop");
         wait_for("level 6", || (server.client(&key).get("/ping").json()["feature_level"] == 6).then_some(()));
         Self { server, key, dir }

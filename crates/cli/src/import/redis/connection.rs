@@ -1,37 +1,33 @@
-//! A connection to the Redis server that is imported. No message repeats its URL, which may hold a password.
+//! A connection to the Redis server that is imported.
 
-use std::{io, path::Path, sync::Arc, time::Duration};
+use std::{io, time::Duration};
 
 use bytes::{Buf, BytesMut};
 use insidb_client::Reply;
-use percent_encoding::percent_decode_str;
 use resp::answer::{Answer, Parser};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::timeout,
 };
-use tokio_rustls::TlsConnector;
-use url::{Host, Url};
 
+use super::{address::Address, tls::Tls};
 use crate::failure::{Exit, Failure};
-use crate::settings::{environment, read_ca};
-use crate::socket::{Stream, server_name, tls_config};
+use crate::settings::environment;
+use crate::socket::Stream;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the server may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 const READ_BYTES: usize = 64 * 1024;
-const DEFAULT_PORT: u16 = 6379;
 
-const URL_HINT: &str = "write it as redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], or with rediss:// for TLS. \
-    Put a password with special characters into REDISCLI_AUTH";
 const PASSWORD_HINT: &str = "check the user in the URL, and the password in the URL or in REDISCLI_AUTH";
 
 pub(super) struct Connection {
     stream: Box<dyn Stream>,
     /// The host and the port, for messages.
     server: String,
+    has_tls: bool,
     unsent: Vec<u8>,
     received: BytesMut,
     parser: Parser,
@@ -40,43 +36,50 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects, authenticates, and selects the database.
-    pub(super) async fn open(url: &str, ca: Option<&Path>) -> Result<Self, Failure> {
-        let wrong = |cause: &str| Failure::usage(format!("the source's URL {cause}"), URL_HINT);
-        let url = Url::parse(url).map_err(|_| wrong("is malformed"))?;
-        let has_tls = match url.scheme() {
-            "redis" | "valkey" => false,
-            "rediss" | "valkeys" => true,
-            _ => return Err(wrong("is not one of Redis")),
-        };
-        let host = url.host().filter(|_| url.query().is_none() && url.fragment().is_none());
-        let host = host.ok_or_else(|| wrong("has no host, or has a query or a fragment"))?;
-        let database = Some(url.path().trim_matches('/')).filter(|number| !number.is_empty()).map(str::parse::<u32>);
-        let database = database.transpose().map_err(|_| wrong("must end with the number of a database"))?;
-        if ca.is_some() && !has_tls {
-            return Err(Failure::usage("--source-ca needs a URL with TLS", "begin it with rediss://"));
+    pub(super) async fn open(address: &Address, tls: &Tls) -> Result<Self, Failure> {
+        let Address { has_tls, host, port, .. } = address;
+        if tls.is_given() && !has_tls {
+            return Err(Failure::usage("the --source options need a URL with TLS", "begin it with rediss://"));
         }
-        let server = format!("{host}:{}", url.port().unwrap_or(DEFAULT_PORT));
-        let stream = connect(&server, has_tls.then_some((&host, ca))).await?;
-        let (unsent, received) = (Vec::new(), BytesMut::new());
-        let mut connection = Self { stream, server, unsent, received, parser: Parser::default(), read_bytes: 0 };
-
-        let decoded = |text| percent_decode_str(text).collect::<Vec<u8>>();
-        let from_environment =
-            || environment("REDISCLI_AUTH").or_else(|| environment("VALKEYCLI_AUTH")).map(String::into_bytes);
-        let (user, password) = (decoded(url.username()), url.password().map(decoded).or_else(from_environment));
-        // As in redis-cli, a user without any password is the password.
-        let words: Vec<&[u8]> = [Some(&user).filter(|user| !user.is_empty()), password.as_ref()]
-            .into_iter()
-            .flatten()
-            .map(|word| &word[..])
-            .collect();
-        if !words.is_empty() {
-            connection.expect_ok("AUTH", &words).await?;
-        }
-        if let Some(database @ 1..) = database {
-            connection.expect_ok("SELECT", &[database.to_string().as_bytes()]).await?;
+        let server = format!("{host}:{port}");
+        let stream = connect(&server, address, tls).await?;
+        let (unsent, received, parser) = (Vec::new(), BytesMut::new(), Parser::default());
+        let mut connection = Self { stream, server, has_tls: *has_tls, unsent, received, parser, read_bytes: 0 };
+        connection.authenticate(&address.credentials).await?;
+        if let Some(database @ 1..) = address.database
+            && let reply @ Reply::Error(_) = connection.ask(&[b"SELECT", database.to_string().as_bytes()]).await?
+        {
+            return Err(refused("SELECT", &reply));
         }
         Ok(connection)
+    }
+
+    async fn authenticate(&mut self, credentials: &[Vec<u8>]) -> Result<(), Failure> {
+        let variable = environment("REDISCLI_AUTH").or_else(|| environment("VALKEYCLI_AUTH")).map(String::into_bytes);
+        let credentials: Vec<_> = credentials.iter().map(Vec::as_slice).collect();
+        let attempts = match (&credentials[..], variable.as_deref()) {
+            ([], None) => return Ok(()),
+            ([], Some(password)) => vec![vec![password]],
+            (&[password], None) => vec![vec![password]],
+            // One word is the user of the variable's password or, as in redis-cli, the password.
+            (&[word], Some(password)) => vec![vec![word, password], vec![word]],
+            (&[user, password, ..], _) if user.is_empty() => vec![vec![password]],
+            (&[word, password, ..], variable) if password.is_empty() => {
+                vec![vec![word, variable.unwrap_or_default()], vec![word]]
+            }
+            (&[user, password, ..], _) => vec![vec![user, password]],
+        };
+        let mut refusal = None;
+        for arguments in attempts {
+            let reply = self.ask(&[&[&b"AUTH"[..]], &arguments[..]].concat()).await?;
+            let Reply::Error(error) = &reply else { return Ok(()) };
+            // Like redis-cli, go on if the server needs no password.
+            if refusal.is_none() && error.contains("without any password configured") {
+                return Ok(());
+            }
+            refusal.get_or_insert_with(|| refused("AUTH", &reply));
+        }
+        refusal.map_or(Ok(()), Err)
     }
 
     /// Queues a command. It is sent when a reply is needed.
@@ -92,7 +95,8 @@ impl Connection {
     /// The next reply.
     pub(super) async fn reply(&mut self) -> Result<Reply, Failure> {
         self.receive().await.map_err(|error| {
-            let hint = "check the server, and whether it needs TLS (rediss://). The import can be run again";
+            let need = if self.has_tls { "a client certificate (--source-cert)" } else { "TLS (rediss://)" };
+            let hint = &format!("check the server, and whether it needs {need}. The import can be run again");
             broken(format!("the connection to {} has ended: {error}", self.server), hint)
         })
     }
@@ -121,35 +125,23 @@ impl Connection {
             }
         }
     }
-
-    async fn expect_ok(&mut self, name: &str, arguments: &[&[u8]]) -> Result<(), Failure> {
-        match self.ask(&[&[name.as_bytes()], arguments].concat()).await? {
-            Reply::Bytes(_) => Ok(()),
-            reply => Err(refused(name, &reply)),
-        }
-    }
 }
 
-async fn connect(server: &str, tls: Option<(&Host<&str>, Option<&Path>)>) -> Result<Box<dyn Stream>, Failure> {
-    let tls = tls.map(|(host, ca)| {
-        let config = tls_config(ca.map(read_ca).transpose()?.as_deref())?;
-        Ok::<_, Failure>((TlsConnector::from(Arc::new(config)), server_name(host)?))
-    });
-    let tls = tls.transpose()?;
-    let hint = match tls {
-        Some(_) => "check the host and the port, and that the server uses TLS. For a private CA, pass --source-ca FILE",
-        None => "check the host and the port of the source",
-    };
+async fn connect(server: &str, address: &Address, tls: &Tls) -> Result<Box<dyn Stream>, Failure> {
+    let connector = address.has_tls.then(|| tls.connector(&address.host)).transpose()?;
     let connected = timeout(CONNECT_TIMEOUT, async {
         let stream = TcpStream::connect(server).await?;
         stream.set_nodelay(true)?;
-        io::Result::<Box<dyn Stream>>::Ok(match tls {
+        io::Result::<Box<dyn Stream>>::Ok(match connector {
             Some((connector, name)) => Box::new(connector.connect(name, stream).await?),
             None => Box::new(stream),
         })
     });
     let connected = connected.await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    connected.map_err(|error| broken(format!("cannot reach the source {server}: {error}"), hint))
+    connected.map_err(|error| {
+        let hint = if address.has_tls { tls.hint(&error) } else { "check the host and the port of the source" };
+        broken(format!("cannot reach the source {server}: {error}"), hint)
+    })
 }
 
 /// The failure for an error reply, or for a reply of the wrong form.

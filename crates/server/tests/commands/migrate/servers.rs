@@ -14,7 +14,7 @@ use super::{Ran, Tenant};
 use crate::harness::{self_signed, skip, wait_for};
 
 /// A server that is killed when it is dropped.
-struct Source(Child);
+pub(super) struct Source(Child);
 
 impl Source {
     fn start(command: &mut Command, port: u16) -> Option<Self> {
@@ -27,7 +27,7 @@ impl Source {
         Some(source)
     }
 
-    fn redis(dir: &Path, settings: &[&str]) -> Option<(Self, u16)> {
+    pub(super) fn redis(dir: &Path, settings: &[&str]) -> Option<(Self, u16)> {
         let mut command = Command::new(env::var("INSIDB_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned()));
         let port = free_port();
         command
@@ -44,7 +44,7 @@ impl Drop for Source {
     }
 }
 
-fn free_port() -> u16 {
+pub(super) fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
@@ -200,6 +200,10 @@ fn etcds_export_arrives_without_its_leased_keys() {
     }
     tenant.import(&export[..export.len() - 3], &[]).is(2, "cut off after 4 entries");
     tenant.import(etcdctl("get --prefix '' --limit 1 -w json"), &[]).is(0, "1 of etcd's 4 keys");
+    let (whole, keys_only) = (etcdctl("get /config/a -w json"), etcdctl("get /config/a --keys-only -w json"));
+    tenant.import(&whole, &[]).is_quiet("1 keys imported");
+    tenant.import([whole, keys_only].concat(), &[]).is(0, "--keys-only");
+    tenant.import(r#"{"kvs":[{"key":"YQ==","value":"MQ=="}],"more":true,"count":1}"#, &[]).is(0, "etcd has more");
     tenant.import(etcdctl("get --prefix none -w json"), &[]).is(0, "0 keys imported");
     tenant.import(etcdctl("get --prefix /"), &[]).is(2, "etcdctl get -w json");
     etcdctl("snapshot save snapshot");
