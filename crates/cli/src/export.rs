@@ -1,15 +1,20 @@
 //! `insic export`: prints all of an API key's data in a store.
+//!
+//! An export of several requests is not a snapshot, so it compares revisions. A collection of several pages is listed again
+//! after its last page, and all keys are listed again at the end.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use clap::Args;
 use insidb_client::{
     Keyspace, Reply, Store,
-    many::{Entry, Iterate},
+    many::{Entry, Iterate, Page},
 };
 
 use crate::failure::{Exit, Failure};
 use crate::members::Pages;
 use crate::output::Output;
-use crate::records::{Printer, Record, Type, unix_ms};
+use crate::records::{NAMED_MAX, Printer, Record, Type, unix_ms};
 use crate::retries::read;
 
 /// How many entries are asked for at once.
@@ -26,14 +31,19 @@ pub(crate) struct Export {
     printer: Printer,
 }
 
-/// The values of a page are a consistent snapshot, but the whole export is not.
+/// A collection as it was listed.
+struct Listed {
+    record: Record,
+    revision: u64,
+    pages: Pages,
+}
+
 pub(crate) async fn export<S: Keyspace>(export: Export, store: &Store<S>, out: &mut Output) -> Result<Exit, Failure> {
-    let (mut request, Export { prefix, mut printer }) = (Iterate::default(), export);
-    (request.prefix, request.limit, request.types) = (Some(prefix), Some(PAGE_ENTRIES), Some("all".to_owned()));
-    loop {
-        let page = store.page(request.clone()).await?.value;
+    let Export { prefix, mut printer } = export;
+    let (mut listing, mut is_snapshot, mut changed) = (Listing::new(&prefix, true), true, 0);
+    while let Some(entries) = listing.next(store).await? {
         let (now_ms, mut collections) = (unix_ms(), Vec::new());
-        for Entry { key, key_base64, value, value_base64, kind, length, size, ttl_ms, .. } in page.entries {
+        for Entry { key, key_base64, value, value_base64, kind, length, size, revision, ttl_ms, .. } in entries {
             let expires_at_ms = ttl_ms.map(|left_ms| now_ms.saturating_add(left_ms));
             let record = Record { key, key_base64, value, value_base64, expires_at_ms, ..Record::default() };
             let Some(kind) = kind else {
@@ -44,41 +54,109 @@ pub(crate) async fn export<S: Keyspace>(export: Export, store: &Store<S>, out: &
             let member_bytes = size.unwrap_or(0) / length.unwrap_or(1).max(1);
             let pages =
                 Pages::new(record.key().map_err(failed)?, Type::named(&kind).ok_or_else(unknown)?, member_bytes);
-            collections.push((record, pages));
+            collections.push(Listed { record, revision, pages });
         }
         for group in collections.chunks(GROUP_KEYS) {
-            let firsts = read(group.iter().map(|(_, pages)| pages.command(0)).collect(), store).await?;
+            let firsts = read(group.iter().map(|listed| listed.pages.command(0)).collect(), store).await?;
             for (collection, first) in group.iter().zip(firsts) {
-                print_collection(collection, first, store, &mut printer, out).await?;
+                if print_collection(collection, first, store, &mut printer, out).await? {
+                    continue;
+                }
+                changed += 1;
+                if changed <= NAMED_MAX {
+                    let name = collection.record.name();
+                    out.notice(&format!("warning: {name} changed while being read, and may lack or repeat members"))?;
+                }
             }
         }
         out.flush()?;
-        if page.next.is_none() && page.next_base64.is_none() {
-            return printer.finish(out);
+        is_snapshot &= collections.is_empty() && listing.request.is_none();
+    }
+    if changed > 0 || (!is_snapshot && listing.digest != Listing::new(&prefix, false).digest(store).await?) {
+        out.notice(
+            "warning: keys changed during the export, which may lack some changes. For a consistent copy, stop the writers, \
+             or use `insic backup extract`",
+        )?;
+    }
+    printer.finish(out)
+}
+
+/// The keys with a prefix, page by page.
+struct Listing {
+    /// `None` after the last page.
+    request: Option<Iterate>,
+    /// A hash of the keys so far, with their revisions. It omits keys that expire, since those end without any writer.
+    digest: u64,
+}
+
+impl Listing {
+    fn new(prefix: &str, has_values: bool) -> Self {
+        let mut request = all_types();
+        (request.prefix, request.limit) = (Some(prefix.to_owned()), Some(PAGE_ENTRIES));
+        request.values = (!has_values).then_some(false);
+        Self { request: Some(request), digest: 0 }
+    }
+
+    async fn next<S: Keyspace>(&mut self, store: &Store<S>) -> Result<Option<Vec<Entry>>, Failure> {
+        let Some(mut request) = self.request.take() else { return Ok(None) };
+        let Page { entries, next, next_base64, .. } = store.page(request.clone()).await?.value;
+        if next.is_some() || next_base64.is_some() {
+            (request.after, request.after_base64) = (next, next_base64);
+            self.request = Some(request);
         }
-        (request.after, request.after_base64) = (page.next, page.next_base64);
+        for Entry { key, key_base64, revision, .. } in entries.iter().filter(|entry| entry.ttl_ms.is_none()) {
+            self.digest =
+                BuildHasherDefault::<DefaultHasher>::default().hash_one((self.digest, key, key_base64, revision));
+        }
+        Ok(Some(entries))
+    }
+
+    async fn digest<S: Keyspace>(mut self, store: &Store<S>) -> Result<u64, Failure> {
+        while self.next(store).await?.is_some() {}
+        Ok(self.digest)
     }
 }
 
-/// Prints a line for each page. A collection that has been deleted since it was listed is left out.
+fn all_types() -> Iterate {
+    let mut request = Iterate::default();
+    request.types = Some("all".to_owned());
+    request
+}
+
+/// Prints a line for each page. Returns false if the lines may not be one state of the collection. A collection that has been
+/// deleted since it was listed is left out.
 async fn print_collection<S: Keyspace>(
-    (record, pages): &(Record, Pages),
+    Listed { record, revision, pages }: &Listed,
     mut reply: Reply,
     store: &Store<S>,
     printer: &mut Printer,
     out: &mut Output,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let (mut from, mut continues) = (0, false);
     loop {
+        if matches!(&reply, Reply::Error(error) if error.starts_with("WRONGTYPE")) {
+            return Ok(false);
+        }
         let (members, next) = pages.parse(from, &reply).ok_or_else(|| unexported(record, &reply))?;
         if !members.is_empty() {
             let (kind, members) = (Some(pages.kind), Some(members));
             printer.print(&Record { kind, members, continues, ..record.clone() }, out)?;
             continues = true;
         }
-        let Some(next) = next else { return Ok(()) };
-        (from, reply) = (next, read(vec![pages.command(next)], store).await?.remove(0));
+        match next {
+            Some(next) => (from, reply) = (next, read(vec![pages.command(next)], store).await?.remove(0)),
+            None if from == 0 => return Ok(true),
+            None => return Ok(present_revision(record, store).await? == Some(*revision)),
+        }
     }
+}
+
+/// The revision of the first key that begins with the record's key. No two keys have the same revision.
+async fn present_revision<S: Keyspace>(record: &Record, store: &Store<S>) -> Result<Option<u64>, Failure> {
+    let mut request = all_types();
+    request.prefix = record.key_base64.is_none().then(|| record.key.clone());
+    (request.prefix_base64, request.limit, request.values) = (record.key_base64.clone(), Some(1), Some(false));
+    Ok(store.page(request).await?.value.entries.first().map(|entry| entry.revision))
 }
 
 fn failed(message: String) -> Failure {
@@ -87,5 +165,5 @@ fn failed(message: String) -> Failure {
 
 fn unexported(record: &Record, reply: &Reply) -> Failure {
     let cause = if let Reply::Error(error) = reply { error } else { "the reply has an unexpected form" };
-    failed(format!("the export ends at the key {:?}: {cause}", record.key_base64.as_ref().unwrap_or(&record.key)))
+    failed(format!("the export ends at the {}: {cause}", record.name()))
 }

@@ -1,8 +1,10 @@
 //! Imports of files, and exports for spreadsheets.
 
+use std::io::Read;
+
 use serde_json::{Value, json};
 
-use super::Tenant;
+use super::{Ran, Tenant};
 use crate::backup;
 
 /// The example of Consul's manual for `kv export`, with a folder, flags and a binary value.
@@ -37,6 +39,7 @@ fn consuls_export_arrives_however_it_was_saved() {
     for length in [CONSUL.len() / 2, CONSUL.len() - 3] {
         tenant.import(&CONSUL.as_bytes()[..length], &[]).is(2, "cut off").is(2, "0 keys were imported before");
     }
+    tenant.import(r#"[{"key":"a","flags":0,"value":"MQ==","namespace":"team"}]"#, &[]).is(0, "1 keys have a namespace");
     tenant.import("[]\n", &[]).is(0, "0 keys imported");
     tenant.import(r#"[{"key":"a","value":"MQ=="}]"#, &["--format", "consul"]).is(0, "1 keys imported");
     tenant.import(r#"[{"key":"a","flags":0,"value":"!"}]"#, &[]).is(2, "entry 1: `value` is not base64");
@@ -151,4 +154,72 @@ fn staging_eviction_and_empty_input_are_reported() {
     std::fs::write(&file, "key,value\n".to_owned() + &String::from_iter((0..600).map(|key| format!("{key},\n"))))
         .unwrap();
     tenant.run(&["cache", "import", file.to_str().unwrap()]).is(0, "keys were evicted");
+}
+
+#[test]
+fn a_spreadsheet_gets_no_cell_that_it_would_change_unnoticed() {
+    let tenant = Tenant::start();
+    tenant.ask(json!(["MSET", "mail", "a\r\nb", "tab", "a\tb", "xml", "\u{ffff}", "terms", "x".repeat(70_000)]));
+    tenant
+        .import(json!({"key": "list", "type": "list", "members": vec!["y".repeat(99); 1_000]}).to_string(), &[])
+        .is(0, "");
+    let (before, export) = (tenant.contents(), tenant.run(&["export", "--format", "csv"]));
+    let table = &export.is(0, "key `terms` has a cell").is(0, "1 rows have").1;
+    assert!(!table.contains("a\r") && !table.contains(['\t', '\u{ffff}']));
+    tenant.import(table, &[]).is_quiet("5 keys imported");
+    assert_eq!(tenant.contents(), before);
+    for chars in [32_767, 65_535] {
+        let cut = table.replace(&"x".repeat(70_000), &"x".repeat(chars - 1));
+        tenant.import(cut, &[]).is(0, "a cell of key `terms` has the length at which a spreadsheet cuts");
+    }
+}
+
+#[test]
+fn an_export_reports_keys_that_change_meanwhile() {
+    let tenant = Tenant::start();
+    let jobs = json!({"key": "jobs", "type": "list", "members": vec!["j".repeat(400); 2_500]}).to_string();
+    tenant.ask(json!(["SET", "z", "1"]));
+    for (change, words) in [
+        (json!(["LPOP", "jobs"]), "key `jobs` changed"),
+        (json!(["DEL", "jobs"]), "key `jobs` changed"),
+        (json!(["SET", "jobs", "1"]), "key `jobs` changed"),
+        (json!(["RENAME", "z", "a"]), "keys changed during the export"),
+    ] {
+        tenant.import(&jobs, &[]).is(0, "");
+        tenant.run(&["export"]).is_quiet("jobs");
+        // The first page of the list is larger than the pipe, so the export waits in it.
+        let mut export = tenant.command(&["export"]).spawn().unwrap();
+        export.stdout.as_mut().unwrap().read_exact(&mut [0; 1_000]).unwrap();
+        tenant.ask(change);
+        Ran::of(export).is(0, words);
+    }
+}
+
+#[test]
+fn mixed_types_share_requests_and_overwritten_keys_are_counted() {
+    let tenant = Tenant::start();
+    let line = |key: u32| match key % 2 {
+        0 => format!("{}\n", json!({"key": key.to_string(), "value": "v"})),
+        _ => format!("{}\n", json!({"key": key.to_string(), "type": "hash", "members": [["f", "v"]]})),
+    };
+    let requests = || tenant.server.client(&tenant.key).get("/stats").json()["total"]["requests"].as_u64().unwrap();
+    let before = requests();
+    tenant.import(String::from_iter((0..1_000).map(line)), &[]).is_quiet("1000 keys imported\n");
+    assert!(requests() - before < 50);
+    for (file, overwritten) in [
+        ([0, 2_000, 2_000].map(line).concat(), 2),
+        ([0, 1, 3_000, 3_000, 3_001].map(line).concat(), 3),
+        (list_lines("4", 2), 1),
+    ] {
+        tenant.import(&file, &[]).is_quiet(&format!("imported; {overwritten} were overwritten\n"));
+    }
+    tenant.import([0, 1, 5_000].map(line).concat(), &["--dry-run", "--json"]).is(0, r#""overwritten":2"#);
+}
+
+#[test]
+fn an_expiry_that_is_not_used_is_reported() {
+    let tenant = Tenant::start();
+    tenant.import("key,value,ttl\na,1,600\n", &[]).is(0, "1 keys imported").is(0, "column `ttl` was not imported");
+    assert_eq!(tenant.contents(), [json!({"key": "a", "value": "1"})]);
+    tenant.import("key,value,expires_at_ms\nb,1,4102444800\n", &[]).is(0, "seems to hold seconds");
 }
