@@ -4,7 +4,7 @@
 //! DIR/lock         held by the running process
 //! DIR/node.json    format version, cluster id, node id, a checksum of them
 //! DIR/bootstrap    exists until the first start has founded the cluster
-//! DIR/joining      on a joining node: exists until the first start, which asks to join
+//! DIR/joining      on a joining node: exists until the first start has created the log
 //! DIR/starts.json  the start history, which distinguishes the directory from its copies
 //! DIR/peers.json   the process of each other node that this one has accepted
 //! DIR/time         the group time by which keys expire, with readings of the local clocks
@@ -173,13 +173,14 @@ impl DataDir {
         self.path.join(BOOTSTRAP).exists()
     }
 
-    /// Whether the node has never asked to join, and so may start with an empty log.
+    /// Whether the node has never asked to join, and so may start with a new log.
     pub(crate) fn may_join(&self) -> bool {
         self.path.join(JOINING).exists()
     }
 
-    /// Durably removes the marker that permits an empty log. Called before the node asks to join. From then on the node
-    /// may have voted, so it must not restart under the same identity if it loses its log.
+    /// Durably removes the marker that permits a new log. Called once the log is claimed, and before the node asks to
+    /// join. From then on the node may have voted, so it must not restart under the same identity if it loses its
+    /// log.
     pub(crate) fn consume_joining(&self) -> anyhow::Result<()> {
         self.consume(JOINING)
     }

@@ -94,7 +94,7 @@ impl Node {
     async fn start_on_its_runtime(options: Options) -> anyhow::Result<Self> {
         let data_dir = DataDir::open(&options.data_dir)?;
         let (cluster, log, starts) = start::open(&options, &data_dir).await?;
-        let has_founded = start::found_or_join(&cluster, &data_dir, &options.peer.join).await?;
+        let has_founded = start::found_or_join(&cluster, &log, &data_dir, &options.peer.join).await?;
         let shared = Shared::new(&options, cluster.clone(), data_dir.format());
         let (shutdown, end) = watch::channel(None);
         let mut tasks = Tasks::new(shutdown);

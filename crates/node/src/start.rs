@@ -3,14 +3,15 @@
 //! 1. The node records this start in its data directory before it sends anything to a peer.
 //! 2. It opens the store at its last checkpoint, opens the log, and replays the entries after the checkpoint.
 //! 3. It founds the cluster or prepares to join it. A node that has lost its log fails here, so it never answers a peer
-//!    under an identity whose votes it has forgotten.
+//!    under an identity whose votes it has forgotten. A joining node claims its log at its first start, so that its
+//!    log differs from a lost one while it waits to be admitted.
 
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use consensus::{
     Group, TimeFile,
     log::disk::{CACHE_BYTES_DEFAULT, DiskLog, Setup},
@@ -63,9 +64,14 @@ pub(crate) async fn open(options: &Options, data_dir: &DataDir) -> anyhow::Resul
 /// the bootstrap and joining markers are removed.
 ///
 /// # Errors
-/// When a peer in `join` shows that the cluster exists already. Also when the log is empty and the directory has no
-/// marker, which means that the log was lost. A joining marker counts only if `join` names a peer.
-pub(crate) async fn found_or_join(cluster: &Cluster, data_dir: &DataDir, join: &[String]) -> anyhow::Result<bool> {
+/// When a peer in `join` shows that the cluster exists already. When the log is empty and unclaimed, which means
+/// that it was lost. When the node still has to join, and `join` names no peer.
+pub(crate) async fn found_or_join(
+    cluster: &Cluster,
+    log: &DiskLog,
+    data_dir: &DataDir,
+    join: &[String],
+) -> anyhow::Result<bool> {
     let values = &cluster.values;
     let is_founded = values.is_founded().await?;
     let (may_found, may_join) = (data_dir.may_found(), data_dir.may_join());
@@ -75,11 +81,16 @@ pub(crate) async fn found_or_join(cluster: &Cluster, data_dir: &DataDir, join: &
             bail!(founding::second_founding(&address));
         }
         values.found([(values.member(), Peer { address: cluster.address.clone() })].into()).await?;
-    } else if !is_founded && (!may_join || join.is_empty()) {
+    } else if !is_founded && !log.is_claimed() {
         // The node may have voted under this identity, and no longer knows for whom.
         bail!(
             "the data directory has an identity, but its log is empty: it was lost. This node cannot come back as \
              itself; start it with an empty data directory, and it joins its cluster as a new node"
+        );
+    } else if !is_founded && join.is_empty() {
+        bail!(
+            "this node has not joined its cluster yet, and `join` is empty: set `join` to the peer addresses of the \
+             cluster's nodes. The data directory holds no data, and can stay as it is"
         );
     }
     if may_join {
@@ -111,10 +122,14 @@ async fn start_values(
         tail_bytes: options.log_tail_bytes,
     })
     .map_err(damage::of_log)?;
+    let member = MemberId { node: identity.node_id, incarnation: 0 };
+    if data_dir.may_join() {
+        log.claim(member).await.context("cannot write the first record of the log")?;
+    }
     let watched_log = log.clone();
     let group_options = consensus::Options {
         group: GroupId::Values,
-        member: MemberId { node: identity.node_id, incarnation: 0 },
+        member,
         heartbeat: timing::HEARTBEAT,
         election_timeout: timing::ELECTION_TIMEOUT,
         checkpoints: options.checkpoints,

@@ -134,12 +134,14 @@ async fn holds<L: RaftLogStorage<TypeConfig>>(log: &mut L, at: Position) -> std:
     Ok(entries.first().is_some_and(|entry| position(&entry.log_id) == at))
 }
 
-/// Returns the vote in the log, or `None` if this member has never voted.
+/// Returns the vote in the log, or `None` if this member has never voted. The vote that only claims a log
+/// (`log/disk/claim.rs`) does not count.
 pub(crate) async fn vote<L: RaftLogStorage<TypeConfig>>(
     options: &Options,
     log: &mut L,
 ) -> Result<Option<Vote>, String> {
     let mut reader = log.get_log_reader().await;
     let vote = RaftLogReader::<TypeConfig>::read_vote(&mut reader).await;
-    vote.map_err(|error| format!("cannot read the vote of the {} group: {error}", options.name()))
+    let vote = vote.map_err(|error| format!("cannot read the vote of the {} group: {error}", options.name()))?;
+    Ok(vote.filter(|vote| *vote != Vote::new(0, options.member)))
 }

@@ -13,6 +13,7 @@
 //! requests. So every prefix of the stream is a state that the log once had.
 
 mod cache;
+mod claim;
 mod ended;
 mod error;
 mod files;
