@@ -69,11 +69,10 @@ impl Cluster {
         self.values.members().members.iter().map(|member| member.id.node).collect()
     }
 
-    /// Whether the node's removal is complete in both groups, so that its process may exit. Always false for a node
-    /// that never reached the cache group's node set, such as a learner.
+    /// Whether the node's removal is complete in both groups, so that its process may exit.
     pub(crate) fn has_removed(&self, node: NodeId) -> bool {
         let registry = self.values.local().registry().unwrap_or_default();
-        registry.removed.contains(&node) && registry.unsettled.is_none()
+        registry.removed.contains(&node) && registry.unsettled.is_none() && !self.member_nodes().contains(&node)
     }
 
     /// The leader of the `values` group, if it is known to have had a quorum within the last lease period. Raft's own

@@ -5,7 +5,7 @@
 //! 3. `handshake`: each process introduces itself to the other members, which check that it does not run on a copied
 //!    data directory.
 //! 4. `admin`: the leader executes the requests of nodes and operators. It adds nodes (`admission`), removes them
-//!    (`removal`) and transfers its leadership (`transfer`).
+//!    (`removal`), keeps them out (`ban`) and transfers its leadership (`transfer`).
 //! 5. `reconcile`: the leader promotes learners that have caught up, and keeps the cache group's node set equal to the
 //!    voters.
 //! 6. `change`: every membership change of the `values` group goes through this module, so that no node leaves while it
@@ -13,6 +13,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod admission;
+mod ban;
 #[cfg(test)]
 mod cases;
 pub(crate) mod change;

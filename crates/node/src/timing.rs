@@ -31,6 +31,8 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) const CONTACT_AGE_MAX: Duration = Duration::from_millis(1_500);
 /// The timeout of a membership change in the cache group.
 pub(crate) const CHANGE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long the removal of a node waits for the registry to ban that node.
+pub(crate) const BAN_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How long the removal of a node waits for the cache group to remove that node too.
 pub(crate) const CACHE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The timeout of one read, proposal or peer request of a background task.

@@ -75,18 +75,23 @@ impl Admin {
         }
     }
 
+    /// Confirms that this node leads a majority. The error is the reply to the request.
+    pub(super) async fn confirm(&self) -> Result<(), Told> {
+        match self.leadership.confirm(RENEWAL_WAIT_MAX).await {
+            Some(_) => Ok(()),
+            None if self.cluster().values.status().is_leader => Err(Told::Refused(UNHEARD.to_owned())),
+            None => Err(self.cluster().not_leader()),
+        }
+    }
+
     /// Makes one membership change. It runs in a separate task because [`change`] must not be cancelled.
     pub(crate) async fn carry_out(
         &self,
         decide: impl Fn(&Members) -> Result<MemberChange, NoChange> + Send + Sync + 'static,
     ) -> Told {
         let cluster = self.cluster();
-        if self.leadership.confirm(RENEWAL_WAIT_MAX).await.is_none() {
-            return if cluster.values.status().is_leader {
-                Told::Refused(UNHEARD.to_owned())
-            } else {
-                cluster.not_leader()
-            };
+        if let Err(told) = self.confirm().await {
+            return told;
         }
         let (leadership, values) = (self.leadership.clone(), cluster.values.clone());
         let changed = tokio::spawn(async move {

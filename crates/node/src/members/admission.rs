@@ -5,7 +5,7 @@ use consensus::{
     types::{MemberId, Peer},
 };
 use peer::message::{Ask, Condemned, Newcomer, Told};
-use state::{applied::FEATURE_LEVEL_FIRST, ids::NodeId};
+use state::{applied::FEATURE_LEVEL_FIRST, ids::NodeId, registry::RegistryState};
 
 use super::admin::{Admin, NoChange, UNDER_WAY};
 use crate::{
@@ -25,16 +25,7 @@ pub(crate) async fn join(admin: &Admin, newcomer: Newcomer) -> Told {
 
 async fn admit(admin: &Admin, newcomer: Newcomer) -> Told {
     let cluster = admin.cluster();
-    let Ok(registry) = cluster.values.local().registry() else { return Told::Unknown };
-    let is_member = cluster.values.members().members.iter().any(|member| member.id.node == newcomer.node);
-    // A node in the cache group's node set is or was a voter, because a removal reaches that set only later.
-    let was_voter = registry.nodes.contains_key(&newcomer.node);
-    if registry.removed.contains(&newcomer.node) || (was_voter && !is_member) {
-        return Told::Refused(format!(
-            "node {} was removed from the cluster; start it with an empty data directory to bring it back as a new one",
-            newcomer.node
-        ));
-    }
+    let is_member = cluster.member_nodes().contains(&newcomer.node);
     let Newcomer { node, address } = newcomer;
     if runs_elsewhere(cluster, node, &address).await {
         return Told::Condemned(Condemned::RunsTwice);
@@ -48,8 +39,14 @@ async fn admit(admin: &Admin, newcomer: Newcomer) -> Told {
             "node {node} runs an earlier release than this cluster, and could not read its log: install this release"
         ));
     }
-    let (own, at) = (cluster.values.member(), address.clone());
-    let told = admin.carry_out(move |members| decide(own, members, node, &at)).await;
+    let (values, at) = (cluster.values.clone(), address.clone());
+    // Read the registry for each decision, because the node may be removed while its request waits.
+    let decide_now = move |members: &Members| {
+        let registry = values.local().registry().map_err(|error| NoChange::Refused(error.to_string()))?;
+        refuse_removed(&registry, members, node)?;
+        decide(values.member(), members, node, &at)
+    };
+    let told = admin.carry_out(decide_now).await;
     if matches!(told, Told::Done) && cluster.fence.address(node).is_some_and(|known| known != address) {
         cluster.fence.forget(node);
     }
@@ -97,6 +94,17 @@ pub(crate) async fn add(admin: &Admin, address: &str) -> Told {
         }
     }
     admit(admin, Newcomer { node: identity.node, address: address.to_owned() }).await
+}
+
+fn refuse_removed(registry: &RegistryState, members: &Members, node: NodeId) -> Result<(), NoChange> {
+    let is_member = members.members.iter().any(|member| member.id.node == node);
+    // A former voter is still in the cache group's node set, because a removal reaches that set only later.
+    if registry.removed.contains(&node) || (registry.nodes.contains_key(&node) && !is_member) {
+        return Err(NoChange::Refused(format!(
+            "node {node} was removed from the cluster; start it with an empty data directory to bring it back as a new one"
+        )));
+    }
+    Ok(())
 }
 
 fn decide(own: MemberId, members: &Members, node: NodeId, address: &str) -> Result<MemberChange, NoChange> {

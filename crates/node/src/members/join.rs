@@ -78,6 +78,10 @@ async fn ask_all(cluster: &Cluster, dispatch: &dyn Dispatch, peers: &[String], o
         }
     }
     let mut said = "no peer answers".to_owned();
+    // A founder often has no `join` list. It must still learn that it was removed while it was down.
+    let members = cluster.values.members().members.into_iter().filter(|member| member.id.node != own.node);
+    let peers =
+        if peers.is_empty() { members.map(|member| cluster.address_of(&member)).collect() } else { peers.to_vec() };
     for address in peers.iter().filter(|address| **address != own.address) {
         match ask_to_join(cluster, address, own).await {
             Ok(Err(reason)) => said = reason,

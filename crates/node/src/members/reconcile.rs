@@ -6,6 +6,7 @@
 //!    have expired (`change.rs`).
 //! 3. The cache group's node set follows the voters, one node at a time (`ARCHITECTURE.md`, the volatile group, rule
 //!    5).
+//! 4. A member that is banned leaves, and is never promoted (`ban.rs`).
 //!
 //! Each step is decided from the current state alone, so the work resumes after a crash or a leader change.
 
@@ -20,7 +21,7 @@ use state::{
 use storage::disk::DiskEngine;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::change::change;
+use super::{change::change, majority::shortfall_without};
 use crate::{
     cluster::is_responsive,
     lease::leadership::Leadership,
@@ -37,6 +38,8 @@ const LAG_MAX: u64 = 200;
 enum Step {
     /// Make exactly these members the voters. Other voters leave the cluster.
     SetVoters(BTreeSet<MemberId>),
+    /// Take a banned learner out of the cluster.
+    RemoveLearner(MemberId),
     /// Add a voter to the cache group's node set.
     Add(NodeId),
     /// Remove a former voter from the cache group's node set.
@@ -68,25 +71,27 @@ fn next(values: &Group<DiskEngine>, members: &Members) -> Option<Step> {
 }
 
 async fn carry_out(values: &Group<DiskEngine>, leadership: &Leadership, step: Step) -> Result<(), String> {
-    let command = match step {
+    let wanted = match &step {
         Step::SetVoters(voters) => {
             let names = voters.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
             tracing::info!(voters = names, "changing the voters");
-            // Decide again while waiting for leases to expire, because an unresponsive voter may have come back.
-            let decide = |members: &Members| match next(values, members) {
-                Some(Step::SetVoters(now)) if now == voters => Ok(MemberChange::SetVoters(now)),
-                _ => Err("it is not the next step any more"),
-            };
-            return match change(leadership, decide).await {
-                Ok(done) => done.map_err(|error| error.to_string()),
-                Err(moot) => Err(moot.to_owned()),
-            };
+            MemberChange::SetVoters(voters.clone())
         }
-        Step::Add(node) => Command::Registry(Registry::AddNode(node)),
-        Step::Remove(node) => Command::Registry(Registry::RemoveNode(node)),
+        Step::RemoveLearner(id) => MemberChange::RemoveLearner(*id),
+        Step::Add(node) => return change_set(values, Registry::AddNode(*node)).await,
+        Step::Remove(node) => return change_set(values, Registry::RemoveNode(*node)).await,
     };
+    // Decide again while waiting for leases to expire, because an unresponsive voter may have come back.
+    let decide = |members: &Members| match next(values, members) {
+        Some(now) if now == step => Ok(wanted.clone()),
+        _ => Err("it is not the next step any more"),
+    };
+    change(leadership, decide).await?.map_err(|error| error.to_string())
+}
+
+async fn change_set(values: &Group<DiskEngine>, change: Registry) -> Result<(), String> {
     // A refusal means that the registry has changed. The next iteration sees the new state.
-    let submitted = values.submit(command, Instant::now() + STEP_WAIT_MAX).await;
+    let submitted = values.submit(Command::Registry(change), Instant::now() + STEP_WAIT_MAX).await;
     submitted.map(drop).map_err(|error| error.to_string())
 }
 
@@ -96,7 +101,20 @@ fn decide(own: MemberId, members: &Members, registry: &RegistryState, last_index
         return Some(Step::SetVoters(members.voters.clone()));
     }
     next_set(members, registry)
+        .or_else(|| expulsion(own, members, registry))
         .or_else(|| members.members.iter().find_map(|member| promotion(own, members, member, last_index)))
+}
+
+/// The step that removes a banned member, as the request that banned it would have done.
+fn expulsion(own: MemberId, members: &Members, registry: &RegistryState) -> Option<Step> {
+    let mut banned = members.members.iter().filter(|it| it.id != own && registry.removed.contains(&it.id.node));
+    banned.find_map(|member| {
+        if !member.is_voter {
+            return Some(Step::RemoveLearner(member.id));
+        }
+        let rest = members.voters.iter().copied().filter(|voter| *voter != member.id).collect();
+        shortfall_without(own, members, member.id.node, &BTreeSet::new()).is_none().then_some(Step::SetVoters(rest))
+    })
 }
 
 /// The next step that brings the cache group's node set closer to the voters.
@@ -209,9 +227,21 @@ mod tests {
             Some(Step::Add(NodeId(1))),
             "the leader is new itself"
         );
-        let mut removed = registry(&[1, 2]);
-        removed.removed.insert(NodeId(3));
-        assert_eq!(decide(OWN, &all, &removed, 1_000), None);
+    }
+
+    #[test]
+    fn a_banned_member_leaves_and_is_neither_promoted_nor_added() {
+        let three = |second, votes| {
+            members(&[member(1, true, "a", None), member(2, true, "b", second), member(3, votes, "c", HEARD)])
+        };
+        let mut banned = registry(&[1, 2]);
+        banned.removed.insert(NodeId(3));
+        assert_eq!(decide(OWN, &three(HEARD, false), &banned, 1_000), Some(Step::RemoveLearner(MemberId::from(3))));
+        assert_eq!(decide(OWN, &three(HEARD, true), &banned, 1_000), Some(Step::SetVoters(ids(&[1, 2]))));
+        assert_eq!(decide(OWN, &three(SILENT, true), &banned, 1_000), None, "the others would have no majority");
+        let mut half_banned = registry(&[1, 2, 3]);
+        half_banned.unsettled = Some(NodeChange::Added(NodeId(3)));
+        assert_eq!(decide(OWN, &three(HEARD, false), &half_banned, 1_000), Some(Step::Remove(NodeId(3))));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Removes a node from the cluster, whether or not it is running. The registry records the removal, which makes it
-//! permanent, only if the node was in the cache group's node set. A removed learner can join again.
+//! Removes a node from the cluster, whether or not it is running. The registry records the removal, so that the node
+//! can never join again under its id (`ban.rs`).
 
 use std::{
     collections::BTreeSet,
@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     admin::{Admin, NoChange, UNDER_WAY},
+    ban::ban,
     majority::{Shortfall, shortfall_without},
 };
 use crate::{
@@ -24,7 +25,7 @@ use crate::{
 /// The history of a node that is not in the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum History {
-    /// The registry has no record of the node: it was never a member, or never reached the cache group's node set.
+    /// The registry has no record of the node: it was never a member, or an earlier release removed it as a learner.
     NeverMember,
     /// This request began the node's removal, or the cache group has not removed the node yet.
     Leaving,
@@ -73,6 +74,16 @@ pub(crate) async fn remove(admin: &Admin, node: NodeId) -> Told {
         }
         decided
     };
+    if let Err(told) = admin.confirm().await {
+        return told;
+    }
+    // Ban the node before it leaves, or it could join again in between. A removal that is refused bans nobody.
+    if let Err(NoChange::Refused(reason)) = decide_now(&cluster.values.members()) {
+        return Told::Refused(reason);
+    }
+    if let Err(told) = ban(cluster, node).await {
+        return told;
+    }
     match admin.carry_out(decide_now).await {
         Told::Done => await_out_of_cache(cluster, node).await,
         other => other,

@@ -8,6 +8,7 @@ mod elections;
 mod expiry;
 mod failover;
 mod identities;
+mod joining;
 mod lease;
 mod moves;
 mod older_insidb;
