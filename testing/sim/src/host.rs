@@ -345,11 +345,6 @@ impl Host {
         self.format(false);
     }
 
-    /// Whether its disk was replaced.
-    pub(crate) fn was_wiped(&self) -> bool {
-        self.wipes > 0
-    }
-
     /// Whether the disk has the store of the node that the host runs.
     pub(crate) fn has_store(&self) -> bool {
         self.disk.list(&self.data_dir().join("store")).is_ok_and(|names| !names.is_empty())

@@ -48,8 +48,10 @@ pub enum Invariant {
     /// A copy of a running node's directory that is started elsewhere serves no client, and reports that it is a copy
     /// when it exits.
     CopiesStayOut,
+    /// A removed learner exits at every start, and does not become a member again.
+    RemovedStayOut,
     /// No thread panics, and a node exits by itself only if it was removed, its disk has failed or is corrupt, or its
-    /// first start left it with an empty log or found no disk space.
+    /// first start found no disk space.
     NoPanic,
 }
 

@@ -45,6 +45,8 @@ pub enum Fault {
     SetWallClock,
     /// A node is removed from the cluster; it comes back as another.
     RemoveNode,
+    /// A further node joins as a learner, crashes, and is removed.
+    Newcomer,
     /// A node is restarted in order.
     Restart,
     /// The leadership is handed over.
@@ -93,6 +95,7 @@ const FAULTS: &[(Fault, u64)] = &[
     (Fault::LoseDisk, 2),
     (Fault::SetWallClock, 3),
     (Fault::RemoveNode, 3),
+    (Fault::Newcomer, 5),
     (Fault::Restart, 5),
     (Fault::Transfer, 5),
     (Fault::ChangeLimits, 6),

@@ -10,6 +10,7 @@ use self::{
     copies::Copies,
     faults::{End, Trial},
     lasting::Lasting,
+    newcomer::Newcomer,
 };
 use crate::{
     clients::Clients,
@@ -32,6 +33,7 @@ mod copies;
 mod faults;
 mod lasting;
 mod names;
+mod newcomer;
 mod reboot;
 
 const MS_NS: u64 = 1_000_000;
@@ -50,8 +52,6 @@ const RECOVERY_MS: u64 = 30_000;
 /// The errors of a node that has no disk space to create its store, or its log.
 const NO_ROOM: &str = "no space left on the disk";
 const NO_ROOM_FOR_LOG: [&str; 2] = ["cannot make the first segment", "no storage space"];
-/// The error of a node that has lost its log.
-const EMPTY_LOG: &str = "its log is empty: it was lost";
 /// The error of a node that was removed.
 const REMOVED: &str = "was removed from the cluster";
 const FINE: Weather = Weather { delay_us: (50, 900), loss_per_mille: 0, doubled_per_mille: 0 };
@@ -114,6 +114,7 @@ struct World {
     net: Net,
     hosts: Vec<Host>,
     copies: Copies,
+    newcomer: Option<Newcomer>,
     trial: Option<Trial>,
     lasting: Option<Lasting>,
     has_had_lasting: bool,
@@ -137,9 +138,11 @@ struct World {
     rotten: Option<Place>,
     /// The node whose removal was requested. That happens at most once in a run.
     removed: Option<Place>,
+    /// Whether that node has yet to exit.
+    is_removal_pending: bool,
     /// When a leader may have taken the downtime from a wrong wall clock.
     clocks_asked_ns: Vec<u64>,
-    _home: tempfile::TempDir,
+    home: tempfile::TempDir,
 }
 
 impl World {
@@ -164,6 +167,7 @@ impl World {
             net,
             hosts,
             copies: Copies::default(),
+            newcomer: None,
             trial: None,
             lasting: None,
             has_had_lasting: false,
@@ -182,14 +186,16 @@ impl World {
             may_end: vec![false; nodes],
             rotten: None,
             removed: None,
+            is_removal_pending: false,
             clocks_asked_ns: Vec::new(),
-            _home: home,
+            home,
         }
     }
 
     fn run(mut self, options: &Options) -> Result<Report, Violation> {
         let done = self.play(options);
-        for host in self.hosts.iter_mut().chain(&mut self.copies.hosts) {
+        let newcomer = self.newcomer.as_mut().map(|newcomer| &mut newcomer.host);
+        for host in self.hosts.iter_mut().chain(&mut self.copies.hosts).chain(newcomer) {
             host.end(&self.net, None);
         }
         done?;
@@ -236,6 +242,7 @@ impl World {
         while !self.clients.is_idle() {
             self.tick(false)?;
         }
+        self.check_newcomer()?;
         self.check_contents()?;
         self.check_queues()?;
         self.clients.note_expiries(&self.clocks_asked_ns);
@@ -279,6 +286,7 @@ impl World {
         for place in 0..self.hosts.len() {
             self.mind_end(place)?;
         }
+        self.tick_newcomer()?;
         self.mind_copies()?;
         self.mind_names()?;
         self.mind_lasting()?;
@@ -348,9 +356,7 @@ impl World {
     fn mind_end(&mut self, place: Place) -> Result<(), Violation> {
         let Some(reason) = self.hosts[place].ended() else { return Ok(()) };
         self.trace.note(self.now_ns, &format!("node {place} has ended: {}", redacted(&reason)));
-        // A machine that crashes early in its node's first start has consumed the first-start marker but has an empty
-        // log. The node refuses that as a lost log (`docs/limits.md`).
-        let is_rotten = self.rotten == Some(place) || (self.hosts[place].was_wiped() && reason.contains(EMPTY_LOG));
+        let is_rotten = self.rotten == Some(place);
         // An existing store or log opens on a full disk. A new one needs disk space.
         let lacks_room = (reason.contains(NO_ROOM) && !self.hosts[place].has_store())
             || NO_ROOM_FOR_LOG.iter().all(|part| reason.contains(part));
@@ -363,6 +369,7 @@ impl World {
             self.rotten = self.rotten.filter(|_| !is_rotten);
             self.hosts[place].wipe();
         }
+        self.is_removal_pending &= !is_removed;
         self.may_end[place] = false;
         self.later(100, 1_500, End::Start(place));
         Ok(())

@@ -92,7 +92,7 @@ impl World {
     }
 
     /// Retries a request until it is answered with 200 or 404, and returns the body. Fails after `RECOVERY_MS`.
-    fn insist(
+    pub(super) fn insist(
         &mut self,
         place: Place,
         key: Option<&str>,

@@ -4,7 +4,7 @@
 use insidb_testkit::Random;
 
 use super::{
-    EMPTY_LOG, REMOVED, World,
+    REMOVED, World,
     faults::{End, Trial},
     redacted,
 };
@@ -85,9 +85,7 @@ impl World {
             self.trace.note(self.now_ns, &format!("a copy of node {node} has ended: {}", redacted(&reason)));
             // The original node may have left the cluster. Its copy then exits as a removed node.
             let has_left = reason.contains(REMOVED) && !self.hosts.iter().any(|host| host.node() == node);
-            // A copy from the node's first moments may have an empty log.
-            let is_empty = reason.contains(EMPTY_LOG);
-            holds(reason.contains(COPY) || has_left || is_empty, Invariant::CopiesStayOut, || {
+            holds(reason.contains(COPY) || has_left, Invariant::CopiesStayOut, || {
                 format!("a copy of node {node} has ended, and does not say why: {reason}")
             })?;
             self.later(100, 1_500, End::StartCopy(copy));

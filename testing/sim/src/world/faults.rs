@@ -167,11 +167,12 @@ impl World {
             Fault::RemoveNode if nodes > 2 && may_lose && self.removed.is_none() => {
                 // Only two of three nodes remain, so no disk may be lost after this.
                 self.has_lost_disk = true;
-                self.removed = Some(place);
+                (self.removed, self.is_removal_pending) = (Some(place), true);
                 let (now, node) = (self.now_ns, json!({ "node": format!("{:016x}", self.hosts[place].node()) }));
                 let asked = usize::try_from(random.below(nodes as u64)).expect("a place");
                 self.clients.administer(now, asked, (Method::POST, path::CLUSTER_REMOVE, Some(node)));
             }
+            Fault::Newcomer => self.trouble_newcomer(random),
             Fault::SetWallClock => {
                 let offset = i64::try_from(random.below(7_200_000)).expect("small") - 3_600_000;
                 self.hosts[place].set_wall_clock(offset);
@@ -256,15 +257,10 @@ impl World {
             Trial::Copies => self.start_copies(),
             _ if !self.all_follow() => self.later(20, 20, End::Begin(trial)),
             Trial::Names => self.lose_names(),
-            _ if !self.all_vote() || self.is_removal_pending() => self.later(20, 20, End::Begin(trial)),
+            _ if !self.all_vote() || self.is_removal_pending => self.later(20, 20, End::Begin(trial)),
             Trial::Lasting(fault) => self.prepare_lasting(fault),
             Trial::Reboot => self.crash_leader_first(),
         }
-    }
-
-    /// Whether a node may still have to exit, because its removal was requested.
-    fn is_removal_pending(&self) -> bool {
-        self.removed.is_some_and(|place| !self.hosts[place].was_wiped())
     }
 
     /// Whether a trial has begun that must not be cut short by the end of the run.

@@ -60,6 +60,12 @@ fn seeds_from_2000() {
     sim(&["--seed", "2000", "--seeds", "24", "--duration-ms", "4000"]);
 }
 
+#[test]
+fn a_newcomer_starts_after_every_crash_and_stays_out_once_it_is_removed() {
+    let said = sim(&["--seeds", "6", "--duration-ms", "4000", "--faults", "newcomer,kill"]);
+    assert!(count(&said, " learners removed") >= 4, "{said}");
+}
+
 /// Every wall clock is right in these runs, so nothing excuses a key that expires early or late.
 #[test]
 fn keys_expire_on_time_through_restarts_and_pauses() {
