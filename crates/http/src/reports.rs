@@ -13,7 +13,7 @@ use service::{
 };
 use state::ids::NodeId;
 
-use crate::App;
+use crate::{App, settings::Listeners};
 
 /// How long to wait for the other nodes.
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -25,6 +25,8 @@ enum Question {
     Stats(Selection),
     /// Answered with a [`Health`].
     Health,
+    /// Answered with the node's id and its [`Listeners`].
+    Listeners,
 }
 
 /// A node's operational state. The order of fields is a format.
@@ -55,6 +57,17 @@ pub(crate) async fn health(app: &App) -> Vec<Health> {
     nodes.sort_by_key(|health| health.node);
     nodes.dedup_by_key(|health| health.node);
     nodes
+}
+
+/// The listeners of the nodes that answer.
+pub(crate) async fn listeners(app: &App) -> Vec<(NodeId, Listeners)> {
+    let mut nodes = ask_others(app, &Question::Listeners).await;
+    nodes.push(own_listeners(app));
+    nodes
+}
+
+fn own_listeners(app: &App) -> (NodeId, Listeners) {
+    (app.service.values().member().node, app.settings.listeners())
 }
 
 /// The answers of the other nodes. Nodes of an earlier release give none.
@@ -91,6 +104,7 @@ impl Reporter for App {
             Some(match postcard::from_bytes(&question).ok()? {
                 Question::Stats(selection) => encode(&own_stats(&self, selection).await.ok()?),
                 Question::Health => encode(&own_health(&self)),
+                Question::Listeners => encode(&own_listeners(&self)),
             })
         }
         .boxed()

@@ -1,4 +1,8 @@
-//! The server's settings, as far as the routes for reload and metrics need them.
+//! The server's settings, as far as the routes for reload, metrics and the cluster's status need them.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
 
 /// The settings that differ after a reload.
 pub struct Changes {
@@ -6,6 +10,19 @@ pub struct Changes {
     pub applied: Vec<String>,
     /// These take effect at the next start.
     pub needs_restart: Vec<String>,
+}
+
+/// A node's listeners for clients, as configured at its start. Nodes exchange it, so the order of fields is a format.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Listeners {
+    /// The HTTP address for tenants.
+    pub public: SocketAddr,
+    /// The address for Redis clients, if any.
+    pub resp: Option<SocketAddr>,
+    /// Whether the listeners for tenants and for Redis clients use TLS.
+    pub has_public_tls: bool,
+    /// Whether the listener for operators uses TLS.
+    pub has_private_tls: bool,
 }
 
 /// The settings and certificates of the running server.
@@ -21,4 +38,7 @@ pub trait Settings: Send + Sync {
 
     /// When each listener's certificate expires, in seconds since the Unix epoch.
     fn certificate_expiries(&self) -> Vec<(&'static str, i64)>;
+
+    /// The listeners, which no reload changes.
+    fn listeners(&self) -> Listeners;
 }

@@ -18,7 +18,7 @@ use arc_swap::ArcSwap;
 use consensus::env::{self, Env};
 use http::{
     cors::Origins,
-    settings::{Changes, Settings},
+    settings::{Changes, Listeners, Settings},
 };
 use service::admission::addresses::Networks;
 use tokio::{signal::unix::Signal, time::sleep};
@@ -43,6 +43,7 @@ pub(crate) struct Reloader {
     /// `None` if the node has no configuration file, as with `insid dev`.
     source: Option<Source>,
     in_force: Mutex<Config>,
+    listeners: Listeners,
     certificates: Certificates,
     networks: Arc<ArcSwap<Networks>>,
     cors_origins: Arc<Origins>,
@@ -65,6 +66,10 @@ impl Settings for Reloader {
     fn certificate_expiries(&self) -> Vec<(&'static str, i64)> {
         self.certificates.expiries().collect()
     }
+
+    fn listeners(&self) -> Listeners {
+        self.listeners
+    }
 }
 
 impl Reloader {
@@ -79,6 +84,12 @@ impl Reloader {
         Self {
             source,
             in_force: Mutex::new(config.clone()),
+            listeners: Listeners {
+                public: config.public_address,
+                resp: config.resp_address,
+                has_public_tls: certificates.public.is_some(),
+                has_private_tls: certificates.private.is_some(),
+            },
             certificates,
             networks: Arc::new(ArcSwap::from_pointee(networks(config))),
             cors_origins,

@@ -25,6 +25,7 @@ use crate::{
 };
 
 mod attention;
+mod listeners;
 
 /// How long to wait for each node's status.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -49,8 +50,9 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
             Ok(_) | Err(_) => (node, None),
         }
     }));
-    let (asked, outdated, health) =
-        tokio::join!(asked, peer_service.outdated_nodes(STATUS_WAIT_MAX), reports::health(call.call.app));
+    let (health, listeners) = (reports::health(call.call.app), reports::listeners(call.call.app));
+    let (asked, outdated, health, listeners) =
+        tokio::join!(asked, peer_service.outdated_nodes(STATUS_WAIT_MAX), health, listeners);
     let told: BTreeMap<NodeId, Option<Status>> = asked.into_iter().collect();
     let cache = service.cache();
     let cache_members = cache.as_ref().map(|cache| cache.group.members());
@@ -88,6 +90,7 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
     let outdated = outdated.iter().map(ToString::to_string).collect();
     let mut status = ClusterStatus::new(cluster, outdated, call.call.app.backup_every_ms, last_backup);
     status.attention = attention::find(&status, &health, (service.env.unix_ms() / 1_000).cast_signed());
+    status.attention.extend(listeners::differences(&status, &listeners));
     status.health = health.into_iter().map(describe_health).collect();
     Ok(json(&status))
 }
