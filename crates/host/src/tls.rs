@@ -5,6 +5,8 @@ pub mod identity;
 pub mod pem;
 mod validity;
 
+pub use validity::is_valid_for;
+
 /// Installs `ring` as the process's default TLS provider, which the HTTP clients use.
 pub fn install_provider() {
     // This fails only if a provider is already installed.

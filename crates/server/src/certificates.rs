@@ -102,7 +102,7 @@ fn accepted(listener: &str, identity: &Identity) -> Result<(), ConfigError> {
 }
 
 /// The host name or IP address at which the other nodes connect to this one.
-fn peer_host(config: &Config) -> Option<String> {
+pub(crate) fn peer_host(config: &Config) -> Option<String> {
     match config.peer_advertise.rsplit_once(':') {
         Some((host, _port)) => Some(host.trim_matches(['[', ']']).to_owned()),
         None => config.peer_address.map(|address| address.ip().to_string()),

@@ -113,15 +113,29 @@ pub(crate) struct InitArgs {
     /// Redis port]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) resp: Option<SocketAddr>,
-    /// With --node: the port for connections between the nodes
-    #[arg(long, value_name = "PORT", default_value_t = 8082, requires = "node", conflicts_with = "nodes")]
-    pub(crate) peer_port: u16,
+    /// With --node: the port for connections between the nodes [default: 8082]
+    #[arg(long, value_name = "PORT", requires = "node", conflicts_with = "nodes")]
+    pub(crate) peer_port: Option<u16>,
     /// With several nodes: create a certificate authority and a certificate for each node, and use mutual TLS between them
     #[arg(long)]
     pub(crate) peer_tls: bool,
     /// Create a self-signed certificate for these host names and IP addresses, and use TLS on the HTTP and Redis ports
     #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',')]
     pub(crate) certificate_for: Vec<String>,
+    /// Configure a further node, for the machine in --node, from this configuration file of an existing node. The
+    /// existing node's settings, ports and TLS replace the defaults
+    #[arg(long, value_name = "FILE", requires = "node", conflicts_with_all = ["nodes", "peer_tls"])]
+    pub(crate) from: Option<PathBuf>,
+    /// With --from: the key of the certificate authority that --peer-tls created [default: peer-ca.key beside the
+    /// existing node's directory]
+    #[arg(long, value_name = "FILE", requires = "from")]
+    pub(crate) peer_ca_key: Option<PathBuf>,
+    /// With --from: the new node's peer certificate, if your own certificate authority issues it
+    #[arg(long, value_name = "FILE", requires_all = ["from", "peer_key"], conflicts_with = "peer_ca_key")]
+    pub(crate) peer_certificate: Option<PathBuf>,
+    /// The private key of --peer-certificate
+    #[arg(long, value_name = "FILE", requires = "peer_certificate")]
+    pub(crate) peer_key: Option<PathBuf>,
 }
 
 /// The arguments of `insid check-config`.

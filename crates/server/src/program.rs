@@ -28,7 +28,7 @@ fn run(command: Command) -> Result<(), Failure> {
     match command {
         Command::Dev(arguments) => commands::dev(&arguments, &environment),
         Command::Run(arguments) => commands::run(&arguments, &environment),
-        Command::Init(arguments) => commands::init(&arguments),
+        Command::Init(arguments) => commands::init(&arguments, &environment),
         Command::Recover(arguments) => commands::recover(&arguments),
         Command::Restore(arguments) => commands::restore(&arguments),
         Command::Health(arguments) => commands::health(&arguments, &environment),

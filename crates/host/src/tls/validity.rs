@@ -53,6 +53,12 @@ fn unix_s(time: BERReader<'_, '_>) -> ASN1Result<i64> {
     }
 }
 
+/// Whether the certificate names this host or IP address, itself or by a wildcard.
+pub fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let (certificate, name) = (ParsedCertificate::try_from(certificate), ServerName::try_from(host));
+    matches!((certificate, name), (Ok(certificate), Ok(name)) if verify_server_name(&certificate, &name).is_ok())
+}
+
 /// Repeats the certificate checks of a peer that trusts the same authorities. Each node is both a TLS client and a TLS
 /// server of the others.
 pub(super) struct PeerChecks<'a> {

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use anyhow::Context;
-use host::files::write_durably;
+use anyhow::{Context, ensure};
+use host::{files::write_durably, tls::pem};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PublicKeyData,
 };
+use sha2::{Digest, Sha256};
 
 /// The certificate of the listeners for clients.
 pub(crate) const CERTIFICATE_FILE: &str = "tls.crt";
@@ -22,17 +23,30 @@ pub(crate) const PEER_CA_FILE: &str = "peer-ca.crt";
 /// The CA's private key. No node needs it.
 pub(crate) const PEER_CA_KEY_FILE: &str = "peer-ca.key";
 
+/// The subject of every generated CA. It must not change: [`Authority::open`] issues certificates for existing CAs under it.
+const AUTHORITY_NAME: &str = "InsiDB cluster authority";
+
 /// A certificate and its key, in PEM.
 pub(crate) struct Pair {
-    certificate: String,
-    key: String,
+    pub(crate) certificate: String,
+    pub(crate) key: String,
 }
 
 impl Pair {
     /// Generates a self-signed certificate for these host names and IP addresses.
+    ///
+    /// Its subject contains a fingerprint of its key. OpenSSL looks up a trusted certificate by its subject and tries only
+    /// the first match, so Python, Node.js and curl cannot trust two certificates with one subject.
     pub(crate) fn self_signed(names: &[String]) -> anyhow::Result<Self> {
-        let made = rcgen::generate_simple_self_signed(names).context("cannot make the certificate")?;
-        Ok(Self { certificate: made.cert.pem(), key: made.signing_key.serialize_pem() })
+        let made = || {
+            let key = KeyPair::generate()?;
+            let fingerprint =
+                Sha256::digest(key.der_bytes()).iter().take(8).fold(0_u64, |n, byte| (n << 8) | u64::from(*byte));
+            let mut own = CertificateParams::new(names)?;
+            own.distinguished_name.push(DnType::CommonName, format!("InsiDB {fingerprint:016x}"));
+            Ok::<_, rcgen::Error>(Self { certificate: own.self_signed(&key)?.pem(), key: key.serialize_pem() })
+        };
+        made().context("cannot make the certificate")
     }
 
     /// Writes the certificate and the key to files that only this user can read.
@@ -51,9 +65,27 @@ pub(crate) struct Authority {
 impl Authority {
     /// Generates a certificate authority with a new key.
     pub(crate) fn make() -> anyhow::Result<Self> {
-        let key = KeyPair::generate().context("cannot make the key of the nodes' authority")?;
+        Self::with_key(KeyPair::generate().context("cannot make the key of the nodes' authority")?)
+    }
+
+    /// Opens an authority that [`Authority::make`] generated, given the authorities that the nodes trust and its key.
+    pub(crate) fn open(trusted: &Path, key_file: &Path) -> anyhow::Result<Self> {
+        let key = KeyPair::from_pem(&String::from_utf8_lossy(&pem::read(key_file)?)).ok();
+        let key = key.with_context(|| format!("{} holds no private key of an authority", key_file.display()))?;
+        let contains = |der: &[u8], part: &[u8]| der.windows(part.len()).any(|window| window == part);
+        let certificates = pem::certificates(&pem::read(trusted)?, trusted)?;
+        ensure!(
+            certificates.iter().any(|der| contains(der, key.der_bytes()) && contains(der, AUTHORITY_NAME.as_bytes())),
+            "{} is not the key of a generated authority in {}",
+            key_file.display(),
+            trusted.display()
+        );
+        Self::with_key(key)
+    }
+
+    fn with_key(key: KeyPair) -> anyhow::Result<Self> {
         let mut ca = CertificateParams::default();
-        ca.distinguished_name.push(DnType::CommonName, "InsiDB cluster authority");
+        ca.distinguished_name.push(DnType::CommonName, AUTHORITY_NAME);
         ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         ca.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
         let certificate = ca.self_signed(&key).context("cannot make the nodes' authority")?.pem();
@@ -70,6 +102,8 @@ impl Authority {
             node.distinguished_name = DistinguishedName::new();
             node.distinguished_name.push(DnType::CommonName, "InsiDB node");
             node.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+            // All generated authorities have one subject, so OpenSSL needs the key's identifier to choose among them.
+            node.use_authority_key_identifier_extension = true;
             let certificate = node.signed_by(&key, &self.issuer)?.pem();
             Ok::<_, rcgen::Error>(Pair { certificate, key: key.serialize_pem() })
         };

@@ -5,6 +5,10 @@
 //! directory is marked as the cluster's founder. Every configuration lists all peers in `join`.
 //!
 //! If `insid restore` has already made the first node's data directory, that directory is kept.
+//!
+//! With `--from`, `further_node` configures one more node for an existing cluster.
+
+mod further_node;
 
 use std::{
     collections::BTreeSet,
@@ -41,21 +45,23 @@ const DATA_DIR: &str = "data";
 const NODE_FILES: [&str; 4] = [CONFIG_FILE, secret::SECRET_FILE, CERTIFICATE_FILE, KEY_FILE];
 /// The most hosts that `--node` accepts.
 const NODES_MAX: usize = 7;
+/// The default port for connections between the nodes.
+const PEER_PORT: u16 = 8082;
 /// The default HTTP address for tenants.
 pub(crate) const PUBLIC: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
 /// The default HTTP address for operators.
 pub(crate) const PRIVATE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8081);
 
 /// Creates the directory and its files. Fails without changes if it already holds a configuration.
-pub(crate) fn init(arguments: &InitArgs) -> Result<(), Failure> {
+pub(crate) fn init(arguments: &InitArgs, environment: &Environment) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
-    let members = members(arguments)?;
-    let said = match members {
-        Some(members) => init_cluster(&dir, arguments, &members)?,
-        None if arguments.peer_tls => {
+    let said = match (&arguments.from, members(arguments)?) {
+        (Some(from), _) => further_node::init(&dir, from, arguments, environment)?,
+        (None, Some(members)) => init_cluster(&dir, arguments, &members)?,
+        (None, None) if arguments.peer_tls => {
             return Err(Failure::Usage("--peer-tls is for several nodes: give --nodes or --node too".to_owned()));
         }
-        None => for_owner(&dir, &NODE_FILES, || init_node(&dir, arguments))?,
+        (None, None) => for_owner(&dir, &NODE_FILES, || init_node(&dir, arguments))?,
     };
     std::io::stdout().write_all(said.as_bytes()).context("cannot write to standard output")?;
     Ok(())
@@ -128,29 +134,35 @@ fn is_name(host: &str) -> bool {
     !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_'))
 }
 
+/// The IP address on which the node of `--node HOST` listens. A host name may resolve to any interface, so the node then
+/// listens on all of them.
+fn listen_ip(host: &str) -> Result<IpAddr, Failure> {
+    match host.parse() {
+        Ok(address) => Ok(address),
+        Err(_) if is_name(host) => Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+        Err(_) => Err(Failure::Usage(format!("--node takes a host's name or address without a port, not `{host}`"))),
+    }
+}
+
+/// `host:port`, with an IPv6 address in brackets.
+fn host_and_port(host: &str, port: u16) -> String {
+    host.parse().map_or_else(|_| format!("{host}:{port}"), |address| SocketAddr::new(address, port).to_string())
+}
+
 /// One node for each host, all with the same ports.
 fn remote(arguments: &InitArgs, hosts: &[String]) -> Result<Vec<Member>, Failure> {
     if hosts.len() > NODES_MAX || hosts.iter().collect::<BTreeSet<_>>().len() < hosts.len() {
         return Err(Failure::Usage(format!("--node names each machine once, {NODES_MAX} at most")));
     }
     let member = |host: &String| {
-        let address: Option<IpAddr> = host.parse().ok();
-        if address.is_none() && !is_name(host) {
-            return Err(Failure::Usage(format!("--node takes a host's name or address without a port, not `{host}`")));
-        }
-        // A host name may resolve to any interface, so the node listens on all of them.
-        let listen = address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-        let advertised = match address {
-            Some(address) => SocketAddr::new(address, arguments.peer_port).to_string(),
-            None => format!("{host}:{}", arguments.peer_port),
-        };
+        let (listen, peer_port) = (listen_ip(host)?, arguments.peer_port.unwrap_or(PEER_PORT));
         Ok(Member {
             host: Some(host.clone()),
             public: arguments.public.unwrap_or(SocketAddr::new(listen, PUBLIC.port())),
             private: arguments.private.unwrap_or(PRIVATE),
             resp: arguments.resp,
-            peer: SocketAddr::new(listen, arguments.peer_port),
-            advertised,
+            peer: SocketAddr::new(listen, peer_port),
+            advertised: host_and_port(host, peer_port),
         })
     };
     hosts.iter().map(member).collect()
@@ -212,16 +224,13 @@ fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<
 
 fn config(member: &Member, join: &[String], peer_tls: bool) -> Config {
     let file = |name: &str| peer_tls.then(|| PathBuf::from(name));
-    let scheme_and_host = member.host.as_ref().map(|host| match host.parse::<IpAddr>() {
-        Ok(IpAddr::V6(address)) => format!("[{address}]"),
-        Ok(IpAddr::V4(_)) | Err(_) => host.clone(),
-    });
+    let url = |host: &String| format!("http://{}", host_and_port(host, member.public.port()));
     Config {
         data_dir: DATA_DIR.into(),
         public_address: member.public,
         private_address: member.private,
         resp_address: member.resp,
-        public_url: scheme_and_host.map_or_else(String::new, |host| format!("http://{host}:{}", member.public.port())),
+        public_url: member.host.as_ref().map_or_else(String::new, url),
         peer_address: Some(member.peer),
         peer_advertise: if member.host.is_some() { member.advertised.clone() } else { String::new() },
         join: join.to_vec(),
@@ -246,10 +255,7 @@ fn listener_certificate(config: &mut Config, names: &[String]) -> Result<Option<
     if names.is_empty() {
         return Ok(None);
     }
-    let is_good = |name: &str| name.parse::<IpAddr>().is_ok() || is_name(name.strip_prefix("*.").unwrap_or(name));
-    if let Some(wrong) = names.iter().find(|name| !is_good(name)) {
-        return Err(Failure::Usage(format!("--certificate-for takes hosts' names and addresses, not `{wrong}`")));
-    }
+    check_certificate_names(names)?;
     let (certificate, key) = (Some(PathBuf::from(CERTIFICATE_FILE)), Some(PathBuf::from(KEY_FILE)));
     (config.public_tls_certificate, config.public_tls_key) = (certificate.clone(), key.clone());
     (config.private_tls_certificate, config.private_tls_key) = (certificate, key);
@@ -257,6 +263,14 @@ fn listener_certificate(config: &mut Config, names: &[String]) -> Result<Option<
         config.public_url = format!("https://{rest}");
     }
     Ok(Some(Pair::self_signed(names)?))
+}
+
+fn check_certificate_names(names: &[String]) -> Result<(), Failure> {
+    let is_good = |name: &str| name.parse::<IpAddr>().is_ok() || is_name(name.strip_prefix("*.").unwrap_or(name));
+    if let Some(wrong) = names.iter().find(|name| !is_good(name)) {
+        return Err(Failure::Usage(format!("--certificate-for takes hosts' names and addresses, not `{wrong}`")));
+    }
+    Ok(())
 }
 
 fn refuse_existing(path: &Path) -> anyhow::Result<()> {

@@ -12,6 +12,7 @@ mod configuration;
 mod dev_cluster;
 mod feature_flags;
 mod first_hour;
+mod further_node;
 mod imports;
 mod lifecycle;
 mod migrate;
