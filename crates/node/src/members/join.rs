@@ -131,7 +131,8 @@ pub async fn find_cluster(peers: &Peers, join: &[String], may_found: bool) -> Op
         }
         if Instant::now() >= next_log_at {
             next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
-            tracing::info!(?reasons, "no node of a cluster answers yet; this one waits");
+            let check = "if those nodes run, this node needs the same instance secret and the same use of peer TLS";
+            tracing::info!(?reasons, check, "no node of a cluster answers yet; this one waits");
         }
         sleep(timing::JOIN_PAUSE).await;
     }
