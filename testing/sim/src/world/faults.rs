@@ -242,6 +242,7 @@ impl World {
                 self.later(20, 1_000, End::Start(place));
             }
         }
+        self.reconfigure_newcomer();
     }
 
     /// Begins a trial as soon as possible. Until then, no new fault is injected that would delay it.

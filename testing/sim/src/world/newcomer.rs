@@ -52,6 +52,13 @@ impl World {
         }
     }
 
+    /// Restarts the newcomer, whose `join` list is out of date. It has no membership from which to learn new addresses.
+    pub(super) fn reconfigure_newcomer(&mut self) {
+        if let Some(newcomer) = &mut self.newcomer {
+            newcomer.host.end(&self.net, None);
+        }
+    }
+
     fn remove_newcomer(&mut self) {
         let Some(newcomer) = self.newcomer.as_mut().filter(|newcomer| !newcomer.is_removed) else { return };
         let node = json!({ "node": format!("{:016x}", newcomer.host.node()) });
