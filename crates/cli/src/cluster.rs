@@ -61,7 +61,9 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             let cluster = admin.cluster().await?;
             let ClusterNode { node, address, .. } = find(&cluster, &prefix)?;
             // A prefix may match a node that the user did not mean. A whole id cannot.
-            if *node != prefix && !confirmation.ask(&format!("Remove node {node} at {address} permanently?"), out)? {
+            if *node != prefix
+                && !confirmation.if_typed(out).ask(&format!("Remove node {node} at {address} permanently?"), out)?
+            {
                 return Ok(Exit::Negative);
             }
             admin.remove_node(node).await?;

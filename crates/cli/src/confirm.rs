@@ -1,7 +1,7 @@
 //! The question that precedes a change which cannot be undone.
 //!
-//! Only a person who has typed the command is asked. A terminal as standard input does not prove that, because a script
-//! inherits the terminal that it was started from. When in doubt, nothing is asked.
+//! A command that has asked since its first release asks on any terminal, because scripts may rely on that safeguard. A
+//! command that gained its question later asks only [if it was typed](Confirmation::if_typed).
 
 use std::fs;
 use std::io::{self, IsTerminal};
@@ -15,20 +15,26 @@ use crate::settings::environment;
 /// The option that skips the question.
 #[derive(Args)]
 pub(crate) struct Confirmation {
-    /// Do not ask for confirmation. Only a command typed at a shell's prompt asks, and never with --json
+    /// Do not ask for confirmation. Nothing is asked unless standard input is a terminal
     #[arg(long, short)]
     yes: bool,
 }
 
 impl Confirmation {
+    /// Skips the question unless a person has typed the command itself, without `--json`. A terminal as standard input does
+    /// not prove that, because a script inherits the terminal that it was started from.
+    pub(crate) fn if_typed(&self, out: &Output) -> Self {
+        Self { yes: self.yes || out.json || !was_typed() }
+    }
+
     /// Whether [`Confirmation::ask`] will ask the user.
-    pub(crate) fn is_needed(&self, out: &Output) -> bool {
-        !self.yes && !out.json && was_typed()
+    pub(crate) fn is_needed(&self) -> bool {
+        !self.yes && io::stdin().is_terminal()
     }
 
     /// Asks `question` if that is needed, and returns whether the command may go on.
     pub(crate) fn ask(&self, question: &str, out: &mut Output) -> io::Result<bool> {
-        if !self.is_needed(out) {
+        if !self.is_needed() {
             return Ok(true);
         }
         out.notice(&format!("{question} Type yes to continue:"))?;
@@ -44,7 +50,7 @@ impl Confirmation {
 
 /// Whether an interactive shell has started this program as a job. A script's commands share the script's process group.
 fn was_typed() -> bool {
-    io::stdin().is_terminal() && getpgrp() == getpid() && is_child_of_prompt().unwrap_or(false)
+    getpgrp() == getpid() && is_child_of_prompt().unwrap_or(false)
 }
 
 /// Whether the parent is an interactive shell that has started this very program. `None` if `/proc` does not tell.

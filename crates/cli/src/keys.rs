@@ -212,7 +212,8 @@ fn is_past(time: &str) -> bool {
 }
 
 async fn delete(admin: &Admin, key: ApiKey, confirmation: &Confirmation, out: &mut Output) -> Result<Exit, Failure> {
-    let entity = if confirmation.is_needed(out) {
+    let confirmation = confirmation.if_typed(out);
+    let entity = if confirmation.is_needed() {
         Some(admin.entity(key.clone()).await?)
     } else {
         // The lookup needs the Cache too. A leaked key must be deleted even while the Cache is unavailable.

@@ -78,9 +78,9 @@ fn get_writes_binary_data_anywhere_but_to_a_terminal() {
 }
 
 #[test]
-fn clear_asks_at_a_prompt() {
+fn clear_asks_on_a_terminal_also_with_json() {
     let server = Server::of_this_release([]);
-    let shown = Insic::of(&server).on_terminal("\n", "clear old/");
+    let shown = Insic::of(&server).on_terminal("\n", "--json clear old/");
     assert!(shown.exit == 1 && shown.stdout.contains("Delete all keys that begin with `old/`?"), "{shown:?}");
     assert!(server.requests().is_empty());
 }
