@@ -181,3 +181,9 @@ fn a_file_of_another_time_is_noticed() {
         assert!(is_noticed(&exchanged, &expected), "{} in place of {}", pair[1], pair[0]);
     }
 }
+
+#[test]
+fn a_store_opens_after_a_crash_during_its_creation() {
+    let disk = disk_with(&[("manifest-unfinished".to_owned(), b"half".to_vec())].into());
+    read_back(&open(&disk).unwrap(), &Rows::new()).unwrap();
+}

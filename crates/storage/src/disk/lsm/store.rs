@@ -76,7 +76,8 @@ impl Store {
             None => store.initialize(&files, cache_bytes)?,
         };
         let named = levels.files();
-        for file in files.iter().filter(|file| is_ours(file)) {
+        // List the files again, because writing the first manifest uses up an unfinished one that a crash has left.
+        for file in store.disk.list(dir).map_err(failed("list", dir))?.iter().filter(|file| is_ours(file)) {
             let path = store.dir.join(file);
             if !named.contains_key(&*path) {
                 store.disk.remove(&path).map_err(failed("remove", &path))?;
