@@ -55,7 +55,7 @@ impl Shared {
             admin: Admin::new(leadership.clone(), health.clone()),
             handshakes: Handshakes::new(cluster.clone(), leadership.clone(), options.data_dir.clone()),
             shares: ShareAllocator::default(),
-            relay: Relay::new(cluster.values.clone(), cluster.peers.clone()),
+            relay: Relay::new(cluster.values.clone(), cluster.peers.clone(), &cluster.cache),
             format: Arc::new(format),
             has_highest_level: Default::default(),
             executor: Default::default(),

@@ -69,6 +69,11 @@ pub fn is_for_quorum(question: &[u8]) -> bool {
     })
 }
 
+/// Returns a request that changes nothing, and that any member answers at once.
+pub fn probe() -> Bytes {
+    encode(&Question::Time { saved_term: 0 })
+}
+
 /// Whether a question asks for a vote on behalf of a transfer. Simulated networks delay these.
 pub fn is_transfer_vote(question: &[u8]) -> bool {
     matches!(decode(question), Ok(Question::Vote(request)) if request.is_transfer)

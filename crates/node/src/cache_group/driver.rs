@@ -150,7 +150,6 @@ impl Driver {
         let node = self.values.member().node;
         let cache = self.cache.load_full();
         let quorum_age = cache.as_ref().and_then(|cache| cache.group.quorum_age());
-        self.wire.observe(quorum_age);
         let values_confirmed = self.values.quorum_age().is_some_and(|age| age <= CONTACT_AGE_MAX);
         let suspects = match registry.nodes.get(&node) {
             Some(Standing::In { generation, .. }) => {

@@ -7,20 +7,20 @@
 //! 1. While a member knows of no quorum, and for [`DETOUR_TIME`] afterwards, it takes *detours*: it sends each vote
 //!    request and heartbeat directly and through every other node, and takes the first response. Raft tolerates
 //!    duplicates. Requests of clients take no detour.
-//! 2. A stream of entries takes the path of the last response.
+//! 2. A stream of entries takes the path on which a probe is answered first.
 //! 3. A node that receives a cache message for another node passes it on, once. Nodes of earlier releases refuse it.
 
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use consensus::{
     Group,
     transport::{
-        message::is_for_quorum,
+        message::{is_for_quorum, probe},
         wire::{Frames, Refusal, Route, Wire, WireError},
     },
     types::MemberId,
@@ -34,12 +34,15 @@ use state::ids::NodeId;
 use storage::disk::DiskEngine;
 use tokio::time::{Instant, sleep};
 
+use super::Cache;
 use crate::timing::RENEWAL_WAIT_MAX;
 
 /// A member takes detours once its group's last quorum is this old. An ordinary election takes less.
 const QUORUM_AGE_MAX: Duration = Duration::from_millis(800);
 /// How long detours continue after the quorum is back, and how long a stream keeps one. A membership change takes less.
 const DETOUR_TIME: Duration = Duration::from_secs(5);
+/// The timeout of the probe before a stream. It leaves time to open the stream within the sender's own timeout.
+const PROBE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The cache group's [`Wire`]. Clones share their state.
 #[derive(Clone)]
@@ -47,27 +50,14 @@ pub(crate) struct Relay {
     /// The `values` group, whose members are the possible relays.
     values: Group<DiskEngine>,
     peers: Peers,
-    detours: Arc<Mutex<Option<Detours>>>,
-}
-
-struct Detours {
-    until: Instant,
-    /// For each receiver, the address of the relay that gave the last response, or `None` for the direct path.
-    paths: BTreeMap<NodeId, Option<String>>,
+    /// This node's member. The reference is weak, because the member owns its wire.
+    cache: Weak<ArcSwapOption<Cache>>,
+    detours_until: Arc<Mutex<Instant>>,
 }
 
 impl Relay {
-    pub(crate) fn new(values: Group<DiskEngine>, peers: Peers) -> Self {
-        Self { values, peers, detours: Arc::default() }
-    }
-
-    /// Begins, continues or ends the detours, by the age of the cache group's last quorum.
-    pub(super) fn observe(&self, quorum_age: Option<Duration>) {
-        let (mut detours, now) = (self.detours(), Instant::now());
-        if quorum_age.is_some_and(|age| age > QUORUM_AGE_MAX) {
-            detours.get_or_insert(Detours { until: now, paths: BTreeMap::new() }).until = now + DETOUR_TIME;
-        }
-        detours.take_if(|detours| detours.until <= now);
+    pub(crate) fn new(values: Group<DiskEngine>, peers: Peers, cache: &Arc<ArcSwapOption<Cache>>) -> Self {
+        Self { values, peers, cache: Arc::downgrade(cache), detours_until: Arc::new(Mutex::new(Instant::now())) }
     }
 
     /// If this node must pass a cache message on, returns the receiver's address and the route for the second hop.
@@ -106,18 +96,25 @@ impl Relay {
         others.map(|member| (member.id.node, self.peers.address_of(member.id.node, &member.peer.address)))
     }
 
-    fn detours(&self) -> MutexGuard<'_, Option<Detours>> {
-        self.detours.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Wire for Relay {
-    async fn call(&self, address: &str, route: Route, message: Bytes, wait_max: Duration) -> Result<Bytes, WireError> {
-        if self.detours().is_none() || !is_for_quorum(&message) {
-            return self.peers.call(address, route, message, wait_max).await;
+    fn takes_detours(&self) -> bool {
+        let quorum_age = self.cache.upgrade().and_then(|cache| cache.load().as_ref()?.group.quorum_age());
+        let (mut until, now) = (self.detours_until.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        if quorum_age.is_some_and(|age| age > QUORUM_AGE_MAX) {
+            *until = now + DETOUR_TIME;
         }
-        let receiver = route.to.node;
-        let relays = self.other_nodes().filter(|(node, _)| *node != receiver).map(|(_, relay)| Some(relay));
+        now < *until
+    }
+
+    /// Sends a request on all paths. Returns the first response, with the address of its relay if it had one. If there is
+    /// no response, the error is that of the direct path.
+    async fn race(
+        &self,
+        address: &str,
+        route: &Route,
+        message: Bytes,
+        wait_max: Duration,
+    ) -> Result<(Option<String>, Bytes), WireError> {
+        let relays = self.other_nodes().filter(|(node, _)| *node != route.to.node).map(|(_, relay)| Some(relay));
         let send = |path: Option<String>| {
             let (route, message) = (route.clone(), message.clone());
             async move {
@@ -132,17 +129,21 @@ impl Wire for Relay {
         let mut direct_error = None;
         while let Some((path, response)) = calls.next().await {
             match response {
-                Ok(response) => {
-                    if let Some(detours) = &mut *self.detours() {
-                        detours.paths.insert(receiver, path);
-                    }
-                    return Ok(response);
-                }
+                Ok(response) => return Ok((path, response)),
                 Err(error) if path.is_none() => direct_error = Some(error),
                 Err(_) => {}
             }
         }
         Err(direct_error.expect("the direct call has ended without a response"))
+    }
+}
+
+impl Wire for Relay {
+    async fn call(&self, address: &str, route: Route, message: Bytes, wait_max: Duration) -> Result<Bytes, WireError> {
+        if self.takes_detours() && is_for_quorum(&message) {
+            return Ok(self.race(address, &route, message, wait_max).await?.1);
+        }
+        self.peers.call(address, route, message, wait_max).await
     }
 
     async fn stream(
@@ -151,10 +152,13 @@ impl Wire for Relay {
         route: Route,
         frames: BoxStream<'static, Bytes>,
     ) -> Result<Frames, WireError> {
-        let path = self.detours().as_ref().and_then(|detours| detours.paths.get(&route.to.node)?.clone());
-        let Some(relay) = path else { return self.peers.stream(address, route, frames).await };
-        // The stream ends, so that the sender opens a new one and returns to the direct path.
-        Ok(self.peers.way().stream(&relay, route, frames).await?.take_until(sleep(DETOUR_TIME)).boxed())
+        if self.takes_detours()
+            && let (Some(relay), _) = self.race(address, &route, probe(), PROBE_WAIT_MAX).await?
+        {
+            // The stream ends, so that the sender opens a new one and returns to the direct path.
+            return Ok(self.peers.way().stream(&relay, route, frames).await?.take_until(sleep(DETOUR_TIME)).boxed());
+        }
+        self.peers.stream(address, route, frames).await
     }
 }
 
