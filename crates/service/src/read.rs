@@ -110,13 +110,17 @@ fn visit_keys<V: View>(
 }
 
 impl Service {
-    /// A consistent view of a store. A linearizable read waits at most until `deadline`.
+    /// A consistent view of a store. A linearizable read waits at most until `deadline`, and not at all on a node that has
+    /// lost touch with the store.
     pub async fn reader(
         &self,
         keyspace: Keyspace,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<AnyReader, Error> {
+        if consistency == Consistency::Linearizable {
+            self.check_may_wait(keyspace)?;
+        }
         match (keyspace, consistency) {
             (Keyspace::Values, Consistency::Linearizable) => Ok(AnyReader::Values(self.values().read(deadline).await?)),
             (Keyspace::Values, Consistency::Stale) => {

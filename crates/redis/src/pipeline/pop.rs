@@ -12,7 +12,7 @@ use std::{io, sync::Arc, time::Duration};
 use feed::{Cursor, Feed, Filter};
 use futures_util::{FutureExt, future::select_all};
 use resp::reply::Writer;
-use service::{OUTAGE_TIME_MAX, StreamSignal};
+use service::{Consistency, OUTAGE_TIME_MAX, StreamSignal};
 use state::{
     collection::Kind,
     ids::{Keyspace, ScopeId},
@@ -33,6 +33,8 @@ use crate::{
 
 /// The pause between attempts during an outage.
 const OUTAGE_PAUSE: Duration = Duration::from_millis(50);
+/// How long an idle waiter waits for proof that its node reaches the leader.
+const CONFIRM_TIME_MAX: Duration = Duration::from_secs(1);
 /// The most bytes of further commands that are read while a pop waits.
 const EARLY_INPUT_BYTES_MAX: usize = 64 * 1024;
 
@@ -43,6 +45,8 @@ struct Blocked<'a> {
     kind: Kind,
     keys: Vec<(Key, LineId)>,
     waiter: Waiter,
+    /// Whether the next attempt only renews the waiter's place, because this node has seen no element for it.
+    is_idle: bool,
     /// The client's timeout.
     until: Option<Instant>,
     following: Option<(Arc<Feed>, Vec<Cursor>)>,
@@ -127,6 +131,9 @@ impl Pipeline<'_> {
     }
 
     async fn attempt(&mut self, words: Words, blocked: &mut Blocked<'_>) -> Result<Response, Error> {
+        if blocked.is_idle && !blocked.reaches_leader().await {
+            return Ok(Response { failure: Some(Failure::NoLeader), ..Response::default() });
+        }
         while let Some(read) = self.read_early().now_or_never() {
             read?;
         }
@@ -188,6 +195,7 @@ impl Pipeline<'_> {
             }
             found = blocked.look().await?;
         }
+        blocked.is_idle = found != Found::ForThis;
         Ok(true)
     }
 
@@ -218,11 +226,27 @@ impl<'a> Blocked<'a> {
         let ticket = redis.lines.ticket(service.now_ms(place.0)?, service.values().member().node.0);
         let (waiter, until) =
             (Waiter { ticket, wait_ms: 0, has_waited: false }, timeout.and_then(|it| Instant::now().checked_add(it)));
-        Ok(Self { redis, place, kind, keys, waiter, until, following: None, signal: service.stream_signal() })
+        Ok(Self {
+            redis,
+            place,
+            kind,
+            keys,
+            waiter,
+            is_idle: false,
+            until,
+            following: None,
+            signal: service.stream_signal(),
+        })
     }
 
     fn check_may_wait(&self) -> Result<(), Error> {
         Ok(self.redis.service.check_may_wait(self.place.0)?)
+    }
+
+    /// An attempt that is lost on its way has an unknown outcome. A read has none, so an idle waiter tries that first.
+    async fn reaches_leader(&self) -> bool {
+        let deadline = Instant::now() + CONFIRM_TIME_MAX;
+        Box::pin(self.redis.service.reader(self.place.0, Consistency::Linearizable, deadline)).await.is_ok()
     }
 
     fn has_timed_out(&self) -> bool {
