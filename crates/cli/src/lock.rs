@@ -53,7 +53,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let child = Process::new(program).args(arguments).kill_on_drop(true).spawn();
     let child = child.map_err(|error| Failure::usage(format!("cannot run {program}: {error}"), "check the command"));
     let ended = match child {
-        Ok(child) => hold(&lock, child).await,
+        Ok(child) => hold(&lock, child, END_WAIT_MAX.min(ttl / 12)).await,
         Err(failure) => Err(failure),
     };
     // If the release fails, the lock expires after its time to live.
@@ -71,8 +71,8 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     }
 }
 
-/// Waits for the command to exit. Returns `None` if the lock was lost first.
-async fn hold(lock: &Lock, mut child: Child) -> Result<Option<ExitStatus>, Failure> {
+/// Waits for the command to exit. Returns `None` if the lock was lost first, or had only `margin` left.
+async fn hold(lock: &Lock, mut child: Child, margin: Duration) -> Result<Option<ExitStatus>, Failure> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     loop {
         tokio::select! {
@@ -80,7 +80,7 @@ async fn hold(lock: &Lock, mut child: Child) -> Result<Option<ExitStatus>, Failu
             // The terminal sends SIGINT to the command too.
             _ = interrupt.recv() => {}
             _ = terminate.recv() => end(&child),
-            () = lock.lost() => {
+            () = lock.ends_within(margin) => {
                 end(&child);
                 if timeout(END_WAIT_MAX, child.wait()).await.is_err() {
                     child.kill().await?;

@@ -87,9 +87,15 @@ impl Lock {
 
     /// Waits until the lock is lost, or may have expired.
     pub async fn lost(&self) {
+        self.ends_within(Duration::ZERO).await;
+    }
+
+    /// Waits until the lock is lost, or may expire within `margin` because its renewals fail. That leaves the holder time to
+    /// stop its work. The lock is renewed after a third of its time to live, so choose a margin well below that.
+    pub async fn ends_within(&self, margin: Duration) {
         let mut until = self.until.clone();
         loop {
-            let end = *until.borrow_and_update();
+            let end = until.borrow_and_update().checked_sub(margin).unwrap_or_else(Instant::now);
             tokio::select! {
                 () = sleep_until(end) => return,
                 changed = until.changed() => {
