@@ -83,6 +83,8 @@ def test_tls(connect, tls_node, fails):
     key = tls_node.new_key()
     error = fails("unreachable", connect(tls_node.urls, key, tries_max=1).ping)
     assert "CERTIFICATE_VERIFY_FAILED" in error.message
+    plain = connect(tls_node.urls[0].replace("https:", "http:"), key, tries_max=1)
+    assert "use https://" in fails("unexpected_answer", plain.values.set, "a", "1").message
     db = connect(tls_node.urls, key, ca_file=tls_node.ca_file)
     with db.values.mirror() as mirror:
         view = mirror.view()

@@ -47,6 +47,9 @@ export function refused(node: string, response: Response, body: string, isWrite:
     return new InsiDBError("leader_elsewhere", message, { status: 307, isRetrySafe: true });
   }
   const { status, headers } = response;
+  if (body.startsWith("This port requires TLS")) {
+    return new InsiDBError("unexpected_answer", `${node}: ${body.trim()}`, { status, isRetrySafe: true });
+  }
   const { code, detail } = (parseObject(body) ?? {}) as { code?: unknown; detail?: unknown };
   if (typeof code !== "string" || typeof detail !== "string") return unexpected(node, status, isWrite);
   const number = (name: string) => (/^\d+$/.test(headers.get(name) ?? "") ? Number(headers.get(name)) : undefined);

@@ -12,6 +12,8 @@ test("TLS works with a trusted certificate, and only with one", async (t) => {
 
   const untrusting = new InsiDB(url, cluster.rootKey, { triesMax: 1 });
   await assert.rejects(untrusting.values.set("k", "v"), { code: "unreachable", message: /certificate/ });
+  const plain = new InsiDB(url.replace("https:", "http:"), cluster.rootKey, { triesMax: 1 });
+  await assert.rejects(plain.values.set("k", "v"), { code: "unexpected_answer", message: /use https:/ });
 
   // Neither a node that is down nor the cluster that the tenant has left hides the cause, in any order.
   const old = await serve(t, (_, response) => refuse(response, 421, "moved", { "x-insidb-moved-to": url }));

@@ -63,6 +63,9 @@ def node_name(url: httpx.URL) -> str:
 def refused(response: httpx.Response, *, is_write: bool) -> InsiDBError:
     """The error for a response that is not a success."""
     status, headers = response.status_code, response.headers
+    if response.text.startswith("This port requires TLS"):
+        message = f"{node_name(response.url)}: {response.text.strip()}"
+        return InsiDBError("unexpected_answer", message, is_retry_safe=True, status=status, headers=headers)
     try:
         problem = response.json()
         code, message = str(problem["code"]), str(problem["detail"])
