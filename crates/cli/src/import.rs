@@ -75,7 +75,7 @@ struct Options {
 
 pub(crate) async fn run<S: Keyspace>(import: Import, store: &Store<S>, session: &mut Session) -> Result<Exit, Failure> {
     let Import { source, format, pattern, tls, options } = import;
-    let is_url = source.contains("://") && !std::path::Path::new(&source).exists();
+    let is_url = source.contains(":/") && !std::path::Path::new(&source).exists();
     if (is_url && format.is_some()) || (!is_url && (pattern.is_some() || tls.is_given())) {
         let hint = "to import from a server, give its URL: insic import redis://127.0.0.1:6379/0";
         return Err(Failure::usage("--format is for files, and --match and the --source options are for Redis", hint));

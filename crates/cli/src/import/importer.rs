@@ -25,8 +25,8 @@ use crate::records::{NAMED_MAX, Record, Type, key_name};
 const GROUP_KEYS: usize = 500;
 const GROUP_WORDS: usize = 4_000;
 const GROUP_BYTES: usize = 1 << 20;
-/// The years 2001 to 2286 in seconds, which are all in 1970 as milliseconds.
-const UNIX_SECONDS: Range<u64> = 1_000_000_000..10_000_000_000;
+/// Dates such as 20301231, and Unix times in seconds up to the year 2286. As milliseconds they are all in 1970.
+const UNIX_SECONDS: Range<u64> = 10_000_000..10_000_000_000;
 
 pub(super) struct Importer<'a, S> {
     writer: Writer<'a, S>,
@@ -84,6 +84,9 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     pub(super) async fn add(&mut self, place: Place, record: Record) -> Result<(), Failure> {
         let wrong = |cause: &str| Failure::usage(located(place, cause), "correct the line, and run the import again");
         let entry = Entry::new(place, &record, &self.options.prefix).map_err(|cause| wrong(&cause))?;
+        if !record.continues && bytes(&entry.key).ends_with(STAGED_SUFFIX) {
+            self.warn(&format!("{} has the name of an import's staging key, and may be replaced", entry.name()))?;
+        }
         let is_too_large = entry.longest_bytes() > self.value_bytes_max().await;
         if record.continues {
             let held = self.held.as_mut().filter(|held| held.entry.key == entry.key && entry.kind == Some(held.kind));

@@ -84,7 +84,7 @@ impl Tally {
                 .then(|| format!("{shortened} keys had more than ten years to live, and now expire in ten years")),
             (in_seconds > 0).then(|| {
                 format!(
-                    "{in_seconds} keys expired in 1970: `expires_at_ms` counts milliseconds, but seems to hold seconds"
+                    "{in_seconds} keys expired in 1970: `expires_at_ms` counts milliseconds, but seems to hold seconds or a date"
                 )
             }),
             self.overwritten.is_none().then(|| uncounted.to_owned()),

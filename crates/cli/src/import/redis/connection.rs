@@ -63,8 +63,8 @@ impl Connection {
             (&[password], None) => vec![vec![password]],
             // One word is the user of the variable's password or, as in redis-cli, the password.
             (&[word], Some(password)) => vec![vec![word, password], vec![word]],
-            (&[user, password, ..], _) if user.is_empty() => vec![vec![password]],
-            (&[word, password, ..], variable) if password.is_empty() => {
+            (&[[], password, ..], _) => vec![vec![password]],
+            (&[word, [], ..], variable) => {
                 vec![vec![word, variable.unwrap_or_default()], vec![word]]
             }
             (&[user, password, ..], _) => vec![vec![user, password]],
