@@ -40,7 +40,7 @@ pub(crate) enum Command {
         once: Once,
     },
 
-    /// Delete an API key, its aliases and all its data
+    /// Delete an API key, its aliases and all its data. Asks only if typed directly at a shell's prompt, without --json
     Delete {
         #[command(flatten)]
         which: Which,

@@ -110,6 +110,7 @@ fn a_node_that_is_added_as_documented_is_like_the_others_and_one_that_differs_is
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600, "{file:?}");
         assert_ne!(file.file_name(), "peer-ca.key");
     }
+    site.run("cp cluster/node1/tls.crt trusted.crt");
     site.run(trust);
     assert_eq!(start, "insid run --config node4/insid.toml");
     let new = site.serve("node4", db4);

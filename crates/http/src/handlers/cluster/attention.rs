@@ -69,7 +69,9 @@ fn backup(status: &ClusterStatus) -> Option<Problem> {
 /// The problems of a node in the Raft groups, as the ends of sentences about it.
 fn replication(node: &ClusterNode) -> Vec<Problem> {
     if !node.reachable {
-        return vec![(Error, "does not answer. Start it, or replace it if it is lost.".to_owned())];
+        let advice =
+            "Check that it runs, and that its peer port is open to the other nodes. Replace it only if it is lost.";
+        return vec![(Error, format!("does not answer. {advice}"))];
     }
     let unheard = members(node).into_iter().filter_map(|(name, member)| {
         let silent_s = member?.last_contact_ms.filter(|silent_ms| *silent_ms > SILENCE_MAX_MS)? / 1_000;
