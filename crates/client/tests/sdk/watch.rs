@@ -270,3 +270,12 @@ async fn a_waiting_lock_polls_if_the_watch_is_refused() {
         assert_eq!(asked, ["setnx", "watch", "setnx", "setnx", "setnx"]);
     }
 }
+
+#[tokio::test]
+async fn a_holder_hears_of_the_expiry_while_it_still_holds_the_lock() {
+    let server = Server::of_this_release([Reply::json(200, "{}")]);
+    let lock = client(&[server.url()]).values().lock("l", HOUR).await.unwrap().unwrap();
+    assert!(tokio::time::timeout(Duration::from_millis(50), lock.ends_within(HOUR / 2)).await.is_err());
+    tokio::time::timeout(Duration::from_secs(60), lock.ends_within(HOUR)).await.unwrap();
+    assert!(lock.is_held());
+}
