@@ -23,8 +23,8 @@ const PLACE: Place = 1_001;
 pub(super) struct Lasting {
     fault: Fault,
     machine: Rc<Machine>,
-    /// Returns the number of nodes that have served during the fault.
-    checks: LocalBoxFuture<'static, Result<usize, String>>,
+    /// Returns the number of nodes that have served during the fault, and that of pops with an unknown outcome.
+    checks: LocalBoxFuture<'static, Result<(usize, u64), String>>,
     /// The checks set this once their clients wait, and the fault then begins.
     is_due: Rc<Cell<bool>>,
     generation: u64,
@@ -46,8 +46,8 @@ impl World {
             let root_key = server::embed::root_key(SECRET);
             let mut liveness = Liveness::prepare(&*own_machine, &root_key, random).await?;
             own_is_due.set(true);
-            let serving = liveness.check().await?;
-            liveness.finish().await.map(|()| serving)
+            let counts = (liveness.check().await?, liveness.unknown_pops);
+            liveness.finish().await.map(|()| counts)
         };
         self.lasting =
             Some(Lasting { fault, machine, checks: checks.boxed_local(), is_due, generation: self.generations });
@@ -64,12 +64,13 @@ impl World {
             }
             return Ok(());
         };
-        let serving = checked
+        let (serving, unknown_pops) = checked
             .map_err(|detail| Violation { invariant: Invariant::Live, detail: format!("{fault:?}: {detail}") })?;
         holds(self.generations == generation, Invariant::Live, || format!("{fault:?} has emptied the Cache"))?;
         *self.clients.counts.entry("lasting faults").or_default() += 1;
         *self.clients.counts.entry("lasting faults that took a node out").or_default() +=
             u64::from(serving < self.hosts.len());
+        *self.clients.counts.entry("blocked pops with unknown outcome").or_default() += unknown_pops;
         self.net.heal();
         (self.lasting, self.trial) = (None, None);
         Ok(())

@@ -26,6 +26,8 @@ pub struct Liveness<'a, C: Cluster> {
     root_key: &'a str,
     key: String,
     waiters: Vec<Waiter<'a, C>>,
+    /// The pops that have ended with an unknown outcome. Only one that was in flight as the fault began may do so.
+    pub unknown_pops: u64,
 }
 
 struct Waiter<'a, C: Cluster> {
@@ -40,8 +42,13 @@ impl<'a, C: Cluster> Liveness<'a, C> {
     /// # Errors
     /// If that takes too long.
     pub async fn prepare(cluster: &'a C, root_key: &'a str, random: Random) -> Result<Self, String> {
-        let mut this =
-            Self { clients: Clients::new(cluster, random), root_key, key: String::new(), waiters: Vec::new() };
+        let mut this = Self {
+            clients: Clients::new(cluster, random),
+            root_key,
+            key: String::new(),
+            waiters: Vec::new(),
+            unknown_pops: 0,
+        };
         let body = json!({"key_name": "liveness"});
         let create = async || {
             Some(this.clients.post(root_key, path::ADMIN_CREATE, &body).await?.json()["key"].as_str()?.to_owned())
@@ -75,8 +82,12 @@ impl<'a, C: Cluster> Liveness<'a, C> {
         let until_ns = self.clients.after(STEP_MS);
         for Waiter { name, connection, is_watcher } in &mut self.waiters {
             connection.until_ns = until_ns;
+            let note = |answer: Answer<'_>| {
+                let is_unknown = matches!(answer, Answer::Error(text) if text.starts_with(b"ERR outcome unknown"));
+                self.unknown_pops += u64::from(is_unknown);
+            };
             let heard =
-                if *is_watcher { connection.text("watched").await.map(drop) } else { connection.reply(|_| ()).await };
+                if *is_watcher { connection.text("watched").await.map(drop) } else { connection.reply(note).await };
             if heard.is_none() && self.clients.cluster.now_ns() >= until_ns {
                 return Err(format!(
                     "{name} has waited in silence for {STEP_MS} ms, while the nodes {serving:?} serve"
