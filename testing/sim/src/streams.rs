@@ -36,6 +36,7 @@ pub(crate) struct Machine {
     nodes: usize,
     now_ns: Cell<u64>,
     is_calm: Cell<bool>,
+    spares_leases: Cell<bool>,
     /// The unread segments of each connection.
     received: RefCell<BTreeMap<u64, VecDeque<Option<Bytes>>>>,
 }
@@ -55,6 +56,11 @@ impl Streams {
         }
     }
 
+    /// See [`Cluster::spares_leases`].
+    pub(crate) fn spare_leases(&self, spares: bool) {
+        self.machine.spares_leases.set(spares);
+    }
+
     /// Tells the clients that the last fault has ended.
     pub(crate) fn calm(&self) {
         self.machine.is_calm.set(true);
@@ -63,8 +69,8 @@ impl Streams {
 
 impl Machine {
     pub(crate) fn new(net: Net, place: Place, nodes: usize) -> Rc<Self> {
-        let (now_ns, is_calm, received) = Default::default();
-        Rc::new(Self { net, place, nodes, now_ns, is_calm, received })
+        let (now_ns, is_calm, spares_leases, received) = Default::default();
+        Rc::new(Self { net, place, nodes, now_ns, is_calm, spares_leases, received })
     }
 
     /// Sets the time, and takes the bytes that have arrived.
@@ -89,6 +95,10 @@ impl Cluster for Machine {
 
     fn is_calm(&self) -> bool {
         self.is_calm.get()
+    }
+
+    fn spares_leases(&self) -> bool {
+        self.spares_leases.get()
     }
 
     fn sleep(&self, time_ms: u64) -> impl Future<Output = ()> {

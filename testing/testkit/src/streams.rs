@@ -66,6 +66,10 @@ pub trait Cluster {
     fn now_ns(&self) -> u64;
     /// Whether the last fault has ended.
     fn is_calm(&self) -> bool;
+    /// Whether the clients must not change aliases now. Such a change takes the lease from a node that gets no log.
+    fn spares_leases(&self) -> bool {
+        false
+    }
     /// Waits.
     fn sleep(&self, time_ms: u64) -> impl Future<Output = ()>;
     /// Opens a connection.
@@ -142,6 +146,7 @@ impl<'a, C: Cluster> Clients<'a, C> {
     async fn keep_revoking(&self) {
         loop {
             let (owner, store) = (&self.tenants[0], self.pick(&[Store::Values, Store::Cache]));
+            self.spare_leases().await;
             // An attempt with an unknown outcome may leave an alias behind, and their number is limited.
             let granted = self.post(owner, path::ALIAS_GRANT, &json!({"read": [PREFIX]})).await;
             let granted = granted.map(|response| response.json()).unwrap_or_default();
@@ -150,6 +155,7 @@ impl<'a, C: Cluster> Clients<'a, C> {
                 let caller = Caller { key, alias: Some(alias) };
                 let revoke = async {
                     self.pause(100, 800).await;
+                    self.spare_leases().await;
                     self.insist(owner, path::ALIAS_DELETE, json!({"alias": key})).await;
                     self.transcript.borrow_mut().revoked_ns[alias] = Some(self.cluster.now_ns());
                 };
@@ -157,6 +163,12 @@ impl<'a, C: Cluster> Clients<'a, C> {
                 join3(self.watch(caller, (0, store), filter, |_| ()), self.subscribe(caller, 0, |_| ()), revoke).await;
             }
             self.pause(100, 500).await;
+        }
+    }
+
+    async fn spare_leases(&self) {
+        while self.cluster.spares_leases() {
+            self.cluster.sleep(10).await;
         }
     }
 

@@ -23,7 +23,7 @@ const PLACE: Place = 1_001;
 pub(super) struct Lasting {
     fault: Fault,
     machine: Rc<Machine>,
-    /// Returns the number of nodes that have served during the fault, and that of pops with an unknown outcome.
+    /// Returns the number of nodes that have served during the fault, and that of idle pops with an unknown outcome.
     checks: LocalBoxFuture<'static, Result<(usize, u64), String>>,
     /// The checks set this once their clients wait, and the fault then begins.
     is_due: Rc<Cell<bool>>,
@@ -46,7 +46,7 @@ impl World {
             let root_key = server::embed::root_key(SECRET);
             let mut liveness = Liveness::prepare(&*own_machine, &root_key, random).await?;
             own_is_due.set(true);
-            let counts = (liveness.check().await?, liveness.unknown_pops);
+            let counts = (liveness.check().await?, liveness.unknown_idle_pops().await);
             liveness.finish().await.map(|()| counts)
         };
         self.lasting =
@@ -70,8 +70,9 @@ impl World {
         *self.clients.counts.entry("lasting faults").or_default() += 1;
         *self.clients.counts.entry("lasting faults that took a node out").or_default() +=
             u64::from(serving < self.hosts.len());
-        *self.clients.counts.entry("blocked pops with unknown outcome").or_default() += unknown_pops;
+        *self.clients.counts.entry("idle pops with unknown outcome").or_default() += unknown_pops;
         self.net.heal();
+        self.streams.iter().for_each(|streams| streams.spare_leases(false));
         (self.lasting, self.trial) = (None, None);
         Ok(())
     }
@@ -86,6 +87,9 @@ impl World {
         let victim = self.random.pick(&victims).unwrap_or_else(|| *self.random.pick(&others));
         others.retain(|other| *other != victim);
         let peer = *self.random.pick(&others);
+        // In half of the runs, a node that gets no log keeps its lease.
+        let spares = *self.random.pick(&[true, false]);
+        self.streams.iter().for_each(|streams| streams.spare_leases(spares));
         self.trace.note(self.now_ns, &format!("lasting {fault:?} at {victim}, {peer}"));
         if fault == Fault::ClosePort {
             return others.iter().for_each(|other| self.net.close_port(*other, victim));

@@ -7,7 +7,7 @@ fn outlive(fault: &str, seeds: u64) {
     let said = sim(&["--seeds", &seeds.to_string(), "--nodes", "3", "--duration-ms", "1000", "--faults", fault]);
     assert_eq!(count(&said, " lasting faults"), seeds, "{said}");
     assert!(count(&said, " lasting faults that took a node out") > 0, "{said}");
-    assert_eq!(count(&said, " blocked pops with unknown outcome"), 0, "{said}");
+    assert_eq!(count(&said, " idle pops with unknown outcome"), 0, "{said}");
 }
 
 #[test]

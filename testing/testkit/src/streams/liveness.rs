@@ -26,8 +26,8 @@ pub struct Liveness<'a, C: Cluster> {
     root_key: &'a str,
     key: String,
     waiters: Vec<Waiter<'a, C>>,
-    /// The pops that have ended with an unknown outcome. Only one that was in flight as the fault began may do so.
-    pub unknown_pops: u64,
+    /// Blocked pops whose list stays empty.
+    idle_pops: Vec<Connection<'a, C>>,
 }
 
 struct Waiter<'a, C: Cluster> {
@@ -47,7 +47,7 @@ impl<'a, C: Cluster> Liveness<'a, C> {
             root_key,
             key: String::new(),
             waiters: Vec::new(),
-            unknown_pops: 0,
+            idle_pops: Vec::new(),
         };
         let body = json!({"key_name": "liveness"});
         let create = async || {
@@ -57,7 +57,13 @@ impl<'a, C: Cluster> Liveness<'a, C> {
         for node in 0..cluster.nodes() {
             let waiters = this.eventually("the clients to wait", async || this.wait_at(node).await).await?;
             this.waiters.extend(waiters);
+            for (database, _) in DATABASES {
+                let idle = this.eventually("a pop to wait", async || this.pop(node, database, "empty").await).await?;
+                this.idle_pops.push(idle);
+            }
         }
+        // A pop waits only once its first attempt has returned.
+        cluster.sleep(PAUSE_MS).await;
         Ok(this)
     }
 
@@ -82,12 +88,8 @@ impl<'a, C: Cluster> Liveness<'a, C> {
         let until_ns = self.clients.after(STEP_MS);
         for Waiter { name, connection, is_watcher } in &mut self.waiters {
             connection.until_ns = until_ns;
-            let note = |answer: Answer<'_>| {
-                let is_unknown = matches!(answer, Answer::Error(text) if text.starts_with(b"ERR outcome unknown"));
-                self.unknown_pops += u64::from(is_unknown);
-            };
             let heard =
-                if *is_watcher { connection.text("watched").await.map(drop) } else { connection.reply(note).await };
+                if *is_watcher { connection.text("watched").await.map(drop) } else { connection.reply(|_| ()).await };
             if heard.is_none() && self.clients.cluster.now_ns() >= until_ns {
                 return Err(format!(
                     "{name} has waited in silence for {STEP_MS} ms, while the nodes {serving:?} serve"
@@ -96,6 +98,19 @@ impl<'a, C: Cluster> Liveness<'a, C> {
         }
         self.eventually("the status to name the nodes that do not serve", async || self.count_if_status_agrees().await)
             .await
+    }
+
+    /// Closes the pops that had nothing to take. Returns how many have ended with an unknown outcome, which only an attempt
+    /// that was in flight when a link or a node failed can cause.
+    pub async fn unknown_idle_pops(&mut self) -> u64 {
+        let mut count = 0;
+        for mut connection in self.idle_pops.drain(..) {
+            connection.until_ns = self.clients.cluster.now_ns();
+            let is_unknown =
+                |answer: Answer<'_>| matches!(answer, Answer::Error(text) if text.starts_with(b"ERR outcome unknown"));
+            count += u64::from(connection.reply(is_unknown).await == Some(true));
+        }
+        count
     }
 
     /// Deletes the tenant.
@@ -123,8 +138,7 @@ impl<'a, C: Cluster> Liveness<'a, C> {
         let subscribed = self.execute(node, &["SUBSCRIBE news".to_owned()]).await?;
         let mut waiters = vec![waiter("the subscriber", subscribed, false)];
         for (database, root) in DATABASES {
-            let mut blocked = self.execute(node, &[format!("SELECT {database}")]).await?;
-            blocked.commands(&[format!("BLPOP jobs{node} 0")]).await;
+            let blocked = self.pop(node, database, &format!("jobs{node}")).await?;
             waiters.push(waiter(&format!("the pop in database {database}"), blocked, false));
             let url = format!("{root}/watch?prefix=watched");
             let (response, watching) = self.clients.request(node, &self.key, ("GET", &url, "", "")).await?;
@@ -132,6 +146,12 @@ impl<'a, C: Cluster> Liveness<'a, C> {
                 .then(|| waiters.push(waiter(&format!("the watcher of {root}"), watching, true)))?;
         }
         Some(waiters)
+    }
+
+    async fn pop(&self, node: usize, database: usize, key: &str) -> Option<Connection<'a, C>> {
+        let mut blocked = self.execute(node, &[format!("SELECT {database}")]).await?;
+        blocked.commands(&[format!("BLPOP {key} 0")]).await;
+        Some(blocked)
     }
 
     /// Runs Redis commands on a new connection, and returns it if all have succeeded.
