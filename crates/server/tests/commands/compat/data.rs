@@ -246,35 +246,47 @@ fn a_stored_cluster_opens_whole_at_other_addresses() {
     }
 }
 
+/// A release's stored cluster in the middle of an upgrade: nodes 0 and 1 run, and node 2 has not been started.
+fn partly_upgraded(release: &str) -> (Cluster, Directory) {
+    let (version, contents) = stored().find(|(version, _)| version.ends_with(release)).unwrap();
+    let mut cluster = Cluster::stored(unpack(&version, "cluster.tar.gz"), 3, &contents.cluster_secret);
+    (0..2).for_each(|number| cluster.spawn(number));
+    cluster.await_ready(0);
+    (cluster, contents.cluster)
+}
+
+/// Below feature level 5, a node writes backups in format 1. No stored backup has that format.
 #[test]
-fn a_stored_backup_is_restored_whole() {
-    let backups = stored().map(|(version, contents)| (version.join("node.backup.zst"), contents));
-    let backups: Vec<_> = backups.filter(|(backup, _)| backup.exists()).collect();
-    assert!(!backups.is_empty());
-    for (backup, contents) in backups {
-        let dir = tempfile::tempdir().unwrap();
-        assert_eq!(crate::backup::restore(&backup, dir.path()).0, Some(0));
-        check(&Server::start(dir.path()), &contents.node);
-    }
+fn a_backup_made_during_an_upgrade_is_restored_whole() {
+    let (cluster, directory) = partly_upgraded("b9c4c64");
+    let backup = until_served(|| cluster.admin(0, "GET", "/admin/backup", ""));
+    assert_eq!(backup.status, 200);
+    let home = tempfile::tempdir().unwrap();
+    let (file, dir) = (home.path().join("backup"), home.path().join("restored"));
+    std::fs::write(&file, &backup.body).unwrap();
+    let (code, said) = crate::backup::restore(&file, &dir);
+    assert_eq!(code, Some(0), "{said}");
+    check(&Server::start(&dir), &directory);
 }
 
 #[test]
 fn directories_keep_their_format_until_the_last_node_is_upgraded() {
-    let (version, contents) = stored().find(|(version, _)| version.ends_with("597cca8")).unwrap();
-    let mut cluster = Cluster::stored(unpack(&version, "cluster.tar.gz"), 3, &contents.cluster_secret);
     let formats = |cluster: &Cluster| {
         [0, 1, 2].map(|number: usize| {
             let identity = std::fs::read(cluster.nodes[number].dir.join("node.json")).unwrap();
             serde_json::from_slice::<Value>(&identity).unwrap()["format"].as_u64().unwrap()
         })
     };
-    let create =
-        |cluster: &Cluster| cluster.admin(0, "POST", "/admin/operators/create", r#"{"name":"ada","role":"admin"}"#);
-    (0..2).for_each(|number| cluster.spawn(number));
-    cluster.await_ready(0);
-    wait_for("the refusal", || create(&cluster).text().contains("may run an earlier release").then_some(()));
-    assert_eq!(formats(&cluster), [7; 3]);
-    cluster.spawn(2);
-    wait_for("the new level", || (create(&cluster).status == 200).then_some(()));
-    assert_eq!(formats(&cluster), [10; 3]);
+    // A start raises an older format than 7 to 7.
+    for (release, during_upgrade) in [("b9c4c64", [7, 7, 3]), ("a0312c3", [9; 3])] {
+        let (mut cluster, directory) = partly_upgraded(release);
+        // Changing an expiry needs feature level 6.
+        let body = json!({"key_uuid": directory.api_keys[0].key_uuid, "expires_at": null}).to_string();
+        let change = |cluster: &Cluster| cluster.admin(0, "POST", "/admin/api/expiry", &body);
+        wait_for("the refusal", || change(&cluster).text().contains("may run an earlier release").then_some(()));
+        assert_eq!(formats(&cluster), during_upgrade, "{release}");
+        cluster.spawn(2);
+        wait_for("the new level", || (change(&cluster).status == 200).then_some(()));
+        assert_eq!(formats(&cluster), [10; 3], "{release}");
+    }
 }
