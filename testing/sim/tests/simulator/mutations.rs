@@ -1,4 +1,4 @@
-//! The deliberate bugs of `mutations/`: each still applies, says what finds it, and is listed in `docs/internals/testing.md`.
+//! The deliberate bugs of `mutations/`: each still applies, says what finds it, and is listed in `mutations/README.md`.
 //! That they are found is what `just mutations` shows; it takes too long for each change.
 
 use std::{
@@ -55,8 +55,8 @@ fn every_header_says_what_the_runner_needs() {
 
 #[test]
 fn the_documentation_lists_just_these() {
-    let docs = fs::read_to_string(root().join("docs/internals/testing.md")).unwrap();
-    let (_, section) = docs.split_once("\n## Mutation checks\n").expect("a section on them");
+    let docs = fs::read_to_string(root().join("mutations/README.md")).unwrap();
+    let (_, section) = docs.split_once("\n## The bugs\n").expect("a section on them");
     let section = section.split_once("\n## ").map_or(section, |(section, _)| section);
     let cell = |row: &str| Some(row.strip_prefix("| `")?.split_once('`')?.0.to_owned());
     let listed: Vec<String> = section.lines().filter_map(cell).collect();
