@@ -1,10 +1,9 @@
 //! The command line. Each command group defines its own arguments beside its code.
 
-use std::path::PathBuf;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use clap::{Args as ClapArgs, CommandFactory, FromArgMatches, Parser, Subcommand};
-
-use crate::failure::Failure;
+use crate::failure::{Failure, Listener};
+use crate::settings::Global;
 use crate::{
     alias, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators, output, ping, store,
     top,
@@ -49,7 +48,7 @@ impl Args {
 /// Turns clap's error into a failure, if it needs a hint, JSON, or an API key hidden. Otherwise clap prints it and exits.
 fn explain(root: &clap::Command, error: &clap::Error) -> Failure {
     let hint = mistakes::hint(root, error, &words().collect::<Vec<_>>());
-    let secrets: Vec<String> = words().map(argument).filter(|word| is_secret(word)).collect();
+    let secrets: Vec<String> = words().map(argument).filter(|word| keys::is_secret(word)).collect();
     if !error.use_stderr() || (hint.is_none() && secrets.is_empty() && !asks_for_json()) {
         error.exit();
     }
@@ -75,41 +74,6 @@ fn argument(word: String) -> String {
         Some((option, argument)) if option.starts_with("--") => argument.to_owned(),
         Some(_) | None => word,
     }
-}
-
-/// Whether a word looks like an API key: `insi_…`, or the root key, base64 of 64 bytes.
-pub(crate) fn is_secret(word: &str) -> bool {
-    word.starts_with("insi_") || (word.len() == 88 && word.ends_with('='))
-}
-
-/// Options of every command.
-#[derive(ClapArgs)]
-#[command(next_help_heading = "Global options")]
-pub(crate) struct Global {
-    /// A node's public listener. Separate several with commas [env: INSIDB_URL]
-    #[arg(long, global = true, value_name = "URL", value_delimiter = ',')]
-    pub(crate) url: Vec<String>,
-
-    /// A node's private listener, for administration. Separate several with commas [env: INSIDB_ADMIN_URL]
-    #[arg(long, global = true, value_name = "URL", value_delimiter = ',')]
-    pub(crate) admin_url: Vec<String>,
-
-    /// The API key; `-` reads it from standard input, which hides it from `ps` [env: INSIDB_API_KEY]
-    // The field is not called `key`, because many commands have an argument with that id.
-    #[arg(long = "key", global = true, value_name = "KEY")]
-    pub(crate) api_key: Option<String>,
-
-    /// Trust only the CA certificates in this PEM file
-    #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) ca: Option<PathBuf>,
-
-    /// Use this profile of `insic login`. It overrides the environment
-    #[arg(long, global = true, value_name = "NAME")]
-    pub(crate) profile: Option<String>,
-
-    /// Print JSON
-    #[arg(long, global = true)]
-    pub(crate) json: bool,
 }
 
 #[derive(Subcommand)]
@@ -170,15 +134,6 @@ pub(crate) enum Command {
 
     /// Print a shell's completion script
     Completions(completions::Command),
-}
-
-/// One of a node's two HTTP listeners.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Listener {
-    /// The one at `--url`.
-    Public,
-    /// The one at `--admin-url`.
-    Private,
 }
 
 impl Command {

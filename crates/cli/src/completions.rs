@@ -1,6 +1,6 @@
 //! `insic completions`.
 
-use clap::{Args, CommandFactory};
+use clap::Args;
 use clap_complete::Shell;
 
 use crate::failure::{Exit, Failure};
@@ -12,10 +12,11 @@ pub(crate) struct Command {
     shell: Shell,
 }
 
-pub(crate) fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
+/// Prints the script that completes `root`, the whole command line.
+pub(crate) fn run(command: Command, mut root: clap::Command, session: &mut Session) -> Result<Exit, Failure> {
     // Generate into a buffer, because `clap_complete` panics on a write error.
     let mut script = Vec::new();
-    clap_complete::generate(command.shell, &mut crate::args::Args::command(), "insic", &mut script);
+    clap_complete::generate(command.shell, &mut root, "insic", &mut script);
     session.out.bytes(&script)?;
     Ok(Exit::Done)
 }

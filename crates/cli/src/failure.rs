@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use insidb_client::{Code, ConfigError, Error, RateLimit};
 use serde::Serialize;
 
-use crate::args::Listener;
 use crate::{escape, output};
 
 /// The exit codes, which scripts rely on.
@@ -29,6 +28,15 @@ impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         Self::from(exit as u8)
     }
+}
+
+/// One of a node's two HTTP listeners.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listener {
+    /// The one at `--url`.
+    Public,
+    /// The one at `--admin-url`.
+    Private,
 }
 
 /// A failure of a command. Messages never contain an API key.

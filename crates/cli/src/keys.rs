@@ -14,7 +14,6 @@ use insidb_client::{
 use text::duration;
 use tokio::time::timeout;
 
-use crate::args::is_secret;
 use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
@@ -144,6 +143,11 @@ impl Which {
     pub(crate) fn resolve(self, stdin: &mut Stdin) -> Result<ApiKey, Failure> {
         named(self.key, stdin)
     }
+}
+
+/// Whether a word looks like an API key: `insi_…`, or the root key, base64 of 64 bytes.
+pub(crate) fn is_secret(word: &str) -> bool {
+    word.starts_with("insi_") || (word.len() == 88 && word.ends_with('='))
 }
 
 pub(crate) fn named(key: String, stdin: &mut Stdin) -> Result<ApiKey, Failure> {

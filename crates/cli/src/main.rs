@@ -46,14 +46,56 @@ mod writes;
 
 use std::process::ExitCode;
 
+use clap::CommandFactory;
+
+use crate::args::{Args, Command};
+use crate::failure::{Exit, Failure, Listener};
+use crate::input::Stdin;
+use crate::output::Output;
+use crate::session::Session;
+use crate::settings::Settings;
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let exit = match args::Args::take() {
+    let exit = match Args::take() {
         Ok(args) => {
             let (json, listener) = (args.global.json, args.command.listener());
-            session::run(args).await.unwrap_or_else(|failure| failure.report(json, listener))
+            run(args).await.unwrap_or_else(|failure| failure.report(json, listener))
         }
-        Err(failure) => failure.report(args::asks_for_json(), args::Listener::Public),
+        Err(failure) => failure.report(args::asks_for_json(), Listener::Public),
     };
     exit.into()
+}
+
+/// Runs the command.
+async fn run(args: Args) -> Result<Exit, Failure> {
+    let out = Output::new(args.global.json);
+    let settings = Settings::new(args.global, args.command.listener());
+    let mut session = Session { settings, stdin: Stdin::default(), out };
+    let ended = dispatch(args.command, &mut session).await;
+    // Flush after a failure too, so that the output precedes the error message.
+    let flushed = session.out.flush();
+    let exit = ended?;
+    flushed?;
+    Ok(exit)
+}
+
+async fn dispatch(command: Command, session: &mut Session) -> Result<Exit, Failure> {
+    match command {
+        Command::Values(command) => store::run_values(command, session).await,
+        Command::Cache(command) => store::run_cache(command, session).await,
+        Command::Keys(command) => keys::run(command, session).await,
+        Command::Limits(command) => limits::run(command, session).await,
+        Command::Top(command) => top::run(command, session).await,
+        Command::Alias(command) => alias::run(command, session).await,
+        Command::Cluster(command) => cluster::run(command, session).await,
+        Command::Backup(command) => backup::run(command, session).await,
+        Command::Operators(command) => operators::run(command, session).await,
+        Command::Reload => reload::run(session).await,
+        Command::Bench(command) => bench::run(*command, session).await,
+        Command::Lock(command) => lock::run(command, session).await,
+        Command::Ping(command) => ping::run(command, session).await,
+        Command::Login(command) => login::run(command, session).await,
+        Command::Completions(command) => completions::run(command, Args::command(), session),
+    }
 }

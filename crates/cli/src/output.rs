@@ -8,9 +8,34 @@
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
 use comfy_table::{Table, presets};
+use insidb_client::Answer;
 use serde::Serialize;
 
 use crate::escape;
+
+/// An answer as `--json` prints it.
+#[derive(Serialize)]
+pub(crate) struct Report<T> {
+    #[serde(flatten)]
+    pub(crate) payload: T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) revision: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cache_generation: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) staleness_ms: Option<u128>,
+}
+
+impl<T> From<Answer<T>> for Report<T> {
+    fn from(answer: Answer<T>) -> Self {
+        Self {
+            revision: answer.revision,
+            cache_generation: answer.cache_generation,
+            staleness_ms: answer.staleness.map(|age| age.as_millis()),
+            payload: answer.value,
+        }
+    }
+}
 
 /// Standard output, as text or JSON. All methods pass on write errors.
 pub(crate) struct Output<W: Write = Stdout> {

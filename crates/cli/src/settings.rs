@@ -3,13 +3,13 @@
 //! Each setting comes from the first source that has it: the flags, the profile named by `--profile`, the environment,
 //! and the profile `default`. The last is used only without `--profile`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Args;
 use insidb_client::{Builder, Client, ConfigError};
 
-use crate::args::{Global, Listener};
-use crate::failure::Failure;
+use crate::failure::{Failure, Listener};
 use crate::input::Stdin;
 use crate::output;
 use crate::profile::{Profile, Profiles};
@@ -19,6 +19,36 @@ const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The profile that is used when none is named.
 pub(crate) const DEFAULT_PROFILE: &str = "default";
+
+/// Options of every command.
+#[derive(Args)]
+#[command(next_help_heading = "Global options")]
+pub(crate) struct Global {
+    /// A node's public listener. Separate several with commas [env: INSIDB_URL]
+    #[arg(long, global = true, value_name = "URL", value_delimiter = ',')]
+    pub(crate) url: Vec<String>,
+
+    /// A node's private listener, for administration. Separate several with commas [env: INSIDB_ADMIN_URL]
+    #[arg(long, global = true, value_name = "URL", value_delimiter = ',')]
+    pub(crate) admin_url: Vec<String>,
+
+    /// The API key; `-` reads it from standard input, which hides it from `ps` [env: INSIDB_API_KEY]
+    // The field is not called `key`, because many commands have an argument with that id.
+    #[arg(long = "key", global = true, value_name = "KEY")]
+    pub(crate) api_key: Option<String>,
+
+    /// Trust only the CA certificates in this PEM file
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) ca: Option<PathBuf>,
+
+    /// Use this profile of `insic login`. It overrides the environment
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) profile: Option<String>,
+
+    /// Print JSON
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+}
 
 /// The sources of settings that override the default profile.
 pub(crate) struct Settings {

@@ -10,7 +10,7 @@ use serde::Serialize;
 use text::duration;
 
 use crate::failure::{Exit, Failure};
-use crate::output::Output;
+use crate::output::{Output, Report};
 use crate::session::Session;
 use crate::{entries, export, import, watch, writes};
 
@@ -155,30 +155,6 @@ pub(crate) struct List {
     /// Also show each key's size, revision and remaining time to live
     #[arg(long)]
     long: bool,
-}
-
-/// An answer as `--json` prints it.
-#[derive(Serialize)]
-pub(crate) struct Report<T> {
-    #[serde(flatten)]
-    payload: T,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    revision: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cache_generation: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    staleness_ms: Option<u128>,
-}
-
-impl<T> From<Answer<T>> for Report<T> {
-    fn from(answer: Answer<T>) -> Self {
-        Self {
-            revision: answer.revision,
-            cache_generation: answer.cache_generation,
-            staleness_ms: answer.staleness.map(|age| age.as_millis()),
-            payload: answer.value,
-        }
-    }
 }
 
 /// The payload of get and bump: as in the HTTP API, `null` when there is none.

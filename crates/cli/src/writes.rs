@@ -14,8 +14,7 @@ use text::duration;
 use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
-use crate::output::Output;
-use crate::store::Report;
+use crate::output::{Output, Report};
 
 /// When a written key expires.
 #[derive(Args)]
