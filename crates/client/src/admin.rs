@@ -40,11 +40,15 @@ impl ApiKey {
     }
 }
 
-impl Admin {
-    pub(crate) fn new(client: Client) -> Self {
-        Self { client, idempotency_key: None }
+impl Client {
+    /// The administration API. Needs the root key or an operator's key, and the URL of a private listener.
+    #[must_use]
+    pub fn admin(&self) -> Admin {
+        Admin { client: self.clone(), idempotency_key: None }
     }
+}
 
+impl Admin {
     /// Sets the idempotency key of [`Admin::create_key`], [`Admin::rotate_key`] and [`Admin::create_operator`]: 1 to 64
     /// printable characters, such as a random UUID. A call that is repeated with the same key within ten minutes
     /// returns the first secret and changes nothing. A cluster below feature level 6 ignores the key.

@@ -50,6 +50,14 @@ impl Default for Builder {
     }
 }
 
+impl Client {
+    /// Returns a builder with the default settings.
+    #[must_use]
+    pub fn builder() -> Builder {
+        Builder::default()
+    }
+}
+
 impl Builder {
     /// Adds a node's public listener. With several, the client prefers the node that answered last, and moves to the next
     /// when a node is unreachable or has no leader.

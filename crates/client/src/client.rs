@@ -6,13 +6,10 @@ use api::{access, account, path, request, response};
 use reqwest::{Method, header::HeaderMap};
 use serde::de::DeserializeOwned;
 
-use crate::admin::Admin;
 use crate::answer::Answer;
-use crate::builder::Builder;
 use crate::call::{Call, Effect, Listener};
 use crate::error::Error;
 use crate::refusal::Refusal;
-use crate::store::{Cache, Store, Values};
 use crate::transport::{Success, Transport};
 
 /// A client of one service. Cloning shares its connections.
@@ -22,36 +19,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// Returns a builder with the default settings.
-    #[must_use]
-    pub fn builder() -> Builder {
-        Builder::default()
-    }
-
     pub(crate) fn new(transport: Transport) -> Self {
         Self { transport: Arc::new(transport) }
     }
 
     pub(crate) fn transport(&self) -> &Transport {
         &self.transport
-    }
-
-    /// The durable store.
-    #[must_use]
-    pub fn values(&self) -> Store<Values> {
-        Store::new(self.clone())
-    }
-
-    /// The in-memory store.
-    #[must_use]
-    pub fn cache(&self) -> Store<Cache> {
-        Store::new(self.clone())
-    }
-
-    /// The administration API. Needs the root key or an operator's key, and the URL of a private listener.
-    #[must_use]
-    pub fn admin(&self) -> Admin {
-        Admin::new(self.clone())
     }
 
     /// Checks the connection, and returns the API key's name, the node and its leader.

@@ -22,10 +22,12 @@ pub struct Cursor<S> {
     is_last_page: bool,
 }
 
-impl<S: Keyspace> Cursor<S> {
-    pub(crate) fn new(store: Store<S>, prefix: &str) -> Self {
-        Self {
-            store,
+impl<S: Keyspace> Store<S> {
+    /// All keys that begin with `prefix`, read page by page as they are asked for; with an empty prefix, all keys.
+    #[must_use]
+    pub fn keys(&self, prefix: &str) -> Cursor<S> {
+        Cursor {
+            store: self.clone(),
             prefix: (!prefix.is_empty()).then(|| prefix.to_owned()),
             page_keys: PAGE_KEYS_MAX,
             after: None,
@@ -33,7 +35,9 @@ impl<S: Keyspace> Cursor<S> {
             is_last_page: false,
         }
     }
+}
 
+impl<S: Keyspace> Cursor<S> {
     /// Starts after `key`.
     #[must_use]
     pub fn after(mut self, key: impl Into<String>) -> Self {

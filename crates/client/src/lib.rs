@@ -6,7 +6,7 @@
 //! A call takes these steps:
 //! 1. A method of [`Store`], [`Client`] or [`Admin`] builds the request, and marks it as a read or a write (`call`).
 //! 2. `transport` sends it to a node. If no answer arrives, it determines whether the request can have reached the node.
-//! 3. `refusal` turns an error response into an [`Error`].
+//! 3. `refusal` reads an error response, which becomes an [`Error`].
 //! 4. `retry` decides whether to try again and how long to wait. The next try goes to the next node.
 //! 5. The method parses the body and returns it in an [`Answer`], with the revision and the Cache's generation.
 //!

@@ -14,8 +14,6 @@ use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use serde::Deserialize;
 
 use crate::answer::{Answer, number};
-use crate::call::Effect;
-use crate::error::Error;
 
 /// The longest plain-text error message that is used, in bytes. InsiDB's messages are one sentence, so longer text
 /// comes from elsewhere and is discarded.
@@ -115,24 +113,14 @@ impl Refusal {
         }
     }
 
-    /// Converts the response to an [`Error`]. For a write, that may be an unknown outcome.
-    pub(crate) fn into_error(self, effect: Effect, node: &str, body: &[u8]) -> Error {
-        match effect {
-            Effect::Read => Error::Refused(Box::new(self)),
-            Effect::Write if self.status < 500 || self.proves_nothing_done() || is_upgrade(body) => {
-                Error::Refused(Box::new(self))
-            }
-            Effect::Write => {
-                Error::OutcomeUnknown { node: node.to_owned(), reason: self.to_string(), refusal: Some(Box::new(self)) }
-            }
-        }
-    }
-
-    fn proves_nothing_done(&self) -> bool {
-        matches!(
-            self.code,
-            Some(Code::NoLeader | Code::NoQuorum | Code::Overloaded | Code::DiskFull | Code::MemoryFull)
-        )
+    /// Whether the write that got this response was certainly not applied.
+    pub(crate) fn proves_nothing_done(&self, body: &[u8]) -> bool {
+        self.status < 500
+            || matches!(
+                self.code,
+                Some(Code::NoLeader | Code::NoQuorum | Code::Overloaded | Code::DiskFull | Code::MemoryFull)
+            )
+            || is_upgrade(body)
     }
 }
 

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::answer::Answer;
 use crate::call::{Call, Effect, Listener, fits_url};
 use crate::client::{Client, unreadable};
-use crate::cursor::Cursor;
 use crate::error::Error;
 
 mod sealed {
@@ -69,8 +68,22 @@ impl<S> Clone for Store<S> {
     }
 }
 
+impl Client {
+    /// The durable store.
+    #[must_use]
+    pub fn values(&self) -> Store<Values> {
+        Store::new(self.clone())
+    }
+
+    /// The in-memory store.
+    #[must_use]
+    pub fn cache(&self) -> Store<Cache> {
+        Store::new(self.clone())
+    }
+}
+
 impl<S: Keyspace> Store<S> {
-    pub(crate) fn new(client: Client) -> Self {
+    fn new(client: Client) -> Self {
         Self { client, stale: false, store: PhantomData }
     }
 
@@ -182,12 +195,6 @@ impl<S: Keyspace> Store<S> {
             }
         }
         call
-    }
-
-    /// All keys that begin with `prefix`, read page by page as they are asked for; with an empty prefix, all keys.
-    #[must_use]
-    pub fn keys(&self, prefix: &str) -> Cursor<S> {
-        Cursor::new(self.clone(), prefix)
     }
 
     pub(crate) fn read(&self, method: Method, route: &str) -> Call {

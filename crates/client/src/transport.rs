@@ -259,12 +259,12 @@ impl Transport {
         }
         if status.is_client_error() || status.is_server_error() {
             refused.clone_from(response.headers());
-            return Err(Refusal::read(status.as_u16(), response.headers(), &body).into_error(effect, &node, &body));
+            return Err(refusal_error(effect, node, Refusal::read(status.as_u16(), response.headers(), &body), &body));
         }
         if status == StatusCode::TEMPORARY_REDIRECT {
             let refusal = Refusal::read(status.as_u16(), response.headers(), &body);
             return Err(match refusal.code {
-                Some(_) => refusal.into_error(effect, &node, &body),
+                Some(_) => refusal_error(effect, node, refusal, &body),
                 None => unexpected(url, 307, "a redirect that cannot be followed"),
             });
         }
@@ -296,6 +296,16 @@ fn was_never_sent(error: &reqwest::Error) -> bool {
         cause = inner.source();
     }
     false
+}
+
+/// The error for a node's error response. For a write, that may be an unknown outcome.
+fn refusal_error(effect: Effect, node: String, refusal: Refusal, body: &[u8]) -> Error {
+    match effect {
+        Effect::Write if !refusal.proves_nothing_done(body) => {
+            Error::OutcomeUnknown { node, reason: refusal.to_string(), refusal: Some(Box::new(refusal)) }
+        }
+        Effect::Read | Effect::Write => Error::Refused(Box::new(refusal)),
+    }
 }
 
 fn lost(effect: Effect, url: &Url, reason: String) -> Error {
