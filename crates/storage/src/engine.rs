@@ -10,7 +10,9 @@
 
 use std::{sync::Arc, task::Poll};
 
-use crate::prefetch::Prefetched;
+pub use self::prefetch::Prefetched;
+
+mod prefetch;
 
 /// A row's key or value: immutable and shared, so that a view costs no copies.
 pub type Bytes = Arc<[u8]>;

@@ -8,11 +8,11 @@ pub mod fs;
 pub mod memory;
 mod movable_lock;
 mod overlay;
-mod prefetch;
 mod tree;
 
 pub use disk::DiskEngine;
-pub use engine::{Backlog, Bytes, Engine, Error, KeyRange, Pause, Read, Result, Row, Transaction, Urgency, View};
+pub use engine::{
+    Backlog, Bytes, Engine, Error, KeyRange, Pause, Prefetched, Read, Result, Row, Transaction, Urgency, View,
+};
 pub use memory::MemoryEngine;
 pub use overlay::Overlay;
-pub use prefetch::Prefetched;

@@ -46,10 +46,9 @@ use self::{
     progress::Progress,
 };
 use crate::{
-    engine::{Backlog, Engine, Error, Pause, Result, Row, Urgency},
+    engine::{Backlog, Engine, Error, Pause, Prefetched, Result, Row, Urgency},
     fs::Disk,
     movable_lock::MovableLock,
-    prefetch::Prefetched,
 };
 
 /// The settings of a [`DiskEngine`].
@@ -344,5 +343,23 @@ mod tests {
         let not_durable =
             Prefetched::look_up(lying.view(), [b"kept".to_vec()].into_iter(), 1_000).unwrap().seen_in(engine.view());
         assert_eq!(found(not_durable), [some("there"), some("later"), None, None]);
+    }
+
+    #[test]
+    fn each_key_is_looked_up_once_and_only_within_the_byte_limit() {
+        let engine = MemoryEngine::new();
+        let mut transaction = engine.begin();
+        transaction.put(b"long", &[7; 100]);
+        transaction.commit().unwrap();
+        let found = |bytes_max| {
+            let keys = ["none", "long", "none", "long", "last"].map(|key| key.as_bytes().to_vec());
+            let ahead = Prefetched::look_up(engine.checkpointed(), keys.into_iter(), bytes_max).unwrap();
+            ["none", "long", "last"]
+                .map(|key| ahead.get(key.as_bytes()).map(|value| value.as_ref().map(|value| value.len())))
+        };
+        assert_eq!(found(3), [None, None, None]);
+        assert_eq!(found(107), [Some(None), None, None]);
+        assert_eq!(found(108), [Some(None), Some(Some(100)), None]);
+        assert_eq!(found(112), [Some(None), Some(Some(100)), Some(None)]);
     }
 }

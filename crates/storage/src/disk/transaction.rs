@@ -8,9 +8,8 @@ use super::{
     layers::{DiskView, Layer, Layers},
 };
 use crate::{
-    engine::{Bytes, KeyRange, Read, Result, Row, Transaction},
+    engine::{Bytes, KeyRange, Prefetched, Read, Result, Row, Transaction},
     movable_lock::MovableGuard,
-    prefetch::Prefetched,
     tree::Mark,
 };
 

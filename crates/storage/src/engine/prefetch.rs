@@ -6,7 +6,7 @@ use std::{
     task::Poll,
 };
 
-use crate::engine::{Bytes, Result, View};
+use super::{Bytes, Result, View};
 
 /// The typical number of rows that a transaction reads under load.
 const ROWS_EXPECTED: usize = 28;
@@ -76,30 +76,5 @@ impl<V> fmt::Debug for Prefetched<V> {
     /// Prints only the row count, because tenants' data must not reach a log.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Prefetched").field("count", &self.rows.len()).finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-    use crate::{Engine, MemoryEngine, Transaction};
-
-    #[test]
-    fn each_key_is_looked_up_once_and_only_within_the_byte_limit() {
-        let engine = MemoryEngine::new();
-        let mut transaction = engine.begin();
-        transaction.put(b"long", &[7; 100]);
-        transaction.commit().unwrap();
-        let found = |bytes_max| {
-            let keys = ["none", "long", "none", "long", "last"].map(|key| key.as_bytes().to_vec());
-            let ahead = Prefetched::look_up(engine.checkpointed(), keys.into_iter(), bytes_max).unwrap();
-            ["none", "long", "last"]
-                .map(|key| ahead.get(key.as_bytes()).map(|value| value.as_ref().map(|value| value.len())))
-        };
-        assert_eq!(found(3), [None, None, None]);
-        assert_eq!(found(107), [Some(None), None, None]);
-        assert_eq!(found(108), [Some(None), Some(Some(100)), None]);
-        assert_eq!(found(112), [Some(None), Some(Some(100)), Some(None)]);
     }
 }
