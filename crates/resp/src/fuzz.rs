@@ -6,19 +6,14 @@
 
 use crate::{
     answer,
-    request::{self, Bounds, Next},
+    request::{
+        self, Bounds,
+        events::{Event, requests},
+    },
 };
 
 /// Bounds so small that short inputs exceed them.
 const BOUNDS: Bounds = Bounds { args_max: 20, arg_bytes_max: 60, request_bytes_max: 100, authenticated: true };
-
-/// One result of the request parser.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Event {
-    Request(Vec<Vec<u8>>),
-    TooLarge(Option<Vec<u8>>),
-    Error(request::Error),
-}
 
 /// Checks the properties that the module's documentation lists.
 ///
@@ -64,46 +59,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
 /// Splits `input` into pieces of `piece_bytes`.
 fn pieces(input: &[u8], piece_bytes: usize) -> Vec<&[u8]> {
     input.chunks(piece_bytes).collect()
-}
-
-/// Feeds `pieces` to the request parser as a server does, and returns its results.
-pub(crate) fn requests(pieces: &[&[u8]], bounds: &Bounds) -> Vec<Event> {
-    let mut parser = request::Parser::default();
-    let mut events = Vec::new();
-    let mut buffer = Vec::new();
-    let mut expected_bytes = 0;
-    for piece in pieces {
-        buffer.extend_from_slice(piece);
-        let mut received = &buffer[..];
-        loop {
-            let there = received.len();
-            let event = match parser.next(&mut received, bounds) {
-                Ok(Next::Request(request)) => Event::Request(request.iter().map(<[u8]>::to_vec).collect()),
-                Ok(Next::TooLarge { command }) => Event::TooLarge(command),
-                Ok(Next::Incomplete { missing_bytes }) => {
-                    assert!(
-                        (1..=bounds.request_bytes_max).contains(&missing_bytes),
-                        "{missing_bytes} bytes are missing"
-                    );
-                    expected_bytes = received.len() + missing_bytes;
-                    break;
-                }
-                Err(error) => {
-                    events.push(Event::Error(error));
-                    return events;
-                }
-            };
-            assert!(
-                there >= expected_bytes,
-                "it was said that {expected_bytes} bytes are needed, and {there} were enough"
-            );
-            expected_bytes = 0;
-            events.push(event);
-        }
-        let taken = buffer.len() - received.len();
-        buffer.drain(..taken);
-    }
-    events
 }
 
 /// Feeds `pieces` to the reply parser. Returns the replies as text, and whether invalid input followed them.

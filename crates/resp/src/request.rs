@@ -14,6 +14,8 @@
 
 mod array;
 mod error;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) mod events;
 mod inline;
 #[cfg(test)]
 mod tests;

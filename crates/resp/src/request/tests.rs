@@ -2,11 +2,11 @@
 
 use proptest::{collection::vec, prelude::*};
 
-use super::*;
-use crate::{
-    fuzz::{Event, requests},
-    line::LINE_BYTES_MAX,
+use super::{
+    events::{Event, requests},
+    *,
 };
+use crate::line::LINE_BYTES_MAX;
 
 const BOUNDS: Bounds = Bounds { authenticated: true, ..Bounds::REDIS };
 const PING: &str = "*1\r\n$4\r\nPING\r\n";
