@@ -161,7 +161,7 @@ impl Admitted<'_> {
     /// Checks the caller's rights and builds the command.
     fn command(&self, writes: Arc<[Write]>, mode: Mode) -> Result<Writes, WriteError> {
         let Self { caller, control_index, .. } = *self;
-        if let Some(at) = writes.iter().position(|write| !caller.rights.allows(write)) {
+        if let Some(at) = writes.iter().position(|write| !write.is_allowed_by(&caller.rights)) {
             return Err(WriteError { write: at.try_into().ok(), error: Error::NotPermitted });
         }
         let quota_bytes = if self.cache.is_some() { quota_in_memory(caller) } else { None };

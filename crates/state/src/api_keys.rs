@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use crate::{
     bounds::defaults,
     ids::{ApiKeyId, ScopeId},
-    moves::Absence,
     rights::Rights,
 };
 
@@ -104,12 +103,34 @@ pub struct Caller {
     pub absence: Option<Absence>,
 }
 
+/// Why a cluster does not serve a tenant whose API key it knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Absence {
+    /// The tenant is being copied to this cluster.
+    Arriving,
+    /// The tenant is leaving, and the target may have taken over.
+    Frozen,
+    /// The target, which has these URLs, has taken over.
+    Moved(Vec<String>),
+}
+
 impl Caller {
     /// Whether the API key has expired, or the grace period of the presented secret has ended.
     pub fn has_expired(&self, now_unix_ms: impl Fn() -> u64) -> bool {
         let has_come = |at_unix_ms: u64| at_unix_ms <= now_unix_ms();
         self.entity.expires_at_unix_ms.is_some_and(has_come) || self.grace_until_unix_ms.is_some_and(has_come)
     }
+}
+
+/// The random bytes and the time that a proposer built a change from.
+///
+/// A seed is not a secret: deriving the issued secret also takes the caller's own secret, which is stored nowhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seed {
+    /// The random bytes.
+    pub nonce: [u8; 32],
+    /// The proposer's wall clock, in milliseconds since the Unix epoch.
+    pub unix_ms: u64,
 }
 
 /// A person or program that administers the cluster. An operator has its own API key and no data.

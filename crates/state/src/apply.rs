@@ -7,6 +7,7 @@
 //! 3. [Commit](Applying::commit) writes the applied row into the same transaction and makes it all visible at once. So
 //!    an engine never holds an entry's change without its position, whatever it loses in a crash.
 
+mod accounts;
 mod admin;
 mod admin_once;
 mod cleanup;
@@ -36,7 +37,6 @@ use std::sync::{
 use storage::{Engine, KeyRange, Prefetched, Read};
 
 use self::data::OpenScope;
-pub(crate) use self::{evict::ACCESS_COUNT_MAX, moves::is_arriving, precheck::refusal};
 use crate::{
     applied::{Applied, Membership},
     changes::{IsWatched, Recorded},

@@ -8,8 +8,8 @@ use crate::{
     applied::Totals,
     hash::StateHash,
     ids::{Keyspace, ScopeId, Slot},
-    layout::{self, Deadline, RequestList, RequestRecord},
-    outcome::Fault,
+    layout::{self, Deadline, RequestList},
+    outcome::{Fault, RequestRecord},
     query::Reader,
     usage::{Account, Usage},
 };

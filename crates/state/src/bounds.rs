@@ -18,6 +18,8 @@ pub const PAGE_KEYS_MAX: u32 = 1_000;
 pub const PAGE_KEYS_DEFAULT: u32 = 100;
 /// The maximum length of an API key's name.
 pub const KEY_NAME_BYTES_MAX: usize = 256;
+/// The value at which a key's access count saturates.
+pub(crate) const ACCESS_COUNT_MAX: u8 = 3;
 /// The most commands in one log entry.
 pub const BATCH_COMMANDS_MAX: usize = 512;
 /// The maximum size of a log entry that holds more than one command.

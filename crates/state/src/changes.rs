@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use crate::{
-    collection::{Edit, Summary},
     ids::ScopeId,
     kv::{Key, Value},
+    member::{Edit, Summary},
 };
 
 /// One change of one key. A scope's changes have consecutive revisions.

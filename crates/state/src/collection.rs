@@ -1,139 +1,192 @@
-//! Hashes, sets, sorted sets and lists. All four are maps from a member's *name* to its *value*:
-//!
-//! | kind | name | value |
-//! | --- | --- | --- |
-//! | hash | field | value |
-//! | set | member | empty |
-//! | sorted set | member | its [`Score`] |
-//! | list | its [`position`] | element |
+//! Hashes, sets, sorted sets and lists. All four are maps from a member's name to its value (`member.rs`).
 //!
 //! 1. The key's row holds the collection's *head*. Only that row has a revision, an expiry and an access count, so
 //!    conditions, expiry and eviction treat a collection like any value.
 //! 2. A small collection keeps its members in the head. Once it outgrows that, each member has a row under the
 //!    collection's id, and it never moves back. The id is a revision, so no later collection finds those rows.
 //! 3. A proposer reads and changes a collection as [`Members`], on top of a view, and records its changes in an [`Edit`].
-//! 4. The state machine makes the same changes with the same code (`head.rs`), and knows no Redis command.
+//! 4. The state machine makes the same changes with the same code (`layout/head.rs`), and knows no Redis command.
 //! 5. A collection ends with its head. Its rows are *reaped* afterwards, in bounded steps (`apply/reap.rs`).
 
-use std::borrow::Cow;
+use std::{borrow::Cow, fmt};
 
-use serde::{Deserialize, Serialize};
+use storage::{Bytes, KeyRange, Overlay, Row, View};
 
-pub(crate) use self::head::{Head, MemberRows};
-pub use self::{
-    edit::Edit,
-    members::{Members, Order, RowSource, Source},
+pub use crate::member::{Edit, Kind, Member, Order, Score, Summary, position};
+use crate::{
+    ids::ScopeId,
+    layout::{Head, MemberRows, members::Collection},
+    outcome::Fault,
+    query::{Reader, Stored},
 };
 
-mod edit;
-mod head;
-mod members;
+/// The id of rows that exist only in an overlay. No revision is as high.
+const DRAFT_ID: u64 = u64::MAX;
 
-/// The type of a collection. The order of the variants is the format of the log and of rows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Kind {
-    /// Fields with values.
-    Hash,
-    /// Distinct members.
-    Set,
-    /// Distinct members, ordered by their scores.
-    SortedSet,
-    /// Elements at consecutive positions.
-    List,
+/// The rows of a view of either engine.
+pub trait RowSource: Sync {
+    /// As [`storage::Read::get`].
+    fn row(&self, key: &[u8]) -> storage::Result<Option<Bytes>>;
+
+    /// As [`storage::Read::scan`].
+    fn rows(&self, range: KeyRange) -> Box<dyn Iterator<Item = storage::Result<Row>> + '_>;
 }
 
-impl Kind {
-    /// The name that Redis's `TYPE` gives it.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Hash => "hash",
-            Self::Set => "set",
-            Self::SortedSet => "zset",
-            Self::List => "list",
+impl<V: View> RowSource for Reader<V> {
+    fn row(&self, key: &[u8]) -> storage::Result<Option<Bytes>> {
+        self.view().get(key)
+    }
+
+    fn rows(&self, range: KeyRange) -> Box<dyn Iterator<Item = storage::Result<Row>> + '_> {
+        Box::new(self.view().scan(range))
+    }
+}
+
+/// The view and the scope from which a collection was read.
+#[derive(Clone, Copy)]
+pub struct Source<'a> {
+    /// The view.
+    pub rows: &'a dyn RowSource,
+    /// The scope.
+    pub scope: ScopeId,
+}
+
+/// A collection as a proposer sees it. A clone is changed independently, and costs at most the bytes of the head.
+#[derive(Clone)]
+pub struct Members {
+    head: Head,
+    /// The changed rows.
+    overlay: Option<Overlay>,
+}
+
+impl Members {
+    /// An empty collection.
+    pub fn new(kind: Kind) -> Self {
+        Self { head: Head::new(kind), overlay: None }
+    }
+
+    /// The collection that a key holds, or `None` if it holds a value.
+    pub fn of(stored: &Stored) -> Result<Option<Self>, Fault> {
+        stored.head().map(|head| Ok(Self { head: Head::decode(head)?, overlay: None })).transpose()
+    }
+
+    /// The type and size.
+    pub fn summary(&self) -> Summary {
+        self.head.summary
+    }
+
+    /// The position of a list's first element.
+    pub fn first(&self) -> i64 {
+        self.head.first
+    }
+
+    /// Whether the members are stored in the key's own row.
+    pub fn is_inline(&self) -> bool {
+        self.head.id.is_none()
+    }
+
+    /// The value of a member.
+    pub fn get(&self, source: Source<'_>, name: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Fault> {
+        let Some(collection) = self.collection(source) else {
+            return Ok(self.head.inline().find(|(found, _)| *found == name).map(|(_, value)| value.into()));
+        };
+        Ok(read(self.overlay.as_ref(), source, &collection.key(name))?.map(|value| value.to_vec().into()))
+    }
+
+    /// The members in an order that fits the collection's type.
+    pub fn scan<'a>(
+        &'a self,
+        source: Source<'a>,
+        order: Order<'_>,
+    ) -> Box<dyn Iterator<Item = Result<Member<'a>, Fault>> + 'a> {
+        let Some(collection) = self.collection(source) else {
+            let members = self.sort_inline(order).into_iter();
+            return Box::new(members.map(|(name, value)| Ok(Member { name: name.into(), value: value.into() })));
+        };
+        let range = collection.range(order);
+        let below = source.rows.rows(range.clone());
+        let member = move |row: storage::Result<Row>| {
+            let (key, value) = row?;
+            collection.member(&key, &value)
+        };
+        match &self.overlay {
+            Some(overlay) => Box::new(overlay.scan(&range, below).map(member)),
+            None => Box::new(below.map(member)),
         }
     }
 
-    /// The bytes that a member counts against the quota.
-    pub fn member_bytes(self, name: &[u8], value: &[u8]) -> u64 {
-        let name_bytes = if self == Self::List { 0 } else { name.len() };
-        (name_bytes + value.len()).max(1) as u64
+    /// Sets a member, or removes it, and records the change in `edit`. Returns whether the member existed. Removing a
+    /// member that does not exist is no change.
+    pub fn change(
+        &mut self,
+        source: Source<'_>,
+        edit: &mut Edit,
+        name: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<bool, Fault> {
+        let mut rows = Draft { source, overlay: &mut self.overlay };
+        let existed = self.head.change(&mut rows, (source.scope, DRAFT_ID), name, value)?;
+        if existed || value.is_some() {
+            edit.push(name, value);
+        }
+        (edit.first, edit.bytes_after) = (self.head.first, self.head.summary.bytes);
+        Ok(existed)
+    }
+
+    /// Sets the position of a list's first element, and records it in `edit`.
+    pub fn set_first(&mut self, edit: &mut Edit, first: i64) {
+        (self.head.first, edit.first) = (first, first);
+    }
+
+    fn collection(&self, source: Source<'_>) -> Option<Collection> {
+        self.head.id.map(|id| Collection { scope: source.scope, id, kind: self.head.summary.kind })
+    }
+
+    fn sort_inline(&self, order: Order<'_>) -> Vec<(&[u8], &[u8])> {
+        let is_included = |(name, value): &(&[u8], &[u8])| match order {
+            Order::Cursor(_) => true,
+            Order::Position(first) => **name >= position(first)[..],
+            Order::Ascending(score, first) => (Score::of_value(value), *name) >= (score, first),
+            Order::Descending(score, first) => (Score::of_value(value), *name) <= (score, first.unwrap_or(name)),
+        };
+        let mut members: Vec<_> = self.head.inline().filter(is_included).collect();
+        match order {
+            Order::Cursor(_) => {}
+            Order::Position(_) => members.sort_unstable(),
+            Order::Ascending(..) => members.sort_unstable_by_key(|(name, score)| (Score::of_value(score), *name)),
+            Order::Descending(..) => {
+                members.sort_unstable_by_key(|(name, score)| (Score::of_value(score), *name));
+                members.reverse();
+            }
+        }
+        members
     }
 }
 
-/// The type and size of a collection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Summary {
-    /// The type.
-    pub kind: Kind,
-    /// The number of members.
-    pub length: u64,
-    /// The bytes that the members count against the quota.
-    pub bytes: u64,
-}
-
-/// One member of a collection.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Member<'a> {
-    /// Its name.
-    pub name: Cow<'a, [u8]>,
-    /// Its value.
-    pub value: Cow<'a, [u8]>,
-}
-
-impl Member<'_> {
-    /// The score of a sorted set's member.
-    pub fn score(&self) -> Score {
-        Score::of_value(&self.value)
-    }
-
-    /// The same member, without a borrow.
-    pub fn into_owned(self) -> Member<'static> {
-        Member { name: self.name.into_owned().into(), value: self.value.into_owned().into() }
-    }
-
-    /// The number that orders the rows of a collection other than a list: see [`Order::Cursor`].
-    pub fn cursor(&self) -> u64 {
-        crate::layout::members::cursor(&self.name)
+impl fmt::Debug for Members {
+    /// Prints no member, because tenants' data must not reach a log.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.head.summary.fmt(f)
     }
 }
 
-impl AsRef<[u8]> for Member<'_> {
-    /// Its name.
-    fn as_ref(&self) -> &[u8] {
-        &self.name
+/// The rows of a view, changed only in an overlay.
+struct Draft<'a> {
+    source: Source<'a>,
+    overlay: &'a mut Option<Overlay>,
+}
+
+impl MemberRows for Draft<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
+        read(self.overlay.as_ref(), self.source, key)
+    }
+
+    fn change(&mut self, key: &[u8], _: Option<&[u8]>, new: Option<&[u8]>) {
+        self.overlay.get_or_insert_default().change(key, new);
     }
 }
 
-/// A floating-point number other than NaN, as an integer with the same order. -0 is stored as 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Score(pub u64);
-
-const SIGN: u64 = 1 << 63;
-
-impl Score {
-    /// The score of a number.
-    pub fn new(number: f64) -> Self {
-        let bits = (number + 0.0).to_bits();
-        Self(if bits & SIGN == 0 { bits | SIGN } else { !bits })
-    }
-
-    /// Reads the value of a sorted set's member.
-    pub fn of_value(value: &[u8]) -> Self {
-        Self(value.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes)))
-    }
-
-    /// The number.
-    pub fn number(self) -> f64 {
-        f64::from_bits(if self.0 & SIGN == 0 { !self.0 } else { self.0 ^ SIGN })
-    }
-
-    /// The value of a member with this score.
-    pub fn value(self) -> [u8; 8] {
-        self.0.to_be_bytes()
-    }
-}
-
-/// The name of a list's element at this position. Names sort like their positions.
-pub fn position(position: i64) -> [u8; 8] {
-    (position.cast_unsigned() ^ SIGN).to_be_bytes()
+fn read(overlay: Option<&Overlay>, source: Source<'_>, key: &[u8]) -> Result<Option<Bytes>, Fault> {
+    let below = || source.rows.row(key);
+    Ok(overlay.map_or_else(below, |overlay| overlay.get(key, below))?)
 }

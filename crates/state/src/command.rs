@@ -7,10 +7,11 @@
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    admin::{Admin, AdminOnce, KeyRef, Seed},
+    admin::{Admin, AdminOnce, KeyRef},
     write::{Condition, Counter, Expiry, Write},
     writes::{Atomic, Eviction, Mode, Once, Writes},
 };
+pub use crate::api_keys::Seed;
 use crate::{
     ids::{ApiKeyId, NodeId, Position, ScopeId, Slot},
     kv::Key,

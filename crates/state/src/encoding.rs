@@ -32,7 +32,6 @@ use crate::{
         FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
         FEATURE_LEVEL_REDIS,
     },
-    collection::Edit,
     command::{
         Accessed, Admin, AdminOnce, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry,
         Fence, Flush, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Write, Writes,
@@ -40,6 +39,7 @@ use crate::{
     ids::{ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
     listing::Listing,
+    member::Edit,
     moves::Move,
     outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
 };

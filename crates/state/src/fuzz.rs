@@ -11,6 +11,7 @@
 mod command;
 mod layout;
 mod mutate;
+mod snapshot;
 
 use std::{
     fs, io,
@@ -18,8 +19,7 @@ use std::{
 };
 
 use self::mutate::Mutator;
-pub use self::{command::COMMAND, layout::LAYOUT};
-pub use crate::snapshot::fuzz::SNAPSHOT;
+pub use self::{command::COMMAND, layout::LAYOUT, snapshot::SNAPSHOT};
 
 /// One harness.
 #[derive(Clone, Copy, Debug)]

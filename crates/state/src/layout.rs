@@ -18,7 +18,7 @@
 //! | `0b` | scope | [`ExpiryCursor`] |
 //! | `0c` | scope, client's key | the key's access count, for eviction (1 byte) |
 //! | `0d` | scope | [`EvictionCursor`] |
-//! | `0e` | scope, request's id (16 bytes) | [`RequestRecord`] |
+//! | `0e` | scope, request's id (16 bytes) | [`RequestRecord`](crate::outcome::RequestRecord) |
 //! | `0f` | scope, log index (8 bytes, big-endian) | [`RequestList`] |
 //! | `10`, `11` | scope, client's key | a value of the Value Store, of the Cache |
 //! | `12` | scope | [`RequestCursor`] |
@@ -41,14 +41,18 @@
 
 use storage::{Bytes, KeyRange, Read};
 
-pub(crate) use self::records::*;
+pub(crate) use self::{
+    head::{Head, MemberRows},
+    records::*,
+};
 use crate::{
     api_keys::Operator,
-    collection::{Head, Summary},
     ids::{ApiKeyHash, ApiKeyId, Keyspace, RequestId, ScopeId, Slot},
+    member::Summary,
     outcome::Fault,
 };
 
+mod head;
 pub(crate) mod members;
 mod records;
 

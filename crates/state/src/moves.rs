@@ -20,27 +20,23 @@
 //!
 //! # Why the copy is exact
 //!
-//! The source reads each [`Parcel`] from one view (`moves/pack.rs`). It has the next keys, and the present state of all
+//! The source reads each [`Parcel`] from one view (`pack.rs`). It has the next keys, and the present state of all
 //! copied keys that have changed. The target stores the source's [`Progress`] with each parcel, and accepts only the
-//! parcel that continues from it. A second pass compares hashes of all keys (`moves/digest.rs`).
+//! parcel that continues from it. A second pass compares hashes of all keys (`pack/digest.rs`).
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub(crate) use self::digest::digest;
+pub use crate::api_keys::Absence;
 use crate::{
     api_keys::{Limits, WhenFull},
-    collection::Edit,
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
-    layout::RequestRecord,
+    member::Edit,
+    outcome::RequestRecord,
     rights::Rights,
 };
-
-mod digest;
-mod pack;
-mod query;
 
 /// A step of a move. Needs feature level 6. The order of variants and fields, here and in the types below, is the
 /// format of the log and of rows.
@@ -94,17 +90,6 @@ pub enum Residence {
     Arriving(Arrival),
 }
 
-/// Why a cluster does not serve a tenant whose API key it knows.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Absence {
-    /// See [`Residence::Arriving`].
-    Arriving,
-    /// See [`Residence::Frozen`].
-    Frozen,
-    /// See [`Residence::Moved`].
-    Moved(Vec<String>),
-}
-
 /// The target's record of a move.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
@@ -124,13 +109,13 @@ pub struct Progress {
     /// The source's revision up to which changes were sent. `None` before the first parcel.
     pub revision: Option<u64>,
     /// How many members of the next change were sent.
-    members_sent: usize,
+    pub(crate) members_sent: usize,
     /// The source's log index from which idempotency records are not sent yet.
-    request_index: u64,
+    pub(crate) request_index: u64,
     /// The large collections that are not whole yet.
-    backlog: Vec<Place>,
+    pub(crate) backlog: Vec<Place>,
     /// The next place of the present pass.
-    place: Place,
+    pub(crate) place: Place,
     /// The present pass.
     pub stage: Stage,
 }
@@ -151,10 +136,10 @@ pub enum Stage {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Place {
     #[serde(with = "serde_bytes")]
-    key: Vec<u8>,
+    pub(crate) key: Vec<u8>,
     /// The row key of a member, after the collection's id. Empty for the key itself.
     #[serde(with = "serde_bytes")]
-    member: Vec<u8>,
+    pub(crate) member: Vec<u8>,
 }
 
 /// An API key with all that belongs to it, except its data.
@@ -232,9 +217,6 @@ pub(crate) enum Content {
     /// Some members of a collection whose members have rows.
     Rows(#[serde(deserialize_with = "Edit::decode")] Box<Edit>),
 }
-
-/// The bytes that a key, a member or a record counts beside its own, which bounds their number in a parcel.
-const OVERHEAD_BYTES: usize = 64;
 
 impl Move {
     /// As [`Command::weight_bytes`](crate::command::Command::weight_bytes).

@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::Seed,
+    api_keys::Seed,
     ids::{NodeId, ScopeId},
 };
 
@@ -140,6 +140,21 @@ pub enum Done {
     },
     /// An [`AdminOnce`](crate::command::AdminOnce) was applied before, with this seed. Nothing has changed.
     Repeated(Seed),
+}
+
+/// The idempotency record of a tenant's request: its original outcome, which a retry receives.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RequestRecord {
+    /// See [`crate::command::Once`].
+    pub(crate) fingerprint: [u8; 16],
+    /// The index of the log entry that applied the request. That entry's `layout::RequestList` includes the request.
+    pub(crate) index: u64,
+    /// The state machine's time at that entry.
+    pub(crate) at_ms: u64,
+    /// The scope's revision after the request's writes. A restore raises it together with the scope's revision.
+    pub(crate) revision: u64,
+    pub(crate) was_absent: bool,
+    pub(crate) writes: Vec<WriteOutcome>,
 }
 
 /// A deterministic refusal. The refused command or write has no effect, but a refused write may have removed expired or

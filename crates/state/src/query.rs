@@ -10,22 +10,23 @@ use storage::{Bytes, KeyRange, View};
 pub use crate::usage::Usage;
 use crate::{
     applied::{Applied, Totals},
-    apply,
-    bounds::{DELETIONS_PAGE_MAX, EXPIRIES_PAGE_MAX},
-    collection::Summary,
-    command::{LastBackup, Writes},
+    bounds::{ACCESS_COUNT_MAX, DELETIONS_PAGE_MAX, EXPIRIES_PAGE_MAX},
+    command::LastBackup,
     ids::{Keyspace, ScopeId, Slot},
     kv::{Key, Page, PageStart},
     layout::{
         self, CacheStart, EvictedKeys, StoredValue,
         members::{self, MemberCounts},
     },
-    outcome::{Fault, WritesOutcome},
+    member::Summary,
+    outcome::Fault,
     registry::RegistryState,
     usage::Account,
 };
 
 mod api_keys;
+mod listing;
+pub(crate) mod moves;
 
 /// A stored value with its metadata. It shares the stored row without copying it.
 #[derive(Clone, Debug)]
@@ -150,7 +151,7 @@ impl<V: View> Reader<V> {
     /// Whether another read would raise the key's access count, which saturates. See `apply/evict.rs`.
     pub fn would_count_access(&self, scope: ScopeId, key: &Key) -> Result<bool, Fault> {
         let row = self.view.get(&layout::access_count_key(scope, key.as_bytes()))?;
-        Ok(layout::access_count_of(row.as_deref())? < apply::ACCESS_COUNT_MAX)
+        Ok(layout::access_count_of(row.as_deref())? < ACCESS_COUNT_MAX)
     }
 
     /// Calls `visit` with each key and value of the page, in byte order, until it returns false. Expired keys may be
@@ -213,7 +214,7 @@ impl<V: View> Reader<V> {
             }
             // The row of a slot that has passed must be removed, even if none of its keys is left.
             let is_due = layout::has_passed(slot.last_ms(), now_ms) || self.is_due(scope, now_ms)?;
-            if is_due && !apply::is_arriving(&self.view, scope)? {
+            if is_due && !moves::is_arriving(&self.view, scope)? {
                 found.scopes.push((scope, slot));
             }
         }
@@ -243,12 +244,6 @@ impl<V: View> Reader<V> {
             let row = self.view.get(&layout::value_key(self.keyspace, scope, layout::deadline_of(&row_key)?.key))?;
             Ok(row.as_deref().map(layout::decode_value).transpose()?.and_then(|stored| stored.expires_at_ms))
         }))
-    }
-
-    /// Returns the outcome of a command if this view shows that the condition of each of its writes fails. Such a
-    /// command changes nothing and need not be logged. `now_ms` is called only for keys that have an expiry.
-    pub fn refusal(&self, command: &Writes, now_ms: impl Fn() -> u64) -> Result<Option<WritesOutcome>, Fault> {
-        apply::refusal(&self.view, self.keyspace, command, now_ms)
     }
 
     /// Returns the keys of one page in byte order. Expired keys may be included. The iterator reads lazily, so a page

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::Write;
-
 /// What an API key may do. The order of variants and fields is the format of the log and of a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rights {
@@ -40,18 +38,6 @@ impl Rights {
         match self {
             Self::All => true,
             Self::Prefixes { write, .. } => covers(write, key),
-        }
-    }
-
-    /// Whether the write is allowed. A `Write::Check` needs the right to read its key, and the right to write some
-    /// prefix, because a read-only API key must not append to the log.
-    pub fn allows(&self, asked: &Write) -> bool {
-        match (self, asked) {
-            (Self::All, _) => true,
-            (Self::Prefixes { write, .. }, Write::Check { key, .. }) => {
-                !write.is_empty() && self.may_read(key.as_bytes())
-            }
-            (Self::Prefixes { .. }, _) => asked.keys().all(|key| self.may_write(key.as_bytes())),
         }
     }
 

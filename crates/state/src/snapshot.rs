@@ -13,8 +13,6 @@
 mod contents;
 mod entries;
 mod export;
-#[cfg(any(test, feature = "testing"))]
-pub(crate) mod fuzz;
 mod import;
 
 use storage::{Engine, Row};
@@ -40,9 +38,9 @@ const FRAME_BYTES_MAX: usize = FRAME_BYTES + 2 * crate::bounds::VALUE_BYTES_MAX_
 
 const MAGIC: [u8; 8] = *b"INSISNAP";
 const VERSION: u8 = 1;
-const LENGTH_BYTES: usize = 4;
-const KIND_BYTES: usize = 1;
-const CHECKSUM_BYTES: usize = 8;
+pub(crate) const LENGTH_BYTES: usize = 4;
+pub(crate) const KIND_BYTES: usize = 1;
+pub(crate) const CHECKSUM_BYTES: usize = 8;
 
 /// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +89,7 @@ impl From<Fault> for Error {
     }
 }
 
-fn checksum(frame_number: u64, frame: &[u8]) -> [u8; CHECKSUM_BYTES] {
+pub(crate) fn checksum(frame_number: u64, frame: &[u8]) -> [u8; CHECKSUM_BYTES] {
     xxh3_64_with_seed(frame, frame_number).to_le_bytes()
 }
 

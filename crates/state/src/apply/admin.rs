@@ -7,7 +7,7 @@
 
 use storage::Transaction;
 
-use super::{moves::residence, operators};
+use super::{accounts::Opened, operators};
 use crate::{
     api_keys::{LimitsPatch, WhenFull},
     bounds::ALIASES_MAX,
@@ -16,9 +16,10 @@ use crate::{
     layout::{self, AliasRow, CachePolicy, Credential, Deletion, EntityRow, FormerSecret},
     moves::{Alias, Identity, Residence},
     outcome::{Done, Fault, Rejection},
+    query::moves::residence,
     rights::Rights,
     rows::{Abort, Rows},
-    usage::{Account, Opened},
+    usage::Account,
 };
 
 pub(super) fn apply<T: Transaction>(

@@ -8,7 +8,7 @@
 
 use storage::{Bytes, KeyRange, Transaction};
 
-use super::{reap, requests};
+use super::{accounts::Opened, reap, requests};
 use crate::{
     bounds::PURGE_BYTES_MAX,
     command::Cleanup,
@@ -16,7 +16,6 @@ use crate::{
     layout::{self, Deadline, Deletion},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
-    usage::Opened,
 };
 
 pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, cleanup: &Cleanup) -> Result<Done, Abort> {

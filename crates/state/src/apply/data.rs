@@ -13,6 +13,7 @@ use std::{mem, slice};
 use storage::{Read, Transaction};
 
 use super::{
+    accounts::Opened,
     evict::Freed,
     requests::IdempotencyRecords,
     writer::Writer,
@@ -26,7 +27,7 @@ use crate::{
     layout,
     outcome::{Accepted, Fault, Rejection, WriteOutcome, WritesOutcome},
     rows::{Abort, Rows},
-    usage::{Account, Opened, Usage},
+    usage::{Account, Usage},
 };
 
 /// Whether the group of `keyspace` applies the command. In every release the Value Store refuses plain writes that have

@@ -9,9 +9,9 @@ use super::{
 use crate::{
     bounds::{MEMBERS_MAX_LEAST, QUOTA_BYTES_PER_MEMBER, UNREAPED_BYTES_MAX_LEAST},
     changes::{Effect, Removal},
-    collection::{Edit, Head, MemberRows},
     kv::Key,
-    layout::{StoredValue, members::MemberCounts},
+    layout::{Head, MemberRows, StoredValue, members::MemberCounts},
+    member::Edit,
     outcome::{Fault, Rejection},
     rows::{Abort, Rows, Savepoint},
 };

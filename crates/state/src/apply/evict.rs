@@ -19,11 +19,12 @@ use std::{collections::BTreeSet, mem};
 use storage::{KeyRange, Row, Transaction};
 
 use super::{
+    accounts::Opened,
     fence,
     writer::{Target, Writer},
 };
 use crate::{
-    bounds::{EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_SCANNED_MAX, EXPIRE_BYTES_MAX},
+    bounds::{ACCESS_COUNT_MAX, EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_SCANNED_MAX, EXPIRE_BYTES_MAX},
     changes::Removal,
     command::{Accessed, Evict, Eviction, Reclaim},
     ids::{Keyspace, ScopeId},
@@ -31,11 +32,8 @@ use crate::{
     layout::{self, EvictedKeys, EvictionCursor},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
-    usage::Opened,
 };
 
-/// The value at which a key's access count saturates.
-pub(crate) const ACCESS_COUNT_MAX: u8 = 3;
 /// The number of keys that one scan reads ahead. It is small because one of the first few is usually evicted.
 const READ_KEYS: usize = 8;
 

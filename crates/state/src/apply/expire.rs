@@ -8,6 +8,7 @@ use std::iter;
 use storage::{Bytes, KeyRange, Transaction};
 
 use super::{
+    accounts::Opened,
     requests::{self, IdempotencyRecords},
     writer::{Target, Writer},
 };
@@ -19,8 +20,8 @@ use crate::{
     kv::Key,
     layout::{self, Deadline, ExpiryCursor, StoredValue},
     outcome::{Done, Fault},
+    query::moves::is_arriving,
     rows::{Abort, Rows},
-    usage::Opened,
 };
 
 pub(super) fn apply<T: Transaction>(
@@ -31,7 +32,7 @@ pub(super) fn apply<T: Transaction>(
 ) -> Result<Done, Abort> {
     let Expire { scope, slot, keys_max } = step;
     let (mut keys, mut done) = (0, true);
-    if super::is_arriving(rows.read(), scope)? {
+    if is_arriving(rows.read(), scope)? {
         return Ok(Done::Expired { keys, done });
     }
     // A scope without an account was deleted. It has no keys, but may still have rows in the slot index.

@@ -6,6 +6,7 @@
 use storage::{KeyRange, Row, Transaction};
 
 use super::{
+    accounts::Opened,
     data::check_caller,
     writer::{Target, Writer},
 };
@@ -18,7 +19,6 @@ use crate::{
     layout,
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
-    usage::Opened,
 };
 
 /// The most bytes of rows that a flush reads into memory at a time.

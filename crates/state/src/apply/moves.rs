@@ -4,7 +4,7 @@
 
 use storage::{Read, Transaction};
 
-use super::{admin, receive};
+use super::{accounts::Opened, admin, receive};
 use crate::{
     applied::Applied,
     command::KeyRef,
@@ -12,8 +12,9 @@ use crate::{
     layout::{self, EntityRow},
     moves::{Arrival, Identity, Move, MoveId, Parcel, Residence},
     outcome::{Done, Fault, Rejection},
+    query::moves::residence,
     rows::{Abort, Rows},
-    usage::{Account, Opened, Usage},
+    usage::{Account, Usage},
 };
 
 pub(super) fn apply<T: Transaction>(
@@ -119,15 +120,6 @@ fn arrival<T: Transaction>(rows: &Rows<T>, key: ApiKeyId) -> Result<Option<(Scop
     } else {
         None
     })
-}
-
-pub(super) fn residence(read: &impl Read, scope: ScopeId) -> Result<Option<Residence>, Fault> {
-    layout::load(read, &layout::residence_key(scope))
-}
-
-/// Whether the scope is a copy that is not served yet. Its keys do not expire, because the source may still extend them.
-pub(crate) fn is_arriving(read: &impl Read, scope: ScopeId) -> Result<bool, Fault> {
-    Ok(matches!(residence(read, scope)?, Some(Residence::Arriving(_))))
 }
 
 /// The refusal of a write to a scope whose account is closed or missing.

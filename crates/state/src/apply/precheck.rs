@@ -4,7 +4,7 @@
 //! node that may serve a read may give it. The command must go through the log if any of its writes could be accepted,
 //! could be refused for another reason, or addresses an expired key.
 
-use storage::Read;
+use storage::View;
 
 use super::{
     data::{check_caller, is_for_group},
@@ -12,47 +12,48 @@ use super::{
 };
 use crate::{
     command::{Mode, Write, Writes},
-    ids::Keyspace,
     layout,
     outcome::{Accepted, Fault, Refusal, Rejection, WritesOutcome},
+    query::Reader,
     rows::Abort,
     usage::Account,
 };
 
-/// Implements [`Reader::refusal`](crate::query::Reader::refusal).
-pub(crate) fn refusal(
-    read: &impl Read,
-    keyspace: Keyspace,
-    command: &Writes,
-    now_ms: impl Fn() -> u64,
-) -> Result<Option<WritesOutcome>, Fault> {
-    if !(command.is_conditional() && is_for_group(command, keyspace)) {
-        return Ok(None);
-    }
-    let account: Option<Account> = layout::load(read, &layout::account_key(command.scope))?;
-    let Some(account) = account.filter(|account| !account.closed) else { return Ok(None) };
-    match check_caller(read, keyspace, command.scope, command.api_key, command.control_index) {
-        Ok(()) => {}
-        Err(Abort::Refused(_)) => return Ok(None),
-        Err(Abort::Failed(fault)) => return Err(fault),
-    }
-    let rejection = |write: &Write| -> Result<Option<Rejection>, Fault> {
-        let target = Target::read(read, keyspace, command.scope, write.key())?;
-        let has_expired = target.expires_at_ms()?.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms()));
-        match write.condition() {
-            Some(condition) if !has_expired => target.refusal(condition),
-            Some(_) | None => Ok(None),
+impl<V: View> Reader<V> {
+    /// Returns the outcome of a command if this view shows that the condition of each of its writes fails. Such a
+    /// command changes nothing and need not be logged. `now_ms` is called only for keys that have an expiry.
+    pub fn refusal(&self, command: &Writes, now_ms: impl Fn() -> u64) -> Result<Option<WritesOutcome>, Fault> {
+        let (read, keyspace) = (self.view(), self.keyspace());
+        if !(command.is_conditional() && is_for_group(command, keyspace)) {
+            return Ok(None);
         }
-    };
-    let result = match command.mode {
-        Mode::Plain => rejection(&command.writes[0])?.map(|rejection| Err(rejection.into())),
-        Mode::Atomic(_) => rejection(&command.writes[0])?.map(|rejection| Err(Refusal { write: Some(0), rejection })),
-        Mode::Independent(_) => {
-            // No write changes anything, so each sees the same view. The lookups stop at the first write that is not
-            // refused.
-            let results = command.writes.iter().map(|write| Ok(rejection(write)?.map(Err)));
-            results.collect::<Result<Option<_>, Fault>>()?.map(|results| Ok(Accepted::of(results)))
+        let account: Option<Account> = layout::load(read, &layout::account_key(command.scope))?;
+        let Some(account) = account.filter(|account| !account.closed) else { return Ok(None) };
+        match check_caller(read, keyspace, command.scope, command.api_key, command.control_index) {
+            Ok(()) => {}
+            Err(Abort::Refused(_)) => return Ok(None),
+            Err(Abort::Failed(fault)) => return Err(fault),
         }
-    };
-    Ok(result.map(|result| WritesOutcome { revision: account.usage.revision, result }))
+        let rejection = |write: &Write| -> Result<Option<Rejection>, Fault> {
+            let target = Target::read(read, keyspace, command.scope, write.key())?;
+            let has_expired = target.expires_at_ms()?.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms()));
+            match write.condition() {
+                Some(condition) if !has_expired => target.refusal(condition),
+                Some(_) | None => Ok(None),
+            }
+        };
+        let result = match command.mode {
+            Mode::Plain => rejection(&command.writes[0])?.map(|rejection| Err(rejection.into())),
+            Mode::Atomic(_) => {
+                rejection(&command.writes[0])?.map(|rejection| Err(Refusal { write: Some(0), rejection }))
+            }
+            Mode::Independent(_) => {
+                // No write changes anything, so each sees the same view. The lookups stop at the first write that is not
+                // refused.
+                let results = command.writes.iter().map(|write| Ok(rejection(write)?.map(Err)));
+                results.collect::<Result<Option<_>, Fault>>()?.map(|results| Ok(Accepted::of(results)))
+            }
+        };
+        Ok(result.map(|result| WritesOutcome { revision: account.usage.revision, result }))
+    }
 }

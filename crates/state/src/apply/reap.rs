@@ -7,10 +7,9 @@ use storage::{KeyRange, Transaction};
 
 use crate::{
     bounds::PURGE_BYTES_MAX,
-    collection::Head,
     ids::{Keyspace, ScopeId},
     layout::{
-        self, Deletion, StoredValue,
+        self, Deletion, Head, StoredValue,
         members::{self, Collection, MemberCounts, PREFIX_BYTES, Unreaped},
     },
     outcome::Fault,

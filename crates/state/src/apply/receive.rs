@@ -15,11 +15,12 @@ use super::{
 use crate::{
     bounds::PURGE_BYTES_MAX,
     changes::{Effect, Removal},
-    collection::{Edit, Head},
     ids::{Keyspace, ScopeId},
-    layout::{self, RequestRecord, StoredValue},
-    moves::{Arrival, Content, Item, Parcel, digest},
-    outcome::Rejection,
+    layout::{self, Head, StoredValue},
+    member::Edit,
+    moves::{Arrival, Content, Item, Parcel},
+    outcome::{Rejection, RequestRecord},
+    pack::digest,
     rows::{Abort, Rows},
     usage::Usage,
 };

@@ -6,8 +6,8 @@ use super::StateMachine;
 use crate::{
     applied::Membership,
     ids::NodeId,
-    layout::{self, Record, RequestList, RequestRecord},
-    outcome::Fault,
+    layout::{self, Record, RequestList},
+    outcome::{Fault, RequestRecord},
     registry::RegistryState,
     rows::Rows,
     usage::Account,

@@ -12,8 +12,8 @@ use crate::{
     bounds::{REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
     command::Once,
     ids::{RequestId, ScopeId, Slot},
-    layout::{self, RequestCursor, RequestList, RequestRecord},
-    outcome::{Accepted, Fault, Rejection, WritesOutcome},
+    layout::{self, RequestCursor, RequestList},
+    outcome::{Accepted, Fault, Rejection, RequestRecord, WritesOutcome},
     rows::{Abort, Rows},
 };
 

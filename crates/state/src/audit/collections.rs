@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use storage::{KeyRange, View};
 
 use crate::{
-    collection::{Head, Summary},
     ids::ScopeId,
     layout::{
-        self,
+        self, Head,
         members::{self, Collection, MemberCounts, Unreaped},
     },
+    member::Summary,
     outcome::Fault,
     query::Reader,
 };

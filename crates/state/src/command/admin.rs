@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Once;
 use crate::{
-    api_keys::{Limits, LimitsPatch, Operator, WhenFull},
+    api_keys::{Limits, LimitsPatch, Operator, Seed, WhenFull},
     applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     rights::Rights,
@@ -116,17 +116,6 @@ pub struct AdminOnce {
     pub seed: Seed,
     /// The change.
     pub admin: Admin,
-}
-
-/// The random bytes and the time that a proposer built a change from.
-///
-/// A seed is not a secret: deriving the issued secret also takes the caller's own secret, which is stored nowhere.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seed {
-    /// The random bytes.
-    pub nonce: [u8; 32],
-    /// The proposer's wall clock, in milliseconds since the Unix epoch.
-    pub unix_ms: u64,
 }
 
 impl Admin {

@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    collection::Edit,
     kv::{Key, Value},
+    member::Edit,
+    rights::Rights,
 };
 
 /// One write to one key. Its bytes are defined in [`encoding`](crate::encoding).
@@ -200,6 +201,18 @@ impl Write {
             | Self::DeleteUpTo { .. } => 0,
         };
         self.key().as_bytes().len() + value_bytes + self.condition().map_or(0, Condition::weight_bytes)
+    }
+
+    /// Whether `rights` allow the write. A [`Write::Check`] needs the right to read its key, and the right to write some
+    /// prefix, because a read-only API key must not append to the log.
+    pub fn is_allowed_by(&self, rights: &Rights) -> bool {
+        match (rights, self) {
+            (Rights::All, _) => true,
+            (Rights::Prefixes { write, .. }, Self::Check { key, .. }) => {
+                !write.is_empty() && rights.may_read(key.as_bytes())
+            }
+            (Rights::Prefixes { .. }, _) => self.keys().all(|key| rights.may_write(key.as_bytes())),
+        }
     }
 }
 

@@ -10,17 +10,17 @@ use uuid::Uuid;
 
 use super::Target;
 use crate::{
-    api_keys::{Limits, LimitsPatch, Operator, Role, WhenFull},
+    api_keys::{Limits, LimitsPatch, Operator, Role, Seed, WhenFull},
     apply::{Payload, StateMachine},
-    collection::{Edit, Kind, position},
     command::{
         Accessed, Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire,
-        Expiry, Fence, Flush, KeyRef, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Seed, Write, Writes,
+        Expiry, Fence, Flush, KeyRef, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Write, Writes,
     },
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
     kv::{Key, Value},
     listing::{Listing, Range},
+    member::{Edit, Kind, position},
     moves::{Move, MoveId},
     rights::Rights,
 };

@@ -12,8 +12,9 @@ use crate::{
     ids::{Keyspace, RequestId, ScopeId},
     layout::{
         self, AliasRow, CachePolicy, CacheStart, Credential, Deletion, EntityRow, EvictedKeys, EvictionCursor,
-        ExpiryCursor, FenceRow, Record, RequestCursor, RequestList, RequestRecord, StoredValue,
+        ExpiryCursor, FenceRow, Record, RequestCursor, RequestList, StoredValue,
     },
+    outcome::RequestRecord,
     registry::RegistryState,
     usage::Account,
 };

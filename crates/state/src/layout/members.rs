@@ -15,12 +15,11 @@
 
 use serde::{Deserialize, Serialize};
 use storage::KeyRange;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::{IdKey, Record, SCOPE_PREFIX_BYTES, damaged, id_key, row_id};
 use crate::{
-    collection::{Kind, Member, Order, position},
     ids::ScopeId,
+    member::{CURSOR_BYTES, Kind, Member, Order, cursor, position},
     outcome::Fault,
 };
 
@@ -37,7 +36,6 @@ const BY_NAME: u8 = 2;
 
 /// The length of the tag, the scope and the id.
 pub(crate) const PREFIX_BYTES: usize = SCOPE_PREFIX_BYTES + size_of::<u64>();
-const CURSOR_BYTES: usize = 6;
 /// In an inverted name, this byte is followed by 0 if it stands for itself, and by itself at the end.
 const ESCAPE: u8 = 0xff;
 
@@ -84,11 +82,6 @@ pub(crate) fn unreaped_key(scope: ScopeId, id: u64) -> Vec<u8> {
 pub(crate) fn owner(row_key: &[u8]) -> Result<(ScopeId, u64), Fault> {
     let id = row_key.get(SCOPE_PREFIX_BYTES..).and_then(<[u8]>::first_chunk);
     Ok((ScopeId(row_id(row_key)?), u64::from_be_bytes(*id.ok_or_else(too_short)?)))
-}
-
-/// The hash that orders the members. It fits a double, in which some clients keep cursors.
-pub(crate) fn cursor(name: &[u8]) -> u64 {
-    xxh3_64(name) >> (u64::BITS as usize - 8 * CURSOR_BYTES)
 }
 
 /// Identifies the rows of one collection.

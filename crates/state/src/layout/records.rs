@@ -5,12 +5,12 @@ use storage::Read;
 
 use super::{SCOPE_PREFIX_BYTES, damaged};
 use crate::{
-    api_keys::{Operator, WhenFull},
+    api_keys::{Operator, Seed, WhenFull},
     applied::Applied,
-    command::{LastBackup, Seed},
+    command::LastBackup,
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     moves::Residence,
-    outcome::{Fault, WriteOutcome},
+    outcome::{Fault, RequestRecord},
     registry::RegistryState,
     rights::Rights,
     usage::Account,
@@ -127,21 +127,6 @@ impl EvictionCursor {
 /// The number of keys that were evicted in this generation of the Cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EvictedKeys(pub(crate) u64);
-
-/// The idempotency record of a tenant's request: its original outcome, which a retry receives.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RequestRecord {
-    /// See [`crate::command::Once`].
-    pub(crate) fingerprint: [u8; 16],
-    /// The index of the log entry that applied the request. That entry's [`RequestList`] includes the request.
-    pub(crate) index: u64,
-    /// The state machine's time at that entry.
-    pub(crate) at_ms: u64,
-    /// The scope's revision after the request's writes. A restore raises it together with the scope's revision.
-    pub(crate) revision: u64,
-    pub(crate) was_absent: bool,
-    pub(crate) writes: Vec<WriteOutcome>,
-}
 
 /// The requests of one scope that one log entry applied. Their idempotency records are removed together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

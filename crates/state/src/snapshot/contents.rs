@@ -5,10 +5,9 @@ use std::{collections::BTreeSet, io};
 use super::{Error, import::Import, invalid};
 use crate::{
     applied::Totals,
-    collection::Head,
     hash::StateHash,
     ids::{Keyspace, ScopeId},
-    layout::{self, members},
+    layout::{self, Head, members},
 };
 
 /// A summary of a snapshot.

@@ -4,9 +4,9 @@ use std::{collections::HashMap, io, mem};
 
 use super::{Error, import::Import, invalid};
 use crate::{
-    collection::{Head, Kind, Member},
     ids::{ApiKeyId, Keyspace, ScopeId},
-    layout::{self, EntityRow, members},
+    layout::{self, EntityRow, Head, members},
+    member::{Kind, Member},
 };
 
 /// A part of a collection ends once it has this many members or bytes.

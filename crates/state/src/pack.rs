@@ -8,28 +8,32 @@ use std::collections::BTreeSet;
 
 use storage::{KeyRange, View};
 
-use super::{
-    Content, Handover, Item, MoveId, OVERHEAD_BYTES, Parcel, Place, Progress, Stage,
-    digest::{digest, keys_from},
-};
+pub(crate) use self::digest::digest;
+use self::digest::keys_from;
 use crate::{
     api_keys::Entity,
     changes::{Change, Effect},
-    collection::{Edit, Head},
     ids::{Keyspace, RequestId, ScopeId},
     kv::{Key, Value},
     layout::{
-        self, RequestCursor, RequestList, RequestRecord, StoredValue,
+        self, Head, RequestCursor, RequestList, StoredValue,
         members::{Collection, PREFIX_BYTES},
     },
-    outcome::Fault,
+    member::Edit,
+    moves::{Content, Handover, Item, MoveId, Parcel, Place, Progress, Stage},
+    outcome::{Fault, RequestRecord},
     query::Reader,
 };
+
+mod digest;
 
 /// Changes wait while this many large collections are incomplete, which bounds the size of a [`Progress`].
 const BACKLOG_MAX: usize = 4;
 /// Hashing is this many times cheaper than sending.
 const DIGEST_FACTOR: usize = 4;
+
+/// The bytes that a key, a member or a record counts beside its own, which bounds their number in a parcel.
+const OVERHEAD_BYTES: usize = 64;
 
 impl<V: View> Reader<V> {
     /// The parcel that continues from `progress`. `changes` are the scope's first changes after [`Progress::revision`].

@@ -6,15 +6,15 @@
 use storage::{KeyRange, Read};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{OVERHEAD_BYTES, Place};
+use super::OVERHEAD_BYTES;
 use crate::{
-    collection::Head,
     hash::StateHash,
     ids::{Keyspace, ScopeId},
     layout::{
-        self,
+        self, Head,
         members::{Collection, PREFIX_BYTES},
     },
+    moves::Place,
     outcome::Fault,
 };
 

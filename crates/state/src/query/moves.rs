@@ -1,20 +1,20 @@
 //! Reads a tenant's part in a move, and its identity.
 
-use storage::View;
+use storage::{Read, View};
 
-use super::{Alias, Identity, Residence};
+use super::Reader;
 use crate::{
     api_keys::Entity,
     ids::{ApiKeyId, ScopeId},
     layout::{self, AliasRow, EntityRow, FormerSecret},
+    moves::{Alias, Identity, Residence},
     outcome::Fault,
-    query::Reader,
 };
 
 impl<V: View> Reader<V> {
     /// The scope's part in a move, if it has one.
     pub fn residence(&self, scope: ScopeId) -> Result<Option<Residence>, Fault> {
-        layout::load(self.view(), &layout::residence_key(scope))
+        residence(self.view(), scope)
     }
 
     /// The identity of an entity key of this view.
@@ -40,4 +40,13 @@ impl<V: View> Reader<V> {
             aliases: aliases.iter().map(alias).collect::<Result<_, Fault>>()?,
         })
     }
+}
+
+pub(crate) fn residence(read: &impl Read, scope: ScopeId) -> Result<Option<Residence>, Fault> {
+    layout::load(read, &layout::residence_key(scope))
+}
+
+/// Whether the scope is a copy that is not served yet. Its keys do not expire, because the source may still extend them.
+pub(crate) fn is_arriving(read: &impl Read, scope: ScopeId) -> Result<bool, Fault> {
+    Ok(matches!(residence(read, scope)?, Some(Residence::Arriving(_))))
 }

@@ -1,4 +1,4 @@
-//! The fuzz target for snapshot import. See `crate::fuzz`.
+//! The fuzz target for snapshot import.
 //!
 //! The input is first read as frames without checksums: a kind, a two-byte length, and the body. The target adds
 //! correct checksums, so that mutations reach the checks of rows, order, counts and hashes. Then the same input is
@@ -10,14 +10,14 @@ use std::sync::Arc;
 use storage::MemoryEngine;
 use uuid::Uuid;
 
-use super::{CHECKSUM_BYTES, KIND_BYTES, LENGTH_BYTES, checksum};
+use super::{Taker, Target};
 use crate::{
     api_keys::Limits,
     apply::{Payload, StateMachine},
     command::{Admin, Batch, Command, Condition, Mode, Write, Writes},
-    fuzz::{Taker, Target},
     ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, ScopeId},
     kv::{Key, Value},
+    snapshot::{self, CHECKSUM_BYTES, KIND_BYTES, LENGTH_BYTES, checksum},
 };
 
 /// The fuzz target for snapshot import.
@@ -51,7 +51,7 @@ fn framed(input: &[u8]) -> Vec<u8> {
 
 fn receive(bytes: &[u8]) {
     for keyspace in [Keyspace::Values, Keyspace::Cache] {
-        let whole = super::check(keyspace, std::iter::once(Ok(bytes.to_vec())));
+        let whole = snapshot::check(keyspace, std::iter::once(Ok(bytes.to_vec())));
         let mut machine = filled(keyspace);
         let before = machine.applied().clone();
         let installed = machine.install(bytes.chunks(7).map(|piece| Ok(piece.to_vec())));
@@ -130,7 +130,7 @@ fn seeds() -> Vec<Vec<u8>> {
     // A frame that claims 4 GiB.
     seeds.push(vec![0xff, 0xff, 0xff, 0xff, 2, 0, 0, 0]);
     for seed in &seeds[..2] {
-        assert!(super::check(Keyspace::Values, std::iter::once(Ok(framed(seed)))).is_ok(), "a seed is no snapshot");
+        assert!(snapshot::check(Keyspace::Values, std::iter::once(Ok(framed(seed)))).is_ok(), "a seed is no snapshot");
     }
     seeds
 }

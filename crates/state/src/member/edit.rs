@@ -46,7 +46,7 @@ impl Edit {
         (self.first, self.bytes_after) = (later.first, later.bytes_after);
     }
 
-    /// Adds a change. [`Members::change`](super::Members::change) also makes it visible to the proposer's reads.
+    /// Adds a change. [`Members::change`](crate::collection::Members::change) also makes it visible to the proposer's reads.
     pub fn push(&mut self, name: &[u8], value: Option<&[u8]>) {
         let (change, changes) = ((Bytes::new(name), value.map(Bytes::new)), std::mem::take(&mut self.changes));
         self.changes = postcard::to_extend(&change, changes).expect("bytes always serialize");

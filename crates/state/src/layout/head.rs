@@ -4,11 +4,11 @@ use std::{iter, mem, ops::Range};
 
 use serde_bytes::Bytes;
 
-use super::{Kind, Summary};
+use super::{damaged, members};
 use crate::{
     bounds::INLINE_BYTES_MAX,
     ids::ScopeId,
-    layout::{damaged, members},
+    member::{Kind, Summary},
     outcome::Fault,
 };
 

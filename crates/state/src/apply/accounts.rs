@@ -1,0 +1,82 @@
+//! Changes a scope's account, in the same transaction as the rows that it counts, and checks the quota.
+
+use storage::{Bytes, Transaction};
+
+use crate::{
+    ids::ScopeId,
+    layout,
+    outcome::{Fault, Rejection},
+    rows::{Abort, Rows},
+    usage::{Account, Usage},
+};
+
+impl Usage {
+    /// Accounts for a key whose size changes from `old_bytes` to `new_bytes`, where `None` means that the key does not
+    /// exist. Refused if the usage grows and then exceeds the quota. A scope over its quota may still shrink.
+    pub(super) fn replace(
+        &mut self,
+        scope: ScopeId,
+        old_bytes: Option<u64>,
+        new_bytes: Option<u64>,
+        quota_bytes: Option<u64>,
+    ) -> Result<(), Abort> {
+        let balanced = |sum: Option<u64>| sum.ok_or(Fault::Unbalanced { scope });
+        let (old, new) = (old_bytes.unwrap_or(0), new_bytes.unwrap_or(0));
+        let bytes = balanced(self.bytes.checked_sub(old).and_then(|rest| rest.checked_add(new)))?;
+        if let Some(quota_bytes) = quota_bytes.filter(|quota| bytes > self.bytes && bytes > *quota) {
+            return Err(Rejection::QuotaExceeded { used_bytes: self.bytes, quota_bytes }.into());
+        }
+        let keys = self.keys.checked_sub(u64::from(old_bytes.is_some()));
+        self.keys = balanced(keys.and_then(|rest| rest.checked_add(u64::from(new_bytes.is_some()))))?;
+        self.bytes = bytes;
+        Ok(())
+    }
+}
+
+/// An account together with its stored row, so that writing it back needs no second read.
+pub(super) struct Opened {
+    pub(super) account: Account,
+    scope: ScopeId,
+    read: Option<Bytes>,
+    /// The usage when the account was read or created.
+    before: Usage,
+}
+
+impl Opened {
+    /// The scope's account, if it has one.
+    pub(super) fn find<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Option<Self>, Fault> {
+        let Some(row) = rows.get(&layout::account_key(scope))? else { return Ok(None) };
+        let account: Account = layout::decode(&row)?;
+        Ok(Some(Self { account, scope, read: Some(row), before: account.usage }))
+    }
+
+    /// Creates an account for a scope that has none. It is saved by [`Opened::store`].
+    pub(super) fn new(scope: ScopeId, account: Account) -> Self {
+        Self { account, scope, read: None, before: account.usage }
+    }
+
+    /// Writes the account back, and applies its change of usage to the totals.
+    pub(super) fn store<T: Transaction>(self, rows: &mut Rows<T>) -> Result<(), Fault> {
+        rows.count(self.scope, self.before, self.account.usage)?;
+        rows.replace(&layout::account_key(self.scope), self.read.as_deref(), &layout::encode(&self.account));
+        Ok(())
+    }
+
+    /// Like [`Opened::store`], but only if the usage or the revision has changed.
+    pub(super) fn store_changed<T: Transaction>(self, rows: &mut Rows<T>) -> Result<(), Fault> {
+        if self.account.usage == self.before { Ok(()) } else { self.store(rows) }
+    }
+
+    /// Removes the account of an empty scope.
+    pub(super) fn remove<T: Transaction>(self, rows: &mut Rows<T>) -> Result<(), Fault> {
+        let usage = self.account.usage;
+        if usage.bytes != 0 || usage.keys != 0 {
+            return Err(Fault::Unbalanced { scope: self.scope });
+        }
+        if let Some(old_row) = self.read {
+            rows.count(self.scope, self.before, usage)?;
+            rows.remove(&layout::account_key(self.scope), &old_row);
+        }
+        Ok(())
+    }
+}
