@@ -1,13 +1,13 @@
 //! Checkpoints write the engine's in-memory changes to the disk. This frees memory and lets the log be purged.
 //!
-//! 1. Applying entries reports their size (`propose/backpressure.rs`). A checkpoint is due after enough bytes, or after
-//!    an interval with any change (`policy`).
+//! 1. Applying entries reports their size (`backpressure.rs`). A checkpoint is due after enough bytes, or after
+//!    an interval with any change (`backpressure/policy.rs`).
 //! 2. The `checkpointer` runs it on a separate thread (`source`). While the checkpoint is ahead of the incoming writes,
 //!    it is throttled (`throttle`), so that those writes do not wait for the CPU and the disk.
 //! 3. A checkpoint becomes durable only after the log is durable up to the same entry. A member can apply committed
 //!    entries before its own log has synced them, and a store that is ahead of its log looks as if the log was lost.
 //! 4. The checkpoint serves as Raft's snapshot. openraft is told of it, and purges the log up to there. The log keeps a
-//!    tail for lagging members (`purge`), and the entries after a snapshot that is being sent (`log_pins`).
+//!    tail for lagging members (`purge`), and the entries after a snapshot that is being sent (`log/pins.rs`).
 //! 5. A member that keeps falling further behind is sent a snapshot instead (`slow_follower`).
 //! 6. While the disk is full, any change makes a checkpoint due, and the log's tail is purged too, because it may be
 //!    what fills the disk.
@@ -18,8 +18,6 @@
 pub(crate) mod cancellation;
 pub(crate) mod checkpointer;
 pub(crate) mod compactor;
-pub(crate) mod log_pins;
-pub(crate) mod policy;
 mod purge;
 pub(crate) mod slow_follower;
 pub(crate) mod source;

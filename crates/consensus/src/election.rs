@@ -10,13 +10,12 @@
 //!    (`leader_silence`).
 //! 4. A leader whose disk has stalled transfers leadership to a member whose disk works (`disk_watchdog`).
 //! 5. A leader that its followers cannot reach transfers leadership too (`unreachable_leader`).
-//! 6. A leader transfers leadership before a graceful shutdown (`transfer`).
+//! 6. A leader transfers leadership before a graceful shutdown (`membership/transfer.rs`).
 //! 7. Each change of leader is logged (`leader_changes`).
 
 pub(crate) mod disk_watchdog;
 pub(crate) mod heartbeat;
 pub(crate) mod leader_changes;
 pub(crate) mod leader_silence;
-mod transfer;
 pub(crate) mod unreachable_leader;
 pub(crate) mod vote_hold;

@@ -30,6 +30,7 @@ use state::{
 use crate::{
     Error,
     apply::{decode_applied, encode_membership},
+    group_time::{Reading, reading::Source},
     transport::message::{
         Answer, Append, Appended, Forwarded, Opening, Question, SnapshotAnswer, SnapshotFrame, SnapshotOpening, decode,
         encode,
@@ -247,4 +248,11 @@ fn recorded_messages_keep_their_bytes() {
     check::<Answer>("Answer");
     check::<Append>("Append");
     check::<Appended>("Appended");
+}
+
+#[test]
+fn the_bytes_of_the_groups_time_are_stable() {
+    assert_eq!(encode(&Question::Time { saved_term: 3 })[..], [1, 7, 3]);
+    let reading = Reading { term: 3, time_ms: 300, measured_ms: 5, source: Source::WallClock };
+    assert_eq!(encode(&Answer::Time(Some(reading)))[..], [1, 7, 1, 3, 0xac, 2, 5, 1]);
 }

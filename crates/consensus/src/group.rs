@@ -1,15 +1,17 @@
 //! A running member of one Raft group: its log, its state machine, and the tasks between them. A node runs two groups.
 //!
-//! [`Group`] is the handle. Its operations are implemented in the modules `propose`, `read`, `membership`, `election`
-//! and `transport`, and `start` assembles the parts.
+//! [`Group`] is the handle. `start` assembles its parts, `submit` writes, and `linearizable` reads. The modules
+//! `membership` and `inbound` add further operations.
 
 mod fault;
+mod linearizable;
 // The unit tests use `Group::start` directly, and compile faster without this module.
 #[cfg(not(test))]
 mod node_groups;
 pub(crate) mod options;
 mod start;
 pub(crate) mod startup_check;
+pub(crate) mod submit;
 mod wait;
 
 use std::{
@@ -36,6 +38,7 @@ use self::fault::FirstFault;
 use crate::{
     Error,
     apply::{recent_hashes::RecentHashes, state_machine::Machine},
+    backpressure::Backpressure,
     checkpoint::{checkpointer::CheckpointStatus, source::CheckpointSource},
     clock::Clock,
     disk_space::DiskSpace,
@@ -43,7 +46,7 @@ use crate::{
     env::Env,
     group_time::GroupTime,
     log::LocalLog,
-    propose::{backpressure::Backpressure, memory_limit::MemoryLimit, queues::ProposalQueues},
+    propose::{memory_limit::MemoryLimit, queues::ProposalQueues},
     read::{follower::FollowerReads, lease_read::LeaseRead, quiet_period::QuietPeriod},
     transport::{contact::Contact, snapshot_streams::SnapshotStreams, wire::GroupId},
     types::{LogId, MemberId, Peer, TypeConfig, Vote},

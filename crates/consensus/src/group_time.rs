@@ -5,7 +5,7 @@
 //! predecessor. So a member's knowledge of the time is a lower bound, apart from clock drift and steps of a wall clock,
 //! and is labelled with the term for which it holds.
 //!
-//! 1. Followers measure the leader's time every second, and with each linearizable read (`keeper.rs`).
+//! 1. Followers measure the leader's time every second, and with each linearizable read (`time_keeper.rs`).
 //! 2. A durable member saves its measurement together with its own clocks' readings (`file.rs`). After a restart it
 //!    adds the downtime, by the boot clock or, if the machine has rebooted, by the wall clock.
 //! 3. A new leader collects the readings of a quorum, and starts from the best one (`reading.rs`). It serves no read
@@ -15,9 +15,8 @@
 //!
 //! A change of leader therefore sets the time back by the transit time of one or two messages.
 
-mod file;
-mod keeper;
-mod reading;
+pub(crate) mod file;
+pub(crate) mod reading;
 
 use std::{
     sync::{
@@ -30,18 +29,18 @@ use std::{
 use tokio::{sync::watch, time::timeout};
 
 pub use self::file::TimeFile;
+pub(crate) use self::reading::Reading;
 use self::{
     file::Record,
     reading::{Source, Stamp},
 };
-pub(crate) use self::{keeper::Keeper, reading::Reading};
 use crate::env::Env;
 
 /// The clocks of two members differ in speed by at most one part in this many.
 const DRIFT_DIVISOR: i64 = 500;
 /// The first measurement of a term is kept only if its response took at most this long. This also bounds each wait for
 /// a new leader's time.
-const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
+pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// One member's knowledge of its group's time.
 #[derive(Debug)]
@@ -162,7 +161,7 @@ impl GroupTime {
     /// `term`.
     pub(crate) async fn await_leading(&self, term: u64) -> bool {
         if self.leading_term() != term {
-            self.await_progress(ANSWER_WAIT_MAX, |progress| progress.measured >= term).await;
+            self.await_measured(term).await;
         }
         self.leading_term() == term
     }
@@ -180,7 +179,7 @@ impl GroupTime {
         self.reading()
     }
 
-    fn reading(&self) -> Option<Reading> {
+    pub(crate) fn reading(&self) -> Option<Reading> {
         let known = self.known();
         let Some(Measurement { term, offset_us, at_us }) = known.measured else {
             // Convert as late as possible, because a wall clock is often corrected shortly after a boot.
@@ -190,6 +189,20 @@ impl GroupTime {
         let at_us = if self.leading_term() == term { now_us } else { at_us };
         let (time_ms, measured_ms) = (to_ms(now_us + offset_us), to_ms(at_us + offset_us));
         Some(Reading { term, time_ms, measured_ms, source: Source::BootClock })
+    }
+
+    /// Resumes from the time saved in `file`. Call it after replaying the log. `term` is the term of the member's vote.
+    pub(crate) fn load(&self, file: &TimeFile, term: u64) {
+        match file.load() {
+            // A recovered directory continues from its last entry, whose term may be older than the record's.
+            Ok(Some(record)) => self.resume(record.at_most(term)),
+            Ok(None) if self.known().stamp.time_ms > 0 => self.resume(Record::of_earlier_release()),
+            Ok(None) => {}
+            Err(error) => {
+                let file = file.path().display();
+                tracing::warn!(%file, %error, "cannot read the saved time: this node cannot count its downtime");
+            }
+        }
     }
 
     /// Resumes from the record that an earlier process saved.
@@ -207,7 +220,7 @@ impl GroupTime {
     }
 
     /// Starts the time of `term` at `time_ms`, or at the last stamp if that is later.
-    fn lead(&self, term: u64, time_ms: u64) {
+    pub(crate) fn lead(&self, term: u64, time_ms: u64) {
         let mut known = self.known();
         if known.measured.is_some_and(|measured| measured.term > term) {
             return;
@@ -218,6 +231,31 @@ impl GroupTime {
         self.offset_us.store(offset_us, Ordering::Relaxed);
         self.leading_term.store(term, Ordering::Release);
         self.publish(&known);
+    }
+
+    /// The timestamp of the newest applied entry.
+    pub(crate) fn stamp(&self) -> Stamp {
+        self.known().stamp
+    }
+
+    /// Whether this member has measured the time of `term`, or of a later one.
+    pub(crate) fn has_measured(&self, term: u64) -> bool {
+        self.progress.borrow().measured >= term
+    }
+
+    /// Waits, with a timeout, until [`GroupTime::has_measured`] holds.
+    pub(crate) async fn await_measured(&self, term: u64) {
+        self.await_progress(ANSWER_WAIT_MAX, |progress| progress.measured >= term).await;
+    }
+
+    /// Records that this member has saved the time of `term`, or has tried to.
+    pub(crate) fn note_saved(&self, term: u64) {
+        self.progress.send_modify(|progress| progress.saved = term);
+    }
+
+    /// Records that step 4 of `term` has ended.
+    pub(crate) fn note_announced(&self, term: u64) {
+        self.progress.send_modify(|progress| progress.announced = term);
     }
 
     fn publish(&self, known: &Known) {

@@ -5,21 +5,24 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | `group` | the handle on a running member, its start and stop |
-//! | `propose` | the path of a command into the log: finding the leader, batches, fairness, limits |
+//! | `group` | the handle on a running member, its start and stop, and the entry of commands and reads |
+//! | `propose` | the path of a command into the log: batches, forwarding, fairness, limits |
 //! | `read` | linearizable reads on any member |
 //! | `apply` | the state machine, snapshots, and the replay of the log at startup |
 //! | `checkpoint` | when the store writes to its disk, and how much of the log is kept |
 //! | `election` | heartbeats, and the cases in which a member must not vote, campaign or lead |
-//! | `membership` | the members of a group, and membership changes |
+//! | `membership` | the members of a group, membership changes, and leadership transfer |
 //! | `log` | the two logs: on disk and in memory |
 //! | `transport` | the messages between members, and their transport; `encoding` has the types of Raft's messages |
+//! | `outbound`, `inbound` | openraft's requests to other members, and the handling of theirs |
 //!
 //! Supporting modules: `env` provides clocks, threads and randomness. `clock` measures ages across suspensions of the
-//! machine. `group_time` is the time by which keys expire. `disk_space` tracks full disks. `recover` builds a new group
-//! from the data of one surviving member.
+//! machine. `group_time` is the time by which keys expire, and `time_keeper` maintains it. `disk_space` tracks full
+//! disks. `backpressure` delays proposals while checkpoints lag. `recover` builds a new group from
+//! the data of one surviving member.
 
 mod apply;
+mod backpressure;
 mod checkpoint;
 mod clock;
 mod disk_space;
@@ -33,18 +36,24 @@ mod format_tests;
 pub mod fuzz;
 mod group;
 mod group_time;
+mod inbound;
 pub mod log;
+#[cfg(any(test, feature = "testing"))]
+pub mod loopback;
 mod membership;
+mod outbound;
 mod propose;
 mod read;
 pub mod recover;
+mod time_keeper;
 pub mod transport;
 pub mod types;
 
-pub use checkpoint::{checkpointer::CheckpointStatus, policy::CheckpointPolicy};
+pub use backpressure::policy::CheckpointPolicy;
+pub use checkpoint::checkpointer::CheckpointStatus;
 pub use disk_space::DiskFull;
 pub use error::Error;
-pub use group::{Group, Status, options::Options};
+pub use group::{Group, Status, options::Options, submit::OnFollower};
 pub use group_time::TimeFile;
 pub use membership::{Basis, ChangeError, Member, MemberChange, Members};
-pub use propose::{hold::WriteHold, memory_limit::MemoryNeed, submit::OnFollower};
+pub use propose::{hold::WriteHold, memory_limit::MemoryNeed};

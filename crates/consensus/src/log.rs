@@ -10,6 +10,7 @@ mod deferred_free;
 pub mod disk;
 pub(crate) mod entry_size;
 pub mod memory;
+pub(crate) mod pins;
 mod span;
 
 use std::{

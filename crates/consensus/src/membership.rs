@@ -8,10 +8,10 @@
 //!    the change if the term or the membership differs. So `change_members` is a compare-and-set. `add_learner`,
 //!    `set_voters` and `remove_learner` check no basis.
 //! 4. Voters change through joint consensus. A learner catches up before it becomes a voter.
-//!
-//! Leadership transfer is in `election/transfer.rs`.
+//! 5. `transfer` hands leadership to another voter.
 
 mod change;
+mod transfer;
 mod view;
 
 pub use change::{ChangeError, MemberChange};

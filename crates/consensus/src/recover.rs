@@ -26,11 +26,10 @@ use storage::Engine;
 
 use crate::{
     apply::{decode_applied, encode_membership, replay::replay_before, state_machine::Machine},
-    checkpoint::{log_pins::LogPins, policy::CheckpointPolicy},
+    backpressure::{Backpressure, policy::CheckpointPolicy},
     env::Env,
     group::startup_check::join_log_and_state,
-    log::{LocalLog, noted},
-    propose::backpressure::Backpressure,
+    log::{LocalLog, noted, pins::LogPins},
     types::{MemberId, Membership, Peer, TypeConfig, Vote, log_id, position},
 };
 

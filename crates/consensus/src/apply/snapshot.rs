@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use state::query::Reader;
 use storage::Engine;
 
-use crate::{checkpoint::log_pins::LogPin, transport::spool::Spool, types::TypeConfig};
+use crate::{log::pins::LogPin, transport::spool::Spool, types::TypeConfig};
 
 /// A group's snapshot.
 pub(crate) type Snapshot<E> = openraft::alias::SnapshotOf<TypeConfig, SnapshotData<E>>;

@@ -32,11 +32,10 @@ use super::{
     snapshot::{Snapshot, SnapshotData},
 };
 use crate::{
-    checkpoint::log_pins::LogPins,
+    backpressure::Backpressure,
     env::{self, Env},
     group_time::GroupTime,
-    log::{LocalLog, entry_size::entry_bytes, noted},
-    propose::backpressure::Backpressure,
+    log::{LocalLog, entry_size::entry_bytes, noted, pins::LogPins},
     types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, position},
 };
 

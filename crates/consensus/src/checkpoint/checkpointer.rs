@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::source::CheckpointSource;
-use crate::{apply::state_machine::Machine, propose::backpressure::Backpressure, types::TypeConfig};
+use crate::{apply::state_machine::Machine, backpressure::Backpressure, types::TypeConfig};
 
 /// How often to check whether backpressure on proposals can be released.
 const PACE: Duration = Duration::from_millis(2);

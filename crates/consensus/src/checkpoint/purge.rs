@@ -4,7 +4,7 @@
 //!    need the whole state. So a tail of the newest entries is kept, bounded in bytes. A group with one member keeps no
 //!    tail.
 //! 2. A member that lags further gets a snapshot, and then needs the entries that follow it. These are pinned
-//!    (`log_pins.rs`) up to a larger bound, beyond which disk space matters more than one member's catching up. On a
+//!    (`log/pins.rs`) up to a larger bound, beyond which disk space matters more than one member's catching up. On a
 //!    full disk, everything that a checkpoint covers is purged.
 //! 3. openraft never purges entries that it is sending to a member, or that no checkpoint covers. It purges by itself
 //!    after installing a snapshot. If a member falls behind the larger bound, its replication stream is cut

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use state::{apply::Shared, outcome::Fault};
 use storage::{Backlog, Engine, Urgency};
 
-use super::{cancellation::Cancellation, log_pins::LogPins, slow_follower::StreamCutter, throttle::Throttle};
+use super::{cancellation::Cancellation, slow_follower::StreamCutter, throttle::Throttle};
 use crate::{
     env::{self, Env},
-    log::{LocalLog, noted},
+    log::{LocalLog, noted, pins::LogPins},
 };
 
 /// A member's engine and log. Clones share them.

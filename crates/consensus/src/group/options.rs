@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use crate::{
-    checkpoint::policy::CheckpointPolicy, disk_space::DiskFull, group_time::TimeFile, transport::wire::GroupId,
+    backpressure::policy::CheckpointPolicy, disk_space::DiskFull, group_time::TimeFile, transport::wire::GroupId,
     types::MemberId,
 };
 

@@ -21,11 +21,11 @@ use super::{
 };
 use crate::{
     apply::{replay::replay, state_machine::Machine},
+    backpressure::Backpressure,
     checkpoint::{
         cancellation::Cancellation,
         checkpointer::{CheckpointStatus, Checkpointer},
         compactor::Compactor,
-        log_pins::LogPins,
         slow_follower::CuttableStreams,
         source::CheckpointSource,
     },
@@ -38,13 +38,12 @@ use crate::{
         vote_hold::{self, VoteHold},
     },
     env::Env,
-    group_time::Keeper,
-    log::LocalLog,
-    propose::{backpressure::Backpressure, forward::Forwarder, memory_limit::MemoryLimit, queues::ProposalQueues},
+    log::{LocalLog, pins::LogPins},
+    outbound::Network,
+    propose::{forward::Forwarder, memory_limit::MemoryLimit, queues::ProposalQueues},
     read::{follower::FollowerReads, lease_read::LeaseRead, quiet_period::QuietPeriod},
-    transport::{
-        contact::Contact, network::Network, peer_client::PeerClient, snapshot_streams::SnapshotStreams, wire::Wire,
-    },
+    time_keeper::Keeper,
+    transport::{contact::Contact, peer_client::PeerClient, snapshot_streams::SnapshotStreams, wire::Wire},
     types::TypeConfig,
 };
 
@@ -178,7 +177,7 @@ impl<E: Engine> Group<E> {
         let reachability =
             tokio::spawn(ReachabilityCheck { raft: raft.clone(), peers: peers.clone(), requests, group }.run());
         let (reads, file) = (follower_reads.clone(), options.time_file.clone());
-        let keeper = tokio::spawn(Keeper { raft: raft.clone(), peers, reads, time: time.clone(), file }.run());
+        let keeper = tokio::spawn(Keeper { raft: raft.clone(), peers, reads, time: time.clone(), env, file }.run());
         let tasks = [
             checkpointer.abort_handle(),
             compactor.abort_handle(),
@@ -243,3 +242,7 @@ fn raft_config(options: &Options, has_voted: bool) -> Result<Config, String> {
     };
     config.validate().map_err(|error| format!("the {} group's timing is not valid: {error}", options.name()))
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

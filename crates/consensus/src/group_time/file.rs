@@ -29,9 +29,9 @@ pub struct TimeFile {
 
 /// A reading, with the values of this machine's clocks at that moment. The order of the fields is the file's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Record {
-    pub(super) term: u64,
-    pub(super) time_ms: u64,
+pub(crate) struct Record {
+    pub(crate) term: u64,
+    pub(crate) time_ms: u64,
     pub(super) measured_ms: u64,
     unix_ms: u64,
     /// The id of the boot, and the boot clock.
@@ -39,7 +39,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn new(reading: Reading, env: &dyn Env) -> Self {
+    pub(crate) fn new(reading: Reading, env: &dyn Env) -> Self {
         let Reading { term, time_ms, measured_ms, source: _ } = reading;
         // The wall clock is rounded up, so that the downtime is never counted too long.
         let (unix_ms, boot) = (env.unix_ms() + 1, env.boot().map(|boot| (boot.id, boot.uptime)));
@@ -69,7 +69,7 @@ impl Record {
         Reading { term: self.term, time_ms, measured_ms: self.measured_ms, source: Source::WallClock }
     }
 
-    pub(super) fn unix_offset_ms(&self) -> i64 {
+    pub(crate) fn unix_offset_ms(&self) -> i64 {
         self.unix_ms.wrapping_sub(self.time_ms).cast_signed()
     }
 }
@@ -95,7 +95,7 @@ impl TimeFile {
         self.load().ok()?.map(|record| record.unix_offset_ms())
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -116,7 +116,7 @@ impl TimeFile {
     }
 
     /// Blocks until the record is durable.
-    pub(super) fn save(&self, record: &Record) -> io::Result<()> {
+    pub(crate) fn save(&self, record: &Record) -> io::Result<()> {
         let mut bytes = [0; FILE_BYTES];
         let (checksum, body) = bytes.split_at_mut(CHECKSUM_BYTES);
         postcard::to_slice(record, body).expect("a record takes at most 75 bytes");

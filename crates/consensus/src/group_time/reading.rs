@@ -28,9 +28,9 @@ pub(crate) enum Source {
 
 /// The timestamp of the last applied entry, or 0 in a group that has never stamped one.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Stamp {
-    pub(super) term: u64,
-    pub(super) time_ms: u64,
+pub(crate) struct Stamp {
+    pub(crate) term: u64,
+    pub(crate) time_ms: u64,
 }
 
 /// Chooses the reading that a new leader starts from.
@@ -38,13 +38,13 @@ pub(super) struct Stamp {
 /// Without a reliable boot-clock reading, any wall clock may be ahead. The smallest of all readings is then the safest,
 /// however old it is: one member with a correct clock keeps keys from expiring early. That reading may be behind the
 /// last timestamp, which the leader takes as a floor.
-pub(super) fn best(readings: &[Reading], last: Stamp) -> Option<Reading> {
+pub(crate) fn best(readings: &[Reading], last: Stamp) -> Option<Reading> {
     by_boot_clock(readings, last)
         .or_else(|| readings.iter().map(|it| it.without_drift(last)).min_by_key(|it| it.time_ms))
 }
 
 /// Whether the readings are good enough to start from. If not, the leader should wait for the remaining voters.
-pub(super) fn suffice(readings: &[Reading], last: Stamp) -> bool {
+pub(crate) fn suffice(readings: &[Reading], last: Stamp) -> bool {
     last.time_ms == 0 || by_boot_clock(readings, last).is_some_and(|it| it.term >= last.term)
 }
 
@@ -87,14 +87,6 @@ mod tests {
 
     fn start(readings: &[Reading]) -> (Option<u64>, bool) {
         (best(readings, LAST).map(|best| best.time_ms), suffice(readings, LAST))
-    }
-
-    #[test]
-    fn the_bytes_between_members_are_stable() {
-        use crate::transport::message::{Answer, Question, encode};
-        assert_eq!(encode(&Question::Time { saved_term: 3 })[..], [1, 7, 3]);
-        let reading = Reading { term: 3, time_ms: 300, measured_ms: 5, source: WallClock };
-        assert_eq!(encode(&Answer::Time(Some(reading)))[..], [1, 7, 1, 3, 0xac, 2, 5, 1]);
     }
 
     #[test]

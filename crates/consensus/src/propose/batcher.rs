@@ -14,13 +14,13 @@ use storage::Engine;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::{
-    backpressure::{Backpressure, EngineCapacity},
     fair_queue::FairQueue,
     pending_command::{CommandResult, Failed, PendingCommand},
 };
 use crate::{
     Error,
     apply::state_machine::Machine,
+    backpressure::{Backpressure, EngineCapacity},
     disk_space::is_vital,
     group_time::GroupTime,
     types::{Callback, CommittedLeaderId, Proposal, TypeConfig},

@@ -15,9 +15,9 @@ use state::{
     outcome::Fault,
     query::{Reader, Stored},
 };
-use storage::{Engine, View};
+use storage::View;
 
-use crate::{Error, Group};
+use crate::Error;
 
 /// The length of the longest counter, `i64::MIN`.
 const COUNTER_BYTES_MAX: u64 = 20;
@@ -32,19 +32,6 @@ pub struct MemoryNeed {
     pub missing_bytes: u64,
 }
 
-impl<E: Engine> Group<E> {
-    /// Estimates the memory that a command needs. The leader decides by its own state, which may be newer.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
-    pub fn memory_need(&self, command: &Writes) -> Result<MemoryNeed, Fault> {
-        let state = self.local();
-        let growth_bytes = growth_bytes(command, &state)?;
-        let excess_bytes = (state.totals()?.bytes + growth_bytes).saturating_sub(self.memory_limit().bytes_max);
-        Ok(MemoryNeed { growth_bytes, missing_bytes: if growth_bytes == 0 { 0 } else { excess_bytes } })
-    }
-}
-
 /// The memory limit of a group's state, and the bytes reserved for writes in flight.
 #[derive(Debug)]
 pub(crate) struct MemoryLimit {
@@ -57,6 +44,13 @@ pub(crate) struct MemoryLimit {
 impl MemoryLimit {
     pub(crate) fn new(bytes_max: u64) -> Self {
         Self { bytes_max, reserved_bytes: AtomicU64::new(0) }
+    }
+
+    /// Estimates the memory that a command needs on top of `state`.
+    pub(crate) fn need<V: View>(&self, command: &Writes, state: &Reader<V>) -> Result<MemoryNeed, Fault> {
+        let growth_bytes = growth_bytes(command, state)?;
+        let excess_bytes = (state.totals()?.bytes + growth_bytes).saturating_sub(self.bytes_max);
+        Ok(MemoryNeed { growth_bytes, missing_bytes: if growth_bytes == 0 { 0 } else { excess_bytes } })
     }
 
     /// Reserves memory for a command. The caller drops the reservation when the command has its outcome.

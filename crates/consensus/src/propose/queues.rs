@@ -11,7 +11,6 @@ use tokio::{
 };
 
 use super::{
-    backpressure::Backpressure,
     batcher::Batcher,
     fair_queue::FairQueue,
     forward::Forwarder,
@@ -22,6 +21,7 @@ use super::{
 use crate::{
     Error,
     apply::state_machine::Machine,
+    backpressure::Backpressure,
     group_time::GroupTime,
     types::{MemberId, Peer, TypeConfig},
 };

@@ -13,8 +13,8 @@ use tokio::{
 use crate::{
     Error,
     apply::state_machine::Machine,
+    backpressure::Backpressure,
     group_time::GroupTime,
-    propose::backpressure::Backpressure,
     transport::{
         contact::Contact,
         message::{self, Answer, Question},
@@ -186,7 +186,7 @@ async fn deposed<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>, leader: MemberI
 
 /// Waits until this member has applied `index`. `cannot` is polled periodically, and ends the wait by returning an
 /// error.
-pub(super) async fn await_applied<E: Engine>(
+pub(crate) async fn await_applied<E: Engine>(
     raft: &Raft<TypeConfig, Machine<E>>,
     index: Option<Position>,
     cannot: impl Fn() -> Option<Error>,

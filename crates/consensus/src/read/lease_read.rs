@@ -27,12 +27,13 @@ use openraft::{RaftMetrics, ServerState, async_runtime::watch::WatchReceiver as 
 
 use crate::{
     clock::Clock,
-    transport::{
-        contact::{self, Metrics},
-        late_acks::CREDIT_ERROR_MAX,
-    },
+    transport::contact::{self, Metrics},
     types::{LogId, TypeConfig, Vote},
 };
+
+/// The most by which the start of a lease may be overestimated (`outbound/late_acks.rs`). With zero, many commits of a
+/// busy group would wait for a second round trip.
+pub(crate) const CREDIT_ERROR_MAX: Duration = Duration::from_millis(10);
 
 /// Checks the conditions for a lease read, from openraft's metrics and the messages that this member has sent.
 pub(crate) struct LeaseRead {

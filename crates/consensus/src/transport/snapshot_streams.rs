@@ -44,7 +44,7 @@ impl SnapshotStreams {
 
     /// Registers a leader's stream as the newest, and returns its number. Returns `None` if a newer leader has already
     /// opened one.
-    pub(super) fn enter(&self, vote: &Vote) -> Option<u64> {
+    pub(crate) fn enter(&self, vote: &Vote) -> Option<u64> {
         let mut entered = None;
         self.newest.send_if_modified(|newest| {
             let is_older = newest.vote.is_some_and(|known| *vote < known);
@@ -58,18 +58,18 @@ impl SnapshotStreams {
     }
 
     /// Waits for the turn of a stream to be received. The turn ends when the guard is dropped.
-    pub(super) async fn turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
+    pub(crate) async fn turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.turn.lock().await
     }
 
     /// Returns once a newer stream than this one has opened.
-    pub(super) async fn superseded(&self, number: u64) {
+    pub(crate) async fn superseded(&self, number: u64) {
         // The channel cannot close, because `self` holds the sender.
         drop(self.newest.subscribe().wait_for(|newest| newest.number > number).await);
     }
 
     /// Returns the spool of an interrupted transfer of the same snapshot, or else a new spool.
-    pub(super) fn take_spool(&self, opening: &SnapshotOpening, number: u64) -> io::Result<Spool> {
+    pub(crate) fn take_spool(&self, opening: &SnapshotOpening, number: u64) -> io::Result<Spool> {
         let left = self.left().take();
         match left.filter(|spool| spool.log_id() == opening.meta.last_log_id) {
             Some(spool) => Ok(spool),
@@ -78,7 +78,7 @@ impl SnapshotStreams {
     }
 
     /// Keeps the spool of an interrupted stream for the next one.
-    pub(super) fn leave_spool(&self, spool: Spool) {
+    pub(crate) fn leave_spool(&self, spool: Spool) {
         *self.left() = Some(spool);
     }
 

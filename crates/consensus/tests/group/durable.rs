@@ -8,10 +8,8 @@ use consensus::{
     Group, Options,
     env::System,
     log::disk::{DiskLog, Setup},
-    transport::{
-        loopback::Hub,
-        wire::{GroupId, Wire},
-    },
+    loopback::Hub,
+    transport::wire::{GroupId, Wire},
     types::{MemberId, Peer},
 };
 use state::{apply::StateMachine, hash::StateHash, ids::Keyspace};

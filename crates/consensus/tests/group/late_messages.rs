@@ -11,8 +11,8 @@ use std::{
 use bytes::Bytes;
 use consensus::{
     Options,
+    loopback::Hub,
     transport::{
-        loopback::Hub,
         message::is_transfer_vote,
         wire::{Frames, Route, Wire, WireError},
     },

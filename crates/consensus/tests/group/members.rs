@@ -8,10 +8,8 @@ use consensus::{
     Group, Options,
     env::{Env, System},
     log::memory::MemoryLog,
-    transport::{
-        loopback::Hub,
-        wire::{GroupId, Wire},
-    },
+    loopback::Hub,
+    transport::wire::{GroupId, Wire},
     types::{MemberId, Peer},
 };
 use state::{

@@ -14,10 +14,8 @@ use bytes::Bytes;
 use consensus::{
     Group, Options,
     env::Suspendable,
-    transport::{
-        loopback::Hub,
-        wire::{Frames, Route, Wire, WireError},
-    },
+    loopback::Hub,
+    transport::wire::{Frames, Route, Wire, WireError},
     types::MemberId,
 };
 use futures_util::{

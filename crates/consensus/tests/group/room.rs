@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use consensus::{Error, Options, transport::loopback::Hub, types::MemberId};
+use consensus::{Error, Options, loopback::Hub, types::MemberId};
 use state::{
     command::{Atomic, Command, Condition, Counter, Eviction, Mode, Write, Writes},
     kv::{Key, Value},

@@ -15,10 +15,8 @@ use consensus::{
     Group,
     env::System,
     log::{LocalLog as _, memory::MemoryLog},
-    transport::{
-        loopback::Hub,
-        wire::{Frames, Route, Wire, WireError},
-    },
+    loopback::Hub,
+    transport::wire::{Frames, Route, Wire, WireError},
     types::{MemberId, Peer},
 };
 use futures_util::{

@@ -16,7 +16,6 @@ use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Poll, Waker, ready},
-    time::Duration,
 };
 
 use futures_util::{Stream, StreamExt, stream};
@@ -25,12 +24,9 @@ use openraft::{Instant as _, raft::AppendEntriesRequest};
 use super::append_answers::AppendResults;
 use crate::{
     clock::{Clock, Moment},
+    read::lease_read::CREDIT_ERROR_MAX,
     types::{LogId, TypeConfig},
 };
-
-/// The most by which the start of a lease may be overestimated. With zero, many commits of a busy group would wait for
-/// a second round trip.
-pub(crate) const CREDIT_ERROR_MAX: Duration = Duration::from_millis(10);
 
 /// Filters the answers of one stream of appends. Clones share its state.
 #[derive(Clone, Default)]
@@ -123,6 +119,8 @@ impl State {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::Duration;
+
     use futures_util::FutureExt as _;
     use openraft::{EntryPayload, vote::leader_id_std::LeaderId};
     use state::ids::Position;

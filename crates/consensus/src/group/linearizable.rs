@@ -10,12 +10,12 @@ use state::query::Reader;
 use storage::Engine;
 use tokio::time::{Instant, timeout_at};
 
-use super::follower::{ReadIndex, await_applied};
+use super::Group;
 use crate::{
     Error,
     apply::state_machine::Machine,
     clock::Moment,
-    group::Group,
+    read::follower::{ReadIndex, await_applied},
     types::{TypeConfig, position},
 };
 

@@ -1,4 +1,4 @@
-//! Implements openraft's network traits over a [`Wire`](super::wire::Wire).
+//! Implements openraft's network traits over a [`Wire`](crate::transport::wire::Wire).
 //!
 //! 1. openraft asks [`Network`] for separate [`Link`]s to a member for entries, heartbeats and snapshots, so that none
 //!    of them blocks another.
@@ -8,6 +8,7 @@
 //!    (`answer_timeout.rs`). The peer or its disk is then paused, or the connection is dead.
 //! 4. A single request uses openraft's own timeout.
 //! 5. A leader without a quorum sends entries and snapshots only during its sending turns (`leader_silence.rs`).
+//! 6. A late acknowledgement must not extend the leader's lease (`late_acks.rs`).
 
 use std::{future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
@@ -29,16 +30,11 @@ use openraft::{
 use storage::Engine;
 use tokio::time::{Instant, timeout};
 
-use super::{
+use self::{
     answer_timeout::{SILENCE_MAX, Unanswered},
     append_answers::{AppendResults, append_results},
-    contact::Contact,
     late_acks::LateAcks,
-    message::{self, Answer, Append, Opening, Question},
-    outbound_snapshot,
-    peer_client::PeerClient,
     rpc_error::{broken, rpc_error},
-    wire::{GroupId, Route},
 };
 use crate::{
     apply::snapshot::{Snapshot, SnapshotData},
@@ -47,8 +43,20 @@ use crate::{
     encoding::AppendResponse,
     env::Env,
     read::lease_read::LeaseRead,
+    transport::{
+        contact::Contact,
+        message::{self, Answer, Append, Opening, Question},
+        peer_client::PeerClient,
+        wire::{GroupId, Route},
+    },
     types::{MemberId, Peer, TypeConfig, Vote},
 };
+
+mod answer_timeout;
+mod append_answers;
+mod late_acks;
+mod rpc_error;
+mod snapshot;
 
 /// The delay before an unreachable peer is retried. It is short, so that a returning peer is found quickly.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -250,7 +258,7 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         let peer = self.peer();
         let sending = async {
             self.turns.await_turn().await;
-            outbound_snapshot::send(&self.streams, &peer, &self.route, vote, snapshot, &self.env).await
+            snapshot::send(&self.streams, &peer, &self.route, vote, snapshot, &self.env).await
         };
         tokio::select! {
             closed = cancel => Err(closed.into()),

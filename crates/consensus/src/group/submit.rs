@@ -9,18 +9,24 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use state::{command::Command, encoding::EncodedOutcome, ids::ScopeId, outcome::Outcome};
+use state::{
+    command::{Command, Writes},
+    encoding::EncodedOutcome,
+    ids::ScopeId,
+    outcome::{Fault, Outcome},
+};
 use storage::Engine;
 use tokio::time::{Instant, timeout_at};
 
-use super::{
-    hold::WriteHold,
-    pending_command::{CommandQueue, CommandResult, Failed},
-};
+use super::Group;
 use crate::{
     Error,
     disk_space::is_vital,
-    group::Group,
+    propose::{
+        hold::WriteHold,
+        memory_limit::MemoryNeed,
+        pending_command::{CommandQueue, CommandResult, Failed},
+    },
     transport::message::{Answer, Forwarded},
     types::{MemberId, Peer},
 };
@@ -108,6 +114,14 @@ impl<E: Engine> Group<E> {
     /// As [`Group::submit`].
     pub async fn submit_held(&self, command: Command, deadline: Instant, _: &WriteHold) -> Result<Outcome, Error> {
         self.enqueue_here(command, deadline).await.map_err(|failed| failed.error)
+    }
+
+    /// Estimates the memory that a command needs. The leader decides by its own state, which may be newer.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn memory_need(&self, command: &Writes) -> Result<MemoryNeed, Fault> {
+        self.memory_limit().need(command, &self.local())
     }
 
     /// The leader, if it is known and is another member.

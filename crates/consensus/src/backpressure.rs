@@ -3,8 +3,8 @@
 //! 1. After each transaction of applied entries, their size and the engine's memory use are reported. Past a threshold,
 //!    a checkpoint is due.
 //! 2. Before the engine exceeds its memory limit, proposals are made to wait. None is dropped. Capacity is checked for
-//!    each log entry, so scopes still take turns (`fair_queue.rs`).
-//! 3. Proposals resume gradually as the checkpoint progresses (`checkpoint/policy.rs`).
+//!    each log entry, so scopes still take turns (`propose/fair_queue.rs`).
+//! 3. Proposals resume gradually as the checkpoint progresses (`policy`).
 //! 4. On a full disk no checkpoint can finish, so waiting does not help. Waiting proposals then get
 //!    [`EngineCapacity::DiskFull`]: vital commands (`disk_space.rs`) proceed, and all others are refused.
 
@@ -16,11 +16,13 @@ use std::{
 use storage::Backlog;
 use tokio::sync::{Notify, watch};
 
+use self::policy::CheckpointPolicy;
 use crate::{
-    checkpoint::policy::CheckpointPolicy,
     disk_space::{DiskFull, DiskSpace, StoreError},
     log::LocalLog,
 };
+
+pub(crate) mod policy;
 
 /// The result of waiting for free memory in the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,16 +17,16 @@ use futures_util::{
 use storage::{Engine, fs::is_full};
 use tokio::{sync::mpsc, time::timeout};
 
-use super::{
-    message::{self, SnapshotAnswer, SnapshotFrame, SnapshotOpening},
-    spool::Spool,
-    wire::Frames,
-};
 use crate::{
     apply::snapshot::{Snapshot, SnapshotData},
     env::{self, Env},
     group::Group,
     log::LocalLog,
+    transport::{
+        message::{self, SnapshotAnswer, SnapshotFrame, SnapshotOpening},
+        spool::Spool,
+        wire::Frames,
+    },
 };
 
 /// The capacity of the response queue. A stream has at most two responses.

@@ -1,7 +1,7 @@
 //! Keeps the log entries after a snapshot from being purged while the snapshot is sent to another member.
 //!
 //! Otherwise the member would need another snapshot as soon as it had installed the first, and would never catch up. A
-//! pin is not absolute: `purge.rs` bounds the bytes that it keeps, and overrides it on a full disk.
+//! pin is not absolute: `checkpoint/purge.rs` bounds the bytes that it keeps, and overrides it on a full disk.
 
 use std::{
     collections::BTreeMap,
@@ -43,7 +43,7 @@ impl LogPins {
     }
 
     /// Returns the lowest index that is pinned at `now`.
-    pub(super) fn lowest(&self, now: Instant) -> Option<u64> {
+    pub(crate) fn lowest(&self, now: Instant) -> Option<u64> {
         let mut state = self.state();
         state.pins.retain(|_, (_, until)| until.is_none_or(|until| now < until));
         state.pins.values().map(|(index, _)| *index).min()

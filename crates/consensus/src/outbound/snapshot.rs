@@ -24,13 +24,13 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
+use super::rpc_error::rpc_error;
 use crate::{
     apply::snapshot::{Snapshot, SnapshotData},
     checkpoint::slow_follower::CuttableStreams,
     env::{self, Env},
     transport::{
         message::{self, Opening, SnapshotAnswer, SnapshotFrame, SnapshotOpening},
-        rpc_error::rpc_error,
         wire::{Frames, Route, WireError},
     },
     types::{Peer, TypeConfig, Vote},

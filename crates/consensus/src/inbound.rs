@@ -7,6 +7,8 @@
 //!    heartbeats and votes, so a member with a full disk would appear dead. With two such members out of three, the
 //!    group would lose its leader and serve no reads.
 //! 4. Forwarded commands and read index requests from followers go to the group itself.
+//! 5. `snapshot` receives snapshots. `diverged_log` detects a leader whose log contradicts this member's committed
+//!    entries.
 
 use std::time::Duration;
 
@@ -19,17 +21,20 @@ use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use storage::Engine;
 use tokio::time::sleep;
 
-use super::{
-    message::{self, Answer, Append, Appended, Opening, Question},
-    wire::{Frames, Refusal, Route},
-};
 use crate::{
     disk_space,
     encoding::{AppendResponse, VoteRequest},
     group::Group,
     log::entry_size::entry_bytes,
+    transport::{
+        message::{self, Answer, Append, Appended, Opening, Question},
+        wire::{Frames, Refusal, Route},
+    },
     types::{Entry, TypeConfig},
 };
+
+mod diverged_log;
+mod snapshot;
 
 /// How often to check whether the log has disk space.
 const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(50);

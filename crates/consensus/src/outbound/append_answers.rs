@@ -14,12 +14,16 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     answer_timeout::{SILENCE_MAX, Unanswered},
-    contact::Contact,
-    message::{self, Appended},
     rpc_error::{broken, rpc_error},
-    wire::Frames,
 };
-use crate::types::{MemberId, TypeConfig, log_id};
+use crate::{
+    transport::{
+        contact::Contact,
+        message::{self, Appended},
+        wire::Frames,
+    },
+    types::{MemberId, TypeConfig, log_id},
+};
 
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 pub(super) type AppendResults = BoxStream<'static, AppendResult>;

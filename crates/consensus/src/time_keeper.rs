@@ -8,14 +8,14 @@ use openraft::{Raft, RaftMetrics, async_runtime::watch::WatchReceiver as _};
 use storage::Engine;
 use tokio::time::{sleep, timeout};
 
-use super::{
-    ANSWER_WAIT_MAX, GroupTime, TimeFile,
-    file::Record,
-    reading::{self, Reading, Source},
-};
 use crate::{
     apply::state_machine::Machine,
-    env,
+    env::{self, Env},
+    group_time::{
+        ANSWER_WAIT_MAX, GroupTime, TimeFile,
+        file::Record,
+        reading::{self, Reading, Source},
+    },
     read::follower::FollowerReads,
     transport::{
         message::{Answer, Question, UNDECODABLE},
@@ -42,6 +42,7 @@ pub(crate) struct Keeper<E: Engine> {
     pub(crate) peers: PeerClient,
     pub(crate) reads: FollowerReads,
     pub(crate) time: Arc<GroupTime>,
+    pub(crate) env: Arc<dyn Env>,
     pub(crate) file: Option<TimeFile>,
 }
 
@@ -56,22 +57,6 @@ struct Poll {
 struct Saved {
     record: Record,
     has_failed: bool,
-}
-
-impl GroupTime {
-    /// Resumes from the time saved in `file`. Call it after replaying the log. `term` is the term of the member's vote.
-    pub(crate) fn load(&self, file: &TimeFile, term: u64) {
-        match file.load() {
-            // A recovered directory continues from its last entry, whose term may be older than the record's.
-            Ok(Some(record)) => self.resume(record.at_most(term)),
-            Ok(None) if self.known().stamp.time_ms > 0 => self.resume(Record::of_earlier_release()),
-            Ok(None) => {}
-            Err(error) => {
-                let file = file.path().display();
-                tracing::warn!(%file, %error, "cannot read the saved time: this node cannot count its downtime");
-            }
-        }
-    }
 }
 
 impl<E: Engine> Keeper<E> {
@@ -93,9 +78,9 @@ impl<E: Engine> Keeper<E> {
             self.save(&mut saved).await;
             if is_elected {
                 self.while_leading(term, self.poll_voters(term, |_| true)).await;
-                self.time.progress.send_modify(|progress| progress.announced = term);
+                self.time.note_announced(term);
             }
-            let is_behind = leader.is_some() && self.time.progress.borrow().measured < term;
+            let is_behind = leader.is_some() && !self.time.has_measured(term);
             let pause = if is_behind { RETRY_PAUSE } else { MEASURE_INTERVAL };
             if let Ok(Err(_stopped)) = timeout(pause, metrics.changed()).await {
                 return;
@@ -108,17 +93,17 @@ impl<E: Engine> Keeper<E> {
         let Ok(read) = self.reads.enqueue() else { return };
         // A new leader is waiting for this member's measurement, so return as soon as it arrives, without waiting to
         // apply the log.
-        let is_awaited = self.time.progress.borrow().measured < term;
+        let is_awaited = !self.time.has_measured(term);
         tokio::select! {
             _ = timeout(ANSWER_WAIT_MAX, read) => {}
-            _ = self.time.await_progress(ANSWER_WAIT_MAX, |progress| progress.measured >= term), if is_awaited => {}
+            () = self.time.await_measured(term), if is_awaited => {}
         }
     }
 
     /// Saves the time if that is due. A failure does not stop the member: the others save the time too.
     async fn save(&self, saved: &mut Option<Saved>) {
         let Some(reading) = self.time.reading().filter(|reading| reading.source == Source::BootClock) else { return };
-        let record = Record::new(reading, &*self.time.env);
+        let record = Record::new(reading, &*self.env);
         let is_due = saved.as_ref().is_none_or(|Saved { record: former, has_failed }| {
             *has_failed
                 || former.term != record.term
@@ -127,7 +112,7 @@ impl<E: Engine> Keeper<E> {
         });
         if let Some(file) = self.file.as_ref().filter(|_| is_due) {
             let own = file.clone();
-            let written = env::blocking(&*self.time.env, move || own.save(&record)).await;
+            let written = env::blocking(&*self.env, move || own.save(&record)).await;
             if let Err(error) = &written
                 && saved.as_ref().is_none_or(|saved| !saved.has_failed)
             {
@@ -135,7 +120,7 @@ impl<E: Engine> Keeper<E> {
             }
             *saved = Some(Saved { record, has_failed: written.is_err() });
         }
-        self.time.progress.send_modify(|progress| progress.saved = record.term);
+        self.time.note_saved(record.term);
     }
 
     /// Runs `work` until it is done, or this member no longer leads in `term`.
@@ -165,7 +150,7 @@ impl<E: Engine> Keeper<E> {
         if self.raft.wait(None).metrics(has_applied, "an entry of this term").await.is_err() {
             return;
         }
-        let (env, last) = (&self.time.env, self.time.known().stamp);
+        let (env, last) = (&self.env, self.time.stamp());
         let silent_until = env.boottime() + SILENCE_MAX;
         let is_enough = |readings: &[Reading]| reading::suffice(readings, last) || env.boottime() >= silent_until;
         let readings = loop {
@@ -192,7 +177,7 @@ impl<E: Engine> Keeper<E> {
         let (mut answered, mut arrived) = (BTreeSet::from([own]), Vec::new());
         loop {
             let has_quorum = is_quorum(membership, &answered);
-            let now = self.time.env.boottime();
+            let now = self.env.boottime();
             let advance = |&(reading, at): &(Reading, Duration)| {
                 let since_ms = u64::try_from(now.saturating_sub(at).as_millis()).unwrap_or(u64::MAX);
                 Reading { time_ms: reading.time_ms.saturating_add(since_ms), ..reading }
@@ -204,14 +189,14 @@ impl<E: Engine> Keeper<E> {
             }
             if let Some((id, reading)) = asked.next().await.flatten() {
                 answered.insert(id);
-                arrived.extend(reading.map(|reading| (reading, self.time.env.boottime())));
+                arrived.extend(reading.map(|reading| (reading, self.env.boottime())));
             }
         }
     }
 
     /// Asks one voter for its reading. Returns `None` if no response arrives in time.
     async fn ask(&self, id: MemberId, peer: &Peer, saved_term: u64) -> Option<(MemberId, Option<Reading>)> {
-        let asked_at = self.time.env.boottime();
+        let asked_at = self.env.boottime();
         let reading = match self.peers.ask(id, peer, &Question::Time { saved_term }, ANSWER_WAIT_MAX).await {
             Ok(Answer::Time(reading)) => reading,
             // The voter runs an earlier release.
@@ -219,6 +204,6 @@ impl<E: Engine> Keeper<E> {
             Ok(_) | Err(_) => return None,
         };
         // Discard a late response, because this process may have been paused after it arrived.
-        (self.time.env.boottime().saturating_sub(asked_at) <= ANSWER_WAIT_MAX).then_some((id, reading))
+        (self.env.boottime().saturating_sub(asked_at) <= ANSWER_WAIT_MAX).then_some((id, reading))
     }
 }

@@ -2,8 +2,7 @@
 
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 
-use super::wire::WireError;
-use crate::types::TypeConfig;
+use crate::{transport::wire::WireError, types::TypeConfig};
 
 /// Builds the error for a message that the peer may have received.
 pub(super) fn broken(reason: impl ToString) -> NetworkError<TypeConfig> {
