@@ -8,7 +8,7 @@ use state::{
 };
 use storage::MemoryEngine;
 
-use super::*;
+use super::{Backup, Error, Head, Writer, check};
 
 fn head() -> Head {
     Head {

@@ -2,18 +2,31 @@
 
 use std::{
     pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use proptest::{collection::vec, prelude::*, sample::select};
 use state::{
-    changes::{Change, Effect, Message},
+    changes::{Change, Effect, Message, Recorded},
+    ids::ScopeId,
     kv::{Key, Value},
 };
-use tokio::{runtime::Builder, task::yield_now, time::advance};
+use tokio::{
+    runtime::Builder,
+    task::yield_now,
+    time::{advance, sleep},
+};
 use uuid::Uuid;
 
-use super::{history::bytes_of, *};
+use super::{
+    Applying, Cursor, Event, FEED_BYTES_MAX, Feed, Filter, History, Reset, SCOPE_BYTES_MAX, WATCHED_TIME,
+    history::bytes_of,
+};
 
 const SCOPE: ScopeId = ScopeId::ROOT;
 /// Some keys are prefixes of others, and some lie between a key and its prefixes.

@@ -1,8 +1,8 @@
-//! Checks that the top-level modules of a crate do not import each other in a cycle.
+//! Checks that the top-level modules of each crate under `crates` do not import each other in a cycle.
 //!
 //! Cargo forbids cycles between crates, but not within one. This test reads the sources and follows every `crate::` and
-//! `super::` path, including those in unit tests. A name that `lib.rs` imports or re-exports counts for the module that
-//! it comes from. Items that `lib.rs` defines itself belong to no module and are not checked.
+//! `super::` path, including those in unit tests. A name that the crate root imports or re-exports counts for the module
+//! that it comes from. Items that the root defines itself belong to no module and are not checked.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,10 +10,7 @@ use std::{
     path::Path,
 };
 
-/// The directories under `crates` that are checked.
-const CRATES: [&str; 8] = ["host", "peer", "node", "service", "lua", "redis", "http", "server"];
-
-/// Source texts by their path under `src`, without the extension.
+/// Source texts by their path under `src`, without the extension. `a/mod.rs` is `a`, and the crate root is `lib`.
 type Sources = BTreeMap<String, String>;
 /// For each top-level module: the modules that it imports, each with one import as an example.
 type Imports = BTreeMap<String, BTreeMap<String, String>>;
@@ -21,10 +18,13 @@ type Imports = BTreeMap<String, BTreeMap<String, String>>;
 #[test]
 fn top_level_modules_form_no_cycle() {
     let mut found = Vec::new();
-    for name in CRATES {
+    let crates = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
+    for dir in crates.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()) {
+        let name = dir.file_name().unwrap().display();
         let mut sources = Sources::new();
-        read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name).join("src"), "", &mut sources);
-        assert!(sources.contains_key("lib"), "{name} has no lib.rs");
+        read_sources(&dir.join("src"), "", &mut sources);
+        let root = sources.remove("lib").or_else(|| sources.remove("main"));
+        sources.insert("lib".to_owned(), root.unwrap_or_else(|| panic!("{name} has neither lib.rs nor main.rs")));
         found.extend(imports_in_cycles(&sources).into_iter().map(|import| format!("crates/{name}/src/{import}")));
     }
     assert!(
@@ -66,7 +66,7 @@ fn read_sources(dir: &Path, prefix: &str, sources: &mut Sources) {
         if path.is_dir() {
             read_sources(&path, &format!("{name}/"), sources);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            sources.insert(name, fs::read_to_string(path).unwrap());
+            sources.insert(name.trim_end_matches("/mod").to_owned(), fs::read_to_string(path).unwrap());
         }
     }
 }
