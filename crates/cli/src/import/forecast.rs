@@ -103,7 +103,7 @@ impl DryRun {
         if set().any(|(entry, _)| entry.command_bytes() > value_bytes_max.saturating_mul(3)) {
             let cause =
                 "the key and a member together are too large for a command, which carries three times max_value_size";
-            return Err(Unwritten::Refused(cause.to_owned()));
+            return Err(Unwritten::refused(cause));
         }
         let mut request_start_bytes = self.usage_bytes;
         for (entry, old) in set() {
@@ -164,7 +164,7 @@ async fn existing_members<S: Keyspace>(writer: &Writer<'_, S>) -> Result<Option<
         };
         let collections = page.entries.into_iter().filter(|entry| entry.kind.is_some());
         let keys = collections.map(|it| Record { key: it.key, key_base64: it.key_base64, ..Record::default() }.key());
-        let keys = keys.collect::<Result<_, _>>().map_err(Unwritten::Refused)?;
+        let keys = keys.collect::<Result<_, _>>().map_err(Unwritten::refused)?;
         members += writer.measure(keys, Access::Read).await?.iter().map(|size| size.members).sum::<u64>();
         if page.next.is_none() && page.next_base64.is_none() {
             return Ok(Some(members));

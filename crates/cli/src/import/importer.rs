@@ -13,7 +13,7 @@ use super::{
     entry::{Entry, Place, bytes, request_bytes},
     forecast::DryRun,
     tally::{Alteration, Reason, Tally},
-    writes::{Access, STAGED_SUFFIX, TOO_MANY_MEMBERS, Unwritten, Writer},
+    writes::{Access, STAGED_SUFFIX, Unwritten, Writer},
 };
 use crate::failure::{Exit, Failure};
 use crate::members::PAGE_MEMBERS;
@@ -225,7 +225,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         let entries = mem::take(&mut self.group).entries;
         let Some(first) = entries.first() else { return Ok(()) };
         match self.write(&entries).await {
-            Err(Unwritten::Refused(_)) if entries.len() > 1 => {
+            Err(Unwritten::Refused { .. }) if entries.len() > 1 => {
                 for entry in &entries {
                     self.write(slice::from_ref(entry)).await.map_err(|error| unwritten(entry.name(), error))?;
                 }
@@ -346,12 +346,11 @@ impl<'a, S: Keyspace> Importer<'a, S> {
 fn unwritten(name: String, error: Unwritten) -> Failure {
     match error {
         Unwritten::Failed(error) => error.into(),
-        Unwritten::Refused(cause) => {
-            let is_quota =
-                ["usage limit exceeded", "quota exceeded", TOO_MANY_MEMBERS].iter().any(|it| cause.contains(it));
-            let hint = is_quota.then(|| "have the quota raised with `insic limits set`, and import again".to_owned());
-            Failure::Unserved { message: format!("{name}: {cause}"), hint, exit: Exit::Refused }
-        }
+        Unwritten::Refused { cause, hint } => Failure::Unserved {
+            message: format!("{name}: {cause}"),
+            hint: hint.map(str::to_owned),
+            exit: Exit::Refused,
+        },
     }
 }
 

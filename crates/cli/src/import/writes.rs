@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use api::write::{Op, TTL_MS_MAX};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use insidb_client::{Batch, BatchWrite, Error, Keyspace, Reply, Store, Value};
+use insidb_client::{Batch, BatchWrite, Code, Error, Keyspace, Reply, Store, Value};
 use tokio::time::sleep;
 
 use super::{
@@ -23,8 +23,8 @@ use crate::retries;
 const STAGED_TTL_MS: u64 = 3_600_000;
 /// Follows the key of a collection while it is staged. As a suffix, it keeps the key within the caller's rights.
 pub(super) const STAGED_SUFFIX: &[u8] = b"\xffinsic-import";
-/// A part of the refusal at the limit on members.
-pub(super) const TOO_MANY_MEMBERS: &str = "large collections may have";
+/// A part of the refusal at the limit on members. Its code `OOM` is also that of a quota, where waiting is useless.
+const TOO_MANY_MEMBERS: &str = "large collections may have";
 /// A write waits this often for the members of overwritten collections to be freed, with `REAP_PAUSE` in between.
 const REAP_TRIES: u32 = 50;
 const REAP_PAUSE: Duration = Duration::from_millis(200);
@@ -98,15 +98,39 @@ pub(super) enum Access {
 /// Why a request has failed.
 pub(super) enum Unwritten {
     /// The node has refused what was asked, with this message.
-    Refused(String),
+    Refused {
+        cause: String,
+        hint: Option<&'static str>,
+    },
     Failed(Error),
+}
+
+impl Unwritten {
+    pub(super) fn refused(cause: impl Into<String>) -> Self {
+        Self::Refused { cause: cause.into(), hint: None }
+    }
+
+    /// A refusal with the node's error code. If a Redis command has failed, its code is the first word of `cause`.
+    fn by_node(code: Option<Code>, cause: String) -> Self {
+        let hint = match (code, cause.split(' ').next()) {
+            (Some(Code::DiskQuotaExceeded | Code::MemoryQuotaExceeded), _) => {
+                Some("have the quota raised with `insic limits set`, and import again")
+            }
+            // Redis has one code for a quota, the limit on members, and a node's full memory.
+            (_, Some("OOM")) => Some(
+                "have the quota raised with `insic limits set`, or memory freed if the node's is full, and import again",
+            ),
+            _ => None,
+        };
+        Self::Refused { cause, hint }
+    }
 }
 
 impl From<Error> for Unwritten {
     fn from(error: Error) -> Self {
         match error {
             Error::Refused(refusal) if refusal.status == 400 => {
-                Self::Refused(refusal.to_string().replace(" (write 1 of the batch)", ""))
+                Self::by_node(refusal.code, refusal.to_string().replace(" (write 1 of the batch)", ""))
             }
             error => Self::Failed(error),
         }
@@ -271,7 +295,7 @@ fn script(source: &str, keys: Vec<Value>, arguments: Vec<Value>) -> Vec<Value> {
 
 fn staged(reply: Reply) -> Result<u64, Unwritten> {
     let changed = "the collection was evicted while it was staged, or another import writes it too";
-    if reply == Reply::Integer(-1) { Err(Unwritten::Refused(changed.to_owned())) } else { number(reply) }
+    if reply == Reply::Integer(-1) { Err(Unwritten::refused(changed)) } else { number(reply) }
 }
 
 fn numbers(reply: Reply, count: usize) -> Result<Vec<u64>, Unwritten> {
@@ -286,6 +310,6 @@ fn number(reply: Reply) -> Result<u64, Unwritten> {
 }
 
 fn unexpected(reply: Reply) -> Unwritten {
-    let Reply::Error(error) = reply else { return Unwritten::Refused("the reply has an unexpected form".to_owned()) };
-    Unwritten::Refused(error.split(" script: ").next().unwrap_or_default().to_owned())
+    let Reply::Error(error) = reply else { return Unwritten::refused("the reply has an unexpected form") };
+    Unwritten::by_node(None, error.split(" script: ").next().unwrap_or_default().to_owned())
 }
