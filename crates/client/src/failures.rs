@@ -8,37 +8,48 @@
 
 use crate::error::Error;
 
-const MOVED_TO: &str = "the API key has moved to ";
-
-/// The error of a node whose tenant has moved to `targets`, which the client knows. The node is skipped like one that is
-/// down. The targets travel in the text, because [`Error`] cannot gain a field without breaking programs.
-pub(crate) fn referral(node: String, targets: &[String]) -> Error {
-    Error::Unreachable { node, reason: format!("{MOVED_TO}{}", targets.join(", ")) }
+/// The failure of one try at one node.
+#[derive(Clone)]
+pub(crate) struct Failure {
+    pub(crate) error: Error,
+    /// The targets of a referral. They are not in [`Error`], which cannot gain a field without breaking programs.
+    moved_to: Option<Vec<String>>,
 }
 
-fn targets(error: &Error) -> Option<&str> {
-    if let Error::Unreachable { reason, .. } = error { reason.strip_prefix(MOVED_TO) } else { None }
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self { error, moved_to: None }
+    }
+}
+
+/// The failure of a node whose tenant has moved to `targets`, which the client knows. The node is skipped like one that
+/// is down.
+pub(crate) fn referral(node: String, targets: &[String]) -> Failure {
+    let reason = format!("the API key has moved to {}", targets.join(", "));
+    Failure { error: Error::Unreachable { node, reason }, moved_to: Some(targets.to_vec()) }
 }
 
 /// The latest failure of each node during one call, oldest first.
 #[derive(Default)]
-pub(crate) struct Failures(Vec<(String, Error)>);
+pub(crate) struct Failures(Vec<(String, Failure)>);
 
 impl Failures {
-    pub(crate) fn record(&mut self, node: String, error: &Error) {
+    /// Records the failure, and returns its error.
+    pub(crate) fn record(&mut self, node: String, failure: Failure) -> Error {
         self.0.retain(|(earlier, _)| *earlier != node);
-        self.0.push((node, error.clone()));
+        self.0.push((node, failure.clone()));
+        failure.error
     }
 
     /// The error to report for a call that gives up with `last`.
     pub(crate) fn explain(&self, last: Error) -> Error {
-        let moved = self.0.iter().find_map(|(source, error)| Some((source, targets(error)?)));
+        let moved = self.0.iter().find_map(|(source, failure)| Some((source, failure.moved_to.as_ref()?)));
         if !last.is_retry_safe() || (moved.is_none() && !matches!(last, Error::Unreachable { .. })) {
             return last;
         }
-        let counts = |node: &str| moved.is_none_or(|(_, targets)| targets.split(", ").any(|target| target == node));
+        let counts = |node: &String| moved.is_none_or(|(_, targets)| targets.contains(node));
         let mut causes = Vec::new();
-        for (_, error) in self.0.iter().rev().filter(|(node, _)| counts(node)) {
+        for (_, Failure { error, .. }) in self.0.iter().rev().filter(|(node, _)| counts(node)) {
             let Error::Unreachable { node, reason } = error else { return error.clone() };
             causes.push((node, reason));
         }

@@ -11,7 +11,7 @@ use reqwest::{StatusCode, Url};
 
 use crate::call::{Call, Effect, Listener};
 use crate::error::{ConfigError, Error};
-use crate::failures::{Failures, referral};
+use crate::failures::{Failure, Failures, referral};
 use crate::once::Once;
 use crate::refusal::Refusal;
 use crate::retry::{Policy, RateLimitWait};
@@ -109,20 +109,20 @@ impl Transport {
             let result = self.follow(call, &mut url, refusal).await;
             let is_answered = result
                 .as_ref()
-                .map_or_else(|error| error.refusal().is_some_and(|refusal| refusal.status < 500), |_| true);
+                .map_or_else(|failure| failure.error.refusal().is_some_and(|refusal| refusal.status < 500), |_| true);
             if is_answered {
                 nodes.preferred.store(nodes.at(&url).unwrap_or(index), Ordering::Relaxed);
             }
-            let error = match result {
+            let failure = match result {
                 Ok(success) => return Ok(success),
-                Err(Error::OutcomeUnknown { node, reason, refusal }) if call.once.is_some() => {
+                Err(Failure { error: Error::OutcomeUnknown { node, reason, refusal }, .. }) if call.once.is_some() => {
                     let again = Error::Interrupted { node: node.clone(), reason: reason.clone() };
                     unknown.get_or_insert(Error::OutcomeUnknown { node, reason, refusal });
-                    again
+                    again.into()
                 }
-                Err(error) => error,
+                Err(failure) => failure,
             };
-            failures.record(nodes.name(index), &error);
+            let error = failures.record(nodes.name(index), failure);
             let wait = self.rate_limit_wait.as_ref().filter(|_| !call.is_probe);
             if let Some(pause) = wait.and_then(|wait| wait.pause(waited, &error)) {
                 tokio::time::sleep(pause).await;
@@ -154,7 +154,7 @@ impl Transport {
 
     /// One try, following redirects to the leader; `url` is then where it ended. The key goes along, also to a node
     /// that was not configured, but never from https to http.
-    async fn follow(&self, call: &Call, url: &mut Url, refusal: &mut HeaderMap) -> Result<Success, Error> {
+    async fn follow(&self, call: &Call, url: &mut Url, refusal: &mut HeaderMap) -> Result<Success, Failure> {
         for _ in 0..=REDIRECTS_MAX {
             let response = self.once(call, url).await?;
             if response.status() != StatusCode::TEMPORARY_REDIRECT {
@@ -167,7 +167,7 @@ impl Transport {
                 Some(_) | None => return self.read(call.effect, url, response, refusal).await,
             };
         }
-        Err(unexpected(url, 307, "one redirect too many: its nodes do not agree on the leader"))
+        Err(unexpected(url, 307, "one redirect too many: its nodes do not agree on the leader").into())
     }
 
     /// Starts a read with a streamed answer, at the first node that is reachable. The usual timeout does not apply.
@@ -175,25 +175,24 @@ impl Transport {
         let (mut unreachable, mut failures) = (None, Failures::default());
         for url in nodes.urls.iter().map(|base| call.url(base)) {
             match self.open_at(call, &url).await {
-                Err(error @ Error::Unreachable { .. }) => {
-                    failures.record(node(&url), &error);
-                    unreachable = Some(error);
+                Err(failure @ Failure { error: Error::Unreachable { .. }, .. }) => {
+                    unreachable = Some(failures.record(node(&url), failure));
                 }
-                opened => return opened,
+                opened => return opened.map_err(|failure| failure.error),
             }
         }
         Err(unreachable.map_or_else(|| ConfigError::NoAdminUrl.into(), |error| failures.explain(error)))
     }
 
     /// One try of [`Transport::open`].
-    pub(crate) async fn open_at(&self, call: &Call, url: &Url) -> Result<reqwest::Response, Error> {
+    pub(crate) async fn open_at(&self, call: &Call, url: &Url) -> Result<reqwest::Response, Failure> {
         let request = self.request(call, url).timeout(STREAM_TIME_MAX);
         let response = request.send().await.map_err(|error| broken(call.effect, url, &error))?;
         if response.status().is_success() {
             return Ok(response);
         }
         let refused = self.read(call.effect, url, response, &mut HeaderMap::new()).await;
-        Err(refused.err().unwrap_or_else(|| unexpected(url, 200, "but not with the expected body")))
+        Err(refused.err().unwrap_or_else(|| unexpected(url, 200, "but not with the expected body").into()))
     }
 
     /// The error for a streamed answer that was cut off.
@@ -235,11 +234,11 @@ impl Transport {
         url: &Url,
         mut response: reqwest::Response,
         refused: &mut HeaderMap,
-    ) -> Result<Success, Error> {
+    ) -> Result<Success, Failure> {
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|error| broken(effect, url, &error))? {
             if body.len() + chunk.len() > self.answer_bytes_max {
-                return Err(lost(effect, url, "the answer is larger than answer_bytes_max".to_owned()));
+                return Err(lost(effect, url, "the answer is larger than answer_bytes_max".to_owned()).into());
             }
             body.extend_from_slice(&chunk);
         }
@@ -259,16 +258,19 @@ impl Transport {
         }
         if status.is_client_error() || status.is_server_error() {
             refused.clone_from(response.headers());
-            return Err(refusal_error(effect, node, Refusal::read(status.as_u16(), response.headers(), &body), &body));
+            return Err(
+                refusal_error(effect, node, Refusal::read(status.as_u16(), response.headers(), &body), &body).into()
+            );
         }
         if status == StatusCode::TEMPORARY_REDIRECT {
             let refusal = Refusal::read(status.as_u16(), response.headers(), &body);
             return Err(match refusal.code {
                 Some(_) => refusal_error(effect, node, refusal, &body),
                 None => unexpected(url, 307, "a redirect that cannot be followed"),
-            });
+            }
+            .into());
         }
-        Err(unexpected(url, status.as_u16(), "which InsiDB never does"))
+        Err(unexpected(url, status.as_u16(), "which InsiDB never does").into())
     }
 }
 

@@ -23,7 +23,7 @@ pub use self::event::{Change, ChangeKind, WatchEvent};
 use crate::call::{Call, Effect, Listener};
 use crate::client::Client;
 use crate::error::{ConfigError, Error};
-use crate::failures::Failures;
+use crate::failures::{Failure, Failures};
 use crate::store::{Keyspace, Store};
 
 /// A connection that lasts this long ends the back-off. A node that drops every stream at once does not.
@@ -198,7 +198,7 @@ impl Watch {
     /// Only failures that a retry cannot mend: the API key or its right has ended, the request is invalid, no node has
     /// the route, or the answer is malformed or too large.
     pub async fn next(&mut self) -> Result<WatchEvent, Error> {
-        self.read().await.or_else(|error| {
+        self.read().await.or_else(|Failure { error, .. }| {
             self.disconnect(Some(&error));
             if self.is_final(&error) { Err(error) } else { Ok(WatchEvent::Disconnected(error)) }
         })
@@ -216,9 +216,8 @@ impl Watch {
                     self.ready.push_front(event);
                     return Ok(());
                 }
-                Err(error) => error,
+                Err(failure) => failures.record(transport.public.name(self.node), failure),
             };
-            failures.record(transport.public.name(self.node), &error);
             self.disconnect(Some(&error));
             let rate_limit_wait = transport.rate_limit_wait.as_ref().filter(|_| !is_too_many(&error));
             let pause = if let Some(pause) = rate_limit_wait.and_then(|wait| wait.pause(waited, &error)) {
@@ -235,7 +234,7 @@ impl Watch {
     }
 
     /// Reads the next event, and connects first if need be.
-    async fn read(&mut self) -> Result<WatchEvent, Error> {
+    async fn read(&mut self) -> Result<WatchEvent, Failure> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Ok(event);
@@ -253,7 +252,9 @@ impl Watch {
             match self.assembly.accept(frame, &mut self.ready).map_err(|reason| connection.unexpected(reason))? {
                 Step::Continue => {}
                 Step::Reconnect => self.disconnect(None),
-                Step::Retry => return Err(connection.interrupted("the node has reset the stream before it began")),
+                Step::Retry => {
+                    return Err(connection.interrupted("the node has reset the stream before it began").into());
+                }
             }
         }
     }

@@ -12,6 +12,7 @@ use super::frames::{Frame, Frames};
 use crate::call::Call;
 use crate::client::Client;
 use crate::error::Error;
+use crate::failures::Failure;
 use crate::transport::{self, Transport};
 
 const NO_ROUTE: &str =
@@ -29,7 +30,7 @@ pub(super) struct Connection {
 }
 
 enum State {
-    Opening(Pin<Box<dyn Future<Output = Result<Response, Error>> + Send + Sync>>),
+    Opening(Pin<Box<dyn Future<Output = Result<Response, Failure>> + Send + Sync>>),
     Open { response: Response, since: Instant },
 }
 
@@ -51,13 +52,13 @@ impl Connection {
     }
 
     /// Waits for the next event. It is safe to cancel.
-    pub(super) async fn next(&mut self) -> Result<Frame, Error> {
+    pub(super) async fn next(&mut self) -> Result<Frame, Failure> {
         loop {
             if let Some(frame) = self.frames.next() {
                 return Ok(frame);
             }
             if self.frames.held_bytes() > self.frame_bytes_max {
-                return Err(self.unexpected(TOO_LARGE));
+                return Err(self.unexpected(TOO_LARGE).into());
             }
             let response = match &mut self.state {
                 State::Open { response, .. } => response,
@@ -70,7 +71,7 @@ impl Connection {
                 biased;
                 chunk = response.chunk() => chunk.map_err(|error| Transport::broken_off(&self.url, &error))?,
                 () = self.silence.get_or_insert_with(|| Box::pin(sleep(self.silence_max))) => {
-                    return Err(self.interrupted("the stream has fallen silent"));
+                    return Err(self.interrupted("the stream has fallen silent").into());
                 }
             };
             self.silence = None;
@@ -96,17 +97,17 @@ impl Connection {
 }
 
 /// Sends the request. The client's timeout applies only until the head of the answer has arrived.
-async fn open(transport: &Transport, call: &Call, url: &Url) -> Result<Response, Error> {
+async fn open(transport: &Transport, call: &Call, url: &Url) -> Result<Response, Failure> {
     let opened = timeout(transport.timeout, transport.open_at(call, url)).await;
     let mut opened = opened.map_err(|_| transport::interrupted(url, "timed out"))?;
-    if let Err(Error::Refused(refusal)) = &mut opened
+    if let Err(Failure { error: Error::Refused(refusal), .. }) = &mut opened
         && refusal.status == 404
     {
         NO_ROUTE.clone_into(&mut refusal.detail);
     }
     let response = opened?;
     if !response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
-        return Err(transport::unexpected(url, response.status().as_u16(), "but not with a stream of events"));
+        return Err(transport::unexpected(url, response.status().as_u16(), "but not with a stream of events").into());
     }
     Ok(response)
 }
