@@ -11,9 +11,9 @@ use state::api_keys::Limits;
 use crate::{
     cors::Origins,
     error::Error,
+    listener::Listener,
     long_texts::LongTexts,
     request::{body::BodyBounds, id::RequestIds},
-    routes::Listener,
     settings::Settings,
 };
 

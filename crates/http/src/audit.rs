@@ -15,13 +15,19 @@ use state::{
 };
 use storage::View;
 
-use super::{
-    routes::{Listener, Operation, Permission, Route},
-    timestamp,
-};
+use super::{listener::Listener, timestamp};
 
 /// The target of the audit log's events, which no log level turns off.
 pub const AUDIT: &str = "audit";
+
+/// Which requests to a route the audit log records.
+#[derive(Clone, Copy)]
+pub(crate) enum Audited {
+    Never,
+    /// Those that get 401 or 403. For routes that only read.
+    IfDenied,
+    Always,
+}
 
 /// The audit record of one request, filled in as the request proceeds. It holds no secrets.
 #[derive(Default)]
@@ -39,18 +45,17 @@ pub(crate) struct Audit {
 
 impl Audit {
     /// Starts a record. Returns `None` for a route that the audit log does not cover.
-    pub(crate) fn begin(route: &Route, client: Client) -> Option<Box<Self>> {
-        let is_read_only = match (route.permission, route.operation) {
-            (Permission::Observer, _) => true,
-            (Permission::Admin | Permission::Root, _)
-            | (_, Operation::AliasCreate | Operation::AliasGrant | Operation::AliasDelete) => false,
-            (Permission::Open | Permission::AnyKey | Permission::Tenant, _) => return None,
+    pub(crate) fn begin(audited: Audited, listener: Listener, client: Client) -> Option<Box<Self>> {
+        let is_read_only = match audited {
+            Audited::Never => return None,
+            Audited::IfDenied => true,
+            Audited::Always => false,
         };
         let from = match client {
             Client::At(address) => Some(address),
             Client::Unnamed => None,
         };
-        Some(Box::new(Self { is_read_only, is_public: route.listener == Listener::Public, from, ..Self::default() }))
+        Some(Box::new(Self { is_read_only, is_public: listener == Listener::Public, from, ..Self::default() }))
     }
 
     pub(crate) fn note_caller(&mut self, known: &KnownCaller) {

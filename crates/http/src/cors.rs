@@ -21,7 +21,7 @@ use axum::{
     response::Response,
 };
 
-use crate::{error::Error, routes::Listener};
+use crate::{error::Error, listener::Listener};
 
 /// How long a browser may cache a preflight. It still checks the origin in every response.
 const PREFLIGHT_AGE_MAX_S: u32 = 7_200;

@@ -10,7 +10,7 @@ use crate::{
     error::ConnectionRefusal,
     layers::{self, Admission},
     path::Path,
-    routes::{Listener, console_routes, routes},
+    routes::{Listener, console_rows, rows},
 };
 
 /// The routes of one listener. It looks up a request's path, and passes the request to `layers::answer`.
@@ -24,9 +24,9 @@ impl Router {
     /// Builds the router for `listener`.
     pub fn new(app: Arc<App>, listener: Listener) -> Self {
         let mut paths = FxHashMap::<String, Path>::default();
-        let console = if app.has_console(listener) { console_routes(listener) } else { Vec::new() };
-        for route in routes().into_iter().chain(console).filter(|route| route.listener == listener) {
-            paths.entry(route.path.clone()).or_default().add(route);
+        let console = if app.has_console(listener) { console_rows(listener) } else { Vec::new() };
+        for row in rows().chain(console).filter(|row| row.listener == listener) {
+            paths.entry(row.path.clone()).or_default().add(row);
         }
         Self { app, listener, paths }
     }

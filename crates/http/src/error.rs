@@ -1,7 +1,6 @@
 //! Error responses. Only this module maps errors to a status, a code, a message and headers.
 
 mod describe;
-pub(crate) mod unknown_route;
 
 use std::borrow::Cow;
 
@@ -59,7 +58,7 @@ pub(crate) enum Error {
     Unauthorized(&'static str),
     /// The API key is valid but lacks the permission. The message says which.
     Forbidden(&'static str),
-    /// The listener has no such path. The message comes from [`unknown_route::explain`].
+    /// The listener has no such path. The message comes from [`explain`](crate::routes::unknown::explain).
     RouteNotFound(String),
     /// The path does not support the method. Holds the value of the `Allow` header.
     MethodNotAllowed(String),

@@ -41,12 +41,13 @@ use crate::{
     App, Call, KnownCall,
     audit::Audit,
     console,
-    error::{ConnectionRefusal, Error, Form, unknown_route},
-    handlers::{commands, monitoring, operate},
+    declaration::{Permission, Route},
+    error::{ConnectionRefusal, Error, Form},
+    handlers::monitoring,
     layers::request_log::RequestEvent,
     path::Path,
     request::{authorization::presented, body::Payload, id::RequestId, parameters},
-    routes::{Listener, Operation, Permission, Route, standard_method},
+    routes::{Listener, standard_method, unknown},
 };
 
 static REQUEST_ID: HeaderName = HeaderName::from_static(header::REQUEST_ID);
@@ -111,11 +112,11 @@ async fn admit_and_operate(
     // Health checks and metrics take no slot, since they must work on an overloaded node.
     let mut slot = match path {
         Some(path) if path.is_probe() && !path.is_private() => {
-            let Some(row) = path.row(&parts.method) else {
+            let Some(serve) = path.route(&parts.method).and_then(|route| route.handler.as_open()) else {
                 let preflight = app.cors_origins.preflight(listener, parts);
                 return preflight.unwrap_or_else(|| Err(no_row(listener, Some(path), parts)));
             };
-            return Ok(Box::pin(monitoring::serve_publicly(app, row.operation)).await);
+            return Ok(serve(app).await.unwrap_or_else(|_| monitoring::unavailable()));
         }
         Some(path) if path.is_probe() => None,
         Some(path) if path.is_private() => Some(Reservation::new(&app.service.in_flight.operator_slots, None)),
@@ -136,51 +137,49 @@ async fn admit_and_operate(
     }
     let class = path.map_or(Class::System, Path::class);
     app.service.addresses.take(client, class)?;
-    let Some(row) = path.and_then(|path| path.row(&parts.method)) else {
+    let Some(route) = path.and_then(|path| path.route(&parts.method)) else {
         let redirect = console::redirect(parts).filter(|_| app.has_console(listener));
         return redirect.ok_or_else(|| no_row(listener, path, parts));
     };
-    if row.permission == Permission::Open {
-        return Box::pin(monitoring::serve(app, row.operation)).await;
+    if let Some(serve) = route.handler.as_open() {
+        return serve(app).await;
     }
-    event.audit = Audit::begin(row, client);
+    event.audit = Audit::begin(route.audited, listener, client);
     let key = presented(&parts.headers)?;
-    let known = if row.is_served_anytime() {
-        app.service.callers.authenticate_without_lease(key)?
-    } else {
+    let known = if route.needs_lease {
         app.service.callers.authenticate(key)?
+    } else {
+        app.service.callers.authenticate_without_lease(key)?
     };
     event.note_caller(&known);
-    authorize(row.permission, known.kind)?;
+    authorize(route.permission, known.kind)?;
     if let (Some(slot), Some(scope_in_flight)) = (&mut slot, known.scope_in_flight()) {
         slot.charge_to(scope_in_flight.clone())?;
         payload.charge_to(scope_in_flight.clone())?;
     }
     if let Some(query) = parts.uri.query() {
-        parameters::check(query, row.operation, payload)?;
+        parameters::check(query, &route.query_names, route.unknown_parameters, payload)?;
     }
     let call = Call { app, uri: &parts.uri, headers: &parts.headers, payload, audit: event.audit.as_deref_mut() };
-    operate_within_rate(row, client, KnownCall { call, known }).await
+    operate_within_rate(route, client, KnownCall { call, known }).await
 }
 
-/// Takes a rate limit token and runs the operation. This is not an `async fn`, since a second `await` would enlarge the
+/// Takes a rate limit token and runs the handler. This is not an `async fn`, since a second `await` would enlarge the
 /// future of every request.
 fn operate_within_rate<'a>(
-    row: &Route,
+    route: &'a Route,
     client: Client,
     call: KnownCall<'a>,
 ) -> impl Future<Output = Result<Response, Error>> + use<'a> {
-    let (operation, env) = (row.operation, &*call.call.app.service.env);
-    if let Operation::Commands(database, form) = operation {
-        // Their executor takes a token for each.
-        return Either::Right(commands::execute(call, client, database, form).boxed());
-    }
-    if row.class == Class::System || call.known.take_token(boottime_ns(env)).is_ok() {
-        return Either::Left(operate(operation, call));
+    let env = &*call.call.app.service.env;
+    // The executor of Redis commands takes a token for each command.
+    let needs_token = route.class != Class::System && !route.handler.takes_commands();
+    if !needs_token || call.known.take_token(boottime_ns(env)).is_ok() {
+        return Either::Left(route.handler.call(call, client));
     }
     Either::Right(Box::pin(async move {
         call.known.await_token(env).await?;
-        operate(operation, call).await
+        route.handler.call(call, client).await
     }))
 }
 
@@ -191,7 +190,7 @@ fn no_row(listener: Listener, path: Option<&Path>, parts: &Parts) -> Error {
     }
     match path {
         Some(path) => Error::MethodNotAllowed(path.allow()),
-        None => Error::RouteNotFound(unknown_route::explain(listener, parts.uri.path())),
+        None => Error::RouteNotFound(unknown::explain(listener, parts.uri.path())),
     }
 }
 
@@ -285,7 +284,7 @@ mod tests {
     #[test]
     fn the_future_of_a_request_stays_small() {
         let bytes = future_bytes(answer);
-        assert!(bytes <= 1_500, "{bytes}: box the part that has grown, see `operate`");
+        assert!(bytes <= 1_500, "{bytes}: box the part that has grown, see `Handler`");
     }
 
     #[tokio::test]

@@ -1,11 +1,11 @@
 //! The HTTP API: parses requests, calls the service, and writes responses.
 //!
 //! 1. `connection` reads the requests of a connection.
-//! 2. [`routes`] has a row for each path and method: what it does, on which listener, and who may use it. [`dispatch`]
-//!    finds the rows of a request's path.
+//! 2. [`routes`] declares each route: its path, permission, parameters, handler and OpenAPI text. [`dispatch`] finds the
+//!    routes of a request's path.
 //! 3. [`layers`] has the steps that every request goes through. It calls [`service::admission`] to check the client and
 //!    its API key.
-//! 4. `handlers` has a function for each operation. It parses the [`request`], calls the service, and writes the
+//! 4. `handlers` has a function for each route. It parses the [`request`], calls the service, and writes the
 //!    `response`.
 //! 5. `error` writes all error responses.
 //!
@@ -18,10 +18,12 @@ mod call;
 mod connection;
 mod console;
 pub mod cors;
+mod declaration;
 pub mod dispatch;
 pub(crate) mod error;
 pub(crate) mod handlers;
 pub mod layers;
+mod listener;
 pub mod long_texts;
 #[cfg(test)]
 mod openapi;

@@ -1,4 +1,4 @@
-//! Derives `openapi.json` from the routing table and the types of `api`, and fails if the file differs.
+//! Derives `openapi.json` from the routes' declarations and the types of `api`, and fails if the file differs.
 //! `INSIDB_UPDATE_DOCS=1` rewrites the file. The program serves the file, so it needs none of this code.
 
 #![allow(clippy::unwrap_used)]
@@ -13,9 +13,11 @@ use axum::http::Method;
 use serde_json::{Map, Value, json};
 
 use self::schemas::Schemas;
-use crate::routes::{Listener, Operation, Permission, Route, existing_clients, routes};
+use crate::{
+    declaration::{Content, Permission, Route, Schema},
+    routes::{Listener, Row, rows},
+};
 
-mod operations;
 mod parameters;
 mod rules;
 mod schemas;
@@ -40,10 +42,8 @@ fn the_description_is_that_of_the_routes_and_types() {
 fn description() -> Value {
     let (mut schemas, mut paths) = (Schemas::new(), json!({}));
     // Routes without a key exist several times. They are described at the root, and on the public listener if it has them.
-    for route in
-        routes().iter().filter(|route| route.permission != Permission::Open || !route.path.starts_with(path::BASE))
-    {
-        paths[&route.path][route.method.as_str().to_lowercase()] = operation(route, &mut schemas);
+    for row in rows().filter(|row| row.route.permission != Permission::Open || !row.path.starts_with(path::BASE)) {
+        paths[&row.path][row.method.as_str().to_lowercase()] = operation(&row, &mut schemas);
     }
     let mut schemas = schemas.finish();
     schemas.insert("Problem".to_owned(), problem());
@@ -72,40 +72,70 @@ fn server(description: &str, port: u16) -> Value {
     json!({"url": "{url}", "description": description, "variables": {"url": {"default": format!("http://127.0.0.1:{port}")}}})
 }
 
-fn operation(route: &Route, schemas: &mut Schemas) -> Value {
-    let described = operations::describe(route.operation, schemas);
-    let below_base = route.path.strip_prefix(path::BASE).unwrap_or(&route.path);
+fn operation(row: &Row, schemas: &mut Schemas) -> Value {
+    let (route, described) = (&*row.route, &row.route.description);
+    assert!(!described.responses.is_empty(), "describe {} and its response with `doc`", row.path);
+    let below_base = row.path.strip_prefix(path::BASE).unwrap_or(&row.path);
     let words = below_base.split(['/', '.']).filter(|word| !word.is_empty()).collect::<Vec<_>>();
-    let is_legacy = existing_clients().iter().any(|(method, path, _)| *method == route.method && path == below_base);
-    let mut responses: Map<_, _> =
-        described.responses.into_iter().map(|(status, it)| (status.to_string(), it)).collect();
-    let of_any_key = [401, 408, 415].into_iter().filter(|_| route.permission != Permission::Open);
-    let of_tenants = matches!(route.permission, Permission::Tenant | Permission::AnyKey).then_some(421);
-    for status in
-        [400, 403, 414, 429, 431, 500, 503].into_iter().chain(of_any_key).chain(of_tenants).chain(described.errors)
-    {
-        responses.insert(status.to_string(), json!({"$ref": format!("#/components/responses/{status}")}));
-    }
     let mut operation = json!({
-        "operationId": format!("{}_{}", route.method.as_str().to_lowercase(), words.join("_")),
-        "summary": described.summary,
-        "tags": [if is_legacy { "legacy" } else { tag(route) }],
-        "parameters": parameters::of(route.operation),
-        "responses": responses,
+        "operationId": format!("{}_{}", row.method.as_str().to_lowercase(), words.join("_")),
+        "summary": described.text,
+        "tags": [if row.is_legacy { "legacy" } else { tag(route) }],
+        "parameters": parameters::of(route),
+        "responses": responses(route, schemas),
     });
-    if let Some(body) = described.body.filter(|_| route.method != Method::GET) {
-        operation["requestBody"] = body;
+    if let Some((summary, description)) = described.text.split_once("\n\n") {
+        (operation["summary"], operation["description"]) = (json!(summary), json!(description));
+    }
+    if let Some(body) = described.body.as_ref().filter(|_| row.method != Method::GET) {
+        operation["requestBody"]["content"] = content(body, |schema| schemas.request(schema));
+        if let Some(is_required) = described.is_body_required {
+            operation["requestBody"]["required"] = json!(is_required);
+        }
     }
     if route.permission == Permission::Open {
         operation["security"] = json!([]);
     }
-    if route.listener == Listener::Private {
+    if row.listener == Listener::Private {
         operation["servers"] = json!([server("The private listener", 8081)]);
     }
-    if route.listener == Listener::Public && route.operation == Operation::Ready {
-        operation["responses"]["503"] = json!({"description": "The node does not serve"});
-    }
     operation
+}
+
+fn responses(route: &Route, schemas: &mut Schemas) -> Value {
+    let (described, mut responses) = (&route.description, json!({}));
+    for (status, meaning, body) in &described.responses {
+        let response = &mut responses[status.to_string()];
+        *response =
+            json!({"description": meaning, "headers": parameters::header_references(described.response_headers)});
+        if let Some(body) = body {
+            response["content"] = content(body, |schema| schemas.response(schema));
+        }
+    }
+    let of_any_key = [401, 408, 415].into_iter().filter(|_| route.permission != Permission::Open);
+    let of_tenants = matches!(route.permission, Permission::Tenant | Permission::AnyKey).then_some(421);
+    let common = [400, 403, 414, 429, 431, 500, 503].into_iter().chain(of_any_key).chain(of_tenants);
+    for status in common.chain(described.errors.iter().copied()) {
+        responses[status.to_string()] = json!({"$ref": format!("#/components/responses/{status}")});
+    }
+    if let Some((status, meaning)) = described.empty_error {
+        responses[status.to_string()] = json!({"description": meaning});
+    }
+    responses
+}
+
+fn content(content: &Content, mut resolve: impl FnMut(&Schema) -> Value) -> Value {
+    let of_json = |schema: Value| json!({"application/json": {"schema": schema}});
+    match content {
+        Content::Json(schema) => of_json(resolve(schema)),
+        Content::JsonEither(one, other) => of_json(json!({"oneOf": [resolve(one), resolve(other)]})),
+        Content::JsonNarrowed(name) => of_json(json!({"$ref": format!("#/components/schemas/{name}Request")})),
+        Content::AnyJson => json!({"application/json": {}}),
+        Content::Events(data) => json!({"text/event-stream": {"x-event-data": resolve(data)}}),
+        // Generated clients return a body only if it has a schema.
+        Content::Bytes(media_type) => json!({*media_type: {"schema": {"type": "string", "format": "binary"}}}),
+        Content::Text(media_type) => json!({*media_type: {"schema": {"type": "string"}}}),
+    }
 }
 
 fn tag(route: &Route) -> &'static str {

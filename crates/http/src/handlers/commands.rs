@@ -14,7 +14,7 @@ use service::{
 };
 use state::ids::Keyspace;
 
-use crate::{KnownCall, error::Error, request::bytes::BASE64, response::json::written, routes::CommandsForm};
+use crate::{KnownCall, error::Error, handlers::CommandsForm, request::bytes::BASE64, response::json::written};
 
 const CUT_OFF: &str = "ERR the replies are over 64 MiB, and this command may have been executed: send fewer at once";
 const NOT_TEXT: &str = "ERR the command was executed, but its reply is not UTF-8: send Upstash-Encoding: base64";

@@ -18,9 +18,8 @@ use crate::{
     },
     response::{
         entries::{self, Shape},
-        key_page,
+        key_page::{self, IterateForm},
     },
-    routes::IterateForm,
 };
 
 /// Handles iterate with its parameters in the URL.

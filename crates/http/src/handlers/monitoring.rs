@@ -10,45 +10,47 @@ use axum::{
 use service::metrics::Upkeep;
 use tokio::time::Instant;
 
-use crate::{App, KnownCall, console, error::Error, response::json::json, routes::Operation};
+use crate::{App, KnownCall, error::Error, response::json::json};
 
 /// How long a readiness probe waits for a linearizable read.
 const READY_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Serves a route that needs no API key. Any other operation is an internal error.
-pub(crate) async fn serve(app: &App, operation: Operation) -> Result<Response, Error> {
-    match operation {
-        Operation::Live => Ok(text("ok", "text/plain; charset=utf-8")),
-        Operation::Ready => {
-            app.service.both(Instant::now() + READY_TIME_MAX).await?;
-            app.check_readiness()?;
-            Ok(text("ok", "text/plain; charset=utf-8"))
-        }
-        Operation::Metrics => {
-            let upkeep = Upkeep {
-                is_ready: app.check_readiness().is_ok(),
-                data_dir: &app.backups.data_dir,
-                certificate_expiries: app.settings.certificate_expiries(),
-                has_reload_failed: app.settings.has_reload_failed(),
-                backup_every_ms: app.backup_every_ms,
-                last_backup_unix_ms: app.service.values().local().last_backup()?.map(|last| last.created_unix_ms),
-            };
-            let metrics = app.service.metrics.encode(&app.service, upkeep, app.metrics_tenants_max)?;
-            Ok(text(metrics, "application/openmetrics-text; version=1.0.0; charset=utf-8"))
-        }
-        Operation::OpenApi => Ok(text(include_str!("../../openapi.json"), "application/json")),
-        Operation::ConsoleFile(number) => Ok(console::file(number)),
-        other => Err(service::Error::Internal(format!("{other:?} is served without a key")).into()),
-    }
+/// `GET /livez`.
+pub(crate) async fn live() -> Result<Response, Error> {
+    Ok(text("ok", "text/plain; charset=utf-8"))
 }
 
-/// Serves a health check on the public listener. A failure has no body, since the client is not authenticated.
-pub(crate) async fn serve_publicly(app: &App, operation: Operation) -> Response {
-    serve(app, operation).await.unwrap_or_else(|_| {
-        let mut response = Response::default();
-        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-        response
-    })
+/// `GET /readyz`.
+pub(crate) async fn ready(app: &App) -> Result<Response, Error> {
+    app.service.both(Instant::now() + READY_TIME_MAX).await?;
+    app.check_readiness()?;
+    Ok(text("ok", "text/plain; charset=utf-8"))
+}
+
+/// `GET /metrics`.
+pub(crate) async fn metrics(app: &App) -> Result<Response, Error> {
+    let upkeep = Upkeep {
+        is_ready: app.check_readiness().is_ok(),
+        data_dir: &app.backups.data_dir,
+        certificate_expiries: app.settings.certificate_expiries(),
+        has_reload_failed: app.settings.has_reload_failed(),
+        backup_every_ms: app.backup_every_ms,
+        last_backup_unix_ms: app.service.values().local().last_backup()?.map(|last| last.created_unix_ms),
+    };
+    let metrics = app.service.metrics.encode(&app.service, upkeep, app.metrics_tenants_max)?;
+    Ok(text(metrics, "application/openmetrics-text; version=1.0.0; charset=utf-8"))
+}
+
+/// `GET /openapi.json`.
+pub(crate) async fn openapi() -> Result<Response, Error> {
+    Ok(text(include_str!("../../openapi.json"), "application/json"))
+}
+
+/// The response to a failed health check on the public listener. It has no body, since the client is not authenticated.
+pub(crate) fn unavailable() -> Response {
+    let mut response = Response::default();
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    response
 }
 
 fn text(body: impl Into<Body>, content_type: &'static str) -> Response {

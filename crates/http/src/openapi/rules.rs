@@ -16,7 +16,7 @@ pub(super) const BASE64: &str = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Z
 /// The same, of at least one byte.
 pub(super) const FILLED_BASE64: &str =
     "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{4}|[A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)$";
-pub(super) const CONDITIONS: [&str; 3] = ["if_revision", "if_value", "if_value_base64"];
+const CONDITIONS: [&str; 3] = ["if_revision", "if_value", "if_value_base64"];
 /// The request fields in which `null` has a meaning. All others refuse it.
 const NULLABLE: [(&str, &str); 2] = [("Touch", "ttl_ms"), ("SetExpiry", "expires_at")];
 

@@ -1,9 +1,10 @@
 //! The JSON Schemas of bodies.
 
-use schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
+use schemars::{SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
 
 use super::rules::{self, fields, refuse_null};
+use crate::declaration::Schema;
 
 /// Collects the schemas of all bodies. The names of those in requests end with `Request`.
 pub(super) struct Schemas {
@@ -20,12 +21,12 @@ impl Schemas {
         }
     }
 
-    pub(super) fn request<T: JsonSchema>(&mut self) -> Value {
-        tidy(self.requests.subschema_for::<T>().to_value(), "Request")
+    pub(super) fn request(&mut self, Schema(generate): &Schema) -> Value {
+        tidy(generate(&mut self.requests).to_value(), "Request")
     }
 
-    pub(super) fn response<T: JsonSchema>(&mut self) -> Value {
-        tidy(self.responses.subschema_for::<T>().to_value(), "")
+    pub(super) fn response(&mut self, Schema(generate): &Schema) -> Value {
+        tidy(generate(&mut self.responses).to_value(), "")
     }
 
     pub(super) fn finish(mut self) -> Map<String, Value> {

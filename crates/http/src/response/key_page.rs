@@ -32,7 +32,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{App, error::Error, routes::IterateForm};
+use crate::{App, error::Error};
 
 /// A piece is sent once it holds this many bytes.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -40,6 +40,19 @@ const PIECE_BYTES: usize = 64 * 1024;
 const THREAD_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The capacity of the channel between the scan thread and the connection.
 const PIECES_WAITING_MAX: usize = 2;
+
+/// The variants of iterate, which differ in their parameters and the shape of the response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IterateForm {
+    /// Returns a bare array of keys, or a page of entries with `entries=true`. A tenant that lists only keys must give
+    /// a prefix.
+    Plain,
+    /// The Cache's legacy route. Returns a bare array. The prefix is optional, a trailing `*` is dropped, and any limit
+    /// is allowed.
+    LegacyArray,
+    /// The Value Store's legacy route. Like `LegacyArray`, but wraps the array in `{"data":…}`.
+    LegacyData,
+}
 
 /// The parameters of one scan.
 pub(crate) struct Request {

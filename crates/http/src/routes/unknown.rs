@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 use api::path::{BASE, CACHE, LIVEZ, READYZ, VS};
 
-use crate::routes::{Listener, routes};
+use super::{Listener, rows};
 
 const NO_ROUTE: &str = "There is no such route";
 /// Only this many characters of a path are compared with the routes. Every route is shorter.
@@ -18,8 +18,8 @@ const HEALTH_PATHS: [&str; 6] = ["/health", "/healthz", "/healthcheck", "/ready"
 /// The listeners of every path, without the base path.
 static LISTENERS: LazyLock<BTreeMap<String, Vec<Listener>>> = LazyLock::new(|| {
     let mut listeners = BTreeMap::<_, Vec<_>>::new();
-    for route in routes() {
-        listeners.entry(without_base(&route.path)).or_default().push(route.listener);
+    for row in rows() {
+        listeners.entry(without_base(&row.path)).or_default().push(row.listener);
     }
     listeners
 });

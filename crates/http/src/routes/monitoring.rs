@@ -1,0 +1,53 @@
+//! The routes of health checks, metrics, statistics and the OpenAPI description.
+
+use api::{
+    path, response,
+    stats::{MINUTES_MAX, OwnStats, Stats, TENANTS_MAX},
+};
+use axum::http::Method;
+
+use crate::{
+    declaration::{Permission::*, Values::*, *},
+    handlers::{monitoring, stats},
+};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(Method::GET, path::LIVEZ, Open, Handler::open(|_| Box::pin(monitoring::live())))
+            .on_both_listeners()
+            .probe()
+            .doc(to("Check that the process runs").gives_content(Content::Text("text/plain"))),
+        Route::new(Method::GET, path::READYZ, Open, Handler::open(|app| Box::pin(monitoring::ready(app))))
+            .on_both_listeners()
+            .probe()
+            .doc(
+                to("Check that the node serves")
+                    .gives_content(Content::Text("text/plain"))
+                    .fails_without_body(503, "The node does not serve"),
+            ),
+        Route::new(Method::GET, path::METRICS, Open, Handler::open(|app| Box::pin(monitoring::metrics(app))))
+            .probe()
+            .doc(to("Get the metrics for Prometheus").gives_content(Content::Text("application/openmetrics-text"))),
+        Route::new(Method::GET, path::OPENAPI, Open, Handler::open(|_| Box::pin(monitoring::openapi())))
+            .on_both_listeners()
+            .doc(to("Get this description").gives_content(Content::AnyJson)),
+        Route::new(Method::GET, path::STATS, Tenant, handler(|call| Box::pin(stats::own(call))))
+            .query(&[MINUTES])
+            .doc(to("Get the caller's statistics").gives::<OwnStats>()),
+        Route::new(Method::GET, path::ADMIN_STATS, Observer, handler(|call| Box::pin(stats::admin(call))))
+            .query(&[MINUTES, LIMIT, KEY_UUID])
+            .doc(to("Get the tenants' statistics").gives::<Stats>()),
+        Route::new(Method::GET, path::ADMIN_OPS, Observer, Handler::Immediate(|call| Ok(monitoring::admin_ops(call))))
+            .doc(to("Get the node's operations per second").gives::<response::Ops>()),
+    ]
+}
+
+const MINUTES: Parameter =
+    parameter("minutes", UpTo(MINUTES_MAX as u64), "How many minutes to cover. The default is 60");
+const LIMIT: Parameter = parameter("limit", UpTo(TENANTS_MAX as u64), "The most tenants to return. The default is 100")
+    .with_id("stats_limit");
+const KEY_UUID: Parameter = parameter(
+    "key_uuid",
+    Pattern("^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(,[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}){0,99}$"),
+    "Up to 100 ids of API keys, separated by commas. They are returned with each minute",
+);
