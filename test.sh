@@ -41,7 +41,7 @@ lint() {
         # The other programs in Python are older than these checks.
         typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/replicated.py bench/resp.py bench/backup.py bench/large.py)
         typed+=(bench/members.py bench/moving.py bench/readers.py bench/watch.py)
-        typed+=(crates/server/tests/redis/differential/*.py crates/server/tests/commands/compat/{record*,peer_tap}.py)
+        typed+=(crates/commands/tests/differential/*.py crates/server/tests/commands/compat/{record*,peer_tap}.py)
         "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
         "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"
         (cd $clients && "$tools/mypy" --cache-dir /dev/null .)

@@ -9,17 +9,15 @@ use mlua::{Lua, Value};
 use resp::reply::Version;
 
 use super::{
-    CallError, Commands, Error, api, convert,
+    CallError, Commands, Error, api,
     host::{Arguments, Failure, Packed, Result, table},
     limits::Limits,
     numbers,
+    reply::Reply,
 };
 
 /// The number of significant digits that distinguishes any two doubles.
 const DIGITS: usize = 17;
-
-/// A reply up to this size, in bytes, is converted without the allocator's limit: see [`Limits::unlimited`].
-const SMALL_REPLY_BYTES: usize = 4_096;
 
 type Function = fn(&Calls<'_>, &Arguments<'_>) -> Result<Value>;
 
@@ -32,11 +30,13 @@ pub(super) struct Calls<'a> {
     commands: RefCell<&'a mut dyn Commands>,
     /// The protocol version in which the script receives replies, as set by `redis.setresp`.
     version: Cell<Version>,
+    /// The reply to the last command.
+    reply: RefCell<Reply>,
 }
 
 impl<'a> Calls<'a> {
     pub(super) fn new(commands: &'a mut dyn Commands) -> Self {
-        Self { commands: RefCell::new(commands), version: Cell::new(Version::Resp2) }
+        Self { commands: RefCell::new(commands), version: Cell::new(Version::Resp2), reply: RefCell::default() }
     }
 
     pub(super) fn version(&self) -> Version {
@@ -53,22 +53,19 @@ impl<'a> Calls<'a> {
         }
     }
 
-    fn execute(&self, words: &[&[u8]], limits: &Limits) -> std::result::Result<Vec<u8>, CallError> {
-        let mut commands = self.commands.borrow_mut();
-        let reply = commands.call(words, self.version.get());
+    fn execute(&self, args: &[&[u8]], limits: &Limits) -> std::result::Result<(), CallError> {
+        let (mut commands, mut reply) = (self.commands.borrow_mut(), self.reply.borrow_mut());
+        reply.reset(self.version.get());
+        let done = commands.call(args, &mut *reply);
         limits.extend(commands.extra_time());
-        reply
+        done
     }
 }
 
 /// `redis.call`
 fn call(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<Value> {
-    args.limits.outside_lua(|| match with_words(args, |words| calls.execute(words, args.limits))? {
-        Ok(reply) => {
-            let convert = || convert::to_lua(args.lua, &mut &reply[..]);
-            let is_small = reply.len() <= SMALL_REPLY_BYTES;
-            Ok(if is_small && reply[0] != b':' { args.limits.unlimited(args.lua, convert) } else { convert() }?)
-        }
+    args.limits.outside_lua(|| match with_command(args, |command| calls.execute(command, args.limits))? {
+        Ok(()) => Ok(calls.reply.borrow().to_lua(args.lua, args.limits)?),
         Err(CallError::Reply(text)) => Err(Failure::Redis(text.into())),
         Err(CallError::Abort) => Err(args.limits.halt(Error::Aborted).into()),
     })
@@ -84,7 +81,7 @@ fn protected_call(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<Value> {
 
 /// `redis.acl_check_cmd`: whether the API key's rights cover the keys that a command names.
 fn check_rights(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<Value> {
-    let is_allowed = with_words(args, |words| calls.commands.borrow().is_permitted(words))?;
+    let is_allowed = with_command(args, |command| calls.commands.borrow().is_permitted(command))?;
     is_allowed.map(Value::Boolean).ok_or_else(|| Failure::redis("Invalid command passed to redis.acl_check_cmd()"))
 }
 
@@ -103,7 +100,7 @@ fn set_version(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<Value> {
 
 /// Copies the arguments out of Lua and passes them to `work` as a command. The total size is limited, because a script
 /// can pass one long string thousands of times.
-fn with_words<T>(args: &Arguments<'_>, work: impl FnOnce(&[&[u8]]) -> T) -> Result<T> {
+fn with_command<T>(args: &Arguments<'_>, work: impl FnOnce(&[&[u8]]) -> T) -> Result<T> {
     if args.count == 0 {
         return Err(Failure::redis("Please specify at least one argument for this redis lib call"));
     }
@@ -125,6 +122,6 @@ fn with_words<T>(args: &Arguments<'_>, work: impl FnOnce(&[&[u8]]) -> T) -> Resu
         Ok(())
     })?;
     let mut start = 0;
-    let words: Vec<&[u8]> = ends.iter().map(|end| &bytes[std::mem::replace(&mut start, *end)..*end]).collect();
-    Ok(work(&words))
+    let command: Vec<&[u8]> = ends.iter().map(|end| &bytes[std::mem::replace(&mut start, *end)..*end]).collect();
+    Ok(work(&command))
 }

@@ -1,76 +1,15 @@
-//! Converts Redis replies to Lua values, and Lua values to Redis replies.
+//! Converts the result of a script to a Redis reply.
 
-use mlua::{Error, Lua, Result, Table, Value};
+use mlua::{Result, Table, Value};
 use resp::reply::{Version, Writer};
 
-use super::{
-    Digest,
-    host::{c_string, table},
-    limits::Limits,
-    location::SCRIPT_CHUNK,
-    numbers,
-};
+use super::{Digest, host::c_string, limits::Limits, location::SCRIPT_CHUNK, numbers};
 
 /// The maximum nesting depth of a reply. Client libraries reject replies that are nested much deeper.
 const DEPTH_MAX: usize = 30;
 
-/// Converts a command's encoded reply to a Lua value, and advances `reply` past it.
-pub(super) fn to_lua(lua: &Lua, reply: &mut &[u8]) -> Result<Value> {
-    let (&kind, rest) = reply.split_first().ok_or_else(unreadable)?;
-    let end = rest.windows(2).position(|end| end == b"\r\n").ok_or_else(unreadable)?;
-    let (line, rest) = (&rest[..end], &rest[end + 2..]);
-    *reply = rest;
-    let count = || std::str::from_utf8(line).ok().and_then(|line| line.parse::<i64>().ok()).ok_or_else(unreadable);
-    match kind {
-        b'+' => table(lua, "ok", lua.create_string(line)?),
-        b'-' => table(lua, "err", lua.create_string(line)?),
-        b':' => Ok(Value::Number(count()? as f64)),
-        b'_' => Ok(Value::Nil),
-        b',' => {
-            let number = std::str::from_utf8(line).ok().and_then(|line| line.parse::<f64>().ok());
-            table(lua, "double", number.ok_or_else(unreadable)?)
-        }
-        b'$' | b'=' => {
-            let Ok(length) = usize::try_from(count()?) else { return Ok(Value::Boolean(false)) };
-            let text = rest.get(..length).ok_or_else(unreadable)?;
-            *reply = &rest[length + 2..];
-            match text.split_at_checked(VERBATIM.len()) {
-                Some((VERBATIM, text)) if kind == b'=' => {
-                    let parts = lua.create_table()?;
-                    parts.raw_set("format", "txt")?;
-                    parts.raw_set("string", lua.create_string(text)?)?;
-                    table(lua, "verbatim_string", parts)
-                }
-                _ => lua.create_string(text).map(Value::String),
-            }
-        }
-        b'*' => {
-            let Ok(length) = usize::try_from(count()?) else { return Ok(Value::Boolean(false)) };
-            let items = lua.create_table()?;
-            for index in 1..=length {
-                items.raw_set(index, to_lua(lua, reply)?)?;
-            }
-            Ok(Value::Table(items))
-        }
-        b'%' | b'~' => {
-            let items = lua.create_table()?;
-            for _ in 0..count()? {
-                let item = to_lua(lua, reply)?;
-                let value = if kind == b'%' { to_lua(lua, reply)? } else { Value::Boolean(true) };
-                items.raw_set(item, value)?;
-            }
-            table(lua, if kind == b'%' { "map" } else { "set" }, items)
-        }
-        _ => Err(unreadable()),
-    }
-}
-
 /// The format prefix of a RESP3 verbatim string that holds plain text.
 const VERBATIM: &[u8] = b"txt:";
-
-fn unreadable() -> Error {
-    Error::runtime("a reply that scripts cannot read")
-}
 
 /// Encodes a script's return value as a Redis reply.
 pub(super) struct Replier<'a> {

@@ -84,9 +84,9 @@ impl Interpreters {
     fn with<T>(&self, tenant: u128, bounds: Bounds, work: impl FnOnce(&mut Interpreter) -> Result<T>) -> Outcome<T> {
         let mut interpreter = match self.take(tenant) {
             Some(interpreter) => interpreter,
-            None => Interpreter::new(Limits::new(bounds.deadline, bounds.value_bytes_max)).map_err(refusal)?,
+            None => Interpreter::new(Limits::new(bounds)).map_err(refusal)?,
         };
-        interpreter.limits.renew(bounds.deadline);
+        interpreter.limits.renew(bounds);
         let result = work(&mut interpreter);
         if let Some(stop) = interpreter.limits.take_stop() {
             return Err(stop);

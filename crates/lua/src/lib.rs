@@ -6,10 +6,9 @@
 //! 3. A script reaches data only through [`Commands`], which the caller implements.
 //! 4. The script's result, or its error, becomes a reply in the Redis protocol.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use resp::reply::Version;
-use tokio::time::Instant;
+use resp::reply::{Sink, Version};
 
 pub use self::{digest::Digest, interpreter::Interpreters};
 
@@ -27,20 +26,21 @@ mod msgpack;
 mod numbers;
 mod patterns;
 mod random;
+mod reply;
 mod strings;
 mod structs;
 
 /// Executes the commands that a script calls.
 pub trait Commands {
-    /// Executes a command and returns its reply, encoded in this version of the protocol.
+    /// Executes a command, and writes its reply into the sink.
     ///
     /// # Errors
     /// When the command fails.
-    fn call(&mut self, words: &[&[u8]], version: Version) -> Result<Vec<u8>, CallError>;
+    fn call(&mut self, args: &[&[u8]], reply: &mut dyn Sink) -> Result<(), CallError>;
 
     /// Whether the caller's rights cover the command. `None` if the command is unknown or has the wrong number of
     /// arguments.
-    fn is_permitted(&self, words: &[&[u8]]) -> Option<bool>;
+    fn is_permitted(&self, args: &[&[u8]]) -> Option<bool>;
 
     /// The extra running time that the script is granted for the commands that it has called so far, such as bulk
     /// deletes.
@@ -73,11 +73,16 @@ pub struct Script<'a> {
     pub reply_bytes_max: usize,
 }
 
+/// Reads the monotonic time. The simulator passes its own clock.
+pub type Clock = fn() -> Instant;
+
 /// The bounds of one script execution.
 #[derive(Clone, Copy)]
 pub struct Bounds {
     /// The script is stopped at this time at the latest, plus the time that `Commands::extra_time` grants.
     pub deadline: Instant,
+    /// The clock of the deadline.
+    pub clock: Clock,
     /// The size of the largest value in the store. A script's memory limit grows with it.
     pub value_bytes_max: usize,
 }

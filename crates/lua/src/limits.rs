@@ -6,13 +6,12 @@
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use mlua::Lua;
-use tokio::time::Instant;
 
-use crate::Error;
+use crate::{Bounds, Clock, Error};
 
 /// The time that one run of a script may spend in Lua.
 const TIME_MAX: Duration = Duration::from_millis(250);
@@ -36,6 +35,7 @@ pub(super) struct Limits {
 }
 
 struct Budget {
+    clock: Clock,
     /// When the script is stopped. Work outside Lua postpones it, up to `deadline`.
     until: Instant,
     deadline: Instant,
@@ -48,15 +48,15 @@ struct Budget {
 }
 
 impl Limits {
-    /// The limits of a run that begins now, and ends by `deadline`.
-    pub(super) fn new(deadline: Instant, value_bytes_max: usize) -> Self {
-        let memory_bytes_max = MEMORY_BYTES_MIN + MEMORY_VALUES * value_bytes_max;
-        Self { memory_bytes_max, budget: Mutex::new(Budget::new(deadline)) }
+    /// The limits of a run that begins now.
+    pub(super) fn new(bounds: Bounds) -> Self {
+        let memory_bytes_max = MEMORY_BYTES_MIN + MEMORY_VALUES * bounds.value_bytes_max;
+        Self { memory_bytes_max, budget: Mutex::new(Budget::new(bounds)) }
     }
 
     /// Resets the limits for the interpreter's next run.
-    pub(super) fn renew(&self, deadline: Instant) {
-        *self.budget() = Budget::new(deadline);
+    pub(super) fn renew(&self, bounds: Bounds) {
+        *self.budget() = Budget::new(bounds);
     }
 
     /// Lets the run exceed its time limit and its deadline by `extra`. This replaces an earlier extension.
@@ -115,13 +115,13 @@ impl Limits {
     pub(super) fn outside_lua<T>(&self, work: impl FnOnce() -> T) -> T {
         let left = {
             let mut budget = self.budget();
-            let left = budget.until.saturating_duration_since(Instant::now());
+            let left = budget.until.saturating_duration_since((budget.clock)());
             budget.until = budget.deadline;
             left
         };
         let result = work();
         let mut budget = self.budget();
-        budget.until = budget.deadline.min(Instant::now() + left);
+        budget.until = budget.deadline.min((budget.clock)() + left);
         result
     }
 
@@ -138,9 +138,10 @@ impl Limits {
 }
 
 impl Budget {
-    fn new(deadline: Instant) -> Self {
-        let until = deadline.min(Instant::now() + TIME_MAX);
+    fn new(Bounds { deadline, clock, .. }: Bounds) -> Self {
+        let until = deadline.min(clock() + TIME_MAX);
         Self {
+            clock,
             until,
             deadline,
             extra: Duration::ZERO,
@@ -152,7 +153,7 @@ impl Budget {
     }
 
     fn check(&mut self) -> mlua::Result<()> {
-        if !self.has_stopped && self.instructions <= INSTRUCTIONS_MAX && Instant::now() < self.until + self.extra {
+        if !self.has_stopped && self.instructions <= INSTRUCTIONS_MAX && (self.clock)() < self.until + self.extra {
             return Ok(());
         }
         Err(self.halt(Error::TooLong))

@@ -13,17 +13,18 @@ mod other_protocol;
 
 use std::{io, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
+use commands::{Command, Op, connection::Local};
+use executor::{Error, PAUSE};
 use futures_util::FutureExt;
 use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Stream, Times, close, told_to_stop};
 use resp::request::{Bounds, Next, Parser};
 use service::admission::in_flight::Reservation;
 use tokio::{
-    io::AsyncReadExt,
     sync::watch,
     time::{Instant, sleep, timeout},
 };
 
-use super::{Redis, commands::Command, errors::Error, pipeline::Pipeline, session::Session, time_budget::PIPELINE_GAP};
+use super::{Redis, link::Link, pipeline::Pipeline, session::Session, time_budget::PIPELINE_GAP};
 
 /// The initial and the maximum size of one read, in bytes. A large command with a reservation is read in larger pieces.
 const READ_BYTES_MIN: usize = 1_024;
@@ -32,8 +33,6 @@ const READ_BYTES_MAX: usize = 64 * 1024;
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// The read timeout of an idle, authenticated connection. Nothing happens when it expires.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(3_600);
-/// The pause between a large command's attempts to reserve memory.
-const PAUSE: Duration = Duration::from_millis(5);
 /// The bytes allowed for a command's name, options and framing, in addition to its keys and values.
 const SYNTAX_BYTES_MAX: usize = 64 * 1024;
 /// The most bytes and arguments of a delete or a script call. They suffice for all keys of the largest reply to `KEYS`.
@@ -52,13 +51,10 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
         input: Vec::new(),
         read_bytes: READ_BYTES_MIN,
         reserved: None,
-        pipeline: Pipeline::new(redis, stream, times.write_stall_max, session),
+        pipeline: Pipeline::new(redis, Link::Socket { stream, write_stall_max: times.write_stall_max }, session),
     };
-    let refusal = if is_surplus {
-        Some(Error::invalid("max number of clients reached".to_owned()))
-    } else {
-        client.pipeline.check_address().err()
-    };
+    let refusal =
+        if is_surplus { Some(invalid("max number of clients reached")) } else { client.pipeline.check_address().err() };
     redis.service.metrics.redis_connections().inc();
     let ended = match refusal {
         Some(refusal) => {
@@ -73,10 +69,19 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
     let duration_ms = u64::try_from(session.began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let reason = ended.as_ref().err().map(tracing::field::display);
     tracing::info!(commands, errors, duration_ms, caller, reason, "redis connection ended");
-    if ended.is_ok() {
+    if let (Ok(()), Link::Socket { stream, .. }) = (ended, client.pipeline.link) {
         // Errors while closing do not matter.
-        drop(timeout(LINGER_TIME_MAX, close(client.pipeline.stream)).await);
+        drop(timeout(LINGER_TIME_MAX, close(stream)).await);
     }
+}
+
+fn invalid(text: impl ToString) -> Error {
+    commands::Error::invalid(text.to_string()).into()
+}
+
+/// Whether a command gets the larger bound on its size, which fits the keys of a bulk delete.
+fn takes_many_keys(args: &[&[u8]]) -> bool {
+    Command::parse(args).is_ok_and(|it| matches!(it.op, Op::Delete(_) | Op::Eval(_) | Op::Local(Local::LoadScript(_))))
 }
 
 /// The state of one connection.
@@ -110,7 +115,7 @@ impl Serving<'_> {
             if self.pipeline.commands == 0 && other_protocol::is_tls(&self.input) {
                 // A TLS client cannot display the reply, but its library then reports that the port has no TLS.
                 const MISTAKE: &str = "the client began a TLS handshake, but this port has no TLS";
-                self.pipeline.refuse(&Error::invalid(MISTAKE.to_owned()));
+                self.pipeline.refuse(&invalid(MISTAKE));
                 self.pipeline.send().await?;
                 return Err(io::Error::other(MISTAKE));
             }
@@ -127,6 +132,7 @@ impl Serving<'_> {
             if has_read_ahead {
                 self.input.extend(std::mem::take(&mut self.pipeline.early_input));
             } else {
+                self.pipeline.early_reserved = None;
                 has_read_ahead = self.pipeline.budget.skips_rest() && Box::pin(self.read_ahead()).await?;
             }
             self.pipeline.send().await?;
@@ -149,7 +155,7 @@ impl Serving<'_> {
             return Ok(false);
         }
         self.input.reserve(self.read_bytes);
-        let count = timeout(PIPELINE_GAP, self.pipeline.stream.read_buf(&mut self.input)).await.unwrap_or(Ok(0))?;
+        let count = timeout(PIPELINE_GAP, self.pipeline.link.read(&mut self.input)).await.unwrap_or(Ok(0))?;
         self.pipeline.session.meter.pending.input_bytes += count as u64;
         if count == 0 {
             self.pipeline.budget.end_pipeline();
@@ -173,9 +179,7 @@ impl Serving<'_> {
                         self.pipeline.out.extend_from_slice(other_protocol::HTTP_RESPONSE);
                         self.pipeline.errors += 1;
                         self.pipeline.is_over = true;
-                    } else if received_bytes - received.len() <= command_bytes_max
-                        || Command::find(&args).is_ok_and(Command::takes_many_keys)
-                    {
+                    } else if received_bytes - received.len() <= command_bytes_max || takes_many_keys(&args) {
                         self.pipeline.execute(&args).await;
                     } else {
                         self.pipeline.refuse_too_large(command_bytes_max).await;
@@ -185,7 +189,7 @@ impl Serving<'_> {
                 Ok(Next::Incomplete { missing_bytes }) => break missing_bytes,
                 Err(error) => {
                     self.pipeline.settle().await;
-                    self.pipeline.refuse(&Error::invalid(error.to_string()));
+                    self.pipeline.refuse(&invalid(error));
                     self.pipeline.is_over = true;
                 }
             }
@@ -225,10 +229,10 @@ impl Serving<'_> {
         let count = loop {
             let read = tokio::select! {
                 biased;
-                read = timeout(wait_max, self.pipeline.stream.read_buf(&mut self.input)) => read,
+                read = timeout(wait_max, self.pipeline.link.read(&mut self.input)) => read,
                 () = told_to_stop(&mut self.shutdown), if !is_stopping => {
                     // A command that is already on its way still gets its reply.
-                    timeout(FAREWELL_TIME_MAX, self.pipeline.stream.read_buf(&mut self.input)).await
+                    timeout(FAREWELL_TIME_MAX, self.pipeline.link.read(&mut self.input)).await
                 }
             };
             if let Ok(count) = read {

@@ -1,13 +1,12 @@
 //! The contents of `Ask::Execute` and `Told::Executed` keep the bytes that the nodes of earlier releases exchanged.
 
+use executor::Response;
 use insidb_testkit::recorded;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{
-    Redis,
-    executor::{PeerMessage, Response},
-    pubsub::Question,
-};
+use crate::{Redis, pubsub::Question};
+
+type PeerMessage = executor::PeerMessage<Question>;
 
 #[test]
 fn recorded_requests_to_the_executor_keep_their_bytes() {

@@ -1,87 +1,66 @@
-//! The Redis protocol front end: serves the keys of both stores through Redis commands.
+//! The Redis protocol front end: connections, pipelines, `MULTI` and subscriptions. What a command does is in the crate
+//! [`commands`], and how it reaches the log in the crate [`executor`].
 //!
 //! 1. `connection` reads the commands that a client has pipelined, and sends their replies.
-//! 2. `pipeline` executes the commands in order. It checks the caller, takes a rate-limit token, and sets each
-//!    command's deadline.
-//! 3. `commands` holds the command table: each command's name, arguments and handler function.
-//! 4. A handler reads one consistent view, and its writes are buffered in a `transaction`. A single command, the
-//!    commands of an `EXEC`, and a script all run this way.
-//! 5. Reads run on the node that received them, and single writes go straight into the log. The `executor` runs all
-//!    other commands on the store's leader, and commits the transactions of many connections together.
+//! 2. `pipeline` executes the commands in order. It checks the caller, takes a rate-limit token, sets each command's
+//!    deadline, and sends it on its route.
+//! 3. `pubsub` serves subscribers.
 //!
-//! `collection` has the operations on hashes, sets, sorted sets and lists, and `lines` the order of blocked clients.
-//! `oneshot` executes commands that arrive over HTTP. `pubsub` serves subscribers. `session` holds the state of one connection. `errors` defines the error replies.
+//! `oneshot` passes the commands that arrive over HTTP through a pipeline too. `session` holds the state of one connection.
+
+// Proving that the futures are `Send` descends through the service into the types of Raft.
+#![recursion_limit = "256"]
 
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
 };
 
+use commands::Figures;
+use executor::{Executor, PeerMessage, encode};
+use futures_util::future::BoxFuture;
 use host::listen::{Connection, Protocol, Stream, Threads};
-use service::{
-    Service,
-    admission::in_flight::{Reservation, ScopeInFlight},
-};
+use service::Service;
+use state::ids::ScopeId;
 
-mod collection;
-mod commands;
 mod connection;
-mod cursors;
-mod database;
-mod decimal;
-mod errors;
-mod executor;
 #[cfg(test)]
 mod format_tests;
-mod glob;
-mod integer;
-mod lines;
-mod load;
+mod link;
 mod oneshot;
 mod pipeline;
 mod pubsub;
 mod session;
 mod statistics;
-mod store;
 mod time_budget;
-mod transaction;
-mod views;
-mod words;
-
-/// Replies up to this size, in bytes, need no reservation. They count as part of the connection's fixed overhead.
-const SMALL_REPLY_BYTES: usize = 64 * 1024;
 
 /// The state that all Redis connections of a node share.
 pub struct Redis {
     service: Arc<Service>,
-    /// The threads that execute the commands of other nodes' clients.
-    threads: Threads,
-    queues: executor::Queues,
-    hubs: pubsub::Hubs,
-    cursors: cursors::Cursors,
-    scripts: commands::script::Scripts,
-    permits: load::Permits,
-    lines: lines::Lines,
-    statistics: statistics::Statistics,
+    executor: Arc<Executor>,
+    clients: Arc<Clients>,
+    has_strict_select: bool,
+    /// When the log may warn of a refused `SELECT` again, in seconds of the node's uptime.
+    select_warning_due_s: AtomicU64,
     connections: AtomicU64,
+}
+
+/// The subscriptions and the traffic of this node's clients.
+struct Clients {
+    service: Arc<Service>,
+    hubs: pubsub::Hubs,
+    statistics: statistics::Statistics,
 }
 
 impl Redis {
     /// Creates the Redis front end for the node's stores. Until it is dropped, it also executes the commands that
-    /// followers forward to this node, on `threads`.
-    pub fn new(service: Arc<Service>, threads: Threads) -> Arc<Self> {
-        let redis = Arc::new(Self {
-            scripts: commands::script::Scripts::new(service.env.random_u64()),
-            service,
-            threads,
-            queues: executor::Queues::default(),
-            hubs: pubsub::Hubs::default(),
-            cursors: cursors::Cursors::default(),
-            permits: load::Permits::default(),
-            lines: lines::Lines::default(),
-            statistics: statistics::Statistics::default(),
-            connections: AtomicU64::new(0),
-        });
+    /// followers forward to this node, on `threads`. With `has_strict_select`, a connection whose `SELECT` was refused may
+    /// use no database.
+    pub fn new(service: Arc<Service>, threads: Threads, has_strict_select: bool) -> Arc<Self> {
+        let (hubs, statistics, select_warning_due_s, connections) = Default::default();
+        let clients = Arc::new(Clients { service: service.clone(), hubs, statistics });
+        let executor = Executor::new(service.clone(), clients.clone(), threads);
+        let redis = Arc::new(Self { service, executor, clients, has_strict_select, select_warning_due_s, connections });
         redis.service.peer_service().execute_with(Arc::<Self>::downgrade(&redis));
         redis.service.execute_with(Arc::<Self>::downgrade(&redis));
         redis
@@ -96,19 +75,29 @@ impl Redis {
     fn next_id(&self) -> u64 {
         self.connections.fetch_add(1, Ordering::Relaxed) + 1
     }
+}
 
-    /// Counts a large reply as in flight, until the reservation is dropped.
-    fn reserve_reply(
-        &self,
-        scope: Option<&Arc<ScopeInFlight>>,
-        bytes: usize,
-    ) -> Result<Option<Reservation>, errors::Error> {
-        if bytes <= SMALL_REPLY_BYTES {
-            return Ok(None);
-        }
-        let mut reserved = Reservation::new(&self.service.in_flight.answer_bytes, scope.cloned());
-        reserved.add(bytes)?;
-        Ok(Some(reserved))
+impl executor::Clients for Clients {
+    fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize {
+        self.hubs.receivers(scope, channel)
+    }
+
+    fn figures(&self, scope: ScopeId, counts_expiring: bool) -> Result<Figures, service::Error> {
+        self.statistics.figures(&self.service, scope, counts_expiring)
+    }
+}
+
+impl node::peer_service::Executor for Redis {
+    fn execute(self: Arc<Self>, bytes: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>> {
+        Box::pin(async move {
+            let (message, trailer) = postcard::take_from_bytes::<PeerMessage<pubsub::Question>>(&bytes).ok()?;
+            let sent_unix_ms = postcard::from_bytes(trailer).ok();
+            drop(bytes);
+            Some(match message {
+                PeerMessage::Execute(message) => encode(&self.executor.receive(message, sent_unix_ms).await),
+                PeerMessage::Census(question) => encode(&question.answer(&self).await),
+            })
+        })
     }
 }
 

@@ -1,76 +1,75 @@
 //! Executes commands that arrive without a connection, as they do over HTTP.
 //!
-//! They take the same path as a client's, through a pipeline whose stream is in memory. So rights, rates, bounds and
-//! statistics are the same.
+//! They pass through a pipeline like a client's, so rights, rates, bounds and statistics are the same. Replies reach this
+//! node encoded, because the executor may run on another. They are decoded here, and errors keep their type.
 
-use std::{net::Ipv4Addr, sync::Arc, time::Duration};
+use std::{net::Ipv4Addr, sync::Arc};
 
+use commands::{Args, Command, Op, connection::Local};
+use executor::Error;
 use futures_util::future::BoxFuture;
-use service::{CommandExecutor, Commands};
-use tokio::{
-    io::{AsyncReadExt, duplex},
-    time::Instant,
-};
+use node::rate_limit::Limited;
+use resp::answer::{Answer, Parser};
+use service::{CommandExecutor, Commands, Replies, Reply, stats::Refusal};
+use tokio::time::Instant;
 
-use crate::{
-    Redis,
-    commands::{Args, Command, Handler},
-    errors::Error,
-    pipeline::Pipeline,
-    session::Session,
-};
+use crate::{Redis, link::Link, pipeline::Pipeline, session::Session};
 
-/// The most bytes of all replies together.
-const REPLIES_BYTES_MAX: u64 = 64 << 20;
-const BUFFER_BYTES: usize = 64 * 1024;
-/// The reader of the stream runs in the same task, so a write never stalls for long.
-const WRITE_STALL_MAX: Duration = Duration::from_secs(60);
+const CUT_OFF: &str = "ERR the replies are over 64 MiB, and this command may have been executed: send fewer at once";
+const TOO_DEEP: &str = "ERR the command was executed, but its reply is nested too deeply for HTTP";
+
+/// A command, or why it could not be read.
+type Given<'a> = Result<Vec<&'a [u8]>, &'a str>;
 
 impl CommandExecutor for Redis {
-    fn execute_once(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Vec<u8>> {
+    fn execute_once(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Replies> {
         Box::pin(async move { self.collect_replies(commands).await })
     }
 }
 
 impl Redis {
-    async fn collect_replies(self: &Arc<Self>, commands: Commands) -> Vec<u8> {
+    async fn collect_replies(self: &Arc<Self>, commands: Commands) -> Replies {
         let Commands { caller, client, database, commands, is_atomic } = commands;
+        let per_second = caller.caller.entity.limits.rate_per_second_data_limit;
         let mut session = Session::new(self.next_id(), (Ipv4Addr::UNSPECIFIED, 0).into());
-        session.meter.attach_request(&self.statistics, &caller);
+        session.meter.attach_request(&self.clients.statistics, &caller);
         session.meter.received_at = Some(Instant::now());
-        session.meter.pending.input_bytes = commands.iter().flatten().map(|arg| arg.len() as u64).sum();
+        session.meter.pending.input_bytes = commands.iter().flatten().flatten().map(|arg| arg.len() as u64).sum();
         (session.caller, session.database) = (Some(caller), database);
-        let (writer, reader) = duplex(BUFFER_BYTES);
-        let mut pipeline = Pipeline::new(self, Box::new(writer), WRITE_STALL_MAX, session);
+        let mut pipeline = Pipeline::new(self, Link::Collected(Vec::new()), session);
         pipeline.client = client;
-        let execute = async move {
-            let commands: Vec<Vec<&[u8]>> =
-                commands.iter().map(|args| args.iter().map(Vec::as_slice).collect()).collect();
-            if is_atomic {
-                pipeline.execute_atomic(&commands).await
-            } else {
-                pipeline.execute_each(&commands).await
-            }
-            pipeline.settle().await;
-            // Sending fails only if the replies are cut off.
-            drop(pipeline.send().await);
+        let given = commands.iter().map(|command| match command {
+            Ok(args) => Ok(args.iter().map(Vec::as_slice).collect()),
+            Err(mistake) => Err(mistake.as_str()),
+        });
+        let given: Vec<Given<'_>> = given.collect();
+        if is_atomic {
+            pipeline.execute_atomic(&given).await
+        } else {
+            pipeline.execute_each(&given).await
+        }
+        pipeline.settle().await;
+        // Sending fails only if the replies are cut off.
+        drop(pipeline.send().await);
+        let refusal = match pipeline.last_refusal {
+            _ if pipeline.has_unknown_outcome => Some(service::Error::OutcomeUnknown),
+            Some(Refusal::RateLimited) => Some(service::Error::RateLimited(Limited { per_second, retry_after_s: 1 })),
+            Some(Refusal::Forbidden) => Some(service::Error::NotPermitted),
+            Some(_) | None => None,
         };
-        let collect = async move {
-            let mut replies = Vec::new();
-            drop(reader.take(REPLIES_BYTES_MAX).read_to_end(&mut replies).await);
-            replies
-        };
-        tokio::join!(execute, collect).1
+        let Link::Collected(encoded) = pipeline.link else { unreachable!("it was made above") };
+        Replies {
+            bytes: encoded.len(),
+            each: Box::new(decode(encoded, if is_atomic { 1 } else { given.len() })),
+            refusal,
+        }
     }
 }
 
 impl Pipeline<'_> {
-    async fn execute_each(&mut self, commands: &[Vec<&[u8]>]) {
-        for args in commands {
-            match check(args) {
-                Ok(()) => self.execute(args).await,
-                Err(error) => self.refuse(&error),
-            }
+    async fn execute_each(&mut self, commands: &[Given<'_>]) {
+        for command in commands {
+            self.execute_given(command).await;
             if self.has_replies_due() {
                 self.settle().await;
                 if self.send().await.is_err() {
@@ -80,40 +79,69 @@ impl Pipeline<'_> {
         }
     }
 
-    async fn execute_atomic(&mut self, commands: &[Vec<&[u8]>]) {
+    /// Leaves one reply: that of `EXEC`, or the first error that prevents it.
+    async fn execute_atomic(&mut self, commands: &[Given<'_>]) {
         self.execute(&[b"MULTI"]).await;
-        for (at, args) in commands.iter().enumerate() {
+        for (at, command) in commands.iter().enumerate() {
+            if self.errors > 0 {
+                return;
+            }
             self.out.clear();
             // `EXEC` takes the first command's token.
             let admitted = if at == 0 { Ok(()) } else { self.admit().await };
-            match admitted.and_then(|()| check(args)) {
-                Ok(()) => self.execute(args).await,
+            match admitted {
+                Ok(()) => self.execute_given(command).await,
                 Err(error) => self.refuse(&error),
             }
-            if self.out.starts_with(b"-") {
-                return;
-            }
         }
-        self.out.clear();
-        self.execute(&[b"EXEC"]).await;
+        if self.errors == 0 {
+            self.out.clear();
+            self.execute(&[b"EXEC"]).await;
+        }
+    }
+
+    async fn execute_given(&mut self, command: &Given<'_>) {
+        match command.as_deref().map_err(|mistake| commands::Error::invalid((*mistake).to_owned())).and_then(check) {
+            Ok(args) => self.execute(args).await,
+            Err(error) => self.refuse(&Error::from(error)),
+        }
     }
 }
 
 /// Refuses a command that needs a connection.
-fn check(args: Args<'_>) -> Result<(), Error> {
-    if args.is_empty() {
-        return Err(Error::text("a command must have a name"));
+fn check(args: Args<'_>) -> Result<Args<'_>, commands::Error> {
+    let Command { spec, op, .. } = Command::parse(args)?;
+    match op {
+        Op::Local(Local::LoadScript(_) | Local::ScriptsExist(_) | Local::FlushScripts | Local::Census(..)) => Ok(args),
+        Op::Local(_) | Op::Control(_) | Op::Select(_) | Op::Pop(_) => Err(commands::Error::invalid(format!(
+            "'{}' needs a connection, and is not available over HTTP: use the Redis port",
+            spec.name
+        ))),
+        _ => Ok(args),
     }
-    let Command { name, handler, .. } = Command::find(args)?;
-    let needs_connection = match handler {
-        Handler::Session(_) => !name.starts_with("script|"),
-        Handler::Connection(_) | Handler::Select(_) | Handler::Blocking(_) => true,
-        _ => false,
-    };
-    if needs_connection {
-        return Err(Error::invalid(format!(
-            "'{name}' needs a connection, and is not available over HTTP: use the Redis port"
-        )));
+}
+
+/// Decodes `count` replies, one at a time.
+fn decode(encoded: Vec<u8>, count: usize) -> impl Iterator<Item = Reply> {
+    let (mut parser, mut parsed) = (Parser::default(), 0);
+    (0..count).map(move |_| {
+        let mut rest = &encoded[parsed..];
+        let reply = match parser.next(&mut rest) {
+            Ok(Some(answer)) => typed(answer),
+            Ok(None) => Reply::Error(CUT_OFF.to_owned()),
+            Err(_) => Reply::Error(TOO_DEEP.to_owned()),
+        };
+        parsed = encoded.len() - rest.len();
+        reply
+    })
+}
+
+fn typed(answer: Answer<'_>) -> Reply {
+    match answer {
+        Answer::Error(text) => Reply::Error(String::from_utf8_lossy(text).into_owned()),
+        Answer::Null => Reply::Null,
+        Answer::Integer(number) => Reply::Integer(number),
+        Answer::Bytes(bytes) => Reply::Bytes(bytes.to_vec()),
+        Answer::Aggregate(answers) => Reply::Array(answers.into_iter().map(typed).collect()),
     }
-    Ok(())
 }

@@ -2,13 +2,13 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use commands::{Watched, channels::Kind, database_number};
 use resp::reply::Version;
-use serde::{Deserialize, Serialize};
 use service::admission::callers::KnownCaller;
-use state::{ids::Keyspace, kv::Key};
+use state::ids::Keyspace;
 use tokio::time::Instant;
 
-use super::{pubsub::Subscriptions, statistics::Meter, store::Seen};
+use super::{pubsub::Subscriptions, statistics::Meter};
 
 /// The state of one connection.
 pub(super) struct Session {
@@ -20,6 +20,8 @@ pub(super) struct Session {
     pub(super) version: Version,
     /// The selected database: 0 is the Value Store, and 1 is the Cache.
     pub(super) database: Keyspace,
+    /// Whether the last `SELECT` was refused. Some clients then go on as if it had succeeded.
+    pub(super) lacks_database: bool,
     pub(super) name: String,
     pub(super) library: Library,
     pub(super) watched: Vec<Watched>,
@@ -37,14 +39,6 @@ pub(super) struct Library {
     pub(super) version: String,
 }
 
-/// A key under `WATCH`. `EXEC` runs only if the key still matches `seen`.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Watched {
-    pub(super) database: Keyspace,
-    pub(super) key: Key,
-    pub(super) seen: Seen,
-}
-
 impl Session {
     pub(super) fn new(id: u64, peer: SocketAddr) -> Self {
         Self {
@@ -54,6 +48,7 @@ impl Session {
             caller: None,
             version: Version::default(),
             database: Keyspace::Values,
+            lacks_database: false,
             name: String::new(),
             library: Library::default(),
             watched: Vec::new(),
@@ -68,5 +63,32 @@ impl Session {
     pub(super) fn reset(&mut self) {
         let library = std::mem::take(&mut self.library);
         *self = Self { began: self.began, library, published: self.published, ..Self::new(self.id, self.peer) };
+    }
+
+    /// The number by which `HELLO` names the protocol.
+    pub(super) fn protocol(&self) -> i64 {
+        match self.version {
+            Version::Resp2 => 2,
+            Version::Resp3 => 3,
+        }
+    }
+
+    /// The line of `CLIENT INFO`.
+    pub(super) fn describe(&self) -> String {
+        let Self { id, peer, name, library, subscriptions, .. } = self;
+        let count = |kind| subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.names(kind).len());
+        format!(
+            "id={id} addr={peer} name={name} age={} idle=0 flags={} db={} sub={} psub={} multi=-1 watch={} \
+             cmd=client|info user=default lib-name={} lib-ver={} resp={}\n",
+            self.began.elapsed().as_secs(),
+            if subscriptions.is_some() { 'P' } else { 'N' },
+            database_number(self.database),
+            count(Kind::Channel),
+            count(Kind::Pattern),
+            self.watched.len(),
+            library.name,
+            library.version,
+            self.protocol(),
+        )
     }
 }

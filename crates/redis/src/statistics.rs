@@ -10,11 +10,13 @@ use std::{
     time::Duration,
 };
 
-use service::{AnyReader, admission::callers::KnownCaller, stats};
-use state::ids::{Keyspace, ScopeId};
+use commands::{Figures, Traffic, database_number};
+use service::{AnyReader, Error, Service, admission::callers::KnownCaller, stats};
+use state::{
+    ids::{Keyspace, ScopeId},
+    query::Usage,
+};
 use tokio::{task::block_in_place, time::Instant};
-
-use super::{database::database_number, errors::Error};
 
 /// Above this number of scopes, the totals of scopes without a connection are dropped.
 const SCOPES_KEPT: usize = 16_384;
@@ -29,48 +31,32 @@ const COUNT_REUSE_FACTOR: u32 = 20;
 /// The number of expiring keys that are counted between two checks of the time limit.
 const DEADLINES_PER_CHECK: u64 = 1_024;
 
-/// Counters of Redis traffic.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Traffic {
-    pub(super) commands: u64,
-    pub(super) errors: u64,
-    /// Key lookups by read-only commands that found the key.
-    pub(super) hits: u64,
-    /// Key lookups by read-only commands that did not find the key.
-    pub(super) misses: u64,
-    pub(super) input_bytes: u64,
-    pub(super) output_bytes: u64,
-}
-
-impl Traffic {
-    fn add(&mut self, other: Self) {
-        let Self { commands, errors, hits, misses, input_bytes, output_bytes } = other;
-        self.commands += commands;
-        self.errors += errors;
-        self.hits += hits;
-        self.misses += misses;
-        self.input_bytes += input_bytes;
-        self.output_bytes += output_bytes;
-    }
+fn add(sum: &mut Traffic, Traffic { commands, errors, hits, misses, input_bytes, output_bytes }: Traffic) {
+    sum.commands += commands;
+    sum.errors += errors;
+    sum.hits += hits;
+    sum.misses += misses;
+    sum.input_bytes += input_bytes;
+    sum.output_bytes += output_bytes;
 }
 
 /// Statistics on the keys of a database that have an expiry.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Expiring {
-    pub(super) keys: u64,
+struct Expiring {
+    keys: u64,
     /// The mean expiry time of these keys, in milliseconds of the store's time.
-    pub(super) mean_at_ms: u64,
+    mean_at_ms: u64,
 }
 
 /// The connection and traffic totals of one scope on this node.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Totals {
-    pub(super) connected: u64,
+struct Totals {
+    connected: u64,
     /// Connections that wait in a blocking pop.
-    pub(super) blocked: u64,
+    blocked: u64,
     /// Connections that have authenticated, the closed ones included.
-    pub(super) connections: u64,
-    pub(super) traffic: Traffic,
+    connections: u64,
+    traffic: Traffic,
     /// For each database: the last count of expiring keys, and until when it is cached.
     expiring: [(Expiring, Option<Instant>); 2],
 }
@@ -89,14 +75,29 @@ impl Statistics {
         scopes.entry(scope).or_default().clone()
     }
 
-    /// The totals of one scope.
-    pub(super) fn totals(&self, scope: ScopeId) -> Totals {
-        *lock(&self.of(scope))
+    /// As [`commands::Host::figures`].
+    pub(super) fn figures(&self, service: &Service, scope: ScopeId, counts_expiring: bool) -> Result<Figures, Error> {
+        let Totals { connected, blocked, connections, traffic, .. } = *lock(&self.of(scope));
+        let uptime = service.env.monotonic();
+        let mut figures = Figures { uptime, connected, blocked, connections, traffic, ..Figures::default() };
+        for (store, database) in [Keyspace::Values, Keyspace::Cache].into_iter().zip(&mut figures.databases) {
+            let Some(reader) = service.local_reader(store) else { continue };
+            Usage { bytes: database.bytes, keys: database.keys, .. } = reader.usage(scope)?;
+            if let AnyReader::Cache(reader) = &reader {
+                figures.evicted_keys = reader.evicted_keys(scope)?;
+            }
+            if counts_expiring && database.keys > 0 {
+                let Expiring { keys, mean_at_ms } = self.expiring(&reader, (store, scope), database.keys)?;
+                database.expiring_keys = keys;
+                database.mean_ttl_ms = service.now_ms(store).map_or(0, |now_ms| mean_at_ms.saturating_sub(now_ms));
+            }
+        }
+        Ok(figures)
     }
 
     /// Counts the expiring keys of a database that has `keys` keys in total. The state machine does not maintain this
     /// count, so this scans the expiry index.
-    pub(super) fn expiring(
+    fn expiring(
         &self,
         reader: &AnyReader,
         (keyspace, scope): (Keyspace, ScopeId),
@@ -190,12 +191,12 @@ impl Meter {
             let latency = self.received_at.map_or(Duration::ZERO, |at| at.elapsed());
             tenant.count_requests(traffic.commands, latency, traffic.input_bytes, traffic.output_bytes);
             tenant.count_lookups(traffic.hits, traffic.misses);
-            lock(totals).traffic.add(traffic);
+            add(&mut lock(totals).traffic, traffic);
         }
     }
 }
 
-/// One connection in [`Totals::blocked`].
+/// One connection among the blocked ones.
 pub(super) struct CountedBlocked(Arc<Mutex<Totals>>);
 
 impl Drop for CountedBlocked {

@@ -5,15 +5,10 @@
 
 use std::time::Duration;
 
-use state::bounds::DELETE_KEYS_MAX;
 use tokio::time::Instant;
 
 /// The time from the arrival of the oldest unanswered command to the store's answer.
 const STORE_TIME_MAX: Duration = Duration::from_millis(750);
-/// The part of that time which scripts and scans leave for the commit.
-const COMMIT_TIME_MIN: Duration = Duration::from_millis(150);
-/// The extra time for each key that a command deletes.
-const DELETE_TIME_PER_KEY: Duration = Duration::from_micros(50);
 /// The total time that the commands of a pipeline may wait for rate tokens and in-flight slots.
 const ADMISSION_TIME_MAX: Duration = Duration::from_millis(300);
 /// Buffered replies are sent after this time, even if more commands are waiting.
@@ -22,16 +17,6 @@ const REPLY_AGE_MAX: Duration = Duration::from_millis(50);
 pub(super) const PIPELINE_GAP: Duration = Duration::from_millis(5);
 /// Some clients never pause. Commands that arrive so long after the failure belong to a new pipeline.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
-
-/// The extra time that a command gets for deleting so many keys atomically.
-pub(super) fn delete_time(keys: usize) -> Duration {
-    DELETE_TIME_PER_KEY * keys.min(DELETE_KEYS_MAX) as u32
-}
-
-/// The time by which a script or scan must finish, so that its command can commit and reply by `deadline`.
-pub(super) fn last_moment(deadline: Instant) -> Instant {
-    deadline - COMMIT_TIME_MIN
-}
 
 /// The time that is left for the commands of a pipeline.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Integers as the protocol writes them: decimal, without a plus sign or leading zeros.
 
 /// Parses a canonical decimal integer. `+5`, `05`, `-0` and values outside `i64` are refused.
-pub(crate) fn parse(text: &[u8]) -> Option<i64> {
+pub fn parse(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'0'] => return Some(0),
         [b'-', digits @ ..] => (true, digits),

@@ -10,7 +10,7 @@
 pub mod answer;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
-mod integer;
+pub mod integer;
 mod line;
 pub mod reply;
 pub mod request;

@@ -17,11 +17,13 @@
 //! ```
 
 mod double;
+mod sink;
 #[cfg(test)]
 mod tests;
 
 use std::{fmt::Display, io::Write};
 
+pub use self::sink::Sink;
 use crate::integer::{self, write_length};
 
 /// The version of the protocol that a connection speaks. It begins with 2, and `HELLO 3` changes it.
@@ -39,12 +41,14 @@ pub enum Version {
 pub struct Writer<'a> {
     buffer: &'a mut Vec<u8>,
     version: Version,
+    /// The length of the buffer before the first reply of this writer.
+    start: usize,
 }
 
 impl<'a> Writer<'a> {
     /// A writer that appends to `buffer`.
     pub fn new(buffer: &'a mut Vec<u8>, version: Version) -> Self {
-        Self { buffer, version }
+        Self { start: buffer.len(), buffer, version }
     }
 
     /// A short text such as `OK`. Line breaks become spaces.

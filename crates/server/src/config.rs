@@ -74,6 +74,9 @@ settings! {
     private_address: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8081));
     /// The address for Redis clients. It uses TLS if public_tls_certificate is set. Empty: no Redis port.
     resp_address: Option<SocketAddr> = None;
+    /// Whether a Redis connection whose SELECT was refused may use no database until a SELECT succeeds. Otherwise it
+    /// goes on in the database that it had, and only FLUSHDB is refused. `insid init` and `insid dev` turn it on.
+    resp_strict_select: bool = false;
     /// PEM files of the public listener's certificate chain and key. Both empty: plain HTTP.
     public_tls_certificate: Option<PathBuf> = None;
     /// See public_tls_certificate.

@@ -140,7 +140,7 @@ impl Embedded {
         let app = server::options::app(&config, &node, &secret, env, metrics, reloader);
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
-        let redis = Redis::new(app.service.clone(), Threads::new([Handle::current()]));
+        let redis = Redis::new(app.service.clone(), Threads::new([Handle::current()]), config.resp_strict_select);
         let times = server::options::listen_options(&config, 0, None).times;
         let periodic = async move { tokio::join!(app.service.report_accesses(), app.service.signal_streams()) };
         let telling = Task(tokio::spawn(periodic).abort_handle());

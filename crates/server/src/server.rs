@@ -220,7 +220,7 @@ async fn serve(
         requests.clone(),
     ));
     // A node without a Redis listener still executes the commands that other nodes forward to it.
-    let redis = Redis::new(app.service.clone(), requests.clone());
+    let redis = Redis::new(app.service.clone(), requests.clone(), config.resp_strict_select);
     let resp = resp.map(|listener| {
         tokio::spawn(listen::serve(listener, redis.listener(), public_options, stopping.clone(), requests))
     });

@@ -18,18 +18,43 @@ pub struct Commands {
     pub client: Client,
     /// The database.
     pub database: Keyspace,
-    /// Each command as its name and its arguments.
-    pub commands: Vec<Vec<Vec<u8>>>,
+    /// Each command as its name and its arguments, or why it could not be read.
+    pub commands: Vec<Result<Vec<Vec<u8>>, String>>,
     /// Whether the commands are one transaction.
     pub is_atomic: bool,
 }
 
+/// The replies to [`Commands`].
+pub struct Replies {
+    /// One reply for each command. A transaction has one: that of `EXEC`, or the first error that prevents it. Each is
+    /// built when it is taken.
+    pub each: Box<dyn Iterator<Item = Reply> + Send>,
+    /// About the size of all replies.
+    pub bytes: usize,
+    /// Set if a command has an unknown outcome, or if the last error was a refusal for the rate limit or for rights. An
+    /// error inside a transaction or a script is no such refusal.
+    pub refusal: Option<Error>,
+}
+
+/// The reply to a Redis command, with the types of RESP2.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// No value.
+    Null,
+    /// An integer.
+    Integer(i64),
+    /// A string or a status.
+    Bytes(Vec<u8>),
+    /// Several replies.
+    Array(Vec<Self>),
+    /// An error, which begins with its code.
+    Error(String),
+}
+
 /// Executes [`Commands`].
 pub trait CommandExecutor: Send + Sync {
-    /// Returns the replies in RESP2. A transaction has one reply: that of `EXEC`, or the first error that prevents it. If
-    /// the replies exceed 64 MiB, they are cut off, and the commands without a whole reply may or may not have been
-    /// executed.
-    fn execute_once(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Vec<u8>>;
+    /// Executes the commands. Those whose replies would exceed 64 MiB get an error, and may or may not have been executed.
+    fn execute_once(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Replies>;
 }
 
 impl Service {
@@ -39,7 +64,7 @@ impl Service {
     }
 
     /// As [`CommandExecutor::execute_once`]. Fails while the node starts or stops.
-    pub async fn execute(&self, commands: Commands) -> Result<Vec<u8>, Error> {
+    pub async fn execute(&self, commands: Commands) -> Result<Replies, Error> {
         let executor = self.executor.get().and_then(Weak::upgrade).ok_or(Error::NoLeader)?;
         Ok(executor.execute_once(commands).await)
     }

@@ -53,7 +53,7 @@ mod write;
 
 pub(crate) use access_counts::AccessedKeys;
 pub use class::Class;
-pub use commands::{CommandExecutor, Commands};
+pub use commands::{CommandExecutor, Commands, Replies, Reply};
 pub use error::Error;
 pub use messages::Messages;
 pub use moves::Bookmark;

@@ -115,6 +115,28 @@ pub enum Absence {
 }
 
 impl Caller {
+    /// The root key.
+    pub fn root() -> Self {
+        Self {
+            id: ApiKeyId::ROOT,
+            is_alias: false,
+            rights: Rights::All,
+            grace_until_unix_ms: None,
+            absence: None,
+            entity: Entity {
+                id: ApiKeyId::ROOT,
+                scope: ScopeId::ROOT,
+                name: "root".to_owned(),
+                limits: Limits::default(), // unused: the root key has no limits
+                cache_when_full: WhenFull::default(),
+                expires_at_unix_ms: None,
+                created_at_unix_ms: 0,
+                aliases: Vec::new(),
+                rights: Rights::All,
+            },
+        }
+    }
+
     /// Whether the API key has expired, or the grace period of the presented secret has ended.
     pub fn has_expired(&self, now_unix_ms: impl Fn() -> u64) -> bool {
         let has_come = |at_unix_ms: u64| at_unix_ms <= now_unix_ms();

@@ -1,30 +1,26 @@
-//! `DEL`, `UNLINK` and `FLUSHDB` outside of a transaction.
+//! `DEL` and `UNLINK` of several keys, and `FLUSHDB`, outside of a transaction.
 //!
 //! They read nothing first, so concurrent writes cannot make them run again. Up to [`DELETE_KEYS_MAX`] keys are deleted
 //! by one log entry. More keys, or keys whose names exceed `DELETE_KEY_BYTES_MAX`, are deleted in small steps. That is
 //! not atomic: other writes run between the steps, and a failure can leave some of the keys deleted.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use resp::reply::Writer;
+use commands::{Args, BULK_KEYS_MIN, delete_time, deletes};
+use executor::{Error, Retry};
 use service::{AnyReader, Consistency};
 use state::{
     applied::FEATURE_LEVEL_BULK,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
-    command::{Atomic, Condition, Mode, Write},
-    kv::{Key, Page, PageStart},
+    command::{Atomic, Mode, Write},
+    kv::{Page, PageStart},
 };
-use tokio::{
-    task::block_in_place,
-    time::{Instant, sleep},
-};
+use tokio::{task::block_in_place, time::Instant};
 
-use super::{Args, Error, PAUSE, Pipeline};
-use crate::{
-    commands::{delete::check_flush, key},
-    time_budget::delete_time,
-};
+use super::Pipeline;
 
+/// A `DEL` whose keys have more bytes than this is not gathered with its neighbours.
+const GATHERED_KEY_BYTES_MAX: usize = 1 << 20;
 /// The most keys of one step.
 const STEP_KEYS_MAX: usize = 5_000;
 /// Bytes of keys after which a step takes no further key.
@@ -32,54 +28,60 @@ const STEP_BYTES_MAX: usize = 512 * 1024;
 /// How long one step may take. That is enough for an election, so a long delete outlasts a change of leader between steps.
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// Whether a delete of these keys is too large to be gathered.
+pub(super) fn is_bulk(names: Args<'_>) -> bool {
+    names.len() >= BULK_KEYS_MIN || (names.len() > 1 && bytes_of(names) > GATHERED_KEY_BYTES_MAX)
+}
+
 impl Pipeline<'_> {
-    /// `DEL` and `UNLINK` of several keys.
-    pub(super) async fn delete(&mut self, args: Args<'_>) -> Result<(), Error> {
-        self.views.clear();
-        let value_bytes_max = self.redis.service.bounds.value_bytes_max;
-        let names = &args[1..];
-        let mut keys = names.iter().map(|name| key(name, value_bytes_max));
-        let bytes: usize = names.iter().map(|name| name.len()).sum();
-        let count = if names.len() <= DELETE_KEYS_MAX && bytes <= DELETE_KEY_BYTES_MAX {
-            let keys = keys.collect::<Result<Vec<_>, _>>()?;
-            let deadline = self.budget.extend(delete_time(keys.len()));
-            self.delete_keys(&keys, deadline).await?
+    /// `DEL` and `UNLINK` of many keys.
+    pub(super) async fn delete(&mut self, names: Args<'_>) -> Result<(), Error> {
+        self.await_earlier().await?;
+        let mut writes = deletes(names, self.redis.service.bounds.value_bytes_max);
+        let count = if names.len() <= DELETE_KEYS_MAX && bytes_of(names) <= DELETE_KEY_BYTES_MAX {
+            self.delete_at_once(writes.collect::<Result<_, _>>()?).await?
         } else {
             // A command with an invalid key deletes none.
-            block_in_place(|| keys.clone().try_for_each(|key| key.map(drop)))?;
+            block_in_place(|| writes.clone().try_for_each(|write| write.map(drop)))?;
             let (mut count, mut has_begun) = (0, false);
-            while let Some(step) = next_step(&mut keys)? {
-                count += self.delete_step(&step, has_begun).await?;
+            while let Some(step) = next_step(&mut writes)? {
+                count += self.delete_step(step, has_begun).await?;
                 has_begun = true;
             }
             count
         };
-        Writer::new(&mut self.out, self.session.version).integer(i64::try_from(count).unwrap_or(i64::MAX));
+        self.reply().integer(count);
         Ok(())
     }
 
+    /// Deletes keys atomically, and returns how many existed.
+    pub(super) async fn delete_at_once(&mut self, writes: Arc<[Write]>) -> Result<i64, Error> {
+        let deadline = self.budget.extend(delete_time(writes.len()));
+        self.delete_until(writes, deadline).await
+    }
+
     /// `FLUSHDB`
-    pub(super) async fn flush(&mut self, args: Args<'_>) -> Result<(), Error> {
-        check_flush(args)?;
+    pub(super) async fn flush(&mut self) -> Result<(), Error> {
+        self.await_earlier().await?;
         self.views.clear();
         match self.redis.service.await_level(FEATURE_LEVEL_BULK, self.budget.deadline()).await {
             Ok(()) if self.flush_at_once().await.map_err(|error| unfinished(error, false))? => {}
             Ok(()) | Err(service::Error::UpgradeUnfinished(_)) => self.flush_in_steps().await?,
             Err(error) => return Err(error.into()),
         }
-        Writer::new(&mut self.out, self.session.version).simple("OK");
+        self.reply().simple("OK");
         Ok(())
     }
 
     /// Deletes all keys atomically. Returns false, with nothing done, if they are too many.
     async fn flush_at_once(&mut self) -> Result<bool, Error> {
-        let keys = self.redis.service.local_usage(self.session.database, self.scope()?)?.keys;
+        let (service, mut retry) = (&self.redis.service, Retry::default());
+        let keys = service.local_usage(self.session.database, self.caller()?.scope())?.keys;
         let deadline = self.budget.extend(delete_time(usize::try_from(keys).unwrap_or(usize::MAX)));
         loop {
-            let service = &self.redis.service;
-            match service.flush(self.request(self.session.database, deadline)?).await.map_err(Error::from) {
-                Err(error) if error.is_transient() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
-                done => return done,
+            match service.flush(self.request(deadline)?).await {
+                Ok(is_done) => return Ok(is_done),
+                Err(error) => retry.after(error.into(), deadline).await?,
             }
         }
     }
@@ -88,54 +90,55 @@ impl Pipeline<'_> {
     async fn flush_in_steps(&mut self) -> Result<(), Error> {
         let (service, deadline) = (&self.redis.service, self.budget.extend(delete_time(STEP_KEYS_MAX)));
         let reader = service.reader(self.session.database, Consistency::Linearizable, deadline).await?;
-        let mut last: Option<Key> = None;
+        let (mut start, mut has_begun) = (PageStart::Offset(0), false);
         loop {
-            let step = self.list_step(&reader, last.as_ref()).await;
-            let Some(mut step) = step.map_err(|error| unfinished(error, last.is_some()))? else { return Ok(()) };
-            self.delete_step(&step, last.is_some()).await?;
-            last = step.pop();
+            let step = self.list_step(&reader, start).await.map_err(|error| unfinished(error, has_begun))?;
+            let Some(step) = step else { return Ok(()) };
+            start = PageStart::After(step[step.len() - 1].key().as_bytes().to_vec());
+            self.delete_step(step, has_begun).await?;
+            has_begun = true;
         }
     }
 
-    /// The keys of the step that follows the key `after`.
-    async fn list_step(&mut self, reader: &AnyReader, after: Option<&Key>) -> Result<Option<Vec<Key>>, Error> {
-        let start = after.map_or(PageStart::Offset(0), |key| PageStart::After(key.as_bytes().to_vec()));
-        let (scope, page) = (self.scope()?, Page::unbounded(Vec::new(), start, u32::MAX));
+    /// The deletes of the step that begins at `start`.
+    async fn list_step(&mut self, reader: &AnyReader, start: PageStart) -> Result<Option<Arc<[Write]>>, Error> {
+        let (scope, page) = (self.caller()?.scope(), Page::unbounded(Vec::new(), start, u32::MAX));
         let _permit = self.redis.service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
-        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let (mut writes, mut bytes) = (Vec::new(), 0);
         block_in_place(|| {
             reader.visit_keys(scope, &page, |key| {
                 bytes += key.len();
-                keys.push(Key::new(key, usize::MAX).map_err(Error::from));
-                !is_full(keys.len(), bytes)
+                writes.extend(deletes(&[key], usize::MAX));
+                !is_full(writes.len(), bytes)
             })
         })?;
-        next_step(&mut keys.into_iter())
+        next_step(&mut writes.into_iter())
     }
 
-    async fn delete_step(&mut self, keys: &[Key], has_begun: bool) -> Result<usize, Error> {
-        let deadline = Instant::now() + STEP_TIME_MAX;
-        self.delete_keys(keys, deadline).await.map_err(|error| unfinished(error, has_begun))
+    async fn delete_step(&mut self, writes: Arc<[Write]>, has_begun: bool) -> Result<i64, Error> {
+        self.delete_until(writes, Instant::now() + STEP_TIME_MAX).await.map_err(|error| unfinished(error, has_begun))
     }
 
-    /// Deletes the keys atomically, and returns how many existed.
-    async fn delete_keys(&mut self, keys: &[Key], deadline: Instant) -> Result<usize, Error> {
-        let writes = keys.iter().map(|key| Write::Delete { key: key.clone(), condition: Condition::Always }).collect();
-        let written = self.write_retrying(writes, Mode::Atomic(Atomic::default()), deadline).await?;
-        Ok(written.results.iter().flatten().filter(|write| write.changed).count())
+    async fn delete_until(&mut self, writes: Arc<[Write]>, deadline: Instant) -> Result<i64, Error> {
+        let written = self.write(writes, Mode::Atomic(Atomic::default()), deadline).await?;
+        Ok(written.results.iter().flatten().map(|write| i64::from(write.changed)).sum())
     }
 }
 
-/// Takes the keys of one step; none if no key is left.
-fn next_step(keys: &mut impl Iterator<Item = Result<Key, Error>>) -> Result<Option<Vec<Key>>, Error> {
+fn bytes_of(names: Args<'_>) -> usize {
+    names.iter().map(|name| name.len()).sum()
+}
+
+/// Takes the deletes of one step; none if no key is left.
+fn next_step(writes: &mut impl Iterator<Item = Result<Write, commands::Error>>) -> Result<Option<Arc<[Write]>>, Error> {
     let (mut step, mut bytes) = (Vec::new(), 0);
     while !is_full(step.len(), bytes)
-        && let Some(key) = keys.next().transpose()?
+        && let Some(write) = writes.next().transpose()?
     {
-        bytes += key.as_bytes().len();
-        step.push(key);
+        bytes += write.key().as_bytes().len();
+        step.push(write);
     }
-    Ok(Some(step).filter(|step| !step.is_empty()))
+    Ok((!step.is_empty()).then(|| step.into()))
 }
 
 fn is_full(keys: usize, bytes: usize) -> bool {

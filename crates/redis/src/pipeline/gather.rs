@@ -2,40 +2,26 @@
 //!
 //! - Single writes go into the log as one command of independent writes.
 //! - Reads alone run on this node. A follower gathers them too, because a write may follow.
-//! - Any other mix is one request to the [executor](crate::executor).
+//! - Any other mix is one request to the [executor].
 //!
 //! Commands that need no store, such as `PING` and `MULTI`, are answered at once. Their replies wait in the connection's
 //! buffer, and the replies of the gathered commands are inserted between them.
 
 use std::{mem, sync::Arc};
 
-use resp::reply::Writer;
+use commands::{Answer, Arguments, Command, Load, Part, Step, Views, database_number};
+use executor::{Error, Failure, PAUSE, Request, Response, Retry, deadlines::latest_attempt, is_failed_condition};
 use state::{
     command::{Eviction, Mode, Write},
     ids::Keyspace,
-    outcome::WriteOutcome,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use super::{Answer, Command, Error, Handler, Load, PAUSE, Pipeline, Plain, is_failed_condition};
-use crate::{
-    database::database_number,
-    executor::{Failure, Part, Request, Response, Step},
-};
+use super::{Pipeline, pop::is_empty_reply};
 
 /// The most commands, and the most bytes, that are executed together.
 const GATHERED_MAX: usize = 512;
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
-
-/// What a gathered command does.
-pub(super) enum Kind {
-    /// It only reads.
-    Read,
-    /// It is this single write.
-    Write(Plain),
-    /// Anything else.
-    Other(Load),
-}
 
 /// Commands that have no reply yet.
 #[derive(Default)]
@@ -43,7 +29,7 @@ pub(super) struct Gathered {
     steps: Vec<Step>,
     /// For each step, the offset in the connection's buffer at which its reply belongs.
     offsets: Vec<usize>,
-    /// The steps that are single writes, as such.
+    /// The writes of the steps that read nothing, and the answer of each such step.
     writes: Vec<Write>,
     answers: Vec<Answer>,
     reads: usize,
@@ -52,6 +38,25 @@ pub(super) struct Gathered {
 }
 
 impl Gathered {
+    /// Adds a step whose reply belongs at `offset` of the connection's buffer.
+    pub(super) fn push(&mut self, step: Step, load: Load, offset: usize) {
+        self.bytes += step.bytes();
+        self.load = self.load.max(load);
+        self.steps.push(step);
+        self.offsets.push(offset);
+    }
+
+    pub(super) fn push_read(&mut self, command: &Command<'_>, offset: usize) {
+        self.reads += 1;
+        self.push(Step::Single(Part::Command(Arguments::new(command.args))), Load::Light, offset);
+    }
+
+    pub(super) fn push_write(&mut self, command: &Command<'_>, bytes_max: usize, offset: usize) -> Result<(), Error> {
+        self.answers.push(command.writes(bytes_max, &mut self.writes)?);
+        self.push(Step::Single(Part::Command(Arguments::new(command.args))), Load::Light, offset);
+        Ok(())
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.steps.is_empty()
     }
@@ -69,6 +74,8 @@ struct Order {
     later: Vec<u8>,
     /// How many gathered commands have their reply.
     answered: usize,
+    /// Whether the last of them is a blocking pop that has found nothing.
+    pop_waits: bool,
 }
 
 impl Order {
@@ -87,30 +94,17 @@ impl Order {
 }
 
 impl Pipeline<'_> {
-    /// Buffers a command until [`Pipeline::settle`]. A full buffer is executed at once.
-    pub(super) async fn gather(&mut self, step: Step, kind: Kind) {
-        let gathered = &mut self.gathered;
-        gathered.bytes += step.bytes();
-        gathered.steps.push(step);
-        gathered.offsets.push(self.out.len());
-        match kind {
-            Kind::Read => gathered.reads += 1,
-            Kind::Write(Plain { write, answer }) => {
-                gathered.writes.push(write);
-                gathered.answers.push(answer);
-            }
-            Kind::Other(load) => gathered.load = gathered.load.max(load),
-        }
-        if gathered.steps.len() >= GATHERED_MAX || gathered.bytes >= GATHERED_BYTES_MAX {
+    /// Executes the gathered commands if they are as many as may be executed together.
+    pub(super) async fn settle_if_full(&mut self) {
+        if self.gathered.steps.len() >= GATHERED_MAX || self.gathered.bytes >= GATHERED_BYTES_MAX {
             self.settle().await;
         }
     }
 
-    /// Executes the gathered commands, and answers each.
-    pub(crate) async fn settle(&mut self) {
-        if !self.gathered.is_empty() {
-            Box::pin(self.settle_gathered()).await;
-        }
+    /// Executes the gathered commands, and answers each. Returns whether the last of them is a blocking pop that has
+    /// found nothing, and so has no reply yet.
+    pub(crate) async fn settle(&mut self) -> bool {
+        !self.gathered.is_empty() && Box::pin(self.settle_gathered()).await
     }
 
     /// As [`Pipeline::settle`], before a command that runs alone. If the gathered commands took long, their replies are
@@ -125,19 +119,27 @@ impl Pipeline<'_> {
         }
     }
 
-    async fn settle_gathered(&mut self) {
+    /// As [`Pipeline::settle_earlier`], before a command that must be skipped after a failure.
+    pub(super) async fn await_earlier(&mut self) -> Result<(), Error> {
+        self.settle_earlier().await;
+        if self.budget.skips_rest() { Err(Error::Skipped) } else { Ok(()) }
+    }
+
+    async fn settle_gathered(&mut self) -> bool {
         let Gathered { steps, offsets, writes, answers, reads, load, .. } = mem::take(&mut self.gathered);
-        let mut order = Order { later: self.out.split_off(offsets[0]), offsets, answered: 0 };
+        let mut order = Order { later: self.out.split_off(offsets[0]), offsets, answered: 0, pop_waits: false };
         let is_watching: Vec<usize> = (0..steps.len()).filter(|at| steps[*at].is_watching()).collect();
-        let done = if writes.len() == steps.len() {
+        let done = if answers.len() == steps.len() && writes.len() == steps.len() {
             drop(steps);
             self.settle_writes(writes.into(), &answers, &mut order).await
-        } else if reads == steps.len() || is_lone_delete(&steps) {
-            Box::pin(self.settle_here(&steps, &mut order)).await
+        } else if let ([_], [answer]) = (&steps[..], &answers[..]) {
+            Box::pin(self.settle_atomic(writes.into(), *answer, &mut order)).await
+        } else if reads == steps.len() {
+            Box::pin(self.settle_reads(&steps, &mut order)).await
         } else {
             Box::pin(self.settle_steps(steps.into(), load, &mut order)).await
         };
-        let Err(mut error) = done else { return };
+        let Err(mut error) = done else { return order.pop_waits };
         while !order.is_done() {
             self.refuse_for(is_watching.binary_search(&order.answered).is_ok(), &error);
             order.advance(&mut self.out);
@@ -146,6 +148,7 @@ impl Pipeline<'_> {
                 error = Error::Skipped;
             }
         }
+        false
     }
 
     /// Sends the replies so far if they are due, and checks that the next gathered command may still be executed.
@@ -162,7 +165,6 @@ impl Pipeline<'_> {
         answers: &[Answer],
         order: &mut Order,
     ) -> Result<(), Error> {
-        self.views.clear();
         loop {
             self.prepare_next(order).await?;
             let (mode, deadline) = (Mode::Independent(Eviction::Off), self.budget.deadline());
@@ -171,10 +173,15 @@ impl Pipeline<'_> {
                 return Err(service::Error::Overloaded.into());
             }
             // The results may cover only the first writes: see `service::Written::results`.
-            let results = self.write_retrying(writes.clone(), mode, deadline).await?.results;
+            let results = self.write(writes.clone(), mode, deadline).await?.results;
             let done = results.len();
             for result in results {
-                self.answer(answers[order.answered], result);
+                let answer = answers[order.answered];
+                match result {
+                    Ok(outcome) => answer.write(outcome.sum.or(Some(outcome.changed.into())), &mut self.reply()),
+                    Err(error) if is_failed_condition(&error) => answer.write(None, &mut self.reply()),
+                    Err(error) => self.refuse(&error.into()),
+                }
                 order.advance(&mut self.out);
             }
             if order.is_done() {
@@ -184,31 +191,23 @@ impl Pipeline<'_> {
         }
     }
 
-    fn answer(&mut self, answer: Answer, outcome: Result<WriteOutcome, service::Error>) {
-        let (is_done, sum) = match outcome {
-            Ok(outcome) => (outcome.changed || answer != Answer::Changed, outcome.sum),
-            Err(error) if is_failed_condition(&error) => (false, None),
-            Err(error) => return self.refuse(&error.into()),
-        };
-        let mut reply = Writer::new(&mut self.out, self.session.version);
-        match answer {
-            Answer::OkOrNull if is_done => reply.simple("OK"),
-            Answer::OkOrNull => reply.null(),
-            Answer::OneOrZero | Answer::Changed => reply.integer(i64::from(is_done)),
-            Answer::Sum => reply.integer(sum.unwrap_or_default()),
-        }
+    /// Executes the only gathered command, which has several writes.
+    async fn settle_atomic(&mut self, writes: Arc<[Write]>, answer: Answer, order: &mut Order) -> Result<(), Error> {
+        self.prepare_next(order).await?;
+        let count = self.delete_at_once(writes).await;
+        self.budget.end_command();
+        answer.write(Some(count?), &mut self.reply());
+        order.advance(&mut self.out);
+        Ok(())
     }
 
-    /// Executes commands that need no turn, one by one.
-    async fn settle_here(&mut self, steps: &[Step], order: &mut Order) -> Result<(), Error> {
+    async fn settle_reads(&mut self, steps: &[Step], order: &mut Order) -> Result<(), Error> {
         for step in steps {
             self.prepare_next(order).await?;
-            let Step::Single(Part::Command(words)) = step else { unreachable!("only single commands run here") };
-            let args = words.args();
-            if let Err(error) = self.run_here(Command::find(&args)?, &args).await {
+            let Step::Single(Part::Command(args)) = step else { unreachable!("a read is a single command") };
+            if let Err(error) = self.read(&Command::parse(&args.split())?).await {
                 self.refuse(&error);
             }
-            self.budget.end_command();
             order.advance(&mut self.out);
         }
         Ok(())
@@ -216,63 +215,57 @@ impl Pipeline<'_> {
 
     async fn settle_steps(&mut self, steps: Arc<[Step]>, load: Load, order: &mut Order) -> Result<(), Error> {
         self.views.clear();
-        let (database, version) = (self.session.database, self.session.version);
+        let mut all = Request::new(steps, self.session.database, self.session.version, load);
         // Messages alone go through the Cache's log, which waits for no disk.
-        let only_publishes = steps.iter().all(|step| matches!(step, Step::Single(Part::Publish { .. })));
-        let store = if only_publishes { Keyspace::Cache } else { database };
-        let all = Request { steps, database, store, version, load, has_extra_time: false, published_before: 0 };
-        let (mut request, mut outage) = (all.clone(), None);
+        if all.steps.iter().all(|step| matches!(step, Step::Single(Part::Publish(..)))) {
+            all.store = Keyspace::Cache;
+        }
+        let (mut request, mut retry) = (all.clone(), Retry::default());
         loop {
             self.prepare_next(order).await?;
-            let (caller, deadline) = (self.session.caller.clone().ok_or(Error::NoAuth)?, self.budget.deadline());
+            let (caller, deadline) = (self.caller()?.clone(), self.budget.deadline());
             let log = usize::from(database_number(request.store));
             request.published_before = self.session.published[1 - log];
-            let response = self.redis.execute(request.clone(), caller, deadline).await;
+            let response = self.redis.executor.execute(request.clone(), caller, deadline).await;
             self.session.published[log] = response.published.unwrap_or(self.session.published[log]);
             let (done, failure) = (response.ends.len(), response.failure);
-            self.take_replies(response, order);
+            self.take_replies(response, &all.steps, order);
             if order.is_done() {
                 return Ok(());
             }
             let rest = &all.steps[order.answered..];
             if done > 0 {
-                outage = None;
+                retry = Retry::default();
                 // Whatever ended this request early may end the next one too, so that one is not much longer.
                 request = Request { steps: rest[..rest.len().min(4 * done)].into(), ..all.clone() };
             }
-            let has_time = Instant::now() + PAUSE < load.latest_attempt(deadline);
+            let until = latest_attempt(load, deadline);
             match failure {
                 None => {}
-                Some(Failure::OtherStore) if has_time || done > 0 => {
-                    let store = if request.store == Keyspace::Values { Keyspace::Cache } else { Keyspace::Values };
-                    request = Request { steps: rest[..1].into(), store, ..request };
+                Some(Failure::OtherStore) if done > 0 || Instant::now() + PAUSE < until => {
+                    request = Request { steps: rest[..1].into(), store: Views::other(request.store), ..request };
                 }
                 Some(Failure::NeedsTime) if !request.has_extra_time => {
-                    let load = load.max(Load::Scan);
-                    request = Request { steps: rest[..1].into(), load, has_extra_time: true, ..request };
+                    request = Request { steps: rest[..1].into(), ..request.with_extra_time() };
                     // This also starts a new time budget.
                     self.send_early().await;
                 }
-                Some(failure) if Error::from(failure).is_transient() && (has_time || done > 0) => {
-                    outage = Some(failure).filter(|failure| *failure != Failure::Overloaded).or(outage);
-                    sleep(PAUSE).await;
-                }
-                // If the time was spent without a leader, that is why the last try came too late.
-                Some(failure @ (Failure::Overloaded | Failure::Contended)) => {
-                    return Err(outage.unwrap_or(failure).into());
-                }
-                Some(failure) => return Err(failure.into()),
+                // The replies so far may be sent, which starts a new time budget.
+                Some(failure) if done > 0 && Error::from(failure).is_transient() => {}
+                Some(failure) => retry.after(failure.into(), until).await?,
             }
         }
     }
 
-    fn take_replies(&mut self, response: Response, order: &mut Order) {
+    fn take_replies(&mut self, response: Response, steps: &[Step], order: &mut Order) {
         let mut start = 0;
         for end in &response.ends {
-            self.out.extend_from_slice(&response.replies[start..*end]);
+            let reply = &response.replies[mem::replace(&mut start, *end)..*end];
+            order.pop_waits = matches!(steps[order.answered], Step::Single(Part::Pop(..))) && is_empty_reply(reply);
+            if !order.pop_waits {
+                self.out.extend_from_slice(reply);
+            }
             order.advance(&mut self.out);
-            self.last_reply_bytes = if order.is_done() { end - start } else { 0 };
-            start = *end;
         }
         self.count_response(response);
     }
@@ -287,10 +280,4 @@ impl Pipeline<'_> {
         self.session.meter.pending.hits += hits;
         self.session.meter.pending.misses += misses;
     }
-}
-
-/// Whether the only step is a `DEL` or `UNLINK`, which reads nothing first.
-fn is_lone_delete(steps: &[Step]) -> bool {
-    let [Step::Single(Part::Command(words))] = steps else { return false };
-    Command::find(&words.args()).is_ok_and(|command| matches!(command.handler, Handler::Delete(_)))
 }

@@ -1,37 +1,100 @@
-//! `MULTI`, `DISCARD` and `EXEC`: turns the queued commands into one step for the executor.
+//! `WATCH`, `MULTI`, `DISCARD` and `EXEC`: turns the queued commands into one step for the executor.
 
-use resp::reply::Writer;
+use std::mem;
 
-use super::{Args, Command, Error, Handler, Load, Pipeline, Reservation, gather::Kind};
-use crate::{
-    commands::transactions::{self, Queue, Queued},
-    executor::{Part, Step},
-    session::Watched,
-};
+use commands::{Args, Arguments, Command, ErrorKind, Load, Op, Part, Step, Watched};
+use executor::Error;
+use service::admission::in_flight::Reservation;
+use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
+
+use super::Pipeline;
+
+/// The maximum number of commands, other than deletes, in one transaction. It also bounds the number of watched keys.
+const QUEUED_MAX: usize = 10_000;
+/// The memory of a queued key besides its name, in bytes. The estimate assumes one command per key.
+const QUEUED_KEY_OVERHEAD_BYTES: usize = 128;
+/// Queued deletes up to this size, in bytes, need no reservation. They count as part of the connection's fixed
+/// overhead.
+const SMALL_DELETES_BYTES: usize = 64 * 1024;
+
+/// The commands queued between `MULTI` and `EXEC`.
+#[derive(Default)]
+pub(super) struct Queue {
+    commands: Vec<Arguments>,
+    /// The highest load of the commands.
+    load: Load,
+    /// Whether a command reads or changes the connection or its node.
+    concerns_connection: bool,
+    /// The size of the commands other than `DEL` and `UNLINK`.
+    others: Size,
+    /// The size of the `DEL` and `UNLINK` commands, which have larger bounds. It counts their keys.
+    deletes: Size,
+    /// The memory reserved for the queued deletes. It counts as request bodies in flight.
+    reserved: Option<Reservation>,
+    /// Whether a command failed to queue. `EXEC` then discards the whole transaction.
+    is_spoilt: bool,
+}
+
+#[derive(Default)]
+struct Size {
+    count: usize,
+    bytes: usize,
+}
 
 impl Pipeline<'_> {
-    pub(super) fn multi(&mut self) -> Result<(), Error> {
+    pub(super) async fn watch(&mut self, keys: Args<'_>) -> Result<(), Error> {
         if self.queue.is_some() {
-            return Err(Error::invalid("MULTI calls can not be nested".to_owned()));
+            return Err(commands::Error::text("WATCH inside MULTI is not allowed").into());
+        }
+        self.admit().await?;
+        self.await_earlier().await?;
+        if self.session.watched.len() + keys.len() >= QUEUED_MAX {
+            let text = format!("too many keys: a connection watches fewer than {QUEUED_MAX}");
+            return Err(commands::Error::invalid(text).into());
+        }
+        let mut watched = Vec::new();
+        self.read_with(Load::Light, &mut |transaction, reply| {
+            watched = keys.iter().map(|key| Watched::new(key, transaction)).collect::<Result<_, _>>()?;
+            reply.ok();
+            Ok(())
+        })
+        .await?;
+        // Watching a key again keeps the version that the first `WATCH` saw.
+        watched.retain(|new| !self.session.watched.iter().any(|old| old.has_key_of(new)));
+        self.session.watched.append(&mut watched);
+        Ok(())
+    }
+
+    pub(super) fn multi(&mut self) -> Result<(), commands::Error> {
+        if self.queue.is_some() {
+            return Err(commands::Error::text("MULTI calls can not be nested"));
         }
         self.queue = Some(Queue::default());
         Ok(())
     }
 
-    pub(super) fn discard(&mut self) -> Result<(), Error> {
-        self.queue.as_ref().ok_or_else(|| Error::invalid("DISCARD without MULTI".to_owned()))?;
+    pub(super) fn discard(&mut self) -> Result<(), commands::Error> {
+        self.queue.as_ref().ok_or(commands::Error::text("DISCARD without MULTI"))?;
         self.end_transaction();
         Ok(())
     }
 
     /// Queues a command after `MULTI`.
-    pub(super) fn enqueue(&mut self, command: &'static Command, args: Args<'_>) -> Result<(), Error> {
+    pub(super) fn enqueue(&mut self, command: &Command<'_>) -> Result<(), Error> {
         let (service, caller) = (&self.redis.service, self.session.caller.as_ref());
         let scope_in_flight = || caller.and_then(|known| known.scope_in_flight().cloned());
-        let reserve = || Reservation::new(&service.in_flight.body_bytes, scope_in_flight());
         let queue = self.queue.get_or_insert_default();
-        transactions::enqueue(queue, command, args, 3 * service.bounds.value_bytes_max, reserve)?;
-        Writer::new(&mut self.out, self.session.version).simple("QUEUED");
+        let counted = match command.op {
+            Op::Delete(keys) => {
+                queue.count_delete(keys, || Reservation::new(&service.in_flight.body_bytes, scope_in_flight()))
+            }
+            _ => queue.count_other(command.args, 3 * service.bounds.value_bytes_max),
+        };
+        counted.inspect_err(|_| queue.is_spoilt = true)?;
+        queue.load = queue.load.max(command.load());
+        queue.concerns_connection |= matches!(command.op, Op::Local(_) | Op::Info(_) | Op::Select(_));
+        queue.commands.push(Arguments::new(command.args));
+        self.reply().simple("QUEUED");
         Ok(())
     }
 
@@ -49,21 +112,27 @@ impl Pipeline<'_> {
     }
 
     pub(super) async fn exec(&mut self) -> Result<(), Error> {
-        let (mut queue, watched) = transactions::take(&mut self.queue, &mut self.session)?;
-        let (commands, is_watching) = (std::mem::take(&mut queue.commands), !watched.is_empty());
-        if let Err(error) = self.gather_exec(commands, watched).await {
+        let mut queue = self.queue.take().ok_or(commands::Error::text("EXEC without MULTI"))?;
+        let watched = mem::take(&mut self.session.watched);
+        if queue.is_spoilt {
+            let text = "Transaction discarded because of previous errors.";
+            return Err(commands::Error::new(ErrorKind::Discarded, text).into());
+        }
+        let is_watching = !watched.is_empty();
+        if let Err(error) = self.gather_exec(&mut queue, watched).await {
             self.settle().await;
             self.refuse_for(is_watching, &error);
         }
         Ok(())
     }
 
-    async fn gather_exec(&mut self, commands: Vec<Queued>, watched: Vec<Watched>) -> Result<(), Error> {
+    async fn gather_exec(&mut self, queue: &mut Queue, watched: Vec<Watched>) -> Result<(), Error> {
         self.admit().await?;
-        let load = commands.iter().map(|queued| queued.command.load()).max().unwrap_or_default();
-        if !commands.iter().any(|queued| queued.command.concerns_connection()) {
+        let commands = mem::take(&mut queue.commands);
+        if !queue.concerns_connection {
             let parts = self.parts(commands).await?;
-            self.gather(Step::Exec { parts, watched }, Kind::Other(load)).await;
+            self.gathered.push(Step::Exec { parts, watched }, queue.load, self.out.len());
+            self.settle_if_full().await;
             return Ok(());
         }
         // The connection's next commands may depend on this transaction, so it is executed now, and alone.
@@ -76,61 +145,62 @@ impl Pipeline<'_> {
             self.send_early().await;
         }
         let start = self.out.len();
-        let done = match parts {
-            Ok(parts) => {
-                self.gather(Step::Exec { parts, watched }, Kind::Other(load)).await;
-                self.settle().await;
-                Ok(())
-            }
-            Err(error) => Err(error),
-        };
+        let gathered = parts.map(|parts| self.gathered.push(Step::Exec { parts, watched }, queue.load, start));
+        self.settle().await;
         let was_discarded = matches!(self.out.get(start..), Some([] | [b'-' | b'_', ..] | [b'*', b'-', ..]));
         if was_discarded {
             (self.session.name, self.session.library) = (name, library);
         }
-        done
+        gathered
     }
 
     /// Prepares the commands for another node to execute. Those that need this node are executed now.
-    async fn parts(&mut self, commands: Vec<Queued>) -> Result<Vec<Part>, Error> {
+    async fn parts(&mut self, commands: Vec<Arguments>) -> Result<Vec<Part>, Error> {
         let mut parts = Vec::with_capacity(commands.len());
-        for Queued { command, words } in commands {
-            let start = self.out.len();
-            let part = match command.handler {
-                Handler::Script => self.invocation(&words.args()).await.map(Part::Script),
-                Handler::Publish => self.publication(&words.args()),
-                Handler::Session(_) | Handler::Replicas(_) | Handler::Census(_) | Handler::LoadScript => {
-                    let done = Box::pin(self.run_here(command, &words.args())).await;
-                    done.map(|()| Part::Answered(self.out.split_off(start)))
-                }
-                _ => Ok(Part::Command(words)),
+        for arguments in commands {
+            let (args, start) = (arguments.split(), self.out.len());
+            let command = Command::parse(&args)?;
+            let part = match command.op {
+                Op::Invalid(error) => Err(error.into()),
+                Op::Local(local) => Box::pin(self.local(local)).await.map(|()| self.answered_since(start)),
+                Op::Info(_) => Box::pin(self.read_alone(&command)).await.map(|()| self.answered_since(start)),
+                _ => self.part(&command).await,
             };
             parts.push(match part {
-                Err(error @ Error::Invalid(..)) => {
-                    let mut reply = Vec::new();
-                    error.write(&mut Writer::new(&mut reply, self.session.version));
-                    Part::Answered(reply)
-                }
+                Err(Error::Command(error)) if error.fails_alone() => Part::failed(&error),
                 part => part?,
             });
         }
         Ok(parts)
     }
+
+    fn answered_since(&mut self, start: usize) -> Part {
+        Part::Answered(self.out.split_off(start))
+    }
 }
 
-impl Command {
-    fn load(&self) -> Load {
-        match self.handler {
-            Handler::Script => Load::Script,
-            Handler::Scan(_) | Handler::Flush(_) => Load::Scan,
-            _ => Load::Light,
+impl Queue {
+    fn count_other(&mut self, args: Args<'_>, bytes_max: usize) -> Result<(), Error> {
+        let size = &mut self.others;
+        size.count += 1;
+        size.bytes += args.iter().map(|arg| arg.len()).sum::<usize>();
+        if size.count > QUEUED_MAX || size.bytes > bytes_max {
+            return Err(commands::Error::TOO_MUCH_AT_ONCE.into());
         }
+        Ok(())
     }
 
-    fn concerns_connection(&self) -> bool {
-        matches!(
-            self.handler,
-            Handler::Session(_) | Handler::Replicas(_) | Handler::Census(_) | Handler::LoadScript | Handler::Select(_)
-        )
+    /// `reserve` is called once the queued deletes are large.
+    fn count_delete(&mut self, keys: Args<'_>, reserve: impl FnOnce() -> Reservation) -> Result<(), Error> {
+        let (size, bytes) = (&mut self.deletes, keys.iter().map(|key| key.len()).sum::<usize>());
+        size.count += keys.len();
+        size.bytes += bytes;
+        if size.count > DELETE_KEYS_MAX || size.bytes > DELETE_KEY_BYTES_MAX {
+            return Err(commands::Error::TOO_MANY_DELETES.into());
+        }
+        if size.bytes + size.count * QUEUED_KEY_OVERHEAD_BYTES > SMALL_DELETES_BYTES {
+            self.reserved.get_or_insert_with(reserve).add(bytes + keys.len() * QUEUED_KEY_OVERHEAD_BYTES)?;
+        }
+        Ok(())
     }
 }

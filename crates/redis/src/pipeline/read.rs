@@ -2,39 +2,52 @@
 
 use std::time::Duration;
 
+use commands::{Abort, Command, Context, Done, Load, Op, Transaction};
+use executor::{Error, Retry, deadlines};
+use resp::reply::{Sink, Writer};
 use service::Consistency;
-use state::ids::{Keyspace, ScopeId};
-use tokio::{
-    task::block_in_place,
-    time::{Instant, sleep},
-};
+use state::ids::Keyspace;
+use tokio::{task::block_in_place, time::Instant};
 
-use super::{Abort, Args, Call, CommandFn, Error, Load, PAUSE, Pipeline, Transaction};
+use super::Pipeline;
 
 /// How long `INFO` waits for this node's replicas to catch up.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_millis(100);
 
+/// Reads, and writes a reply. It may run several times.
+type Read<'r> = dyn FnMut(&mut Transaction<'_>, &mut dyn Sink) -> Done + Send + 'r;
+
+/// What a read needs for its next try, unless it has its reply or has failed.
+type Tried = Result<Option<Abort>, Error>;
+
 impl Pipeline<'_> {
-    /// Runs a light command. Most find the view that they need, and do not wait.
-    pub(super) async fn read(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Error> {
+    /// Runs a command that names no key, after the earlier commands if it depends on them.
+    pub(super) async fn read_alone(&mut self, command: &Command<'_>) -> Result<(), Error> {
+        match command.op {
+            Op::Select(_) => self.settle_earlier().await,
+            Op::Info(_) => Box::pin(self.catch_up()).await,
+            _ if command.spec.is_rate_limited() => self.await_earlier().await?,
+            _ => {}
+        }
+        self.read(command).await
+    }
+
+    pub(super) async fn read(&mut self, command: &Command<'_>) -> Result<(), Error> {
+        self.read_with(command.load(), &mut |transaction, reply| command.run(transaction, reply)).await
+    }
+
+    /// Most light reads find the view that they need, and do not wait.
+    pub(super) async fn read_with(&mut self, load: Load, read: &mut Read<'_>) -> Result<(), Error> {
         self.views.keep_newer();
-        match self.read_once(run, args, Load::Light) {
-            Ok(()) => Ok(()),
-            Err(abort) => Box::pin(self.read_after(abort, Load::Light, run, args)).await,
+        match if load == Load::Light { self.read_once(load, read) } else { Ok(Some(Abort::NeedsTime)) } {
+            Ok(None) => Ok(()),
+            first => Box::pin(self.read_again(first, load, read)).await,
         }
     }
 
-    /// Runs a command that may scan all keys, without blocking the other connections of this thread.
-    pub(super) async fn scan(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Error> {
-        self.views.keep_newer();
-        match self.scan_once(run, args).await {
-            Ok(()) => Ok(()),
-            Err(abort) => self.read_after(abort, Load::Scan, run, args).await,
-        }
-    }
-
-    /// Runs a command that reports on this node's replicas.
-    pub(super) async fn read_replicas(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Error> {
+    /// Waits briefly for this node's replicas, before a command that reports on them.
+    async fn catch_up(&mut self) {
+        self.settle_earlier().await;
         // The replicas may be ahead of the views, and the next read must not be older.
         self.views.clear();
         let deadline = Instant::now() + CATCH_UP_TIME_MAX;
@@ -43,69 +56,60 @@ impl Pipeline<'_> {
             drop(self.redis.service.reader(keyspace, Consistency::Linearizable, deadline).await);
         }
         self.session.meter.publish();
-        self.read(run, args).await
     }
 
-    /// Takes the views that an aborted command needs, and runs it again until it has a reply.
-    async fn read_after(
-        &mut self,
-        mut abort: Abort,
-        mut load: Load,
-        run: CommandFn,
-        args: Args<'_>,
-    ) -> Result<(), Error> {
-        let begin_by = load.latest_attempt(self.budget.deadline());
+    /// Gives a read what its first try has lacked, and runs it again until it has a reply.
+    async fn read_again(&mut self, mut tried: Tried, mut load: Load, read: &mut Read<'_>) -> Result<(), Error> {
+        let (until, mut retry) = (deadlines::latest_attempt(load, self.budget.deadline()), Retry::default());
         loop {
-            if matches!(abort, Abort::NeedsTime) && load == Load::Light {
-                load = Load::Scan;
-            } else if let Err(error) = self.provide(abort, begin_by).await {
-                self.views.clear();
-                if !error.is_transient() || Instant::now() + PAUSE >= begin_by {
-                    return Err(error);
+            let provided = match tried {
+                Ok(None) => return Ok(()),
+                Ok(Some(need)) => self.provide(need, &mut load, until).await,
+                Err(error) => {
+                    self.views.clear();
+                    retry.after(error, until).await.map(Ok)?
                 }
-                sleep(PAUSE).await;
-            }
-            let done =
-                if load == Load::Light { self.read_once(run, args, load) } else { self.scan_once(run, args).await };
-            let Err(next) = done else { return Ok(()) };
-            abort = next;
+            };
+            tried = match provided {
+                Ok(()) if load == Load::Light => self.read_once(load, read),
+                Ok(()) => self.scan_once(read).await,
+                Err(error) => Err(error),
+            };
         }
     }
 
-    async fn provide(&mut self, need: Abort, deadline: Instant) -> Result<(), Error> {
-        let (service, scope) = (&self.redis.service, self.scope()?);
-        self.views.provide(service, scope, need, deadline).await?;
+    async fn provide(&mut self, need: Abort, load: &mut Load, deadline: Instant) -> Result<(), Error> {
+        if need == Abort::NeedsTime {
+            *load = Load::Scan;
+            return Ok(());
+        }
+        let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
+        self.redis.executor.provide(&mut self.views, caller.scope(), need, deadline).await?;
         // The caller is checked after the view was taken, so it sees nothing that was written after its API key ended.
-        Ok(service.callers.renew(self.session.caller.as_mut().ok_or(Error::NoAuth)?)?)
+        Ok(self.redis.service.callers.renew(caller)?)
     }
 
-    async fn scan_once(&mut self, run: CommandFn, args: Args<'_>) -> Result<(), Abort> {
-        let _permit = self.redis.permit(Load::Scan, self.scope()?, self.budget.deadline()).await?;
-        block_in_place(|| self.read_once(run, args, Load::Scan))
+    /// Runs a read that may be slow, without blocking the other connections of this thread.
+    async fn scan_once(&mut self, read: &mut Read<'_>) -> Tried {
+        let _permit = self.redis.executor.permit(Load::Scan, self.caller()?.scope(), self.budget.deadline()).await?;
+        block_in_place(|| self.read_once(Load::Scan, read))
     }
 
-    fn read_once(&mut self, run: CommandFn, args: Args<'_>, load: Load) -> Result<(), Abort> {
+    fn read_once(&mut self, load: Load, read: &mut Read<'_>) -> Tried {
         let Self { redis, session, views, out, .. } = self;
-        // The handler may change the session, so the caller is moved out of it meanwhile.
-        let known = session.caller.take().ok_or(Error::NoAuth)?;
-        let (start, version, deadline) = (out.len(), session.version, self.budget.deadline());
-        let mut transaction = Transaction::new(&redis.service, views, &known.caller, session.database);
-        transaction.has_extra_time = load != Load::Light;
-        let mut call =
-            Call { redis, session: Some(session), version, transaction, out, deadline, waiter: None, clock_skew_ms: 0 };
-        let done = run(&mut call, args);
-        let Transaction { database, hits, misses, .. } = call.transaction;
-        drop(call);
-        let reserved = done.and_then(|()| Ok(redis.reserve_reply(known.scope_in_flight(), out.len() - start)?));
-        session.caller = Some(known);
+        let (known, start) = (session.caller.as_ref().ok_or(Error::NoAuth)?, out.len());
+        let work = deadlines::work(self.budget.deadline(), load != Load::Light);
+        let context = Context::for_reading(&*redis.executor, views, &known.caller, &work);
+        let mut transaction = Transaction::new(context, session.database);
+        if let Err(abort) = read(&mut transaction, &mut Writer::new(out, session.version)) {
+            out.truncate(start);
+            return if let Abort::Error(error) = abort { Err(error.into()) } else { Ok(Some(abort)) };
+        }
+        let reserved = redis.executor.reserve_reply(known.scope_in_flight(), out.len() - start);
         self.unread.extend(reserved.inspect_err(|_| out.truncate(start))?);
-        session.database = database;
-        session.meter.pending.hits += hits;
-        session.meter.pending.misses += misses;
-        Ok(())
-    }
-
-    pub(super) fn scope(&self) -> Result<ScopeId, Error> {
-        Ok(self.session.caller.as_ref().ok_or(Error::NoAuth)?.scope())
+        session.database = transaction.database;
+        session.meter.pending.hits += transaction.hits;
+        session.meter.pending.misses += transaction.misses;
+        Ok(None)
     }
 }

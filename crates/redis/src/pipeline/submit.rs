@@ -2,39 +2,36 @@
 
 use std::sync::Arc;
 
+use executor::{Error, Retry};
 use service::{WriteRequest, Written, admission::callers::KeyExpiry};
-use state::{
-    command::{Mode, Write},
-    ids::Keyspace,
-};
-use tokio::time::{Instant, sleep};
+use state::command::{Mode, Write};
+use tokio::time::Instant;
 
-use super::{Error, PAUSE, Pipeline};
+use super::Pipeline;
 
 impl Pipeline<'_> {
-    /// Submits writes to the selected database, and retries after transient errors until the deadline. The writes must not depend
-    /// on an earlier read.
-    pub(super) async fn write_retrying(
+    /// Submits writes to the selected database, and retries after transient errors until the deadline. The writes must not
+    /// depend on an earlier read.
+    pub(super) async fn write(
         &mut self,
         writes: Arc<[Write]>,
         mode: Mode,
         deadline: Instant,
     ) -> Result<Written, Error> {
+        self.views.clear();
+        let (service, mut retry) = (&self.redis.service, Retry::default());
         loop {
-            let (service, database) = (&self.redis.service, self.session.database);
-            let written = service.write(self.request(database, deadline)?, writes.clone(), mode.clone()).await;
-            match written.map_err(|failed| Error::from(failed.error)) {
-                Err(error) if error.is_transient() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
-                done => return done,
+            match service.write(self.request(deadline)?, writes.clone(), mode.clone()).await {
+                Ok(written) => return Ok(written),
+                Err(failed) => retry.after(failed.error.into(), deadline).await?,
             }
         }
     }
 
-    pub(super) fn request(&mut self, keyspace: Keyspace, deadline: Instant) -> Result<WriteRequest<'_>, Error> {
-        let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
+    pub(super) fn request(&mut self, deadline: Instant) -> Result<WriteRequest<'_>, Error> {
         Ok(WriteRequest {
-            caller,
-            keyspace,
+            caller: self.session.caller.as_mut().ok_or(Error::NoAuth)?,
+            keyspace: self.session.database,
             deadline,
             follows_redirects: false,
             hold: None,

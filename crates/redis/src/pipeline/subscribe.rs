@@ -2,61 +2,58 @@
 
 use std::io;
 
-use resp::reply::{Version, Writer};
-use tokio::time::{Instant, sleep};
-
-use super::{Args, Command, Error, Handler, PAUSE, Pipeline, REPLIES_BYTES, Special, write_all};
-use crate::{
-    executor::Part,
-    executor::PeerMessage,
-    pubsub::{Closed, Kind, Mailbox, Question, Subscriptions, Topic},
-    words::Words,
+use commands::{
+    Args, Command, Op,
+    channels::{Kind, Topic},
+    connection::Control,
 };
+use executor::{Error, Retry};
+use resp::reply::{Version, Writer};
+use tokio::time::Instant;
+
+use super::{Pipeline, REPLIES_BYTES};
+use crate::pubsub::{Closed, Mailbox, Question, Subscriptions};
 
 impl Pipeline<'_> {
-    /// Prepares a `PUBLISH`, so that any node can run it. Its reply counts the receivers on this node.
-    pub(super) fn publication(&self, args: Args<'_>) -> Result<Part, Error> {
-        Ok(Part::Publish { words: Words::new(args), receivers: self.redis.hubs.receivers(self.scope()?, args[1]) })
-    }
-
     /// Applies the rules for a subscriber that speaks RESP2, whose client cannot tell most replies from messages. Returns
     /// whether it has answered the command.
-    pub(super) fn restrict(&mut self, command: &Command, args: Args<'_>) -> Result<bool, Error> {
-        use Special::{Quit, Reset, Subscribe, Unsubscribe};
-        match (command.handler, command.name) {
+    pub(super) fn restrict(&mut self, command: &Command<'_>) -> Result<bool, commands::Error> {
+        use Control::{Quit, Reset, Subscribe, Unsubscribe};
+        match &command.op {
             _ if self.session.version == Version::Resp3 => Ok(false),
-            (Handler::Connection(Subscribe(_) | Unsubscribe(_) | Quit | Reset), _) => Ok(false),
-            (_, "ping") if args.len() > 2 => Err(Error::arity("ping")),
-            (_, "ping") => {
-                let mut reply = Writer::new(&mut self.out, Version::Resp2);
+            Op::Control(Subscribe(..) | Unsubscribe(..) | Quit | Reset) => Ok(false),
+            Op::Invalid(error) if command.spec.name == "ping" => Err(error.clone()),
+            Op::Ping(message) => {
+                let mut reply = self.reply();
                 reply.array(2);
                 reply.bytes(b"pong");
-                reply.bytes(args.get(1).copied().unwrap_or_default());
+                reply.bytes(message.unwrap_or_default());
                 Ok(true)
             }
-            (_, name) => Err(Error::invalid(format!(
-                "Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in \
-                 this context"
+            _ => Err(commands::Error::invalid(format!(
+                "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
+                 context",
+                command.spec.name
             ))),
         }
     }
 
     pub(super) async fn subscribe(&mut self, kind: Kind, names: Args<'_>) -> Result<(), Error> {
-        let rights = &self.session.caller.as_ref().ok_or(Error::NoAuth)?.caller.rights;
+        let rights = &self.caller()?.caller.rights;
         for name in names {
             kind.check(name, self.redis.service.bounds.value_bytes_max)?;
             if !kind.is_permitted(name, rights) {
-                return Err(Error::NOT_PERMITTED);
+                return Err(commands::Error::NOT_PERMITTED.into());
             }
         }
         self.admit().await?;
-        let deadline = self.budget.deadline();
+        let (deadline, mut retry) = (self.budget.deadline(), Retry::default());
         let counts = loop {
             let added = self.try_subscribe(kind, names, deadline).await;
             self.tidy_subscriptions();
             match added {
-                Err(error) if error.is_transient() && Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
-                added => break added?,
+                Ok(counts) => break counts,
+                Err(error) => retry.after(error, deadline).await?,
             }
         };
         let verb = if kind == Kind::Channel { "subscribe" } else { "psubscribe" };
@@ -74,7 +71,7 @@ impl Pipeline<'_> {
         subscriptions.catch_up(service, (kind, names), deadline).await?;
         service.callers.renew(caller)?;
         if !names.iter().all(|name| kind.is_permitted(name, &caller.caller.rights)) {
-            return Err(Error::NOT_PERMITTED);
+            return Err(commands::Error::NOT_PERMITTED.into());
         }
         subscriptions.add(kind, names)
     }
@@ -87,7 +84,7 @@ impl Pipeline<'_> {
             // A client can unsubscribe without a leader. It then loses the messages that this node has not applied.
             drop(subscriptions.catch_up(&self.redis.service, (kind, &[]), self.budget.deadline()).await);
             if let Err(error) = self.deliver().await {
-                return self.lose_stream(error);
+                return self.lose_link(error);
             }
         }
         let verb = if kind == Kind::Channel { "unsubscribe" } else { "punsubscribe" };
@@ -111,7 +108,7 @@ impl Pipeline<'_> {
     }
 
     fn confirm(&mut self, verb: &str, name: Option<&[u8]>, count: usize) {
-        let mut reply = Writer::new(&mut self.out, self.session.version);
+        let mut reply = self.reply();
         reply.push(3);
         reply.bytes(verb.as_bytes());
         match name {
@@ -126,9 +123,8 @@ impl Pipeline<'_> {
         let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
         self.redis.service.callers.renew(caller)?;
         let (question, start) = (Question::new(topic, args, caller.scope(), &caller.caller.rights)?, self.out.len());
-        let message = PeerMessage::Census(question.clone()).encode();
-        question.ask(self.redis, message, &mut Writer::new(&mut self.out, self.session.version)).await?;
-        let reserved = self.redis.reserve_reply(caller.scope_in_flight(), self.out.len() - start);
+        question.ask(self.redis, &mut Writer::new(&mut self.out, self.session.version)).await?;
+        let reserved = self.redis.executor.reserve_reply(caller.scope_in_flight(), self.out.len() - start);
         self.unread.extend(reserved.inspect_err(|_| self.out.truncate(start))?);
         Ok(())
     }
@@ -173,7 +169,7 @@ impl Pipeline<'_> {
             // A large message is sent from the bytes that all its receivers share.
             if let Some(message) = large {
                 self.session.meter.pending.output_bytes += message.tail.len() as u64;
-                write_all(&mut self.stream, &message.tail, self.write_stall_max).await?;
+                self.link.write(&message.tail).await?;
             }
             mailbox.sent();
         }

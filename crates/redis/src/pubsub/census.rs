@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use commands::{Args, channels::Topic, glob};
+use executor::{PeerMessage, encode};
 use peer::message::{Ask, Opaque, Told};
 use resp::reply::Writer;
 use serde::{Deserialize, Serialize};
@@ -10,7 +12,7 @@ use state::{applied::FEATURE_LEVEL_BULK, ids::ScopeId, rights::Rights};
 use tokio::task::yield_now;
 
 use super::{Kind, MATCH_STEPS_MAX, STEPS_PER_YIELD, hub::Hub, matches};
-use crate::{Redis, errors::Error, glob};
+use crate::Redis;
 
 /// How long the other nodes have to answer. A node that is later counts as having no subscribers.
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -18,14 +20,6 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 const NAMES_BYTES_MAX: usize = 16 << 20;
 /// The work of listing one name, in steps of matching a pattern.
 const NAME_STEPS: usize = 64;
-
-/// A subcommand of `PUBSUB`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Topic {
-    Channels,
-    NumSub,
-    NumPat,
-}
 
 /// The question to each node. The order of the fields is the format.
 #[derive(Clone, Serialize, Deserialize)]
@@ -40,32 +34,22 @@ pub(crate) struct Question {
 type Counts = Option<BTreeMap<ByteBuf, u64>>;
 
 impl Question {
-    /// Parses a command, and checks that the caller may read all channels that it asks about.
-    pub(crate) fn new(topic: Topic, args: &[&[u8]], scope: ScopeId, rights: &Rights) -> Result<Self, Error> {
-        let is_permitted = match (topic, &args[2..]) {
-            (Topic::NumSub, channels) => channels.iter().all(|channel| rights.may_read(channel)),
-            (Topic::Channels | Topic::NumPat, []) => rights.may_read(b""),
-            (Topic::Channels | Topic::NumPat, [pattern]) => {
-                Kind::Pattern.check(pattern, 0)?;
-                rights.may_read(glob::literal_prefix(pattern))
-            }
-            (Topic::Channels | Topic::NumPat, _) => {
-                let subcommand = String::from_utf8_lossy(args[1]);
-                let text =
-                    format!("unknown subcommand or wrong number of arguments for '{subcommand}'. Try PUBSUB HELP.");
-                return Err(Error::invalid(text));
-            }
+    /// Checks that the caller may read all channels that it asks about. `args` follow the subcommand.
+    pub(crate) fn new(topic: Topic, args: Args<'_>, scope: ScopeId, rights: &Rights) -> Result<Self, commands::Error> {
+        let is_permitted = match topic {
+            Topic::NumSub => args.iter().all(|channel| rights.may_read(channel)),
+            Topic::Channels | Topic::NumPat => rights.may_read(args.first().map_or(b"", |it| glob::literal_prefix(it))),
         };
-        let args = args[2..].iter().map(|arg| ByteBuf::from(*arg)).collect();
-        if is_permitted { Ok(Self { scope, topic, args }) } else { Err(Error::NOT_PERMITTED) }
+        let args = args.iter().map(|arg| ByteBuf::from(*arg)).collect();
+        if is_permitted { Ok(Self { scope, topic, args }) } else { Err(commands::Error::NOT_PERMITTED) }
     }
 
-    /// Asks all nodes, and writes the command's reply. `message` is this question as a message to a peer.
-    pub(crate) async fn ask(&self, redis: &Redis, message: Opaque, reply: &mut Writer<'_>) -> Result<(), Error> {
+    /// Asks all nodes, and writes the command's reply.
+    pub(crate) async fn ask(&self, redis: &Redis, reply: &mut Writer<'_>) -> Result<(), commands::Error> {
         let peers = redis.service.peer_service();
         let mut answers = vec![self.answer(redis).await];
         if peers.has_level(FEATURE_LEVEL_BULK) {
-            let ask = Ask::Execute(message);
+            let ask = Ask::Execute(Opaque(encode(&PeerMessage::Census(self))));
             answers.extend(peers.ask_others(&ask, WAIT_MAX).await.into_iter().filter_map(|told| match told {
                 Told::Executed(Opaque(bytes)) => postcard::from_bytes::<Counts>(&bytes).ok(),
                 _ => None,
@@ -73,8 +57,7 @@ impl Question {
         }
         let mut counts = BTreeMap::<ByteBuf, u64>::new();
         for answer in answers {
-            let too_many =
-                || Error::invalid("too many or too long channels to list: use a narrower pattern".to_owned());
+            let too_many = || commands::Error::text("too many or too long channels to list: use a narrower pattern");
             answer
                 .ok_or_else(too_many)?
                 .into_iter()
@@ -99,7 +82,7 @@ impl Question {
 
     /// Counts the subscriptions on this node.
     pub(crate) async fn answer(&self, redis: &Redis) -> Counts {
-        let Some(hub) = redis.hubs.find(self.scope) else { return Some(BTreeMap::new()) };
+        let Some(hub) = redis.clients.hubs.find(self.scope) else { return Some(BTreeMap::new()) };
         match self.topic {
             Topic::Channels => list(&hub, Kind::Channel, self.args.first().map_or(b"*", |pattern| pattern)).await,
             Topic::NumPat => list(&hub, Kind::Pattern, b"*").await,

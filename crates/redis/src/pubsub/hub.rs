@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, Weak},
 };
 
+use executor::Error;
 use service::{
     Service,
     admission::{
@@ -22,7 +23,6 @@ use super::{
     matches,
     relay::{CatchUp, Relay},
 };
-use crate::errors::Error;
 
 /// The most memory of all subscriptions on a node. One scope gets at most half of it.
 const SUBSCRIPTIONS_BYTES_MAX: usize = 128 << 20;
@@ -132,7 +132,9 @@ impl Hub {
     /// Reserves the memory of one subscription.
     pub(super) fn reserve(&self, name: &[u8]) -> Result<Reservation, Error> {
         let mut reserved = Reservation::new(&self.memory, Some(self.memory_used.clone()));
-        let full = |_| Error::invalid("too many subscriptions on this node: unsubscribe, or use a pattern".to_owned());
+        let full = |_| {
+            commands::Error::invalid("too many subscriptions on this node: unsubscribe, or use a pattern".to_owned())
+        };
         reserved.add(SUBSCRIPTION_OVERHEAD_BYTES + name.len()).map_err(full)?;
         Ok(reserved)
     }

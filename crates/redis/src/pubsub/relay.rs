@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use commands::notifications;
+use executor::Error;
 use feed::{Cursor, Filter, Reset};
 use service::{
     Messages, Service,
@@ -26,9 +28,8 @@ use super::{
     Closed, Kind, MATCH_STEPS_MAX, Name, STEPS_PER_YIELD, STORES,
     hub::Hub,
     mailbox::{DELIVERY_BYTES, Delivery, Encoded, Mailbox},
-    matches, notifications,
+    matches,
 };
-use crate::errors::Error;
 
 /// How often a waiting [`CatchUp`] looks at the logs' positions. An entry without a message wakes no relay.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
+use executor::Error;
 use service::{
     AnyReader, Consistency, Service, StreamSignal,
     admission::{callers::KnownCaller, in_flight::Reservation},
@@ -18,7 +19,7 @@ use super::{
     mailbox::{Delivery, Mailbox},
     relay::CatchUp,
 };
-use crate::{Redis, errors::Error};
+use crate::Redis;
 
 /// How often a subscriber is checked while its node has no lease, or if its API key has an expiry.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -47,7 +48,7 @@ impl Subscriptions {
         let mailbox = Mailbox::new();
         Ok(Self {
             id,
-            hub: redis.hubs.join(&redis.service, caller, (id, &mailbox))?,
+            hub: redis.clients.hubs.join(&redis.service, caller, (id, &mailbox))?,
             mailbox,
             names: Default::default(),
             hearing_notifications: 0,

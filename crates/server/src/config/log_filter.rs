@@ -13,7 +13,7 @@ const OPENRAFT_LEVEL: &str = "openraft=off";
 
 /// Maps the module names that `log_level` accepts, all under `server::`, to the targets of the crates that hold the
 /// code.
-const TARGETS: [(&str, &str); 13] = [
+const TARGETS: [(&str, &str); 14] = [
     ("server::backups::stream", "service::backups"),
     ("server::files", "host::files"),
     ("server::http", "http"),
@@ -22,6 +22,7 @@ const TARGETS: [(&str, &str); 13] = [
     ("server::node", "node"),
     ("server::peer", "peer"),
     ("server::rate_limit", "node::rate_limit"),
+    ("server::redis", "executor"),
     ("server::redis", "redis"),
     ("server::redis::script", "lua"),
     ("server::service", "service"),

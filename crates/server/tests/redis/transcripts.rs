@@ -1,4 +1,4 @@
-//! The replies of a real Redis: see `transcripts/README.md`.
+//! The replies of a real Redis, through a real connection: see `crates/commands/tests/transcripts/README.md`.
 
 use std::{path::Path, process::Command};
 
@@ -25,7 +25,7 @@ const TRANSCRIPTS: [&str; 13] = [
 
 #[test]
 fn replies_are_those_of_redis() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis/transcripts");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../commands/tests/transcripts");
     if Command::new("python3").arg("--version").output().is_err() {
         return crate::harness::skip("python3 is not installed");
     }

@@ -31,8 +31,8 @@ use papaya::HashMap;
 use rustc_hash::FxBuildHasher;
 use sha2::{Digest, Sha256};
 use state::{
-    api_keys::{Caller, Entity, Limits, Operator, Role, WhenFull},
-    ids::{ApiKeyHash, ApiKeyId, ScopeId},
+    api_keys::{Caller, Entity, Operator, Role},
+    ids::{ApiKeyHash, ScopeId},
     moves::Absence,
     rights::Rights,
 };
@@ -106,6 +106,12 @@ pub struct KnownCaller {
 }
 
 impl KnownCaller {
+    /// The root key, which has this hash.
+    pub fn root(hash: ApiKeyHash, stats: &Stats) -> Self {
+        let (caller, meter) = (Caller::root(), stats.meter(ScopeId::ROOT));
+        Self { caller, kind: Kind::Root, hash, meter, bucket: None, scope_in_flight: None, control_version: 0 }
+    }
+
     /// Whether this is the root key.
     pub fn is_root(&self) -> bool {
         self.kind == Kind::Root
@@ -185,15 +191,7 @@ impl Callers {
     pub fn new(env: Arc<dyn Env>, root_keys: &[String], node: &Node, stats: Arc<Stats>) -> Self {
         let root_hashes: Vec<_> = root_keys.iter().map(|key| hash_api_key(key)).collect();
         let hash = root_hashes[0];
-        let root = KnownCaller {
-            caller: root_caller(),
-            kind: Kind::Root,
-            hash,
-            meter: stats.meter(ScopeId::ROOT),
-            bucket: None,
-            scope_in_flight: None,
-            control_version: 0,
-        };
+        let root = KnownCaller::root(hash, &stats);
         Self {
             env,
             root_hashes,
@@ -394,31 +392,10 @@ pub fn hash_api_key(key: &str) -> ApiKeyHash {
     ApiKeyHash(Sha256::digest(key.as_bytes()).into())
 }
 
-fn root_caller() -> Caller {
-    Caller {
-        id: ApiKeyId::ROOT,
-        is_alias: false,
-        rights: Rights::All,
-        grace_until_unix_ms: None,
-        absence: None,
-        entity: Entity {
-            id: ApiKeyId::ROOT,
-            scope: ScopeId::ROOT,
-            name: "root".to_owned(),
-            limits: Limits::default(), // unused: the root key has no limits
-            cache_when_full: WhenFull::default(),
-            expires_at_unix_ms: None,
-            created_at_unix_ms: 0,
-            aliases: Vec::new(),
-            rights: Rights::All,
-        },
-    }
-}
-
 /// Builds the [`Caller`] for an operator. Operators own no data, so its rights cover no key.
 fn operator_caller(operator: Operator) -> Caller {
     let Operator { id, name, expires_at_unix_ms, role: _ } = operator;
-    let (root, rights) = (root_caller(), Rights::new(Vec::new(), Vec::new()));
+    let (root, rights) = (Caller::root(), Rights::new(Vec::new(), Vec::new()));
     let entity = Entity { id, scope: ScopeId(id.0), name, expires_at_unix_ms, rights: rights.clone(), ..root.entity };
     Caller { id, entity, rights, ..root }
 }

@@ -36,6 +36,7 @@ impl Cluster {
             public_address: node.public,
             private_address: node.private,
             resp_address: node.resp,
+            resp_strict_select: true,
             peer_address: Some(node.peer),
             join: self.nodes.iter().map(|node| node.peer.to_string()).collect(),
             instance_secret_file: Some(Path::new("..").join(secret::SECRET_FILE)),

@@ -1,0 +1,108 @@
+//! The arguments of a command, and the parsers for those that many commands have.
+
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+use state::ids::Keyspace;
+
+use crate::error::Error;
+
+/// A command's arguments, its name first.
+pub type Args<'a> = &'a [&'a [u8]];
+
+/// An owned copy of a command's arguments in one buffer. Each is preceded by its length.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Arguments(#[serde(with = "serde_bytes")] Vec<u8>);
+
+impl Arguments {
+    /// Copies the arguments.
+    pub fn new(args: Args<'_>) -> Self {
+        let mut bytes = Vec::with_capacity(args.iter().map(|arg| size_of::<u32>() + arg.len()).sum());
+        for arg in args {
+            let length = u32::try_from(arg.len()).expect("a command is far smaller than 4 GiB");
+            bytes.extend_from_slice(&length.to_le_bytes());
+            bytes.extend_from_slice(arg);
+        }
+        Self(bytes)
+    }
+
+    /// The arguments.
+    pub fn split(&self) -> Vec<&[u8]> {
+        let (mut args, mut rest) = (Vec::with_capacity(8), &self.0[..]);
+        while let Some((length, tail)) = rest.split_first_chunk()
+            && let Some((arg, tail)) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)
+        {
+            args.push(arg);
+            rest = tail;
+        }
+        args
+    }
+
+    /// The size of the buffer.
+    pub fn bytes(&self) -> usize {
+        self.0.len()
+    }
+}
+
+/// Whether the argument `option` equals `name`, ignoring case.
+pub(crate) fn is(option: &[u8], name: &str) -> bool {
+    option.eq_ignore_ascii_case(name.as_bytes())
+}
+
+/// The meaning of an argument that is one of several names.
+pub(crate) fn choice<T, const N: usize>(option: &[u8], choices: [(&str, T); N]) -> Option<T> {
+    choices.into_iter().find(|(name, _)| is(option, name)).map(|(_, meaning)| meaning)
+}
+
+/// Parses an integer as Redis does.
+pub(crate) fn integer(text: &[u8]) -> Result<i64, Error> {
+    resp::integer::parse(text).ok_or(Error::NOT_AN_INTEGER)
+}
+
+/// Parses an integer within a range. `error` is the message for any other argument.
+pub(crate) fn bounded(text: &[u8], range: RangeInclusive<i64>, error: &'static str) -> Result<i64, Error> {
+    resp::integer::parse(text).filter(|number| range.contains(number)).ok_or(Error::text(error))
+}
+
+/// Parses the optional count of a pop. `too_many` is the error for further arguments.
+pub(crate) fn pop_count(args: Args<'_>, too_many: impl FnOnce() -> Error) -> Result<Option<u64>, Error> {
+    match args {
+        [] => Ok(None),
+        [count] => Ok(Some(bounded(count, 0..=i64::MAX, "value is out of range, must be positive")?.unsigned_abs())),
+        _ => Err(too_many()),
+    }
+}
+
+/// Parses a floating-point number as Redis does: infinity is allowed, but NaN and numbers beyond a double's range are not.
+pub(crate) fn double(text: &[u8]) -> Option<f64> {
+    let text = str::from_utf8(text).ok()?;
+    let (number, mantissa) = (text.parse::<f64>().ok()?, text.split(['e', 'E']).next()?);
+    let is_out_of_range =
+        (number.is_infinite() || number == 0.0) && mantissa.contains(|digit| ('1'..='9').contains(&digit));
+    (!number.is_nan() && !is_out_of_range).then_some(number)
+}
+
+/// Whether the arguments are nothing, `SYNC` or `ASYNC`. All three flush at once.
+pub(crate) fn is_flush_mode(args: Args<'_>) -> bool {
+    matches!(args, []) || matches!(args, [mode] if is(mode, "SYNC") || is(mode, "ASYNC"))
+}
+
+/// Parses the number of a database.
+pub(crate) fn database(number: &[u8]) -> Result<Keyspace, Error> {
+    match integer(number)? {
+        0 => Ok(Keyspace::Values),
+        1 => Ok(Keyspace::Cache),
+        _ => Err(Error::text(
+            "DB index is out of range: the databases are 0 (the Value Store) and 1 (the Cache). \
+             A further application takes a further API key",
+        )),
+    }
+}
+
+/// The number by which `SELECT` names a store.
+pub fn database_number(keyspace: Keyspace) -> u8 {
+    match keyspace {
+        Keyspace::Values => 0,
+        Keyspace::Cache => 1,
+    }
+}

@@ -1,0 +1,231 @@
+//! A parsed command: its row of the [table], and its typed arguments.
+
+use resp::reply::Sink;
+use serde::{Deserialize, Serialize};
+use state::{collection::Kind, command::Write, ids::Keyspace, kv::Key, rights::Rights};
+
+use self::describe::Describe;
+pub use self::spec::Spec;
+use crate::{
+    algebra,
+    arguments::Args,
+    blocking::BlockingPop,
+    channels::Publish,
+    connection::{Control, Local},
+    error::{Done, Error},
+    hashes,
+    keys::{self, deletes},
+    lists, members,
+    script::Eval,
+    server, sets, sorted_sets,
+    strings::{self, bits},
+    transaction::{Answer, Transaction},
+};
+
+mod describe;
+mod lookup;
+mod spec;
+mod table;
+
+/// A command that has a known name and a possible number of arguments.
+pub struct Command<'a> {
+    /// Its row of the table.
+    pub spec: &'static Spec,
+    /// Its arguments, as they were sent.
+    pub args: Args<'a>,
+    /// What it does.
+    pub op: Op<'a>,
+}
+
+/// What a command does. The key of a command on one string or collection is its first argument.
+pub enum Op<'a> {
+    /// It fails with this error when it is executed. `MULTI` still queues it.
+    Invalid(Error),
+    /// A command on a string.
+    String(strings::Op<'a>),
+    /// A command on the bits of a string.
+    Bits(bits::Op),
+    /// A command on a hash.
+    Hash(hashes::Op<'a>),
+    /// A command on a set.
+    Set(sets::Op<'a>),
+    /// A command on a sorted set.
+    SortedSet(sorted_sets::Op<'a>),
+    /// A command on a list.
+    List(lists::Op<'a>),
+    /// A command that collections of several types have.
+    Members(Kind, members::Op<'a>),
+    /// A union, intersection or difference.
+    Algebra(algebra::Op<'a>),
+    /// A command on keys of any type.
+    Keys(keys::Op<'a>),
+    /// A command that uses no key.
+    Server(server::Op<'a>),
+    /// `COMMAND`, and the subcommand `HELP`.
+    Describe(Describe<'a>),
+    /// `DEL` and `UNLINK`.
+    Delete(Args<'a>),
+    /// `FLUSHDB`
+    Flush,
+    /// A blocking pop.
+    Pop(BlockingPop<'a>),
+    /// `PUBLISH`
+    Publish(Publish<'a>),
+    /// `EVAL` and its variants.
+    Eval(Eval<'a>),
+    /// `SELECT`. A connection remembers that it was refused.
+    Select(Result<Keyspace, Error>),
+    /// `PING`, with its message.
+    Ping(Option<&'a [u8]>),
+    /// `INFO`, with the names of its sections.
+    Info(Args<'a>),
+    /// A command that controls the connection.
+    Control(Control<'a>),
+    /// A command on the connection or its node.
+    Local(Local<'a>),
+}
+
+/// How a command is executed outside a transaction. Blocking pops and deletes of very many keys are loops over these.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// It writes nothing, and runs on a view of the node that received it.
+    Read,
+    /// It reads nothing, and its [writes](Command::writes) go straight into the log.
+    Write,
+    /// It reads and writes, and runs in the executor on the store's leader.
+    Executor,
+}
+
+/// How long a command may compute. The order of the variants is the peers' format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Load {
+    /// Briefly.
+    #[default]
+    Light,
+    /// As long as a scan of all keys, or of a large collection, takes.
+    Scan,
+    /// As long as a script may take.
+    Script,
+}
+
+impl<'a> Command<'a> {
+    /// Parses a command.
+    ///
+    /// # Errors
+    /// If the command is unknown, or the number of its arguments is wrong. Other mistakes give an [`Op::Invalid`].
+    pub fn parse(args: Args<'a>) -> Result<Self, Error> {
+        Spec::find(args).map(|spec| Self::of(spec, args))
+    }
+
+    /// Parses a command that a script calls, and refuses those that scripts may not call.
+    pub(crate) fn parse_in_script(args: Args<'a>) -> Result<Self, Error> {
+        Spec::find_for_script(args).map(|spec| Self::of(spec, args))
+    }
+
+    fn of(spec: &'static Spec, args: Args<'a>) -> Self {
+        Self { spec, args, op: (spec.parse)(args).unwrap_or_else(Op::Invalid) }
+    }
+
+    /// Checks that the caller's rights cover the keys in the arguments. The transaction checks each key that it reads once
+    /// more, and the rights for listing and counting keys.
+    ///
+    /// # Errors
+    /// [`Error::NOT_PERMITTED`].
+    pub fn check_rights(&self, rights: &Rights) -> Result<(), Error> {
+        let covers = |(key, is_written)| if is_written { rights.may_write(key) } else { rights.may_read(key) };
+        if *rights == Rights::All || self.spec.keys(self.args).all(covers) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
+    }
+
+    /// How the command is executed outside a transaction.
+    pub fn route(&self) -> Route {
+        match &self.op {
+            Op::String(op) if op.is_blind() => Route::Write,
+            Op::Delete(_) => Route::Write,
+            Op::Eval(_) => Route::Executor,
+            _ if self.spec.writes() => Route::Executor,
+            _ => Route::Read,
+        }
+    }
+
+    /// How long the command may compute.
+    pub fn load(&self) -> Load {
+        match &self.op {
+            Op::Eval(_) => Load::Script,
+            Op::Flush => Load::Scan,
+            Op::Keys(op) if op.is_scan() => Load::Scan,
+            _ => Load::Light,
+        }
+    }
+
+    /// Appends the writes of a command on [`Route::Write`]. Several writes must be applied atomically.
+    ///
+    /// # Errors
+    /// If a key or a value is invalid. Nothing is appended then.
+    pub fn writes(&self, value_bytes_max: usize, writes: &mut Vec<Write>) -> Result<Answer, Error> {
+        match &self.op {
+            Op::String(op) => {
+                let (write, answer) = op.write(Key::new(self.args[1], value_bytes_max)?, value_bytes_max)?;
+                writes.push(write);
+                Ok(answer)
+            }
+            Op::Delete(names) => {
+                let start = writes.len();
+                let appended = deletes(names, value_bytes_max).try_for_each(|write| write.map(|it| writes.push(it)));
+                appended.inspect_err(|_| writes.truncate(start)).map(|()| Answer::Integer)
+            }
+            _ => unreachable!("the command is on another route"),
+        }
+    }
+
+    /// Executes the command in a transaction.
+    ///
+    /// # Errors
+    /// The caller drops the reply so far. The command has changed nothing if the error [fails alone](Error::fails_alone).
+    pub fn run(&self, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
+        let tx = self.begin(tx)?;
+        let key = |tx: &Transaction<'_>| tx.key(self.args[1]);
+        match &self.op {
+            Op::String(op) => op.run(key(tx)?, tx, reply)?,
+            Op::Bits(op) => op.run(key(tx)?, tx, reply)?,
+            Op::Hash(op) => op.run(&key(tx)?, tx, reply)?,
+            Op::Set(op) => op.run(&key(tx)?, tx, reply)?,
+            Op::SortedSet(op) => op.run(&key(tx)?, tx, reply)?,
+            Op::List(op) => op.run(&key(tx)?, tx, reply)?,
+            Op::Members(kind, op) => op.run(&key(tx)?, *kind, tx, reply)?,
+            Op::Algebra(op) => op.run(tx, reply)?,
+            Op::Keys(op) => op.run(tx, reply)?,
+            Op::Server(op) => op.run(tx, reply),
+            Op::Describe(op) => op.run(self.spec, reply),
+            Op::Delete(_) => {
+                let (mut writes, mut count) = (Vec::new(), 0);
+                let answer = self.writes(tx.value_bytes_max(), &mut writes)?;
+                for write in writes {
+                    count += tx.apply(write)?.unwrap_or(0);
+                }
+                answer.write(Some(count), reply);
+            }
+            Op::Flush => keys::scan::flush(tx).map(|()| reply.ok())?,
+            Op::Pop(pop) => pop.run(None, tx, reply)?,
+            Op::Publish(publish) => publish.run(tx.context.host.receivers(tx.scope(), publish.channel), tx, reply)?,
+            Op::Select(database) => {
+                tx.database = database.clone()?;
+                reply.ok();
+            }
+            Op::Ping(None) => reply.simple("PONG"),
+            Op::Ping(Some(message)) => reply.bytes(message),
+            Op::Info(sections) => server::info::run(sections, tx, reply)?,
+            Op::Invalid(error) => return Err(error.clone().into()),
+            // The connection turns these into other parts of a step, and scripts may not call them.
+            Op::Eval(_) | Op::Control(_) | Op::Local(_) => return Err(Error::SYNTAX.into()),
+        }
+        Ok(())
+    }
+
+    /// Prepares a transaction for this command.
+    pub(crate) fn begin<'t, 'c>(&self, tx: &'t mut Transaction<'c>) -> Result<&'t mut Transaction<'c>, Error> {
+        tx.check_size()?;
+        self.check_rights(&tx.context.caller.rights)?;
+        tx.counts_lookups = self.spec.is_readonly();
+        Ok(tx)
+    }
+}

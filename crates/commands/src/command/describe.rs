@@ -1,0 +1,84 @@
+//! `COMMAND` and its subcommands, which describe the supported commands to clients and tools.
+
+use resp::reply::Sink;
+
+use super::{Spec, lookup::lookup, spec::Access, table::COMMANDS};
+use crate::arguments::Args;
+
+/// A question about the commands. Without names it concerns all of them.
+pub enum Describe<'a> {
+    Count,
+    List,
+    Info(Args<'a>),
+    /// `redis-cli` takes its hints from this. Each command's documentation is empty, so only names are shown.
+    Docs(Args<'a>),
+    /// The subcommands of the parent command.
+    Help,
+}
+
+impl Describe<'_> {
+    /// `asked` is the row of the question itself.
+    pub(super) fn run(&self, asked: &Spec, reply: &mut dyn Sink) {
+        let named = |names: Args<'_>| -> Vec<Option<&Spec>> {
+            let top_level = COMMANDS.iter().filter(|command| !command.name.contains('|'));
+            if names.is_empty() { top_level.map(Some).collect() } else { names.iter().map(|it| lookup(it)).collect() }
+        };
+        match *self {
+            Self::Count => reply.count(named(&[]).len()),
+            Self::List => {
+                let all = named(&[]);
+                reply.array(all.len());
+                all.into_iter().flatten().for_each(|command| reply.bytes(command.name.as_bytes()));
+            }
+            Self::Info(names) => {
+                let named = named(names);
+                reply.array(named.len());
+                for command in named {
+                    match command {
+                        Some(command) => describe(reply, command),
+                        None => reply.null(),
+                    }
+                }
+            }
+            Self::Docs(names) => {
+                let named = named(names).into_iter().flatten();
+                reply.map(named.clone().count());
+                for command in named {
+                    reply.bytes(command.name.as_bytes());
+                    reply.map(0);
+                }
+            }
+            Self::Help => {
+                let parent = asked.name.split('|').next().unwrap_or_default();
+                let subcommands = COMMANDS.iter().filter_map(|it| it.name.strip_prefix(parent)?.strip_prefix('|'));
+                reply.array(1 + subcommands.clone().count());
+                reply.simple(&format!("{} has these subcommands:", parent.to_uppercase()));
+                subcommands.for_each(|subcommand| reply.simple(&subcommand.to_uppercase()));
+            }
+        }
+    }
+}
+
+/// Writes a command's `COMMAND INFO` entry: name, arity, flags and key positions. The four later fields are left empty.
+fn describe(reply: &mut dyn Sink, command: &Spec) {
+    let (first, last, step) = command.keys.positions;
+    reply.array(10);
+    reply.bytes(command.name.as_bytes());
+    reply.integer(command.arity.into());
+    let access = match command.access {
+        Access::Nothing | Access::Node | Access::Publishes | Access::Indirect => "",
+        Access::Reads => "readonly ",
+        Access::Writes => "write ",
+    };
+    let flags = [access, command.flags].concat();
+    let flags = flags.split_whitespace();
+    reply.set(flags.clone().count());
+    flags.for_each(|flag| reply.simple(flag));
+    for position in [first, last, step] {
+        reply.integer(position.into());
+    }
+    reply.set(0); // ACL categories
+    reply.array(0); // command tips
+    reply.array(0); // key specifications
+    reply.array(0); // subcommands
+}

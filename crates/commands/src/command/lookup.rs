@@ -1,0 +1,132 @@
+//! Looks up a request's command in the command table.
+
+use std::sync::LazyLock;
+
+use rustc_hash::FxHashMap;
+
+use super::{Spec, spec::Access, table};
+use crate::{
+    arguments::Args,
+    error::{Error, ErrorKind},
+};
+
+/// Unknown commands, and commands with unknown subcommands, that clients send when they connect. They expect an error from
+/// some servers, and go on.
+const PROBES: [&str; 3] = ["client", "cluster", "sentinel"];
+
+impl Spec {
+    /// Looks up the command or subcommand that a request names.
+    ///
+    /// # Errors
+    /// If the command is unknown, or the number of arguments is wrong.
+    pub(super) fn find(args: Args<'_>) -> Result<&'static Self, Error> {
+        let (name, unknown) = (*args.first().ok_or(Error::text("a command must have a name"))?, || unknown(args));
+        // The table names a subcommand `client|id`, but a client cannot call it by that name.
+        let mut command = lookup(name).filter(|_| !name.contains(&b'|')).ok_or_else(unknown)?;
+        if let Some(subcommand) = args.get(1)
+            && command.has_subcommands()
+        {
+            let name = [name, b"|", subcommand].concat();
+            command = lookup(&name).ok_or_else(|| {
+                let (subcommand, name) = (String::from_utf8_lossy(subcommand), command.name.to_uppercase());
+                not_found(command.name, format!("unknown subcommand '{subcommand}'. Try {name} HELP."))
+            })?;
+        }
+        let (count, arity) = (args.len(), usize::from(command.arity.unsigned_abs()));
+        let fits = if command.arity < 0 { count >= arity } else { count == arity };
+        if fits {
+            Ok(command)
+        } else if command.name == "exec" {
+            // A malformed `EXEC` discards the transaction, and its error says so.
+            let text = "Transaction discarded because of: wrong number of arguments for 'exec' command";
+            Err(Error::new(ErrorKind::Discarded, text))
+        } else {
+            Err(Error::arity(command.name))
+        }
+    }
+
+    /// Looks up a command that a script calls.
+    ///
+    /// # Errors
+    /// As [`Spec::find`], and if the command is not allowed in scripts.
+    pub(super) fn find_for_script(args: Args<'_>) -> Result<&'static Self, Error> {
+        let name = args.first().ok_or(Error::text("Please specify at least one argument for this redis lib call"))?;
+        let command = Self::find(args).map_err(|_| match lookup(name) {
+            Some(_) => Error::text("Wrong number of args calling Redis command from script"),
+            None => Error::text("Unknown Redis command called from script"),
+        })?;
+        if command.flags.contains("noscript") || command.access == Access::Node {
+            Err(Error::text("This Redis command is not allowed from script"))
+        } else {
+            Ok(command)
+        }
+    }
+
+    fn has_subcommands(&self) -> bool {
+        table::WITH_SUBCOMMANDS.contains(&self.name)
+    }
+}
+
+/// Looks up a command or subcommand by name, ignoring case.
+pub(super) fn lookup(name: &[u8]) -> Option<&'static Spec> {
+    static BY_NAME: LazyLock<FxHashMap<&[u8], &Spec>> =
+        LazyLock::new(|| table::COMMANDS.iter().map(|command| (command.name.as_bytes(), command)).collect());
+    if name.len() > NAME_BYTES_MAX {
+        return None;
+    }
+    let mut lower = [0; NAME_BYTES_MAX];
+    let lower = &mut lower[..name.len()];
+    lower.copy_from_slice(name);
+    lower.make_ascii_lowercase();
+    BY_NAME.get(&*lower).copied()
+}
+
+/// An upper bound on the length of a command's name.
+const NAME_BYTES_MAX: usize = 32;
+
+/// How many bytes of an unknown command's name, and of its arguments, the error quotes.
+const REPEATED_BYTES_MAX: usize = 128;
+
+/// The error for an unknown command. It uses Redis's wording, by which clients detect unsupported commands.
+fn unknown(args: Args<'_>) -> Error {
+    let cut =
+        |bytes: &[u8], bytes_max: usize| String::from_utf8_lossy(&bytes[..bytes.len().min(bytes_max)]).into_owned();
+    let mut repeated = String::new();
+    for arg in &args[1..] {
+        if repeated.len() >= REPEATED_BYTES_MAX {
+            break;
+        }
+        repeated += &format!("'{}' ", cut(arg, REPEATED_BYTES_MAX - repeated.len()));
+    }
+    let name = cut(args[0], REPEATED_BYTES_MAX);
+    let lower = name.to_ascii_lowercase();
+    let advice = if is_left_out(&lower) { "(docs/redis.md lists what InsiDB leaves out)" } else { "" };
+    not_found(&lower, format!("unknown command '{name}', with args beginning with: {repeated}{advice}"))
+}
+
+fn not_found(name: &str, text: String) -> Error {
+    Error { kind: if PROBES.contains(&name) { ErrorKind::Probe } else { ErrorKind::Invalid }, text: text.into() }
+}
+
+/// Whether Redis has this command for streams, HyperLogLog, geo, functions, or the expiry of fields.
+fn is_left_out(name: &str) -> bool {
+    const NAMES: &str = "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange \
+        xsetid xtrim pfadd pfcount pfmerge geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
+        georadiusbymember_ro geosearch geosearchstore function fcall fcall_ro hexpire hexpireat hexpiretime hpexpire \
+        hpexpireat hpexpiretime httl hpttl hpersist hgetex hsetex";
+    NAMES.split(' ').any(|known| known == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_is_found_by_its_name() {
+        for command in table::COMMANDS {
+            assert!(command.name.len() <= NAME_BYTES_MAX);
+            assert_eq!(command.name, command.name.to_lowercase());
+            assert_eq!(lookup(command.name.to_uppercase().as_bytes()).map(|found| found.name), Some(command.name));
+        }
+    }
+}

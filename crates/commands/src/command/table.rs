@@ -1,0 +1,292 @@
+//! The command table. Flags, arities and key positions are the same as in Redis. Each row ends with its parser.
+
+use state::collection::Kind;
+
+use super::{
+    Op::{self, *},
+    describe,
+    spec::{
+        self,
+        Access::{self, *},
+        Parser, Spec,
+    },
+};
+use crate::{
+    algebra::{self, Operation::*},
+    arguments::{Args, database, integer, is_flush_mode},
+    blocking::{BlockingPop, Take},
+    channels::{
+        self,
+        Kind::{Channel, Pattern},
+        Topic,
+    },
+    connection::{self, Hello},
+    error::Error,
+    hashes,
+    keys::{self, expiry::expire},
+    lists::{self, End::*, Move},
+    members::{self, Shape},
+    script, server, sets,
+    sorted_sets::{
+        self,
+        Order::*,
+        ranges::{self, By},
+    },
+    strings::{self, bits, set},
+    time::Unit::*,
+    transaction::Answer,
+};
+
+/// Commands whose second argument names a subcommand.
+pub(super) const WITH_SUBCOMMANDS: &[&str] = &["client", "command", "config", "memory", "object", "pubsub", "script"];
+
+const NONE: spec::Keys = spec::Keys::at(0, 0, 0);
+const ONE: spec::Keys = spec::Keys::at(1, 1, 1);
+const SECOND: spec::Keys = spec::Keys::at(2, 2, 1);
+const TWO: spec::Keys = spec::Keys::at(1, 2, 1);
+const ALL: spec::Keys = spec::Keys::at(1, -1, 1);
+const BEFORE_LAST: spec::Keys = spec::Keys::at(1, -2, 1);
+const PAIRS: spec::Keys = spec::Keys::at(1, -1, 2);
+
+const OPEN: &str = "noscript loading stale fast no_auth allow_busy";
+const SCRIPT: &str = "noscript stale skip_monitor no_mandatory_keys movablekeys";
+const MULTI: &str = "noscript loading stale fast allow_busy";
+const SUBSCRIBE: &str = "pubsub noscript loading stale";
+const CLIENT: &str = "noscript loading stale";
+
+const fn row(
+    name: &'static str,
+    arity: i8,
+    access: Access,
+    flags: &'static str,
+    keys: spec::Keys,
+    parse: Parser,
+) -> Spec {
+    Spec { name, arity, access, flags, keys, parse }
+}
+
+/// The parser of a command that requires a subcommand. The check of the arity rejects such a command first.
+fn no_subcommand(_: Args<'_>) -> Result<Op<'_>, Error> {
+    Err(Error::SYNTAX)
+}
+
+fn ping(args: Args<'_>) -> Result<Op<'_>, Error> {
+    if args.len() <= 2 { Ok(Ping(args.get(1).copied())) } else { Err(Error::arity("ping")) }
+}
+
+fn flush(args: Args<'_>) -> Result<Op<'_>, Error> {
+    if is_flush_mode(&args[1..]) { Ok(Flush) } else { Err(Error::SYNTAX) }
+}
+
+/// All commands and subcommands.
+#[rustfmt::skip]
+pub(super) static COMMANDS: &[Spec] = &[
+    row("auth", -2, Nothing, OPEN, NONE, |a| Ok(Control(connection::auth(a)))),
+    row("hello", -1, Nothing, OPEN, NONE, |a| Ok(Control(connection::Control::Hello(Hello::parse(a))))),
+    row("reset", 1, Nothing, OPEN, NONE, |_| Ok(Control(connection::Control::Reset))),
+    row("quit", -1, Nothing, OPEN, NONE, |_| Ok(Control(connection::Control::Quit))),
+    row("ping", -1, Nothing, "fast", NONE, ping),
+    row("echo", 2, Nothing, "fast", NONE, |a| Ok(Server(server::Op::Echo(a[1])))),
+    row("select", 2, Nothing, "loading stale fast", NONE, |a| Ok(Select(database(a[1])))),
+    row("readonly", 1, Nothing, "loading stale fast", NONE, |_| Ok(Server(server::Op::Accept))),
+    row("readwrite", 1, Nothing, "loading stale fast", NONE, |_| Ok(Server(server::Op::Accept))),
+    row("client", -2, Nothing, "", NONE, no_subcommand),
+    row("client|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("client|id", 2, Nothing, CLIENT, NONE, |_| Ok(Local(connection::Local::Id))),
+    row("client|getname", 2, Nothing, CLIENT, NONE, |_| Ok(Local(connection::Local::GetName))),
+    row("client|setname", 3, Nothing, CLIENT, NONE, |a| connection::set_name(a).map(Local)),
+    row("client|setinfo", 4, Nothing, CLIENT, NONE, |a| connection::set_info(a).map(Local)),
+    row("client|info", 2, Nothing, CLIENT, NONE, |_| Ok(Local(connection::Local::Info))),
+    row("command", -1, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Info(&[])))),
+    row("command|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("command|count", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Count))),
+    row("command|docs", -2, Nothing, "loading stale", NONE, |a| Ok(Describe(describe::Describe::Docs(&a[2..])))),
+    row("command|info", -2, Nothing, "loading stale", NONE, |a| Ok(Describe(describe::Describe::Info(&a[2..])))),
+    row("command|list", -2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::List))),
+    row("info", -1, Nothing, "loading stale", NONE, |a| Ok(Info(&a[1..]))),
+    row("config", -2, Nothing, "", NONE, no_subcommand),
+    row("config|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("config|get", -3, Nothing, "admin noscript loading stale", NONE, |a| Ok(Server(server::Op::Settings(&a[2..])))),
+    row("config|set", -4, Nothing, "admin noscript loading stale", NONE, |a| server::config_set(a).map(Server)),
+    row("time", 1, Nothing, "loading stale fast", NONE, |_| Ok(Server(server::Op::Time))),
+    row("dbsize", 1, Reads, "fast", NONE, |_| Ok(Keys(keys::Op::Count))),
+
+    row("get", 2, Reads, "fast", ONE, |_| Ok(String(strings::Op::Get))),
+    row("set", -3, Writes, "denyoom", ONE, |a| set::set(a).map(String)),
+    row("setnx", 3, Writes, "denyoom fast", ONE, |a| set::if_absent(a).map(String)),
+    row("setex", 4, Writes, "denyoom", ONE, |a| set::expiring(a, Seconds, "setex").map(String)),
+    row("psetex", 4, Writes, "denyoom", ONE, |a| set::expiring(a, Millis, "psetex").map(String)),
+    row("getset", 3, Writes, "denyoom fast", ONE, |a| set::returning_old(a).map(String)),
+    row("getdel", 2, Writes, "fast", ONE, |_| Ok(String(strings::Op::GetAndDelete))),
+    row("getex", -2, Writes, "fast", ONE, |a| strings::get_and_expire(a).map(String)),
+    row("append", 3, Writes, "denyoom fast", ONE, |a| Ok(String(strings::Op::Append(a[2])))),
+    row("strlen", 2, Reads, "fast", ONE, |_| Ok(String(strings::Op::Length))),
+    row("getrange", 4, Reads, "", ONE, |a| strings::get_range(a).map(String)),
+    row("setrange", 4, Writes, "denyoom", ONE, |a| strings::set_range(a).map(String)),
+    row("getbit", 3, Reads, "fast", ONE, |a| bits::get(a).map(Bits)),
+    row("setbit", 4, Writes, "denyoom", ONE, |a| bits::set(a).map(Bits)),
+    row("bitcount", -2, Reads, "", ONE, |a| bits::count(a).map(Bits)),
+    row("bitfield", -2, Writes, "denyoom", ONE, |a| bits::fields(a).map(Bits)),
+    row("bitfield_ro", -2, Reads, "fast", ONE, |a| bits::read_fields(a).map(Bits)),
+    row("delex", -2, Writes, "fast", ONE, |a| strings::delete_if(a).map(String)),
+    row("delifeq", 3, Writes, "fast", ONE, |a| Ok(String(strings::Op::DeleteIfEqual(a[2])))),
+
+    row("incr", 2, Writes, "denyoom fast", ONE, |_| Ok(String(strings::Op::Add(1)))),
+    row("decr", 2, Writes, "denyoom fast", ONE, |_| Ok(String(strings::Op::Add(-1)))),
+    row("incrby", 3, Writes, "denyoom fast", ONE, |a| Ok(String(strings::Op::Add(integer(a[2])?)))),
+    row("decrby", 3, Writes, "denyoom fast", ONE, |a| strings::subtract(a).map(String)),
+    row("incrbyfloat", 3, Writes, "denyoom fast", ONE, |a| strings::add_fraction(a).map(String)),
+
+    row("mget", -2, Reads, "fast", ALL, |a| Ok(Keys(keys::Op::GetMany(&a[1..])))),
+    row("mset", -3, Writes, "denyoom", PAIRS, |a| keys::set_many(a, false).map(Keys)),
+    row("msetnx", -3, Writes, "denyoom", PAIRS, |a| keys::set_many(a, true).map(Keys)),
+    row("del", -2, Writes, "", ALL, |a| Ok(Delete(&a[1..]))),
+    row("unlink", -2, Writes, "fast", ALL, |a| Ok(Delete(&a[1..]))),
+    row("exists", -2, Reads, "fast", ALL, |a| Ok(Keys(keys::Op::Exist(&a[1..])))),
+    row("touch", -2, Reads, "fast", ALL, |a| Ok(Keys(keys::Op::Exist(&a[1..])))),
+
+    row("type", 2, Reads, "fast", ONE, |a| Ok(Keys(keys::Op::Type(a[1])))),
+    row("rename", 3, Writes, "", TWO, |a| Ok(Keys(keys::Op::Rename { from: a[1], to: a[2], replaces: true }))),
+    row("renamenx", 3, Writes, "fast", TWO, |a| Ok(Keys(keys::Op::Rename { from: a[1], to: a[2], replaces: false }))),
+    row("copy", -3, Writes, "denyoom", TWO.writing(2), |a| keys::copy(a).map(Keys)),
+    row("randomkey", 1, Reads, "", NONE, |_| Ok(Keys(keys::Op::Random))),
+    row("object", -2, Nothing, "", NONE, no_subcommand),
+    row("object|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("object|encoding", 3, Reads, "", SECOND, |a| Ok(Keys(keys::Op::Encoding(a[2])))),
+    row("memory", -2, Nothing, "", NONE, no_subcommand),
+    row("memory|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("memory|usage", -3, Reads, "", SECOND, |a| keys::memory_usage(a).map(Keys)),
+    row("expire", -3, Writes, "fast", ONE, |a| expire(a, Seconds, "expire").map(Keys)),
+    row("pexpire", -3, Writes, "fast", ONE, |a| expire(a, Millis, "pexpire").map(Keys)),
+    row("expireat", -3, Writes, "fast", ONE, |a| expire(a, UnixSeconds, "expireat").map(Keys)),
+    row("pexpireat", -3, Writes, "fast", ONE, |a| expire(a, UnixMillis, "pexpireat").map(Keys)),
+    row("ttl", 2, Reads, "fast", ONE, |a| Ok(Keys(keys::Op::Expiry(a[1], Seconds)))),
+    row("pttl", 2, Reads, "fast", ONE, |a| Ok(Keys(keys::Op::Expiry(a[1], Millis)))),
+    row("expiretime", 2, Reads, "fast", ONE, |a| Ok(Keys(keys::Op::Expiry(a[1], UnixSeconds)))),
+    row("pexpiretime", 2, Reads, "fast", ONE, |a| Ok(Keys(keys::Op::Expiry(a[1], UnixMillis)))),
+    row("persist", 2, Writes, "fast", ONE, |a| Ok(Keys(keys::Op::Persist(a[1])))),
+    row("keys", 2, Reads, "", NONE, |a| Ok(Keys(keys::Op::Matching(a[1])))),
+    row("scan", -2, Reads, "", NONE, |a| keys::scan::scan(a).map(Keys)),
+    row("flushdb", -1, Writes, "", NONE, flush),
+
+    row("hset", -4, Writes, "denyoom fast", ONE, |a| hashes::set(a, "hset", Answer::Integer).map(Hash)),
+    row("hmset", -4, Writes, "denyoom fast", ONE, |a| hashes::set(a, "hmset", Answer::Status).map(Hash)),
+    row("hsetnx", 4, Writes, "denyoom fast", ONE, |a| Ok(Hash(hashes::Op::SetIfAbsent(a[2], a[3])))),
+    row("hget", 3, Reads, "fast", ONE, |a| Ok(Hash(hashes::Op::Get(a[2])))),
+    row("hmget", -3, Reads, "fast", ONE, |a| Ok(Hash(hashes::Op::GetMany(&a[2..])))),
+    row("hgetall", 2, Reads, "", ONE, |_| Ok(Members(Kind::Hash, members::Op::All(Shape::Map)))),
+    row("hkeys", 2, Reads, "", ONE, |_| Ok(Members(Kind::Hash, members::Op::All(Shape::Names)))),
+    row("hvals", 2, Reads, "", ONE, |_| Ok(Members(Kind::Hash, members::Op::All(Shape::Values)))),
+    row("hdel", -3, Writes, "fast", ONE, |a| Ok(Members(Kind::Hash, members::Op::Remove(&a[2..])))),
+    row("hexists", 3, Reads, "fast", ONE, |a| Ok(Members(Kind::Hash, members::Op::Contains(a[2])))),
+    row("hincrby", 4, Writes, "denyoom fast", ONE, |a| Ok(Hash(hashes::Op::Add(a[2], integer(a[3])?)))),
+    row("hincrbyfloat", 4, Writes, "denyoom fast", ONE, |a| hashes::add_fraction(a).map(Hash)),
+    row("hlen", 2, Reads, "fast", ONE, |_| Ok(Members(Kind::Hash, members::Op::Length))),
+    row("hstrlen", 3, Reads, "fast", ONE, |a| Ok(Hash(hashes::Op::ValueLength(a[2])))),
+    row("hrandfield", -2, Reads, "", ONE, |a| Ok(Members(Kind::Hash, members::random(a, Some("WITHVALUES"))?))),
+    row("hscan", -3, Reads, "", ONE, |a| Ok(Members(Kind::Hash, members::scan(a)?))),
+
+    row("sadd", -3, Writes, "denyoom fast", ONE, |a| Ok(Set(sets::Op::Add(&a[2..])))),
+    row("srem", -3, Writes, "fast", ONE, |a| Ok(Members(Kind::Set, members::Op::Remove(&a[2..])))),
+    row("smembers", 2, Reads, "", ONE, |_| Ok(Members(Kind::Set, members::Op::All(Shape::Set)))),
+    row("sismember", 3, Reads, "fast", ONE, |a| Ok(Members(Kind::Set, members::Op::Contains(a[2])))),
+    row("smismember", -3, Reads, "fast", ONE, |a| Ok(Set(sets::Op::ContainsEach(&a[2..])))),
+    row("scard", 2, Reads, "fast", ONE, |_| Ok(Members(Kind::Set, members::Op::Length))),
+    row("spop", -2, Writes, "fast", ONE, |a| sets::pop(a).map(Set)),
+    row("srandmember", -2, Reads, "", ONE, |a| Ok(Members(Kind::Set, members::random(a, None)?))),
+    row("smove", 4, Writes, "fast", TWO, |a| Ok(Set(sets::Op::Move { to: a[2], member: a[3] }))),
+    row("sscan", -3, Reads, "", ONE, |a| Ok(Members(Kind::Set, members::scan(a)?))),
+    row("sunion", -2, Reads, "", ALL, |a| algebra::of_sets(a, Union).map(Algebra)),
+    row("sinter", -2, Reads, "", ALL, |a| algebra::of_sets(a, Intersection).map(Algebra)),
+    row("sdiff", -2, Reads, "", ALL, |a| algebra::of_sets(a, Difference).map(Algebra)),
+    row("sunionstore", -3, Writes, "denyoom", ALL.writing(1), |a| algebra::store_sets(a, Union).map(Algebra)),
+    row("sinterstore", -3, Writes, "denyoom", ALL.writing(1), |a| algebra::store_sets(a, Intersection).map(Algebra)),
+    row("sdiffstore", -3, Writes, "denyoom", ALL.writing(1), |a| algebra::store_sets(a, Difference).map(Algebra)),
+
+    row("zadd", -4, Writes, "denyoom fast", ONE, |a| sorted_sets::add(a, false).map(SortedSet)),
+    row("zincrby", 4, Writes, "denyoom fast", ONE, |a| sorted_sets::add(a, true).map(SortedSet)),
+    row("zrem", -3, Writes, "fast", ONE, |a| Ok(Members(Kind::SortedSet, members::Op::Remove(&a[2..])))),
+    row("zscore", 3, Reads, "fast", ONE, |a| Ok(SortedSet(sorted_sets::Op::Score(a[2])))),
+    row("zmscore", -3, Reads, "fast", ONE, |a| Ok(SortedSet(sorted_sets::Op::Scores(&a[2..])))),
+    row("zcard", 2, Reads, "fast", ONE, |_| Ok(Members(Kind::SortedSet, members::Op::Length))),
+    row("zrank", -3, Reads, "fast", ONE, |a| sorted_sets::rank(a, Ascending, "zrank").map(SortedSet)),
+    row("zrevrank", -3, Reads, "fast", ONE, |a| sorted_sets::rank(a, Descending, "zrevrank").map(SortedSet)),
+    row("zrandmember", -2, Reads, "", ONE, |a| Ok(Members(Kind::SortedSet, members::random(a, Some("WITHSCORES"))?))),
+    row("zscan", -3, Reads, "", ONE, |a| Ok(Members(Kind::SortedSet, members::scan(a)?))),
+    row("zpopmin", -2, Writes, "fast", ONE, |a| sorted_sets::pop(a, Ascending).map(SortedSet)),
+    row("zpopmax", -2, Writes, "fast", ONE, |a| sorted_sets::pop(a, Descending).map(SortedSet)),
+    row("bzpopmin", -3, Writes, "blocking fast", BEFORE_LAST,
+        |a| BlockingPop::parse(a, Take::Member(Ascending)).map(Pop)),
+    row("bzpopmax", -3, Writes, "blocking fast", BEFORE_LAST,
+        |a| BlockingPop::parse(a, Take::Member(Descending)).map(Pop)),
+    row("zcount", 4, Reads, "fast", ONE, |a| ranges::count(a, By::Score).map(SortedSet)),
+    row("zlexcount", 4, Reads, "fast", ONE, |a| ranges::count(a, By::Name).map(SortedSet)),
+    row("zrange", -4, Reads, "", ONE, |a| ranges::range(a, None).map(SortedSet)),
+    row("zrevrange", -4, Reads, "", ONE, |a| ranges::range(a, Some((By::Rank, Descending))).map(SortedSet)),
+    row("zrangebyscore", -4, Reads, "", ONE, |a| ranges::range(a, Some((By::Score, Ascending))).map(SortedSet)),
+    row("zrevrangebyscore", -4, Reads, "", ONE, |a| ranges::range(a, Some((By::Score, Descending))).map(SortedSet)),
+    row("zrangebylex", -4, Reads, "", ONE, |a| ranges::range(a, Some((By::Name, Ascending))).map(SortedSet)),
+    row("zrevrangebylex", -4, Reads, "", ONE, |a| ranges::range(a, Some((By::Name, Descending))).map(SortedSet)),
+    row("zrangestore", -5, Writes, "denyoom", TWO.writing(1), |a| ranges::store(a).map(SortedSet)),
+    row("zremrangebyrank", 4, Writes, "", ONE, |a| ranges::remove(a, By::Rank).map(SortedSet)),
+    row("zremrangebyscore", 4, Writes, "", ONE, |a| ranges::remove(a, By::Score).map(SortedSet)),
+    row("zremrangebylex", 4, Writes, "", ONE, |a| ranges::remove(a, By::Name).map(SortedSet)),
+    row("zunionstore", -4, Writes, "denyoom movablekeys", ONE,
+        |a| algebra::store_sorted_sets(a, Union, "zunionstore").map(Algebra)),
+    row("zinterstore", -4, Writes, "denyoom movablekeys", ONE,
+        |a| algebra::store_sorted_sets(a, Intersection, "zinterstore").map(Algebra)),
+
+    row("lpush", -3, Writes, "denyoom fast", ONE, |a| lists::push(a, Left, true).map(List)),
+    row("rpush", -3, Writes, "denyoom fast", ONE, |a| lists::push(a, Right, true).map(List)),
+    row("lpushx", -3, Writes, "denyoom fast", ONE, |a| lists::push(a, Left, false).map(List)),
+    row("rpushx", -3, Writes, "denyoom fast", ONE, |a| lists::push(a, Right, false).map(List)),
+    row("lpop", -2, Writes, "fast", ONE, |a| lists::pop(a, Left, "lpop").map(List)),
+    row("rpop", -2, Writes, "fast", ONE, |a| lists::pop(a, Right, "rpop").map(List)),
+    row("llen", 2, Reads, "fast", ONE, |_| Ok(Members(Kind::List, members::Op::Length))),
+    row("lrange", 4, Reads, "", ONE, |a| Ok(List(lists::Op::Range(integer(a[2])?, integer(a[3])?)))),
+    row("lindex", 3, Reads, "", ONE, |a| Ok(List(lists::Op::Get(integer(a[2]))))),
+    row("lset", 4, Writes, "denyoom", ONE, |a| Ok(List(lists::Op::Set(integer(a[2]), a[3])))),
+    row("linsert", 5, Writes, "denyoom", ONE, |a| lists::insert(a).map(List)),
+    row("lrem", 4, Writes, "", ONE, |a| Ok(List(lists::Op::Remove(integer(a[2])?, a[3])))),
+    row("ltrim", 4, Writes, "", ONE, |a| Ok(List(lists::Op::Trim(integer(a[2])?, integer(a[3])?)))),
+    row("lpos", -3, Reads, "", ONE, |a| lists::position(a).map(List)),
+    row("rpoplpush", 3, Writes, "denyoom", TWO, |a| Ok(List(lists::Op::Move(Move::right_to_left(a))))),
+    row("lmove", 5, Writes, "denyoom", TWO, |a| Ok(List(lists::Op::Move(Move::parse(a)?)))),
+    row("blpop", -3, Writes, "blocking", BEFORE_LAST, |a| BlockingPop::parse(a, Take::Element(Left)).map(Pop)),
+    row("brpop", -3, Writes, "blocking", BEFORE_LAST, |a| BlockingPop::parse(a, Take::Element(Right)).map(Pop)),
+    row("brpoplpush", 4, Writes, "denyoom blocking", TWO,
+        |a| BlockingPop::parse(a, Take::Move(Move::right_to_left(a))).map(Pop)),
+    row("blmove", 6, Writes, "denyoom blocking", TWO, |a| BlockingPop::parse(a, Take::Move(Move::parse(a)?)).map(Pop)),
+
+    row("eval", -3, Indirect, SCRIPT, NONE, |a| script::by_text(a, false).map(Eval)),
+    row("evalsha", -3, Indirect, SCRIPT, NONE, |a| script::by_digest(a, false).map(Eval)),
+    row("eval_ro", -3, Reads, SCRIPT, NONE, |a| script::by_text(a, true).map(Eval)),
+    row("evalsha_ro", -3, Reads, SCRIPT, NONE, |a| script::by_digest(a, true).map(Eval)),
+    row("script", -2, Nothing, "", NONE, no_subcommand),
+    row("script|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("script|load", 3, Node, "noscript stale", NONE, |a| Ok(Local(connection::Local::LoadScript(a[2])))),
+    row("script|exists", -3, Nothing, "noscript", NONE, |a| Ok(Local(connection::Local::ScriptsExist(&a[2..])))),
+    row("script|flush", -2, Nothing, "noscript", NONE, |a| connection::flush_scripts(a).map(Local)),
+
+    row("publish", 3, Publishes, "pubsub loading stale fast", NONE,
+        |a| Ok(Publish(channels::Publish { channel: a[1], payload: a[2] }))),
+    row("subscribe", -2, Nothing, SUBSCRIBE, NONE, |a| Ok(Control(connection::Control::Subscribe(Channel, &a[1..])))),
+    row("psubscribe", -2, Nothing, SUBSCRIBE, NONE, |a| Ok(Control(connection::Control::Subscribe(Pattern, &a[1..])))),
+    row("unsubscribe", -1, Nothing, SUBSCRIBE, NONE,
+        |a| Ok(Control(connection::Control::Unsubscribe(Channel, &a[1..])))),
+    row("punsubscribe", -1, Nothing, SUBSCRIBE, NONE,
+        |a| Ok(Control(connection::Control::Unsubscribe(Pattern, &a[1..])))),
+    row("pubsub", -2, Nothing, "", NONE, no_subcommand),
+    row("pubsub|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("pubsub|channels", -2, Node, "pubsub loading stale", NONE, |a| connection::channels(a).map(Local)),
+    row("pubsub|numsub", -2, Node, "pubsub loading stale", NONE,
+        |a| Ok(Local(connection::Local::Census(Topic::NumSub, &a[2..])))),
+    row("pubsub|numpat", 2, Node, "pubsub loading stale", NONE,
+        |_| Ok(Local(connection::Local::Census(Topic::NumPat, &[])))),
+
+    row("multi", 1, Nothing, MULTI, NONE, |_| Ok(Control(connection::Control::Multi))),
+    row("exec", 1, Nothing, "noscript loading stale skip_slowlog", NONE, |_| Ok(Control(connection::Control::Exec))),
+    row("discard", 1, Nothing, MULTI, NONE, |_| Ok(Control(connection::Control::Discard))),
+    row("watch", -2, Indirect, MULTI, ALL, |a| Ok(Control(connection::Control::Watch(&a[1..])))),
+    row("unwatch", 1, Nothing, MULTI, NONE, |_| Ok(Local(connection::Local::Unwatch))),
+];

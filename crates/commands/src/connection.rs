@@ -1,0 +1,149 @@
+//! The commands that need the client's connection or its node. They are parsed here, and the connection executes them.
+
+use resp::reply::Version;
+
+use crate::{
+    arguments::{Args, integer, is, is_flush_mode},
+    channels::{Kind, Topic},
+    error::{Error, ErrorKind},
+};
+
+/// The maximum length of a connection's name and of a library's name or version, in bytes.
+const NAME_BYTES_MAX: usize = 1_024;
+
+/// A command that changes what the connection does with later commands. `MULTI` does not queue it, so the connection's
+/// state is checked before an inner error is reported.
+#[derive(Clone)]
+pub enum Control<'a> {
+    /// `AUTH`, with the API key. A username is ignored.
+    Auth(Result<&'a [u8], Error>),
+    /// `HELLO`
+    Hello(Result<Hello<'a>, Error>),
+    /// `RESET`
+    Reset,
+    /// `QUIT`
+    Quit,
+    /// `MULTI`
+    Multi,
+    /// `EXEC`
+    Exec,
+    /// `DISCARD`
+    Discard,
+    /// `WATCH`
+    Watch(Args<'a>),
+    /// `SUBSCRIBE` and `PSUBSCRIBE`.
+    Subscribe(Kind, Args<'a>),
+    /// `UNSUBSCRIBE` and `PUNSUBSCRIBE`.
+    Unsubscribe(Kind, Args<'a>),
+}
+
+/// A command that reads or changes the connection or its node. After `MULTI` it runs when `EXEC` arrives.
+#[derive(Clone, Copy)]
+pub enum Local<'a> {
+    /// `CLIENT ID`
+    Id,
+    /// `CLIENT INFO`
+    Info,
+    /// `CLIENT GETNAME`
+    GetName,
+    /// `CLIENT SETNAME`
+    SetName(&'a str),
+    /// `CLIENT SETINFO LIB-NAME`
+    SetLibraryName(&'a str),
+    /// `CLIENT SETINFO LIB-VER`
+    SetLibraryVersion(&'a str),
+    /// `UNWATCH`
+    Unwatch,
+    /// `SCRIPT LOAD`
+    LoadScript(&'a [u8]),
+    /// `SCRIPT EXISTS`
+    ScriptsExist(Args<'a>),
+    /// `SCRIPT FLUSH`
+    FlushScripts,
+    /// `PUBSUB`, with the arguments after the subcommand.
+    Census(Topic, Args<'a>),
+}
+
+/// The options of `HELLO`.
+#[derive(Clone, Copy, Default)]
+pub struct Hello<'a> {
+    /// The version of the protocol.
+    pub version: Option<Version>,
+    /// The API key.
+    pub key: Option<&'a [u8]>,
+    /// The name of the connection.
+    pub name: Option<&'a str>,
+}
+
+/// `AUTH`
+pub(crate) fn auth(args: Args<'_>) -> Control<'_> {
+    Control::Auth(if let [_, key] | [_, _, key] = args { Ok(key) } else { Err(Error::SYNTAX) })
+}
+
+impl<'a> Hello<'a> {
+    pub(crate) fn parse(args: Args<'a>) -> Result<Self, Error> {
+        let Some(version) = args.get(1) else { return Ok(Self::default()) };
+        let version = match integer(version) {
+            Ok(2) => Version::Resp2,
+            Ok(3) => Version::Resp3,
+            Ok(_) => return Err(Error::new(ErrorKind::NoProtocol, "unsupported protocol version")),
+            Err(_) => return Err(Error::text("Protocol version is not an integer or out of range")),
+        };
+        let (mut hello, mut options) = (Self { version: Some(version), ..Self::default() }, &args[2..]);
+        while let [option, rest @ ..] = options {
+            options = match rest {
+                [_user, key, rest @ ..] if is(option, "AUTH") => {
+                    hello.key = Some(key);
+                    rest
+                }
+                [name, rest @ ..] if is(option, "SETNAME") => {
+                    hello.name = Some(plain_text(name, "Client names")?);
+                    rest
+                }
+                _ => {
+                    let option = String::from_utf8_lossy(option);
+                    return Err(Error::invalid(format!("Syntax error in HELLO option '{option}'")));
+                }
+            };
+        }
+        Ok(hello)
+    }
+}
+
+/// `CLIENT SETNAME`
+pub(crate) fn set_name(args: Args<'_>) -> Result<Local<'_>, Error> {
+    plain_text(args[2], "Client names").map(Local::SetName)
+}
+
+/// `CLIENT SETINFO`
+pub(crate) fn set_info(args: Args<'_>) -> Result<Local<'_>, Error> {
+    match args[2] {
+        option if is(option, "LIB-NAME") => plain_text(args[3], "LIB-NAME").map(Local::SetLibraryName),
+        option if is(option, "LIB-VER") => plain_text(args[3], "LIB-VER").map(Local::SetLibraryVersion),
+        option => Err(Error::invalid(format!("Unrecognized option '{}'", String::from_utf8_lossy(option)))),
+    }
+}
+
+/// `SCRIPT FLUSH`
+pub(crate) fn flush_scripts(args: Args<'_>) -> Result<Local<'_>, Error> {
+    let error = Error::text("SCRIPT FLUSH only support SYNC|ASYNC option");
+    is_flush_mode(&args[2..]).then_some(Local::FlushScripts).ok_or(error)
+}
+
+/// `PUBSUB CHANNELS`
+pub(crate) fn channels(args: Args<'_>) -> Result<Local<'_>, Error> {
+    if args.len() > 3 {
+        let subcommand = String::from_utf8_lossy(args[1]);
+        let text = format!("unknown subcommand or wrong number of arguments for '{subcommand}'. Try PUBSUB HELP.");
+        return Err(Error::invalid(text));
+    }
+    args[2..].iter().try_for_each(|pattern| Kind::Pattern.check(pattern, 0))?;
+    Ok(Local::Census(Topic::Channels, &args[2..]))
+}
+
+/// Accepts only printable ASCII without spaces, because `CLIENT INFO` separates its fields with spaces.
+fn plain_text<'a>(text: &'a [u8], what: &str) -> Result<&'a str, Error> {
+    let is_plain = text.len() <= NAME_BYTES_MAX && text.iter().all(u8::is_ascii_graphic);
+    let text = str::from_utf8(text).ok().filter(|_| is_plain);
+    text.ok_or_else(|| Error::invalid(format!("{what} cannot contain spaces, newlines or special characters.")))
+}

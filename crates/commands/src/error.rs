@@ -1,0 +1,178 @@
+//! Why a command ends without its usual reply.
+
+use std::{borrow::Cow, fmt};
+
+use state::{
+    Fault,
+    ids::{Keyspace, Slot},
+    kv::Invalid,
+};
+
+/// The result of running a command.
+pub type Done = Result<(), Abort>;
+
+/// The error reply of a command. Its `Display` is the whole reply, with the code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error {
+    /// What callers decide by.
+    pub kind: ErrorKind,
+    /// The reply after its code.
+    pub text: Cow<'static, str>,
+}
+
+/// The kind of an [`Error`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The command is invalid as sent, or for the data that it found.
+    Invalid,
+    /// A key, a value or the command exceeds its bound.
+    TooLarge,
+    /// An unknown command that clients send when they connect, to learn what the server supports.
+    Probe,
+    /// The key holds another type.
+    WrongType,
+    /// The caller's rights do not cover a key or a channel.
+    NotPermitted,
+    /// The node has no script with that digest.
+    NoScript,
+    /// `HELLO` has named an unknown version of the protocol.
+    NoProtocol,
+    /// `EXEC` has discarded its transaction.
+    Discarded,
+    /// A limit has stopped the whole transaction, which has no effect.
+    Stopped,
+    /// The store is damaged, or the node has a bug. The text is meant for the node's log.
+    Fault,
+}
+
+impl ErrorKind {
+    /// The first word of the reply, by which Redis clients classify errors.
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::Invalid | Self::TooLarge | Self::Probe | Self::Stopped | Self::Fault => "ERR",
+            Self::WrongType => "WRONGTYPE",
+            Self::NotPermitted => "NOPERM",
+            Self::NoScript => "NOSCRIPT",
+            Self::NoProtocol => "NOPROTO",
+            Self::Discarded => "EXECABORT",
+        }
+    }
+}
+
+#[expect(missing_docs, reason = "the texts say it")]
+impl Error {
+    pub const SYNTAX: Self = Self::text("syntax error");
+    pub const NOT_AN_INTEGER: Self = Self::text("value is not an integer or out of range");
+    pub const NOT_A_FLOAT: Self = Self::text("value is not a valid float");
+    pub const NOT_FINITE: Self = Self::text("increment would produce NaN or Infinity");
+    pub const OVERFLOW: Self = Self::text("increment or decrement would overflow");
+    pub const NO_SUCH_KEY: Self = Self::text("no such key");
+    pub const REPLY_TOO_LARGE: Self = Self::text("the reply would be over 16 MiB: ask for less at a time");
+    pub const TOO_MUCH_AT_ONCE: Self =
+        Self::text("too many keys or bytes for one command or transaction: send several");
+    pub const TWO_DATABASES: Self =
+        Self::text("a transaction writes to one database, and watches keys of that one only");
+    pub const WRONG_TYPE: Self =
+        Self::new(ErrorKind::WrongType, "Operation against a key holding the wrong kind of value");
+    pub const NOT_PERMITTED: Self =
+        Self::new(ErrorKind::NotPermitted, "the rights of this API key do not cover that key or pattern");
+    pub const NO_SCRIPT: Self = Self::new(ErrorKind::NoScript, "No matching script. Please use EVAL.");
+
+    pub const TOO_MANY_CHANGES: Self = Self::stopped(
+        "too many members: a command, transaction or script changes at most 100000, with three times max_value_size; \
+         nothing was done. Work in smaller ranges. LINSERT and LREM also move the elements up to the nearer end",
+    );
+    pub const WALK_TOO_LONG: Self = Self::stopped(
+        "reading the members took too long; nothing was done. Work in smaller ranges, or page with HSCAN, SSCAN or ZSCAN",
+    );
+    pub const TOO_MANY_DELETES: Self = Self::stopped(
+        "too many keys: a transaction or script deletes at most 100000, with 16 MiB of names; nothing was done. \
+         DEL and FLUSHDB on their own delete more",
+    );
+    pub const TRANSACTION_TOO_LARGE: Self =
+        Self::stopped("too many keys or bytes for one command or transaction: send several");
+    pub const SCRIPT_TOO_LONG: Self = Self::stopped("the script took too long and was stopped; nothing was done");
+    pub const SCRIPT_TOO_LARGE: Self =
+        Self::stopped("the script took too much memory and was stopped; nothing was done");
+    pub const SCRIPT_REPLY_TOO_LARGE: Self = Self::stopped("the script's reply would be over 16 MiB; nothing was done");
+}
+
+impl Error {
+    /// An error with a fixed text.
+    pub const fn new(kind: ErrorKind, text: &'static str) -> Self {
+        Self { kind, text: Cow::Borrowed(text) }
+    }
+
+    /// An [`ErrorKind::Invalid`] with a fixed text.
+    pub const fn text(text: &'static str) -> Self {
+        Self::new(ErrorKind::Invalid, text)
+    }
+
+    const fn stopped(text: &'static str) -> Self {
+        Self::new(ErrorKind::Stopped, text)
+    }
+
+    /// An [`ErrorKind::Invalid`] with this text.
+    pub fn invalid(text: String) -> Self {
+        Self { kind: ErrorKind::Invalid, text: text.into() }
+    }
+
+    /// The error for a wrong number of arguments. `name` is the command's full name.
+    pub(crate) fn arity(name: &str) -> Self {
+        Self::invalid(format!("wrong number of arguments for '{name}' command"))
+    }
+
+    /// Whether only this command fails inside an `EXEC` or a script, and the others go on.
+    pub fn fails_alone(&self) -> bool {
+        !matches!(self.kind, ErrorKind::Stopped | ErrorKind::Fault)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} {}", self.kind.code(), self.text)
+    }
+}
+
+impl From<Invalid> for Error {
+    fn from(error: Invalid) -> Self {
+        let kind = match error {
+            Invalid::EmptyKey => ErrorKind::Invalid,
+            Invalid::KeyTooLarge | Invalid::ValueTooLarge => ErrorKind::TooLarge,
+        };
+        Self { kind, text: error.to_string().into() }
+    }
+}
+
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Self {
+        Self { kind: ErrorKind::Fault, text: fault.to_string().into() }
+    }
+}
+
+/// Why a command was aborted. Except after an error, its transaction runs again once it has what it needs.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Abort {
+    /// The command fails with this error.
+    Error(Error),
+    /// It needs a view of this store first.
+    NeedsView(Keyspace),
+    /// It needs both views to show one moment. The next try relies on this store being unchanged for that moment.
+    NeedsAlignment(Keyspace),
+    /// It has read a key that has expired by the leader's clock, but not yet by the time in the log.
+    HasExpired(Keyspace, Slot),
+    /// It cannot commit together with earlier transactions.
+    NeedsOwnBatch,
+    /// It writes to another store than its batch does.
+    OtherStore,
+    /// It deletes many keys or uses many members, and its client does not wait long enough for that.
+    NeedsTime,
+    /// It would pop an element that a blocked client has waited for.
+    Overtakes,
+}
+
+impl<E: Into<Error>> From<E> for Abort {
+    fn from(error: E) -> Self {
+        Self::Error(error.into())
+    }
+}

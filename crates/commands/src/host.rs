@@ -1,0 +1,166 @@
+//! What commands need from their node beside the data.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use lua::{Digest, Interpreters};
+use serde::{Deserialize, Serialize};
+use state::{
+    collection::Kind,
+    ids::{Keyspace, ScopeId},
+    kv::Key,
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{cursors::Cursors, error::Error, script_cache::ScriptCache};
+
+/// The node on which a command runs.
+pub trait Host: Sync {
+    /// The size of the largest key, value and member.
+    fn value_bytes_max(&self) -> usize;
+    /// The cluster's feature level.
+    fn feature_level(&self) -> u32;
+    /// The wall clock, in milliseconds since the Unix epoch.
+    fn unix_ms(&self) -> u64;
+    /// The offset that converts a store's time to the wall clock's, in milliseconds. `None` if the store is not running.
+    fn unix_offset_ms(&self, store: Keyspace) -> Option<i64>;
+    /// The state that commands keep on this node.
+    fn caches(&self) -> &Caches;
+    /// Records a read of a key of the Cache, for eviction.
+    fn record_access(&self, scope: ScopeId, key: &Key);
+    /// The number of subscriptions on this node that match a channel.
+    fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize;
+    /// A scope's figures on this node, for `INFO`. Counting the keys that expire may be slow.
+    ///
+    /// # Errors
+    /// If a store is damaged.
+    fn figures(&self, scope: ScopeId, counts_expiring: bool) -> Result<Figures, Error>;
+    /// Enters the waiter into a wait queue, or renews its entry. Returns whether one of the key's `length` elements is
+    /// for this waiter.
+    fn is_next(&self, queue: QueueName<'_>, waiter: Waiter, length: u64) -> bool;
+    /// Whether a blocked client may still come for one of the key's `length` elements.
+    fn has_waiters(&self, queue: QueueName<'_>, length: u64) -> bool;
+    /// Removes a waiter from a wait queue.
+    fn leave(&self, queue: QueueName<'_>, ticket: Ticket);
+}
+
+/// The cursors, scripts and interpreters of a node, and its random numbers.
+pub struct Caches {
+    pub(crate) cursors: Cursors,
+    pub(crate) scripts: ScriptCache,
+    pub(crate) interpreters: Interpreters,
+    /// Starts at a random number, and counts the draws.
+    draws: AtomicU64,
+}
+
+impl Caches {
+    /// Empty caches. All random numbers follow from `seed`.
+    pub fn new(seed: u64) -> Self {
+        let (cursors, scripts, interpreters) = Default::default();
+        Self { cursors, scripts, interpreters, draws: seed.into() }
+    }
+
+    /// The text of a tenant's script.
+    pub fn script(&self, scope: ScopeId, digest: Digest) -> Option<Arc<[u8]>> {
+        self.scripts.get(scope, digest)
+    }
+
+    /// Forgets all scripts of a tenant.
+    pub fn forget_scripts(&self, scope: ScopeId) {
+        self.scripts.forget(scope);
+    }
+
+    /// A random number. Asking the operating system each time would slow short commands down.
+    pub(crate) fn random(&self) -> u64 {
+        xxh3_64(&self.draws.fetch_add(1, Ordering::Relaxed).to_le_bytes())
+    }
+}
+
+/// Names the wait queue of the clients that are blocked on one key, for one type.
+#[derive(Clone, Copy)]
+pub struct QueueName<'a> {
+    /// The key's scope.
+    pub scope: ScopeId,
+    /// The key's store.
+    pub store: Keyspace,
+    /// The type that the clients pop from.
+    pub kind: Kind,
+    /// The key.
+    pub key: &'a [u8],
+}
+
+/// When a blocked client arrived. The lower ticket is served first. The order of the fields is the peers' format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Ticket {
+    /// The store's time, in milliseconds.
+    pub since_ms: u64,
+    /// Orders the arrivals at one node within a millisecond.
+    pub number: u64,
+    /// The client's node.
+    pub node: u64,
+}
+
+/// A blocked client, as its attempts describe it. The order of the fields is the peers' format.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Waiter {
+    /// Its position in every wait queue.
+    pub ticket: Ticket,
+    /// How long its queue entries are kept without a further attempt.
+    pub wait_ms: u64,
+    /// Whether it has waited already. A key of another type then counts as empty.
+    pub has_waited: bool,
+}
+
+/// What `INFO` reports about one scope on one node.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Figures {
+    /// How long the node has run.
+    pub uptime: Duration,
+    /// The open connections.
+    pub connected: u64,
+    /// The connections that wait in a blocking pop.
+    pub blocked: u64,
+    /// The connections that have authenticated, the closed ones included.
+    pub connections: u64,
+    /// Their traffic.
+    pub traffic: Traffic,
+    /// The keys that the Cache has evicted.
+    pub evicted_keys: u64,
+    /// The databases 0 and 1.
+    pub databases: [DatabaseFigures; 2],
+}
+
+/// What `INFO` reports about one database of a scope.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DatabaseFigures {
+    /// The bytes that count against the quota.
+    pub bytes: u64,
+    /// The number of keys.
+    pub keys: u64,
+    /// The number of keys that have an expiry.
+    pub expiring_keys: u64,
+    /// Their mean time to live.
+    pub mean_ttl_ms: u64,
+}
+
+/// Counters of Redis traffic.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic {
+    /// The commands.
+    pub commands: u64,
+    /// The error replies.
+    pub errors: u64,
+    /// Key lookups by read-only commands that found the key.
+    pub hits: u64,
+    /// Key lookups by read-only commands that did not find the key.
+    pub misses: u64,
+    /// The bytes received.
+    pub input_bytes: u64,
+    /// The bytes sent.
+    pub output_bytes: u64,
+}

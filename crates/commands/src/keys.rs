@@ -1,0 +1,242 @@
+//! The commands on keys of any type, and on several keys.
+
+use resp::reply::Sink;
+use state::{
+    collection::Kind,
+    command::{Condition, Write},
+    ids::Keyspace,
+    kv::{Key, Value},
+};
+
+use self::{expiry::Expire, scan::Scan};
+use crate::{
+    arguments::{Args, database, integer, is},
+    collection::Collection,
+    error::{Abort, Done, Error},
+    lists::End,
+    time::Unit,
+    transaction::{Entry, Transaction},
+};
+
+pub(crate) mod expiry;
+pub(crate) mod scan;
+
+/// A command on keys.
+pub enum Op<'a> {
+    Type(&'a [u8]),
+    Encoding(&'a [u8]),
+    MemoryUsage(&'a [u8]),
+    Expire(&'a [u8], Expire),
+    Persist(&'a [u8]),
+    /// `TTL`, `EXPIRETIME` and their forms in milliseconds.
+    Expiry(&'a [u8], Unit),
+    Rename {
+        from: &'a [u8],
+        to: &'a [u8],
+        replaces: bool,
+    },
+    Copy {
+        from: &'a [u8],
+        to: &'a [u8],
+        target: Option<Keyspace>,
+        replaces: bool,
+    },
+    /// `EXISTS` and `TOUCH`. A key that is given several times is counted each time.
+    Exist(Args<'a>),
+    GetMany(Args<'a>),
+    SetMany {
+        pairs: &'a [[&'a [u8]; 2]],
+        if_absent: bool,
+    },
+    Count,
+    Random,
+    /// `KEYS`
+    Matching(&'a [u8]),
+    Scan(u64, Scan<'a>),
+}
+
+type Parsed<'a> = Result<Op<'a>, Error>;
+
+/// `MEMORY USAGE`
+pub(crate) fn memory_usage(args: Args<'_>) -> Parsed<'_> {
+    match &args[3..] {
+        [] => Ok(Op::MemoryUsage(args[2])),
+        [samples, count] if is(samples, "SAMPLES") => integer(count).map(|_| Op::MemoryUsage(args[2])),
+        _ => Err(Error::SYNTAX),
+    }
+}
+
+/// `COPY`
+pub(crate) fn copy(args: Args<'_>) -> Parsed<'_> {
+    let (mut target, mut replaces, mut options) = (None, false, args[3..].iter());
+    while let Some(option) = options.next() {
+        if is(option, "REPLACE") {
+            replaces = true;
+        } else if is(option, "DB") {
+            target = Some(database(options.next().ok_or(Error::SYNTAX)?)?);
+        } else {
+            return Err(Error::SYNTAX);
+        }
+    }
+    Ok(Op::Copy { from: args[1], to: args[2], target, replaces })
+}
+
+/// `MSET` and `MSETNX`.
+pub(crate) fn set_many(args: Args<'_>, if_absent: bool) -> Parsed<'_> {
+    match args[1..].as_chunks() {
+        (pairs, []) => Ok(Op::SetMany { pairs, if_absent }),
+        _ => Err(Error::arity(if if_absent { "msetnx" } else { "mset" })),
+    }
+}
+
+/// The writes of `DEL` and `UNLINK`.
+pub fn deletes(names: Args<'_>, key_bytes_max: usize) -> impl Iterator<Item = Result<Write, Error>> + Clone {
+    names
+        .iter()
+        .map(move |name| Ok(Write::Delete { key: Key::new(*name, key_bytes_max)?, condition: Condition::Always }))
+}
+
+impl Op<'_> {
+    /// Whether the command may read all keys.
+    pub(crate) fn is_scan(&self) -> bool {
+        matches!(self, Self::Random | Self::Matching(_) | Self::Scan(..))
+    }
+
+    pub(crate) fn run(&self, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
+        match *self {
+            Self::Type(key) => reply.simple(get(tx, key)?.as_ref().map_or("none", Entry::type_name)),
+            Self::Encoding(key) => reply.optional(get(tx, key)?.map(|entry| encoding(&entry).as_bytes())),
+            // This is what counts against the quota.
+            Self::MemoryUsage(key) => match get(tx, key)? {
+                Some(entry) => reply.count(key.len() + entry.content_bytes()),
+                None => reply.null(),
+            },
+            Self::Expire(key, expire) => reply.count(expire.run(&tx.key(key)?, tx)?),
+            Self::Persist(key) => reply.count(expiry::persist(&tx.key(key)?, tx)?),
+            Self::Expiry(key, unit) => match get(tx, key)?.map(|entry| entry.expires_at_ms) {
+                None => reply.integer(-2),
+                Some(None) => reply.integer(-1),
+                Some(Some(at_ms)) => reply.count(unit.express(at_ms, tx)?),
+            },
+            Self::Rename { from, to, replaces } => match rename(tx.key(from)?, tx.key(to)?, replaces, tx)? {
+                _ if replaces => reply.ok(),
+                is_renamed => reply.count(is_renamed),
+            },
+            Self::Copy { from, to, target, replaces } => {
+                reply.count(copy_key(&tx.key(from)?, (tx.key(to)?, target.unwrap_or(tx.database)), replaces, tx)?);
+            }
+            Self::Exist(keys) => {
+                let count = keys.iter().try_fold(0, |count, key| get(tx, key).map(|it| count + it.iter().len()))?;
+                reply.count(count);
+            }
+            Self::GetMany(keys) => {
+                reply.array(keys.len());
+                for key in keys {
+                    reply.optional(get(tx, key)?.as_ref().filter(|entry| entry.members().is_none()).map(Entry::value));
+                    tx.check_reply(reply)?;
+                }
+            }
+            Self::SetMany { pairs, if_absent } => match set_pairs(pairs, if_absent, tx)? {
+                is_set if if_absent => reply.count(is_set),
+                _ => reply.ok(),
+            },
+            Self::Count => reply.count(tx.count()?),
+            Self::Random => reply.optional(scan::random_key(tx)?.as_deref()),
+            Self::Matching(pattern) => scan::matching(pattern, tx, reply)?,
+            Self::Scan(cursor, scan) => scan.run(cursor, tx, reply)?,
+        }
+        Ok(())
+    }
+}
+
+fn get(tx: &mut Transaction<'_>, key: &[u8]) -> Result<Option<Entry>, Abort> {
+    tx.get(&tx.key(key)?)
+}
+
+/// The name of Redis's encoding that comes closest.
+fn encoding(entry: &Entry) -> &'static str {
+    /// Redis allocates a string up to this length together with its object.
+    const EMBEDDED_BYTES_MAX: usize = 44;
+    match entry.members().map(|members| (members.summary().kind, members.is_inline())) {
+        None if integer(entry.value()).is_ok() => "int",
+        None if entry.value().len() <= EMBEDDED_BYTES_MAX => "embstr",
+        None => "raw",
+        Some((_, true)) => "listpack",
+        Some((Kind::Hash | Kind::Set, false)) => "hashtable",
+        Some((Kind::SortedSet, false)) => "skiplist",
+        Some((Kind::List, false)) => "quicklist",
+    }
+}
+
+/// Sets all keys or none, and returns whether it has set them.
+fn set_pairs(pairs: &[[&[u8]; 2]], if_absent: bool, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
+    for [key, _] in if if_absent { pairs } else { &[] } {
+        if get(tx, key)?.is_some() {
+            return Ok(false);
+        }
+    }
+    let pairs = pairs.iter().map(|[key, value]| Ok((tx.key(key)?, tx.value(*value)?)));
+    for (key, value) in pairs.collect::<Result<Vec<_>, Error>>()? {
+        tx.put(key, value, None)?;
+    }
+    Ok(true)
+}
+
+/// Returns whether the key was moved.
+fn rename(from: Key, to: Key, replaces: bool, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
+    let entry = tx.get(&from)?.ok_or(Error::NO_SUCH_KEY)?;
+    if from == to || (!replaces && tx.get(&to)?.is_some()) {
+        return Ok(false);
+    }
+    if entry.members().is_some() {
+        tx.rename_collection(&from, &to)?;
+    } else {
+        tx.put(to, tx.value(entry.value())?, entry.expires_at_ms)?;
+        tx.delete(&from)?;
+    }
+    Ok(true)
+}
+
+/// Returns whether the key was copied.
+fn copy_key(
+    from: &Key,
+    (to, target): (Key, Keyspace),
+    replaces: bool,
+    tx: &mut Transaction<'_>,
+) -> Result<bool, Abort> {
+    let home = tx.database;
+    if *from == to && target == home {
+        return Err(Error::text("source and destination objects are the same").into());
+    }
+    let Some(entry) = tx.get(from)? else { return Ok(false) };
+    let source = entry.members().map(|_| tx.any_collection(from, Kind::Hash)).transpose()?;
+    let home_now_ms = tx.now_ms()?;
+    let write = |tx: &mut Transaction<'_>| {
+        // Each store has its own time, so the copy gets the same time to live instead of the same deadline.
+        let now_ms = tx.now_ms()?;
+        let expires_at_ms = entry.expires_at_ms.map(|at_ms| now_ms + at_ms.saturating_sub(home_now_ms));
+        match source {
+            _ if !replaces && tx.get(&to)?.is_some() => return Ok(false),
+            Some(source) => copy_members(&source, &to, expires_at_ms, tx)?,
+            None => tx.put(to, Value::new(entry.value(), usize::MAX)?, expires_at_ms)?,
+        }
+        Ok(true)
+    };
+    tx.database = target;
+    let is_copied = write(tx);
+    tx.database = home;
+    is_copied
+}
+
+fn copy_members(source: &Collection<'_>, to: &Key, expires_at_ms: Option<u64>, tx: &mut Transaction<'_>) -> Done {
+    let mut copy = tx.new_collection(source.kind())?;
+    copy.work.expect_changes(source.len())?;
+    for member in source.all() {
+        let member = member?;
+        match source.kind() {
+            Kind::List => copy.push(End::Right, &member.value)?,
+            Kind::Hash | Kind::Set | Kind::SortedSet => drop(copy.set(&member.name, &member.value)?),
+        }
+    }
+    tx.replace(to, copy, expires_at_ms)
+}

@@ -1,0 +1,72 @@
+//! `EXPIRE` and its variants, and `PERSIST`.
+
+use state::kv::Key;
+
+use super::{Op, Parsed};
+use crate::{
+    arguments::{Args, choice},
+    error::{Abort, Error},
+    time::{Time, Unit},
+    transaction::Transaction,
+};
+
+/// Gives a key an expiry, on conditions about its current one.
+#[derive(Clone, Copy)]
+pub struct Expire {
+    time: Time,
+    /// `NX`: only if the key has no expiry.
+    if_none: bool,
+    /// `XX`: only if the key has an expiry.
+    if_any: bool,
+    /// `GT`: only if the new expiry is later.
+    if_later: bool,
+    /// `LT`: only if the new expiry is earlier.
+    if_earlier: bool,
+}
+
+/// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`.
+pub(crate) fn expire<'a>(args: Args<'a>, unit: Unit, name: &'static str) -> Parsed<'a> {
+    let [mut if_none, mut if_any, mut if_later, mut if_earlier] = [false; 4];
+    for option in &args[3..] {
+        let flags = [("NX", &mut if_none), ("XX", &mut if_any), ("GT", &mut if_later), ("LT", &mut if_earlier)];
+        let unsupported = || Error::invalid(format!("Unsupported option {}", String::from_utf8_lossy(option)));
+        *choice(option, flags).ok_or_else(unsupported)? = true;
+    }
+    if if_none && (if_any || if_later || if_earlier) {
+        return Err(Error::text("NX and XX, GT or LT options at the same time are not compatible"));
+    }
+    if if_later && if_earlier {
+        return Err(Error::text("GT and LT options at the same time are not compatible"));
+    }
+    Ok(Op::Expire(args[1], Expire { time: Time::parse(args[2], unit, name)?, if_none, if_any, if_later, if_earlier }))
+}
+
+impl Expire {
+    /// Returns whether the expiry was set. A time in the past deletes the key.
+    pub(super) fn run(self, key: &Key, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
+        let at_ms = self.time.at_ms(tx)?;
+        let is_set = tx.get(key)?.is_some_and(|entry| self.allows(entry.expires_at_ms, at_ms));
+        if is_set {
+            tx.expire(key, Some(at_ms))?;
+        }
+        Ok(is_set)
+    }
+
+    /// Whether the expiry may change from `before_ms` to `at_ms`. For `GT` and `LT`, no expiry counts as an infinite
+    /// TTL.
+    fn allows(self, before_ms: Option<u64>, at_ms: u64) -> bool {
+        !(self.if_none && before_ms.is_some()
+            || self.if_any && before_ms.is_none()
+            || self.if_later && before_ms.is_none_or(|before_ms| at_ms <= before_ms)
+            || self.if_earlier && before_ms.is_some_and(|before_ms| at_ms >= before_ms))
+    }
+}
+
+/// Removes a key's expiry, and returns whether it had one.
+pub(super) fn persist(key: &Key, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
+    let expires = tx.get(key)?.is_some_and(|entry| entry.expires_at_ms.is_some());
+    if expires {
+        tx.expire(key, None)?;
+    }
+    Ok(expires)
+}

@@ -1,0 +1,180 @@
+//! The commands that list keys: `KEYS`, `SCAN`, `RANDOMKEY`, and `FLUSHDB` inside a transaction.
+
+use resp::reply::Sink;
+use state::kv::{Key, PageStart};
+
+use super::{Op, Parsed};
+use crate::{
+    arguments::{Args, is},
+    cursors::{self, Resume},
+    error::{Abort, Done, Error},
+    glob,
+    members::{COUNT_DEFAULT, EXAMINED_MAX, ScanOptions, cursor},
+    transaction::Transaction,
+};
+
+/// The maximum number of keys that are read in one page.
+const PAGE_KEYS: u32 = 1_000;
+/// The number of pages that one `SCAN` call searches for a cursor that this node has not cached.
+const SEARCH_PAGES_MAX: usize = 50;
+/// `RANDOMKEY` picks among at most this many keys from the start, because skipping a key costs as much as reading it.
+const RANDOM_OFFSET_MAX: u64 = 10_000;
+
+/// The options of `SCAN`.
+#[derive(Clone, Copy)]
+pub struct Scan<'a>(ScanOptions<'a>);
+
+/// `SCAN`
+pub(crate) fn scan(args: Args<'_>) -> Parsed<'_> {
+    Ok(Op::Scan(cursor(args[1])?, Scan(ScanOptions::parse(&args[2..])?)))
+}
+
+/// Calls `visit` with each page of the keys that have this prefix.
+fn for_each_page(
+    prefix: &[u8],
+    tx: &mut Transaction<'_>,
+    mut visit: impl FnMut(&mut Transaction<'_>, Vec<Vec<u8>>) -> Done,
+) -> Done {
+    let mut start = Some(PageStart::Offset(0));
+    while let Some(from) = start {
+        let (keys, last) = tx.keys(prefix, from, PAGE_KEYS)?;
+        visit(tx, keys)?;
+        start = last.map(PageStart::After);
+    }
+    Ok(())
+}
+
+/// Deletes all keys.
+pub(crate) fn flush(tx: &mut Transaction<'_>) -> Done {
+    for_each_page(b"", tx, |tx, keys| keys.into_iter().try_for_each(|key| tx.remove(Key::new(key, usize::MAX)?)))
+}
+
+/// Replies with all keys that match a pattern.
+pub(super) fn matching(pattern: &[u8], tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for_each_page(glob::literal_prefix(pattern), tx, |tx, keys| {
+        found.extend(tx.context.work.matching(pattern, keys)?.into_iter().inspect(|key| bytes += key.len()));
+        if bytes > tx.reply_bytes_max() { Err(Error::REPLY_TOO_LARGE.into()) } else { Ok(()) }
+    })?;
+    write_keys(&found, reply);
+    Ok(())
+}
+
+pub(super) fn random_key(tx: &mut Transaction<'_>) -> Result<Option<Vec<u8>>, Abort> {
+    let offset = tx.context.host.caches().random() % tx.count()?.clamp(1, RANDOM_OFFSET_MAX);
+    match first_live_key(tx, offset)? {
+        None if offset > 0 => first_live_key(tx, 0),
+        key => Ok(key),
+    }
+}
+
+/// Skips `offset` keys, expired ones included, and returns the next key that has not expired.
+fn first_live_key(tx: &mut Transaction<'_>, offset: u64) -> Result<Option<Vec<u8>>, Abort> {
+    let (mut start, mut page_keys) = (Some(PageStart::Offset(offset)), 1);
+    while let Some(from) = start {
+        let (keys, last) = tx.keys(b"", from, page_keys)?;
+        if let Some(key) = keys.into_iter().next() {
+            return Ok(Some(key));
+        }
+        (start, page_keys) = (last.map(PageStart::After), PAGE_KEYS.min(2 * page_keys));
+    }
+    Ok(None)
+}
+
+impl Scan<'_> {
+    /// Replies with about `COUNT` keys. If few keys match, it examines more than `COUNT`, so that a scan for rare keys
+    /// needs few calls. The work per call is bounded, and expired keys count towards it. So a reply may be empty although
+    /// more keys follow.
+    pub(super) fn run(self, cursor: u64, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
+        let (next, found) = match resume(tx, cursor, glob::literal_prefix(self.0.pattern))? {
+            Some(start) => self.page(start, tx)?,
+            None => (cursor, Vec::new()),
+        };
+        reply.array(2);
+        reply.bytes(next.to_string().as_bytes());
+        write_keys(&found, reply);
+        Ok(())
+    }
+
+    /// The next cursor, and the keys before it.
+    fn page(self, mut start: PageStart, tx: &mut Transaction<'_>) -> Result<(u64, Vec<Vec<u8>>), Abort> {
+        let ScanOptions { pattern, count, type_name } = self.0;
+        let (prefix, mut found, mut examined) = (glob::literal_prefix(pattern), Vec::new(), 0);
+        loop {
+            let wanted = count.saturating_sub(found.len()).clamp(COUNT_DEFAULT, PAGE_KEYS as usize) as u32;
+            let (keys, last) = tx.keys(prefix, start, wanted)?;
+            examined += wanted as usize;
+            for key in tx.context.work.matching(pattern, keys)? {
+                if type_name.map_or(Ok(true), |name| has_type(tx, &key, name))? {
+                    found.push(key);
+                }
+            }
+            let Some(last) = last else { return Ok((0, found)) };
+            if found.len() >= count || examined >= EXAMINED_MAX || tx.context.work.is_late() {
+                return Ok((cursor_after(tx, prefix, last)?, found));
+            }
+            start = PageStart::After(last);
+        }
+    }
+}
+
+fn write_keys(keys: &[Vec<u8>], reply: &mut dyn Sink) {
+    reply.array(keys.len());
+    keys.iter().for_each(|key| reply.bytes(key));
+}
+
+fn has_type(tx: &mut Transaction<'_>, key: &[u8], name: &[u8]) -> Result<bool, Abort> {
+    Ok(tx.peek_type(&Key::new(key, usize::MAX)?)?.is_some_and(|found| is(name, found)))
+}
+
+/// Creates the cursor that continues after the key `last`. Returns 0 if no key follows.
+fn cursor_after(tx: &mut Transaction<'_>, prefix: &[u8], last: Vec<u8>) -> Result<u64, Abort> {
+    // Prefer a live key, because other nodes search only live keys for the cursor's hash. Fall back to an expired key
+    // if the next page has no live one.
+    let (mut keys, mut end) = tx.keys(prefix, PageStart::After(last.clone()), 1)?;
+    if keys.is_empty() && end.is_some() {
+        (keys, end) = tx.keys(prefix, PageStart::After(last.clone()), PAGE_KEYS)?;
+    }
+    let Some(next) = keys.first().or(end.as_ref()) else { return Ok(0) };
+    let cursor = cursors::leading_to(next);
+    tx.context.host.caches().cursors.remember(cursor_id(tx, cursor), Resume::Scan(last));
+    Ok(cursor)
+}
+
+fn cursor_id(tx: &Transaction<'_>, cursor: u64) -> cursors::CursorId {
+    (tx.scope(), tx.database, cursor)
+}
+
+/// Finds the position at which a scan continues: see [`cursors`]. Returns `None` if the search for the cursor needs
+/// another `SCAN` call.
+fn resume(tx: &mut Transaction<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<PageStart>, Abort> {
+    if cursor == 0 {
+        return Ok(Some(PageStart::Offset(0)));
+    }
+    let (cursors, id) = (&tx.context.host.caches().cursors, cursor_id(tx, cursor));
+    let mut after = match cursors.find(id) {
+        Some(Resume::Scan(key)) => return Ok(Some(PageStart::After(key))),
+        Some(Resume::Search(key)) => key,
+        None => Vec::new(),
+    };
+    for pages in 1.. {
+        let (keys, last) = tx.keys(prefix, PageStart::After(after.clone()), PAGE_KEYS)?;
+        for key in keys {
+            if cursors::leading_to(&key) == cursor {
+                cursors.remember(id, Resume::Scan(after.clone()));
+                return Ok(Some(PageStart::After(after)));
+            }
+            after = key;
+        }
+        let Some(last) = last else { break };
+        after = last;
+        if (pages >= SEARCH_PAGES_MAX || tx.context.work.is_late())
+            && cursors.remember(id, Resume::Search(after.clone()))
+        {
+            return Ok(None);
+        }
+    }
+    // The cursor's key was not found, so the scan restarts. Reset the search too, because the key may be created again.
+    cursors.remember(id, Resume::Search(Vec::new()));
+    Ok(Some(PageStart::Offset(0)))
+}

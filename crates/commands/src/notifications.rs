@@ -1,0 +1,46 @@
+//! Keyspace notifications: the channels and events by which Redis announces changes of keys.
+
+use state::{
+    changes::{Effect, Removal},
+    ids::Keyspace,
+};
+
+use crate::arguments::database_number;
+
+/// The value of `notify-keyspace-events`: all events, on both kinds of channel.
+pub(crate) const SETTING: &str = "AKE";
+/// The bytes with which both kinds of channel begin.
+pub(crate) const STEM: &[u8] = b"__key";
+const PREFIXES: [&[u8]; 2] = [b"__keyspace@", b"__keyevent@"];
+
+/// Whether the channel is reserved for notifications.
+pub(crate) fn is_channel(channel: &[u8]) -> bool {
+    PREFIXES.iter().any(|prefix| channel.starts_with(prefix))
+}
+
+/// Whether the reserved channels of one kind all begin with `start`.
+pub(crate) fn may_begin_with(start: &[u8]) -> bool {
+    PREFIXES.iter().any(|prefix| prefix.starts_with(start))
+}
+
+/// The events of one change, in order.
+pub fn events(effect: &Effect) -> &'static [&'static str] {
+    match effect {
+        Effect::Set { expires_at_ms: Some(_), keeps_expiry: false, .. } => &["set", "expire"],
+        Effect::Set { .. } => &["set"],
+        Effect::Touch { expires_at_ms: Some(_) } | Effect::Edit { expires_at_ms: Some(_), keeps_expiry: false, .. } => {
+            &["expire"]
+        }
+        Effect::Touch { expires_at_ms: None } | Effect::Edit { .. } => &[],
+        Effect::Delete(Removal::Requested) => &["del"],
+        Effect::Delete(Removal::Expired) => &["expired"],
+        Effect::Delete(Removal::Evicted) => &["evicted"],
+    }
+}
+
+/// The two messages of one event, each as its channel and its payload.
+pub fn messages<'a>(store: Keyspace, key: &'a [u8], event: &'a str) -> [(Vec<u8>, &'a [u8]); 2] {
+    let ([keyspace, keyevent], event) = (PREFIXES, event.as_bytes());
+    let channel = |prefix: &[u8], name: &[u8]| [prefix, &[b'0' + database_number(store)], b"__:", name].concat();
+    [(channel(keyspace, key), event), (channel(keyevent, event), key)]
+}

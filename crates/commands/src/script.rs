@@ -1,0 +1,178 @@
+//! `EVAL` and `EVALSHA`.
+//!
+//! 1. The node that receives a script compiles it, and keeps its source in a cache. An [`Invocation`] has the source and
+//!    the arguments, so the executor can run it on any node.
+//! 2. The crate [`lua`] runs the script in a sandbox, with limits on its instructions, memory and time.
+//! 3. The script's commands share one transaction, like those of an `EXEC` (`step/script.rs`). So a script is atomic, and
+//!    only its writes are replicated. If the data that it read has changed by the time of the commit, the script runs again.
+//! 4. If the script raises an error, its earlier writes are committed, as in Redis. If it is stopped at a limit,
+//!    nothing is written.
+
+use std::sync::Arc;
+
+use lua::Bounds;
+pub use lua::Digest;
+use serde::{Deserialize, Serialize};
+use state::ids::ScopeId;
+
+use crate::{
+    arguments::{Args, Arguments, integer},
+    error::{Error, ErrorKind},
+    host::Host,
+    work::Work,
+};
+
+/// The maximum length of a script, in bytes.
+const SCRIPT_BYTES_MAX: usize = 256 * 1024;
+
+/// A call of a script, as a client sends it.
+#[derive(Clone, Copy)]
+pub struct Eval<'a> {
+    /// The script.
+    pub script: Named<'a>,
+    /// `KEYS`, and then `ARGV`.
+    args: Args<'a>,
+    keys: usize,
+    is_readonly: bool,
+}
+
+/// How a command names its script.
+#[derive(Clone, Copy)]
+pub enum Named<'a> {
+    /// By its text.
+    Text(&'a [u8]),
+    /// By its SHA-1.
+    Digest(Digest),
+}
+
+/// `EVAL` and `EVAL_RO`.
+pub(crate) fn by_text(args: Args<'_>, is_readonly: bool) -> Result<Eval<'_>, Error> {
+    let keys = usize::try_from(integer(args[2])?).map_err(|_| Error::text("Number of keys can't be negative"))?;
+    if keys > args.len() - 3 {
+        return Err(Error::text("Number of keys can't be greater than number of args"));
+    }
+    Ok(Eval { script: Named::Text(args[1]), args: &args[3..], keys, is_readonly })
+}
+
+/// `EVALSHA` and `EVALSHA_RO`.
+pub(crate) fn by_digest(args: Args<'_>, is_readonly: bool) -> Result<Eval<'_>, Error> {
+    let eval = by_text(args, is_readonly)?;
+    Ok(Eval { script: Named::Digest(Digest::parse(args[1]).ok_or(Error::NO_SCRIPT)?), ..eval })
+}
+
+impl Eval<'_> {
+    /// Completes the call with the script's source.
+    pub fn invocation(self, source: Source) -> Invocation {
+        Invocation { source, args: Arguments::new(self.args), keys: self.keys, is_readonly: self.is_readonly }
+    }
+}
+
+/// A script's text and its SHA-1. The order of the fields is the peers' format.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Source {
+    digest: [u8; 20],
+    pub(crate) text: Arc<[u8]>,
+}
+
+/// The result of looking a script up in a node's cache.
+pub enum Found {
+    /// The script can run.
+    Cached(Source),
+    /// The script must be [compiled](Source::compile) first.
+    New(Source),
+}
+
+impl Source {
+    /// Looks a tenant's script up in this node's cache.
+    ///
+    /// # Errors
+    /// If a digest is unknown, or a text is too long.
+    pub fn find(script: Named<'_>, host: &dyn Host, scope: ScopeId) -> Result<Found, Error> {
+        let digest = match script {
+            Named::Digest(digest) => digest,
+            Named::Text(text) if text.len() <= SCRIPT_BYTES_MAX => Digest::of(text),
+            Named::Text(_) => return Err(Error::text("a script has at most 256 KiB")),
+        };
+        match (host.caches().script(scope, digest), script) {
+            (Some(text), _) => Ok(Found::Cached(Self { digest: digest.0, text })),
+            (None, Named::Text(text)) => Ok(Found::New(Self { digest: digest.0, text: text.into() })),
+            (None, Named::Digest(_)) => Err(Error::NO_SCRIPT),
+        }
+    }
+
+    /// Compiles the script, and adds it to the node's cache. It may take as long as running a script.
+    ///
+    /// # Errors
+    /// If the script does not compile.
+    pub fn compile(&self, host: &dyn Host, scope: ScopeId, work: &Work) -> Result<(), Error> {
+        let (caches, (code, _)) = (host.caches(), first_line(&self.text)?);
+        caches.interpreters.compile(scope.0.as_u128(), bounds(host, work), self.digest(), code).map_err(refusal)?;
+        caches.scripts.remember(scope, self.digest(), &self.text);
+        Ok(())
+    }
+
+    /// The SHA-1.
+    pub fn digest(&self) -> Digest {
+        Digest(self.digest)
+    }
+}
+
+/// One call of a script, with all that another node needs to run it. The order of the fields is the peers' format.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Invocation {
+    pub(crate) source: Source,
+    /// `KEYS`, and then `ARGV`.
+    pub(crate) args: Arguments,
+    pub(crate) keys: usize,
+    pub(crate) is_readonly: bool,
+}
+
+impl Invocation {
+    pub(crate) fn bytes(&self) -> usize {
+        self.source.text.len() + self.args.bytes()
+    }
+}
+
+/// Parses an optional shebang line such as `#!lua flags=no-writes`. Returns the code, and whether the script is
+/// read-only.
+pub(crate) fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
+    if !text.starts_with(b"#!") {
+        return Ok((text, false));
+    }
+    let end = text.iter().position(|byte| *byte == b'\n');
+    let end = end.ok_or(Error::text("Invalid script shebang"))?;
+    let line = String::from_utf8_lossy(&text[..end]);
+    let mut words = line.split_whitespace();
+    let engine = words.next().unwrap_or_default();
+    if engine != "#!lua" {
+        return Err(Error::invalid(format!("Unexpected engine in script shebang: {engine}")));
+    }
+    let mut is_readonly = false;
+    for word in words {
+        let flags = word.strip_prefix("flags=");
+        let flags = flags.ok_or_else(|| Error::invalid(format!("Unknown lua shebang option: {word}")))?;
+        for flag in flags.split(',').filter(|flag| !flag.is_empty()) {
+            match flag {
+                "no-writes" => is_readonly = true,
+                "allow-oom" | "allow-stale" | "no-cluster" | "allow-cross-slot-keys" | "allow-key-locking" => {}
+                _ => return Err(Error::invalid(format!("Unexpected flag in script shebang: {flag}"))),
+            }
+        }
+    }
+    // Keep the shebang's newline, so that line numbers in error messages stay correct.
+    Ok((&text[end..], is_readonly))
+}
+
+pub(crate) fn bounds(host: &dyn Host, work: &Work) -> Bounds {
+    Bounds { deadline: work.deadline, clock: work.clock, value_bytes_max: host.value_bytes_max() }
+}
+
+pub(crate) fn refusal(error: lua::Error) -> Error {
+    match error {
+        lua::Error::Syntax(message) => Error::invalid(format!("Error compiling script (new function): {message}")),
+        lua::Error::TooLong => Error::SCRIPT_TOO_LONG,
+        lua::Error::TooLarge => Error::SCRIPT_TOO_LARGE,
+        lua::Error::ReplyTooLarge => Error::SCRIPT_REPLY_TOO_LARGE,
+        lua::Error::Aborted => Error::new(ErrorKind::Fault, "a script was aborted without a reason"),
+    }
+}

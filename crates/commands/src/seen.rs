@@ -1,0 +1,39 @@
+//! The version of a key that a command has read, and the conditions of the state machine that check it.
+
+use serde::{Deserialize, Serialize};
+use state::{command::Condition, query::Stored};
+
+/// The version of a key when it was read. Any write or new expiry changes it. An absent key that is created and deleted
+/// again has the same version as before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seen {
+    /// The revision at which it was last written; 0 if it did not exist.
+    revision: u64,
+    expires_at_ms: Option<u64>,
+}
+
+impl Seen {
+    pub(crate) fn of(stored: Option<&Stored>) -> Self {
+        Self { revision: stored.map_or(0, Stored::revision), expires_at_ms: stored.and_then(expires_at_ms) }
+    }
+
+    pub(crate) fn existed(self) -> bool {
+        self.revision > 0
+    }
+
+    /// The condition that the key still has this version.
+    pub(crate) fn unchanged(self) -> Condition {
+        Condition::Unchanged { revision: self.revision, expires_at_ms: self.expires_at_ms }
+    }
+}
+
+/// When the key expires, in milliseconds of its store's time.
+pub(crate) fn expires_at_ms(stored: &Stored) -> Option<u64> {
+    // The time to live at time 0 is the time of expiry.
+    stored.ttl_ms(0)
+}
+
+/// The condition that the key exists.
+pub(crate) fn exists() -> Condition {
+    Condition::RevisionNotAmong(vec![0])
+}

@@ -1,0 +1,106 @@
+//! The commands that use no key: `PING`, `ECHO`, `TIME` and `CONFIG`. [`info`] has `INFO`.
+
+use resp::reply::Sink;
+use state::{
+    api_keys::{Caller, WhenFull},
+    ids::ScopeId,
+};
+
+use crate::{
+    arguments::{Args, is},
+    error::Error,
+    glob, notifications,
+    transaction::Transaction,
+};
+
+pub(crate) mod info;
+
+const NOTIFICATIONS: &str = "notify-keyspace-events";
+
+/// A command that uses no key.
+pub enum Op<'a> {
+    /// A command that is accepted and changes nothing.
+    Accept,
+    Echo(&'a [u8]),
+    Time,
+    /// `CONFIG GET`, with its patterns.
+    Settings(Args<'a>),
+}
+
+/// `CONFIG SET` accepts `notify-keyspace-events`, which libraries set before they subscribe. It changes nothing, because
+/// notifications are always on.
+pub(crate) fn config_set(args: Args<'_>) -> Result<Op<'_>, Error> {
+    const CLASSES: &str = "Ag$lshzxeKEtmdn";
+    for setting in args[2..].chunks(2) {
+        let [name, value] = setting else { return Err(Error::SYNTAX) };
+        if !is(name, NOTIFICATIONS) {
+            let text =
+                format!("CONFIG SET accepts only {NOTIFICATIONS}: the operator sets all else in the node's settings");
+            return Err(Error::invalid(text));
+        }
+        if !value.iter().all(|class| CLASSES.as_bytes().contains(class)) {
+            let cause = format!("Invalid event class character. Use '{CLASSES}'.");
+            let text = format!("CONFIG SET failed (possibly related to argument '{NOTIFICATIONS}') - {cause}");
+            return Err(Error::invalid(text));
+        }
+    }
+    Ok(Op::Accept)
+}
+
+impl Op<'_> {
+    pub(crate) fn run(&self, tx: &Transaction<'_>, reply: &mut dyn Sink) {
+        match *self {
+            Self::Accept => reply.ok(),
+            Self::Echo(text) => reply.bytes(text),
+            Self::Time => {
+                // This is the clock that converts absolute expiries.
+                let now_ms = tx.context.host.unix_ms().saturating_add_signed(tx.context.clock_skew_ms);
+                reply.array(2);
+                reply.bytes((now_ms / 1_000).to_string().as_bytes());
+                reply.bytes((now_ms % 1_000 * 1_000).to_string().as_bytes());
+            }
+            Self::Settings(patterns) => write_settings(patterns, tx, reply),
+        }
+    }
+}
+
+fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) {
+    let Quotas { memory_bytes, policy, .. } = Quotas::of(tx.context.caller);
+    let (memory_bytes, value_bytes_max) = (memory_bytes.to_string(), tx.value_bytes_max().to_string());
+    let mut settings = vec![
+        ("save", ""),
+        ("appendonly", "yes"),
+        ("databases", "2"),
+        ("maxmemory", &memory_bytes),
+        ("maxmemory-policy", policy),
+        ("proto-max-bulk-len", &value_bytes_max),
+        (NOTIFICATIONS, notifications::SETTING),
+    ];
+    settings.retain(|(name, _)| {
+        patterns.iter().any(|pattern| glob::matches(&pattern.to_ascii_lowercase(), name.as_bytes()))
+    });
+    reply.map(settings.len());
+    for (name, value) in settings {
+        reply.bytes(name.as_bytes());
+        reply.bytes(value.as_bytes());
+    }
+}
+
+/// The caller's quotas, and its eviction policy under the name that Redis uses. The root key has no quotas and reports
+/// 0, which Redis clients read as unlimited.
+struct Quotas {
+    memory_bytes: u64,
+    disk_bytes: u64,
+    policy: &'static str,
+}
+
+impl Quotas {
+    fn of(Caller { entity, .. }: &Caller) -> Self {
+        let quota = |bytes| if entity.scope == ScopeId::ROOT { 0 } else { bytes };
+        Self {
+            memory_bytes: quota(entity.limits.bytes_in_memory),
+            disk_bytes: quota(entity.limits.bytes_on_disk),
+            policy: if entity.cache_when_full == WhenFull::Evict { "allkeys-lru" } else { "noeviction" },
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! `INFO`. Clients send it when they connect, so it reads this node's replicas and works without a leader.
+//!
+//! A tenant sees only its own scope. Memory figures refer to its share of the Cache, and traffic figures to its own
+//! connections to this node. Fields that cannot be reported per scope are omitted.
+
+use resp::{REDIS_VERSION, reply::Sink};
+
+use super::Quotas;
+use crate::{
+    arguments::{Args, is},
+    error::Done,
+    host::{DatabaseFigures, Figures, Traffic},
+    transaction::Transaction,
+};
+
+/// Replies with the named sections, or with all.
+pub(crate) fn run(names: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) -> Done {
+    let is_wanted = |section: &str| {
+        let names_it = |name| [section, "all", "everything", "default"].iter().any(|known| is(name, known));
+        names.is_empty() || names.iter().any(|name| names_it(name))
+    };
+    // An API key that is restricted to prefixes may not see statistics of its whole scope.
+    let may_count = tx.context.caller.rights.may_read(b"");
+    let figures = tx.context.host.figures(tx.scope(), may_count && is_wanted("Keyspace"))?;
+    let sections = sections(figures, Quotas::of(tx.context.caller), may_count).into_iter();
+    let wanted = sections.filter(|(name, _)| is_wanted(name)).map(|(name, lines)| format!("# {name}\r\n{lines}"));
+    reply.verbatim(&wanted.collect::<Vec<_>>().join("\r\n"));
+    Ok(())
+}
+
+fn sections(figures: Figures, quotas: Quotas, may_count: bool) -> [(&'static str, String); 8] {
+    let Figures { uptime, connected, blocked, connections, traffic, evicted_keys, databases } = figures;
+    let Traffic { commands, errors, hits, misses, input_bytes, output_bytes } = traffic;
+    let Quotas { memory_bytes, disk_bytes, policy } = quotas;
+    let of_scope = |figures: &[(&str, u64)]| -> String {
+        figures.iter().filter(|_| may_count).map(|(name, value)| format!("{name}:{value}\r\n")).collect()
+    };
+    // Redisson takes a server without `os` for Windows, and then decodes `struct.pack('L')` as four bytes.
+    let server = format!(
+        "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nos:{} {}\r\narch_bits:{}\r\ninsidb_version:{}\r\n\
+         uptime_in_seconds:{}\r\n",
+        if cfg!(target_os = "linux") { "Linux" } else { std::env::consts::OS },
+        std::env::consts::ARCH,
+        usize::BITS,
+        env!("CARGO_PKG_VERSION"),
+        uptime.as_secs(),
+    );
+    let (disk, memory) =
+        (of_scope(&[("insidb_used_disk", databases[0].bytes)]), of_scope(&[("used_memory", databases[1].bytes)]));
+    let stats = of_scope(&[
+        ("total_connections_received", connections),
+        ("total_commands_processed", commands),
+        ("total_net_input_bytes", input_bytes),
+        ("total_net_output_bytes", output_bytes),
+        ("evicted_keys", evicted_keys),
+        ("keyspace_hits", hits),
+        ("keyspace_misses", misses),
+        ("total_error_replies", errors),
+    ]);
+    let keyspace = databases.into_iter().enumerate().filter(|(_, database)| may_count && database.keys > 0).map(
+        |(number, DatabaseFigures { keys, expiring_keys, mean_ttl_ms, .. })| {
+            format!("db{number}:keys={keys},expires={expiring_keys},avg_ttl={mean_ttl_ms}\r\n")
+        },
+    );
+    [
+        ("Server", server),
+        ("Clients", of_scope(&[("connected_clients", connected), ("blocked_clients", blocked)])),
+        ("Memory", format!("{memory}maxmemory:{memory_bytes}\r\nmaxmemory_policy:{policy}\r\n")),
+        ("Persistence", format!("loading:0\r\naof_enabled:1\r\n{disk}insidb_maxdisk:{disk_bytes}\r\n")),
+        ("Stats", stats),
+        ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),
+        ("Cluster", "cluster_enabled:0\r\n".to_owned()),
+        ("Keyspace", keyspace.collect()),
+    ]
+}

@@ -1,0 +1,194 @@
+//! One atomic transaction with one reply: a command, a script, or the commands of an `EXEC`.
+//!
+//! A step owns its arguments, because it waits in a queue and may be forwarded to the leader. The order of variants and
+//! fields in this file **is the format** of that message. Replies travel back encoded in the client's protocol.
+
+use resp::reply::{Version, Writer};
+use serde::{Deserialize, Serialize};
+use state::{
+    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST},
+    ids::Keyspace,
+    kv::Key,
+};
+
+use crate::{
+    arguments::Arguments,
+    command::{Command, Op},
+    error::{Abort, Done, Error},
+    host::Waiter,
+    script::Invocation,
+    seen::Seen,
+    transaction::{Effects, Transaction},
+};
+
+mod script;
+
+/// One atomic transaction, with one reply.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Step {
+    /// A command or a script.
+    Single(Part),
+    /// The commands between `MULTI` and `EXEC`.
+    Exec {
+        /// The commands.
+        parts: Vec<Part>,
+        /// The keys that must be unchanged.
+        watched: Vec<Watched>,
+    },
+}
+
+/// One command of a step.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Part {
+    /// Any command but the following.
+    Command(Arguments),
+    /// A script.
+    Script(Invocation),
+    /// The reply to a command that concerns the connection or its node, and was executed there.
+    Answered(#[serde(with = "serde_bytes")] Vec<u8>),
+    /// A `PUBLISH`, with the number of its receivers on the connection's node.
+    Publish(Arguments, usize),
+    /// One attempt of a blocking pop. It replies null if it must wait.
+    Pop(Arguments, Waiter),
+}
+
+/// A key under `WATCH`. `EXEC` runs only if the key still has the same version.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Watched {
+    database: Keyspace,
+    key: Key,
+    seen: Seen,
+}
+
+impl Watched {
+    /// Reads the version of a key of the selected database.
+    ///
+    /// # Errors
+    /// If the key is invalid or not permitted, or the transaction needs a view.
+    pub fn new(key: &[u8], tx: &Transaction<'_>) -> Result<Self, Abort> {
+        let key = tx.key(key)?;
+        Ok(Self { database: tx.database, seen: tx.see(&key)?, key })
+    }
+
+    /// Whether both watch the same key.
+    pub fn has_key_of(&self, other: &Self) -> bool {
+        self.database == other.database && self.key == other.key
+    }
+}
+
+impl Step {
+    /// The approximate size of the step, in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Single(part) => part.bytes(),
+            Self::Exec { parts, watched } => {
+                let keys = watched.iter().map(|watched| watched.key.as_bytes().len());
+                parts.iter().map(Part::bytes).chain(keys).sum()
+            }
+        }
+    }
+
+    /// Whether the step is an `EXEC` after `WATCH`.
+    pub fn is_watching(&self) -> bool {
+        matches!(self, Self::Exec { watched, .. } if !watched.is_empty())
+    }
+
+    /// Runs the step in a new transaction of a batch, and appends its reply to `out`. Returns what it adds to the batch, and
+    /// the error that is its reply instead. That error may depend on what the step has read, like any other reply.
+    ///
+    /// # Errors
+    /// If the step has no effect and adds nothing. The caller drops what it has appended, also after an error reply.
+    pub fn run(
+        &self,
+        tx: &mut Transaction<'_>,
+        out: &mut Vec<u8>,
+        version: Version,
+    ) -> Result<(Effects, Option<Error>), Abort> {
+        let done = match self {
+            Self::Single(part) => part.run(tx, out, version),
+            Self::Exec { parts, watched } => exec(parts, watched, tx, out, version),
+        };
+        match done {
+            Ok(()) => {}
+            Err(Abort::Error(error)) if error.fails_alone() => return Ok((tx.checks()?, Some(error))),
+            Err(abort) => return Err(abort),
+        }
+        // A listing can be a condition of the commit only from `FEATURE_LEVEL_ACCESS` on. Below that level, `EXEC`
+        // commits without the condition, and a script waits for the level or fails.
+        let has_script = self.parts().iter().any(|part| matches!(part, Part::Script(_)));
+        let selected = tx.database;
+        let effects = tx.finish(if has_script { FEATURE_LEVEL_ACCESS } else { FEATURE_LEVEL_FIRST })?;
+        tx.database = selected;
+        Ok((effects, None))
+    }
+
+    fn parts(&self) -> &[Part] {
+        match self {
+            Self::Single(part) => std::slice::from_ref(part),
+            Self::Exec { parts, .. } => parts,
+        }
+    }
+}
+
+impl Part {
+    /// The part for a command that has failed before its transaction runs.
+    pub fn failed(error: &Error) -> Self {
+        let mut reply = Vec::new();
+        Writer::new(&mut reply, Version::default()).whole_error(error);
+        Self::Answered(reply)
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) => args.bytes(),
+            Self::Script(invocation) => invocation.bytes(),
+            Self::Answered(reply) => reply.len(),
+        }
+    }
+
+    fn run(&self, tx: &mut Transaction<'_>, out: &mut Vec<u8>, version: Version) -> Done {
+        let args = match self {
+            Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) => args.split(),
+            Self::Script(invocation) => return script::run(invocation, tx, version).map(|reply| out.extend(reply)),
+            Self::Answered(reply) => {
+                out.extend_from_slice(reply);
+                return Ok(());
+            }
+        };
+        let (command, reply) = (Command::parse(&args)?, &mut Writer::new(out, version));
+        match (self, &command.op) {
+            (Self::Publish(_, receivers), Op::Publish(publish)) => publish.run(*receivers, command.begin(tx)?, reply),
+            (Self::Pop(_, waiter), Op::Pop(pop)) => pop.run(Some(*waiter), command.begin(tx)?, reply),
+            _ => command.run(tx, reply),
+        }
+    }
+}
+
+/// Runs the commands of an `EXEC`. If a watched key has changed, replies with a null array instead.
+fn exec(parts: &[Part], watched: &[Watched], tx: &mut Transaction<'_>, out: &mut Vec<u8>, version: Version) -> Done {
+    let (home, start) = (tx.database, out.len());
+    for Watched { database, key, seen } in watched {
+        tx.database = *database;
+        let is_unchanged = tx.is_unchanged(key, *seen)?;
+        tx.database = home;
+        if !is_unchanged {
+            Writer::new(out, version).null_array();
+            return Ok(());
+        }
+    }
+    Writer::new(out, version).array(parts.len());
+    for part in parts {
+        let own_start = out.len();
+        match part.run(tx, out, version) {
+            Err(Abort::Error(error)) if error.fails_alone() => {
+                out.truncate(own_start);
+                Writer::new(out, version).whole_error(error);
+            }
+            done => done?,
+        }
+        if out.len() - start > tx.reply_bytes_max() {
+            return Err(Error::REPLY_TOO_LARGE.into());
+        }
+    }
+    Ok(())
+}

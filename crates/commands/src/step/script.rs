@@ -1,0 +1,79 @@
+//! Runs a script, and its commands on the transaction of its `EVAL`.
+
+use std::time::Duration;
+
+use lua::{CallError, Script};
+use resp::reply::{Sink, Version};
+
+use crate::{
+    arguments::Args,
+    command::Command,
+    error::{Abort, Done, Error},
+    script::{Invocation, bounds, first_line, refusal},
+    transaction::Transaction,
+};
+
+/// Runs a script as part of a transaction, and returns its encoded reply.
+pub(super) fn run(invocation: &Invocation, tx: &mut Transaction<'_>, version: Version) -> Result<Vec<u8>, Abort> {
+    tx.check_size()?;
+    let (code, is_readonly) = first_line(&invocation.source.text)?;
+    let args = invocation.args.split();
+    let (keys, args) = args.split_at_checked(invocation.keys).ok_or(Error::SYNTAX)?;
+    let (host, work, scope, database) = (tx.context.host, tx.context.work, tx.scope(), tx.database);
+    let script = Script {
+        digest: invocation.source.digest(),
+        code,
+        keys,
+        args,
+        random_seed: host.caches().random(),
+        reply_version: version,
+        reply_bytes_max: tx.reply_bytes_max(),
+    };
+    let mut calls = Calls { tx, is_readonly: is_readonly || invocation.is_readonly, abort: None };
+    let interpreters = &host.caches().interpreters;
+    let reply = work.in_script(|| interpreters.run(scope.0.as_u128(), bounds(host, work), &script, &mut calls));
+    // The script may have selected another database.
+    calls.tx.database = database;
+    reply.map_err(|error| match (error, calls.abort) {
+        (lua::Error::Aborted, Some(abort)) => abort,
+        (error, _) => refusal(error).into(),
+    })
+}
+
+/// Executes the commands that one script calls.
+struct Calls<'c, 'a> {
+    tx: &'c mut Transaction<'a>,
+    is_readonly: bool,
+    /// Why a command has aborted the script, if one did.
+    abort: Option<Abort>,
+}
+
+impl Calls<'_, '_> {
+    fn execute(&mut self, args: Args<'_>, reply: &mut dyn Sink) -> Done {
+        let command = Command::parse_in_script(args)?;
+        if self.is_readonly && command.spec.writes() {
+            return Err(Error::text("Write commands are not allowed from read-only scripts.").into());
+        }
+        command.run(self.tx, reply)
+    }
+}
+
+impl lua::Commands for Calls<'_, '_> {
+    fn call(&mut self, args: &[&[u8]], reply: &mut dyn Sink) -> Result<(), CallError> {
+        self.execute(args, reply).map_err(|abort| match abort {
+            Abort::Error(error) if error.fails_alone() => CallError::Reply(error.to_string()),
+            abort => {
+                self.abort.get_or_insert(abort);
+                CallError::Abort
+            }
+        })
+    }
+
+    fn is_permitted(&self, args: &[&[u8]]) -> Option<bool> {
+        Some(Command::parse(args).ok()?.check_rights(&self.tx.context.caller.rights).is_ok())
+    }
+
+    fn extra_time(&self) -> Duration {
+        self.tx.context.work.extra_time()
+    }
+}

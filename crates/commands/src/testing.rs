@@ -1,0 +1,135 @@
+//! A node for tests: both stores as state machines in memory, without a log.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
+
+use state::{
+    api_keys::Caller,
+    applied::FEATURE_LEVEL,
+    apply::{Payload, StateMachine},
+    command::{Batch, Command, Mode, Write, Writes},
+    ids::{Keyspace, Position, ScopeId},
+    kv::Key,
+    outcome::{Outcome, WritesOutcome},
+};
+use storage::memory::MemoryEngine;
+
+use crate::{
+    arguments::database_number,
+    error::{Abort, Error},
+    host::{Caches, Figures, Host, QueueName, Ticket, Waiter},
+    views::Views,
+    work::Work,
+};
+
+/// The Unix time at which a node starts, in milliseconds: 2026-01-01.
+const START_MS: u64 = 1_767_225_600_000;
+
+/// The stores of one caller, the root key.
+pub struct Node {
+    /// The caller.
+    pub caller: Caller,
+    /// Whether every key has a blocked client, for [`Host::has_waiters`].
+    pub has_waiters: bool,
+    stores: [Mutex<StateMachine<MemoryEngine>>; 2],
+    caches: Caches,
+    began: Instant,
+}
+
+impl Node {
+    /// A node with empty stores, whose random numbers follow from `seed`.
+    pub fn new(seed: u64) -> Self {
+        let open = |store| StateMachine::open(Arc::new(MemoryEngine::new()), store).expect("an empty store opens");
+        let stores = [Keyspace::Values, Keyspace::Cache].map(|store| Mutex::new(open(store)));
+        Self { caller: Caller::root(), has_waiters: false, stores, caches: Caches::new(seed), began: Instant::now() }
+    }
+
+    /// The bounds of a transaction that has all the time it needs.
+    pub fn work() -> Work {
+        Work::new(Instant::now, Instant::now() + Duration::from_secs(3_600), true)
+    }
+
+    /// Takes the views that an aborted command needs.
+    pub fn provide(&self, views: &mut Views, need: &Abort) {
+        let reader = |store| Box::new(self.store(store).reader());
+        match *need {
+            Abort::NeedsView(store) => views.insert(store, reader(store), self.unix_ms()),
+            Abort::NeedsAlignment(store) => {
+                [Views::other(store), store]
+                    .into_iter()
+                    .for_each(|store| self.provide(views, &Abort::NeedsView(store)));
+                views.align(reader(store));
+            }
+            Abort::HasExpired(store, _) => {
+                self.apply(store, Vec::new());
+                self.provide(views, &Abort::NeedsView(store));
+            }
+            _ => panic!("no view helps after {need:?}"),
+        }
+    }
+
+    /// Applies writes to a store.
+    pub fn write(&self, store: Keyspace, writes: Arc<[Write]>, mode: Mode) -> WritesOutcome {
+        match self.apply(store, vec![Command::Writes(Writes::of_root(writes, mode))]).pop() {
+            Some(Outcome::Writes(outcome)) => outcome,
+            other => panic!("writes were answered with {other:?}"),
+        }
+    }
+
+    fn apply(&self, store: Keyspace, commands: Vec<Command>) -> Vec<Outcome> {
+        let (mut machine, batch) = (self.store(store), Batch { time_unix_ms: self.unix_ms(), commands });
+        let index = machine.applied().position.map_or(0, |last| last.index) + 1;
+        let mut applying = machine.begin();
+        let outcomes = applying.apply(Position { term: 1, index }, Payload::Batch(&batch)).expect("memory is sound");
+        applying.commit().expect("memory is sound");
+        outcomes
+    }
+
+    fn store(&self, store: Keyspace) -> MutexGuard<'_, StateMachine<MemoryEngine>> {
+        self.stores[usize::from(database_number(store))].lock().expect("no test has panicked")
+    }
+}
+
+impl Host for Node {
+    fn value_bytes_max(&self) -> usize {
+        state::bounds::VALUE_BYTES_MAX_DEFAULT
+    }
+
+    fn feature_level(&self) -> u32 {
+        FEATURE_LEVEL
+    }
+
+    fn unix_ms(&self) -> u64 {
+        START_MS + self.began.elapsed().as_millis() as u64
+    }
+
+    fn unix_offset_ms(&self, _: Keyspace) -> Option<i64> {
+        Some(0)
+    }
+
+    fn caches(&self) -> &Caches {
+        &self.caches
+    }
+
+    fn record_access(&self, _: ScopeId, _: &Key) {}
+
+    fn receivers(&self, _: ScopeId, _: &[u8]) -> usize {
+        0
+    }
+
+    fn figures(&self, _: ScopeId, _: bool) -> Result<Figures, Error> {
+        Ok(Figures::default())
+    }
+
+    fn is_next(&self, _: QueueName<'_>, _: Waiter, length: u64) -> bool {
+        length > 0
+    }
+
+    fn has_waiters(&self, _: QueueName<'_>, _: u64) -> bool {
+        self.has_waiters
+    }
+
+    fn leave(&self, _: QueueName<'_>, _: Ticket) {}
+}

@@ -1,0 +1,308 @@
+//! Buffers the reads and writes of one command, script or `EXEC`, until they join a [batch].
+//!
+//! A command reads the earlier writes of its transaction, then those of the batch, and then one
+//! [view](crate::views). Every read of that view becomes a condition, so the transactions of one store are serializable.
+//! Reads of the other store are not checked again. Neither are listings and counts below `FEATURE_LEVEL_ACCESS`.
+
+use std::collections::btree_map;
+
+use state::{
+    api_keys::{Caller, WhenFull},
+    command::Write,
+    ids::{Keyspace, ScopeId},
+    kv::{Key, Value},
+    listing::Listed,
+};
+
+pub(crate) use self::entry::Entry;
+pub use self::{
+    batch::{Effects, WriteBatch},
+    writes::Answer,
+};
+use self::{
+    entry::Content,
+    row::{Base, Change, Row, Rows},
+};
+use crate::{
+    error::{Abort, Done, Error},
+    host::Host,
+    seen::Seen,
+    views::Views,
+    work::Work,
+};
+
+mod batch;
+mod collections;
+mod commit;
+mod entry;
+mod limits;
+mod listing;
+mod row;
+mod writes;
+
+/// What a transaction runs on.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    /// The node.
+    pub host: &'a dyn Host,
+    /// The data.
+    pub views: &'a Views,
+    /// The earlier transactions of the batch. A command that runs outside a batch only reads, and needs no conditions.
+    pub batch: Option<&'a WriteBatch>,
+    /// The caller.
+    pub caller: &'a Caller,
+    /// The transaction's work.
+    pub work: &'a Work,
+    /// How far the wall clock of the node that received the commands is ahead of this node's, in milliseconds.
+    pub clock_skew_ms: i64,
+    /// The position of the connection's last message in the log of the other store, which its next ones must follow.
+    pub published_before: u64,
+    /// Whether a pop leaves elements to blocked clients, and ends with [`Abort::Overtakes`].
+    pub yields_to_waiters: bool,
+}
+
+impl<'a> Context<'a> {
+    /// The context of a command that only reads, on the node that received it.
+    pub fn for_reading(host: &'a dyn Host, views: &'a Views, caller: &'a Caller, work: &'a Work) -> Self {
+        Self { host, views, batch: None, caller, work, clock_skew_ms: 0, published_before: 0, yields_to_waiters: false }
+    }
+}
+
+/// The reads and writes of one or more commands.
+pub struct Transaction<'a> {
+    pub(crate) context: Context<'a>,
+    /// The store that commands read and write now.
+    pub database: Keyspace,
+    /// The lookups of read-only commands that found their key.
+    pub hits: u64,
+    /// The lookups of read-only commands that did not.
+    pub misses: u64,
+    /// Whether the current command only reads, so that its lookups count as hits and misses.
+    pub(crate) counts_lookups: bool,
+    values: Rows,
+    cache: Rows,
+    listed_values: Listed,
+    listed_cache: Listed,
+    /// The renames of collections, each after the writes that it depends on. They precede the writes of the rows.
+    renames: Vec<Write>,
+    /// The messages to publish, each a [`Write::Publish`].
+    messages: Vec<Write>,
+    /// The stores of the watched keys.
+    watched: Vec<Keyspace>,
+    /// The bytes added to the rows since they were last measured.
+    added_bytes: usize,
+    has_opened_collection: bool,
+    /// Whether the newer of two views was read.
+    has_read_newer: bool,
+}
+
+impl<'a> Transaction<'a> {
+    /// Begins a transaction with a selected database.
+    pub fn new(context: Context<'a>, database: Keyspace) -> Self {
+        Self {
+            context,
+            database,
+            hits: 0,
+            misses: 0,
+            counts_lookups: false,
+            values: Rows::new(),
+            cache: Rows::new(),
+            listed_values: Listed::default(),
+            listed_cache: Listed::default(),
+            renames: Vec::new(),
+            messages: Vec::new(),
+            watched: Vec::new(),
+            added_bytes: 0,
+            has_opened_collection: false,
+            has_read_newer: false,
+        }
+    }
+
+    /// The caller's scope.
+    pub(crate) fn scope(&self) -> ScopeId {
+        self.context.caller.entity.scope
+    }
+
+    fn rows(&mut self) -> &mut Rows {
+        match self.database {
+            Keyspace::Values => &mut self.values,
+            Keyspace::Cache => &mut self.cache,
+        }
+    }
+
+    fn permit_read(&self, key: &[u8]) -> Result<(), Error> {
+        self.context.work.key()?;
+        if self.context.caller.rights.may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
+    }
+
+    /// Stops a read that could show an older state than an earlier read did. Without a key, it is a read of the whole scope.
+    fn check_order(&mut self, key: Option<&Key>) -> Done {
+        let Some(older) = self.context.views.older() else { return Ok(()) };
+        if self.context.views.is_aligned() {
+            return self.context.views.check_alignment(self.database, self.scope(), key);
+        }
+        self.has_read_newer |= self.database != older;
+        if self.has_read_newer && self.database == older { Err(Abort::NeedsAlignment(older)) } else { Ok(()) }
+    }
+
+    fn count_lookup(&mut self, is_hit: bool) {
+        if self.counts_lookups {
+            *(if is_hit { &mut self.hits } else { &mut self.misses }) += 1;
+        }
+    }
+
+    fn listed(&mut self) -> &mut Listed {
+        match self.database {
+            Keyspace::Values => &mut self.listed_values,
+            Keyspace::Cache => &mut self.listed_cache,
+        }
+    }
+
+    /// The selected store's time, in milliseconds.
+    pub(crate) fn now_ms(&self) -> Result<u64, Abort> {
+        self.context.views.now_ms(self.database)
+    }
+
+    /// Reads a key.
+    pub(crate) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
+        self.permit_read(key.as_bytes())?;
+        self.check_order(Some(key))?;
+        let (views, batch, place) = (self.context.views, self.context.batch, (self.database, self.scope()));
+        let mut entry = match self.rows().get(key) {
+            Some(row) => row.entry.clone(),
+            None if batch.is_none() => {
+                let entry = views.get(place.0, place.1, key)?.map(Entry::of).transpose()?;
+                entry.inspect(|_| self.record_access(key))
+            }
+            None => {
+                let row = Row { was_read: true, ..Row::find(views, batch, place, key)? };
+                let entry = row.entry.clone().inspect(|_| self.record_access(key));
+                self.count_added(key.as_bytes().len());
+                self.rows().insert(key.clone(), Box::new(row));
+                entry
+            }
+        };
+        if let Some(Entry { content: content @ Content::InView { .. }, .. }) = &mut entry
+            && let Some(stored) = views.get(place.0, place.1, key)?
+        {
+            *content = Content::Stored(stored);
+        }
+        self.count_lookup(entry.is_some());
+        Ok(entry)
+    }
+
+    /// Reads a key that must not hold a collection.
+    pub(crate) fn get_string(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
+        match self.get(key)? {
+            Some(entry) if entry.members().is_some() => Err(Error::WRONG_TYPE.into()),
+            entry => Ok(entry),
+        }
+    }
+
+    /// Records a read of the Cache, if the scope allows eviction.
+    fn record_access(&self, key: &Key) {
+        if self.database == Keyspace::Cache && self.context.caller.entity.cache_when_full == WhenFull::Evict {
+            self.context.host.record_access(self.scope(), key);
+        }
+    }
+
+    /// The type of a key that a listing has returned. This is neither an access nor a condition of the commit.
+    pub(crate) fn peek_type(&mut self, key: &Key) -> Result<Option<&'static str>, Abort> {
+        if let Some(row) = self.rows().get(key) {
+            return Ok(row.entry.as_ref().map(Entry::type_name));
+        }
+        let stored = self.context.views.get(self.database, self.scope(), key)?;
+        Ok(stored.map(|stored| stored.summary().map_or("string", |summary| summary.kind.name())))
+    }
+
+    /// The key's version in the view, for `WATCH`.
+    pub(crate) fn see(&self, key: &Key) -> Result<Seen, Abort> {
+        self.permit_read(key.as_bytes())?;
+        Ok(Seen::of(self.context.views.get(self.database, self.scope(), key)?.as_ref()))
+    }
+
+    /// Whether the key still has this version. If so, that becomes a condition of the batch.
+    pub(crate) fn is_unchanged(&mut self, key: &Key, seen: Seen) -> Result<bool, Abort> {
+        self.get(key)?;
+        self.watched.push(self.database);
+        Ok(self.rows().get(key).is_some_and(|row| matches!(row.base, Base::View(now) if now == seen)))
+    }
+
+    /// Sets the key without reading it. An expiry in the past deletes the key.
+    pub(crate) fn put(&mut self, key: Key, value: Value, expires_at_ms: Option<u64>) -> Done {
+        if self.has_passed(expires_at_ms)? {
+            return self.delete(&key).map(drop);
+        }
+        self.count_added(key.as_bytes().len() + value.as_bytes().len());
+        let entry = Some(Entry { content: Content::New(value), expires_at_ms });
+        let row = self.rows().entry(key).or_default();
+        row.entry = entry;
+        row.change = Change::Value;
+        Ok(())
+    }
+
+    /// Publishes a message when the transaction commits.
+    pub(crate) fn publish(&mut self, channel: Key, payload: Value) -> Result<(), Error> {
+        self.context.work.key()?;
+        if !self.context.caller.rights.may_write(channel.as_bytes()) {
+            return Err(Error::NOT_PERMITTED);
+        }
+        self.count_added(channel.as_bytes().len() + payload.as_bytes().len());
+        self.messages.push(Write::Publish { channel, payload, after: self.context.published_before });
+        Ok(())
+    }
+
+    /// Gives the key another expiry, or none, if it exists. An expiry in the past deletes the key.
+    pub(crate) fn expire(&mut self, key: &Key, expires_at_ms: Option<u64>) -> Done {
+        if self.has_passed(expires_at_ms)? {
+            return self.delete(key).map(drop);
+        }
+        self.get(key)?;
+        if let Some(row) = self.rows().get_mut(key)
+            && let Some(entry) = &mut row.entry
+        {
+            entry.expires_at_ms = expires_at_ms;
+            row.change = row.change.max(Change::Expiry);
+        }
+        Ok(())
+    }
+
+    /// Deletes the key, and returns whether it existed. The batch then depends on the key's existence, and on its value
+    /// only if an earlier command has read it.
+    pub(crate) fn delete(&mut self, key: &Key) -> Result<bool, Abort> {
+        self.permit_read(key.as_bytes())?;
+        self.check_order(Some(key))?;
+        let (views, batch, place) = (self.context.views, self.context.batch, (self.database, self.scope()));
+        let row = match self.rows().entry(key.clone()) {
+            btree_map::Entry::Occupied(row) => row.into_mut(),
+            btree_map::Entry::Vacant(row) => row.insert(Box::new(Row::find(views, batch, place, key)?)),
+        };
+        let existed = row.entry.take().is_some();
+        if existed {
+            row.change = Change::Value;
+        }
+        if !std::mem::replace(&mut row.was_deleted, true) {
+            self.context.work.delete(key.as_bytes().len())?;
+        }
+        Ok(existed)
+    }
+
+    /// Deletes the key without reading it.
+    pub(crate) fn remove(&mut self, key: Key) -> Done {
+        let key_bytes = key.as_bytes().len();
+        let row = self.rows().entry(key).or_default();
+        row.entry = None;
+        row.change = Change::Value;
+        if !std::mem::replace(&mut row.was_deleted, true) {
+            self.context.work.delete(key_bytes)?;
+        }
+        Ok(())
+    }
+
+    fn has_passed(&self, expires_at_ms: Option<u64>) -> Result<bool, Abort> {
+        match expires_at_ms {
+            Some(at_ms) => Ok(at_ms <= self.now_ms()?),
+            None => Ok(false),
+        }
+    }
+}

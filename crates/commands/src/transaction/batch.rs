@@ -1,0 +1,101 @@
+//! The writes of several transactions that commit together, as one atomic command.
+//!
+//! Each transaction's writes stay separate and in order, so a key that is written twice gets two revisions. The first
+//! write or check of a key carries the condition that the key is as the view showed it. Later transactions read a
+//! changed key from the batch, and need no condition for it.
+
+use std::{collections::HashMap, sync::Arc};
+
+use state::{
+    command::{Atomic, Mode, Write},
+    ids::Keyspace,
+    kv::Key,
+    listing::Listing,
+};
+
+use super::Entry;
+
+/// A batch takes no further transaction once it has this many writes and checks, or this many bytes.
+const WRITES_MAX: usize = 4_096;
+const BYTES_MAX: usize = 512 * 1024;
+
+/// The effects of the transactions that commit together. Later transactions read them on top of their views.
+pub struct WriteBatch {
+    pub(super) store: Keyspace,
+    /// The entry of each changed key after the writes so far.
+    changed: HashMap<Key, Option<Entry>>,
+    writes: Vec<Write>,
+    bytes: usize,
+    listing: Option<Listing>,
+    /// A lower bound on the bytes that the quota has left after the writes so far. `None` if it refuses no write.
+    free_bytes: Option<i64>,
+    is_closed: bool,
+}
+
+/// What one transaction adds to a batch.
+#[derive(Default)]
+pub struct Effects {
+    pub(super) writes: Vec<Write>,
+    pub(super) changed: Vec<(Key, Option<Entry>)>,
+    pub(super) listing: Option<Listing>,
+    /// An upper bound on the change of the scope's usage.
+    pub(super) growth_bytes: i64,
+    /// Whether the writes include a message.
+    pub publishes: bool,
+}
+
+impl Effects {
+    /// Whether the transaction changes a key or publishes a message.
+    pub fn needs_commit(&self) -> bool {
+        !self.changed.is_empty() || self.publishes
+    }
+}
+
+impl WriteBatch {
+    /// An empty batch, with capacity for one write of each of `steps` transactions. `free_bytes` is what the quota has left,
+    /// or `None` if it refuses no write.
+    pub fn new(store: Keyspace, free_bytes: Option<i64>, steps: usize) -> Self {
+        let (changed, writes) = (HashMap::with_capacity(steps), Vec::with_capacity(steps));
+        Self { store, changed, writes, bytes: 0, listing: None, free_bytes, is_closed: false }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+    }
+
+    /// Whether the batch takes no further transaction.
+    pub fn is_full(&self) -> bool {
+        self.is_closed || self.writes.len() >= WRITES_MAX || self.bytes >= BYTES_MAX
+    }
+
+    /// The key's entry, if an earlier transaction has changed the key.
+    pub(super) fn get(&self, store: Keyspace, key: &Key) -> Option<&Option<Entry>> {
+        if store == self.store { self.changed.get(key) } else { None }
+    }
+
+    /// Whether the quota may refuse a transaction. The quota is checked for the whole command, so such a transaction
+    /// must commit alone: a later delete would otherwise make room for it.
+    pub(super) fn may_refuse(&self, growth_bytes: i64) -> bool {
+        growth_bytes > 0 && self.free_bytes.is_some_and(|free_bytes| growth_bytes > free_bytes)
+    }
+
+    /// Appends the effects of the next transaction.
+    pub fn add(&mut self, Effects { mut writes, changed, listing, growth_bytes, publishes: _ }: Effects) {
+        self.is_closed |= listing.is_some() || self.may_refuse(growth_bytes);
+        self.listing = self.listing.take().or(listing);
+        self.free_bytes = self.free_bytes.map(|free_bytes| free_bytes.saturating_sub(growth_bytes));
+        self.bytes += writes.iter().map(Write::weight_bytes).sum::<usize>();
+        self.writes.append(&mut writes);
+        self.changed.extend(changed);
+    }
+
+    /// The writes that commit the batch, and their mode. `None` if no transaction needs a commit.
+    pub fn into_commit(self) -> Option<(Arc<[Write]>, Mode)> {
+        let mode = match (self.writes.len(), self.listing) {
+            (0, _) => return None,
+            (1, None) => Mode::Plain,
+            (_, listing) => Mode::Atomic(Atomic { listing: listing.map(Box::new), ..Atomic::default() }),
+        };
+        Some((self.writes.into(), mode))
+    }
+}

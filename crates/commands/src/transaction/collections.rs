@@ -1,0 +1,133 @@
+//! Opens, stores and renames the collections of a transaction.
+
+use std::{mem, sync::Arc};
+
+use state::{
+    collection::{Edit, Kind, Members},
+    command::Write,
+    kv::Key,
+};
+
+use super::{Base, Change, Content, Entry, Row, Transaction};
+use crate::{
+    collection::Collection,
+    error::{Abort, Done, Error},
+    host::QueueName,
+};
+
+impl<'a> Transaction<'a> {
+    /// Opens the key's collection, which must be of this type. An absent key gives an empty one.
+    pub(crate) fn open(&mut self, key: &Key, kind: Kind) -> Result<Collection<'a>, Abort> {
+        let collection = self.any_collection(key, kind)?;
+        if collection.kind() == kind { Ok(collection) } else { Err(Error::WRONG_TYPE.into()) }
+    }
+
+    /// Opens a collection for a pop that does not wait. Redis serves blocked clients right after the transaction that has
+    /// added an element, so that only this transaction could take the element from them.
+    pub(crate) fn open_to_pop(&mut self, key: &Key, kind: Kind) -> Result<Collection<'a>, Abort> {
+        let collection = self.open(key, kind)?;
+        let overtakes = self.context.yields_to_waiters
+            && !collection.is_empty()
+            && self.rows().get(key).is_some_and(|row| row.change < Change::Value)
+            && self.context.host.has_waiters(self.queue_name(key.as_bytes(), kind), collection.len());
+        if overtakes { Err(Abort::Overtakes) } else { Ok(collection) }
+    }
+
+    /// Names the wait queue of a key of the selected database.
+    pub(crate) fn queue_name<'k>(&self, key: &'k [u8], kind: Kind) -> QueueName<'k> {
+        QueueName { scope: self.scope(), store: self.database, kind, key }
+    }
+
+    /// Runs `change` on the key's collection, and stores it unless that fails.
+    pub(crate) fn change<T>(
+        &mut self,
+        key: &Key,
+        kind: Kind,
+        change: impl FnOnce(&mut Collection<'a>) -> Result<T, Abort>,
+    ) -> Result<T, Abort> {
+        let mut collection = self.open(key, kind)?;
+        let result = change(&mut collection)?;
+        self.store(key, collection)?;
+        Ok(result)
+    }
+
+    /// Opens the key's collection, of any type. An absent key gives an empty one of the type `default`.
+    pub(crate) fn any_collection(&mut self, key: &Key, default: Kind) -> Result<Collection<'a>, Abort> {
+        match self.get(key)?.map(|entry| entry.content) {
+            Some(Content::Collection(members)) => self.copy_of(members, false),
+            Some(Content::Stored(_) | Content::InView { .. } | Content::New(_)) => Err(Error::WRONG_TYPE.into()),
+            None => self.new_collection(default),
+        }
+    }
+
+    /// An empty collection, which replaces whatever its key holds when it is stored.
+    pub(crate) fn new_collection(&mut self, kind: Kind) -> Result<Collection<'a>, Abort> {
+        self.copy_of(Arc::new(Members::new(kind)), true)
+    }
+
+    fn copy_of(&mut self, members: Arc<Members>, is_new: bool) -> Result<Collection<'a>, Abort> {
+        let (edit, source) =
+            (Edit::new(members.summary().kind, is_new), self.context.views.source(self.database, self.scope())?);
+        self.has_opened_collection = true;
+        Ok(Collection { members, edit, source, work: self.context.work })
+    }
+
+    /// Stores the changes of a collection that was opened at this key. The key keeps its expiry, and is deleted with its
+    /// last member.
+    pub(crate) fn store(&mut self, key: &Key, collection: Collection<'_>) -> Done {
+        let Collection { members, edit, .. } = collection;
+        if members.summary().length == 0 {
+            let exists = self.rows().get(key).is_some_and(|row| row.entry.is_some());
+            return if exists { self.delete(key).map(drop) } else { Ok(()) };
+        }
+        if edit.is_empty() {
+            return Ok(());
+        }
+        self.count_added(edit.weight_bytes());
+        let Some(row) = self.rows().get_mut(key) else {
+            unreachable!("only a transaction in a batch writes, and it keeps each key that it reads")
+        };
+        let expires_at_ms = row.entry.as_ref().and_then(|entry| entry.expires_at_ms);
+        row.entry = Some(Entry { content: Content::Collection(members), expires_at_ms });
+        row.change = Change::Value;
+        match &mut row.edit {
+            Some(earlier) if !edit.is_new => earlier.append(edit),
+            earlier => *earlier = Some(Box::new(edit)),
+        }
+        Ok(())
+    }
+
+    /// Replaces whatever the key holds by a [new collection](Transaction::new_collection) with this expiry.
+    pub(crate) fn replace(&mut self, key: &Key, collection: Collection<'_>, expires_at_ms: Option<u64>) -> Done {
+        self.get(key)?;
+        self.store(key, collection)?;
+        self.expire(key, expires_at_ms)
+    }
+
+    /// Moves the collection at `from` to another key, without reading its members.
+    ///
+    /// The other writes of a transaction concern one key each, and their order does not matter. This one depends on
+    /// those to both keys so far, so they are fixed first.
+    pub(crate) fn rename_collection(&mut self, from: &Key, to: &Key) -> Done {
+        let (entry, now_ms) = (self.get(from)?, self.now_ms()?);
+        self.get(to)?;
+        let mut writes = Vec::with_capacity(3);
+        for (key, entry) in [(from, None), (to, entry)] {
+            let row = self.rows().get_mut(key).expect("a transaction in a batch keeps each key that it reads");
+            let moved = Row {
+                base: Base::Batch,
+                before: row.before,
+                entry,
+                change: Change::Renamed,
+                was_renamed: true,
+                ..Row::default()
+            };
+            let old = mem::replace(&mut **row, moved);
+            writes.extend(if key == from { old.into_write(key.clone(), now_ms) } else { old.into_check(key.clone()) });
+        }
+        writes.push(Write::Rename { key: to.clone(), from: from.clone() });
+        self.count_added(writes.iter().map(Write::weight_bytes).sum());
+        self.renames.append(&mut writes);
+        Ok(())
+    }
+}

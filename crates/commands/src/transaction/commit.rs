@@ -1,0 +1,112 @@
+//! Turns a transaction into the writes and conditions that commit it.
+
+use std::mem;
+
+use state::{
+    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK},
+    ids::Keyspace,
+    listing::{Budget, Listing},
+};
+
+use super::{Change, Effects, Rows, Transaction};
+use crate::error::{Abort, Error};
+
+/// The most keys that a transaction reads and writes, beside those that it deletes.
+const KEYS_MAX: usize = 10_000;
+/// The bytes of a write in the log beside its key, its value and its condition, rounded up.
+const WRITE_OVERHEAD_BYTES: usize = 64;
+
+impl Transaction<'_> {
+    /// Builds the writes, on the condition that the keys read or listed in the written store are unchanged. A
+    /// transaction may read both stores, but they are two Raft groups, so it writes to one of them only.
+    ///
+    /// The writes may use the features of `level_min`, even if the cluster's feature level is lower.
+    pub(crate) fn finish(&mut self, level_min: u32) -> Result<Effects, Abort> {
+        let bytes_max = 3 * self.value_bytes_max();
+        let database = match (is_changed(&self.values), is_changed(&self.cache)) {
+            (false, false) if self.messages.is_empty() => return self.checks(),
+            // Messages can go through either log.
+            (false, false) => {
+                self.watched.first().copied().or(self.context.batch.map(|batch| batch.store)).unwrap_or(self.database)
+            }
+            (true, true) => return Err(Error::TWO_DATABASES.into()),
+            (true, false) => Keyspace::Values,
+            (false, true) => Keyspace::Cache,
+        };
+        if self.watched.iter().any(|watched| *watched != database) {
+            return Err(Error::TWO_DATABASES.into());
+        }
+        let batch = self.context.batch.filter(|batch| batch.store == database).ok_or(Abort::OtherStore)?;
+        self.database = database;
+        let now_ms = self.now_ms()?;
+        let rows = mem::take(self.rows());
+        let mut effects = Effects { writes: mem::take(&mut self.renames), ..Effects::default() };
+        effects.writes.reserve_exact(rows.len());
+        let renames = effects.writes.iter().map(|write| write.weight_bytes() + WRITE_OVERHEAD_BYTES);
+        let (mut keys, mut bytes) = (effects.writes.len(), renames.sum::<usize>());
+        for (key, row) in rows {
+            // Deletes have bounds of their own.
+            let is_counted = !(row.was_deleted && row.entry.is_none());
+            if row.change != Change::None {
+                effects.growth_bytes += row.growth_bytes(&key);
+                effects.changed.push((key.clone(), row.entry.clone()));
+            }
+            let Some(write) = row.into_write(key, now_ms) else { continue };
+            if is_counted {
+                (keys, bytes) = (keys + 1, bytes + write.weight_bytes() + WRITE_OVERHEAD_BYTES);
+            }
+            effects.writes.push(write);
+        }
+        effects.publishes = !self.messages.is_empty();
+        for message in self.messages.drain(..) {
+            (keys, bytes) = (keys + 1, bytes + message.weight_bytes() + WRITE_OVERHEAD_BYTES);
+            effects.writes.push(message);
+        }
+        if self.has_opened_collection && bytes > bytes_max {
+            return Err(Error::TOO_MANY_CHANGES.into());
+        }
+        if keys > KEYS_MAX || (keys > 1 && bytes > bytes_max) {
+            return Err(Error::TOO_MUCH_AT_ONCE.into());
+        }
+        if !batch.is_empty() && batch.may_refuse(effects.growth_bytes) {
+            return Err(Abort::NeedsOwnBatch);
+        }
+        effects.listing = self.listing(level_min)?;
+        Ok(effects)
+    }
+
+    /// Builds the conditions for the reads, and ignores the writes. Before the batch's first write there are none,
+    /// because the transaction then takes effect at the moment of the view.
+    pub(crate) fn checks(&mut self) -> Result<Effects, Abort> {
+        let Some(batch) = self.context.batch.filter(|batch| !batch.is_empty()) else {
+            return Ok(Effects::default());
+        };
+        self.database = batch.store;
+        let rows = mem::take(self.rows());
+        if rows.len() > KEYS_MAX {
+            return Err(Abort::NeedsOwnBatch);
+        }
+        if !self.renames.is_empty() {
+            // The rows no longer have the conditions of the renamed keys.
+            return Err(Abort::NeedsOwnBatch);
+        }
+        let writes = rows.into_iter().filter_map(|(key, row)| row.into_check(key)).collect();
+        Ok(Effects { writes, ..Effects::default() })
+    }
+
+    fn listing(&mut self, level_min: u32) -> Result<Option<Listing>, Abort> {
+        let listed = mem::take(self.listed());
+        let level = || self.context.host.feature_level().max(level_min);
+        // From `BULK_KEYS_MIN` deleted keys on, listing them again costs the state machine no more than the deletes do.
+        let budget = match (!listed.is_empty()).then(level) {
+            Some(FEATURE_LEVEL_BULK..) if self.context.work.is_bulk_delete() => Budget::Bulk,
+            Some(FEATURE_LEVEL_ACCESS..) => Budget::Normal,
+            Some(_) | None => return Ok(None),
+        };
+        self.context.views.listing(self.database, self.scope(), listed, budget).map(Some)
+    }
+}
+
+fn is_changed(rows: &Rows) -> bool {
+    rows.values().any(|row| row.change != Change::None)
+}

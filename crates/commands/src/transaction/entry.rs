@@ -1,0 +1,73 @@
+//! What a key holds, as a transaction sees it.
+
+use std::sync::Arc;
+
+use state::{Fault, collection::Members, kv::Value, query::Stored};
+
+use crate::seen;
+
+/// A row keeps a value of the view up to this size, to spare a second lookup.
+const KEPT_VALUE_BYTES_MAX: usize = 128;
+
+/// A key's content and expiry.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(super) content: Content,
+    /// In milliseconds of the store's time; none if it never expires.
+    pub(crate) expires_at_ms: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Content {
+    /// A value of the view.
+    Stored(Stored),
+    /// A value of the view that a row refers to without holding it, so that reading many values takes no memory.
+    InView {
+        bytes: usize,
+    },
+    New(Value),
+    Collection(Arc<Members>),
+}
+
+impl Entry {
+    pub(super) fn of(stored: Stored) -> Result<Self, Fault> {
+        let expires_at_ms = seen::expires_at_ms(&stored);
+        let content =
+            Members::of(&stored)?.map_or(Content::Stored(stored), |members| Content::Collection(Arc::new(members)));
+        Ok(Self { content, expires_at_ms })
+    }
+
+    /// The value. It is empty for a collection.
+    pub(crate) fn value(&self) -> &[u8] {
+        match &self.content {
+            Content::Stored(stored) => stored.value(),
+            Content::InView { .. } | Content::Collection(_) => &[],
+            Content::New(value) => value.as_bytes(),
+        }
+    }
+
+    /// The collection, if the key holds one.
+    pub(crate) fn members(&self) -> Option<&Members> {
+        if let Content::Collection(members) = &self.content { Some(members) } else { None }
+    }
+
+    /// The name that `TYPE` gives the content.
+    pub(crate) fn type_name(&self) -> &'static str {
+        self.members().map_or("string", |members| members.summary().kind.name())
+    }
+
+    /// The bytes that the value or the members count against the quota.
+    pub(crate) fn content_bytes(&self) -> usize {
+        match &self.content {
+            Content::InView { bytes } => *bytes,
+            Content::Collection(members) => members.summary().bytes as usize,
+            Content::Stored(_) | Content::New(_) => self.value().len(),
+        }
+    }
+
+    /// An entry of the view as a row keeps it. A long value stays in the view.
+    pub(super) fn into_small(self) -> Self {
+        let bytes = self.value().len();
+        if bytes <= KEPT_VALUE_BYTES_MAX { self } else { Self { content: Content::InView { bytes }, ..self } }
+    }
+}

@@ -1,0 +1,214 @@
+//! One consistent view of each store, shared by consecutive commands.
+//!
+//! The two views are taken at different moments, and a later read must not show an older state than an earlier one:
+//!
+//! 1. Only the newer view outlasts a command.
+//! 2. A transaction may read the older view and then the newer one.
+//! 3. A transaction that then returns to the older view runs again on [aligned](Views::align) views, which show one moment.
+
+use state::{
+    Fault,
+    collection::{RowSource, Source},
+    ids::{Keyspace, ScopeId},
+    kv::{Key, Page},
+    listing::{Budget, Listed, Listing},
+    query::{Reader, Stored},
+    usage::Usage,
+};
+
+use crate::{
+    arguments::database_number,
+    error::{Abort, Done},
+    seen::Seen,
+};
+
+/// A page of keys ends early when it has read this many bytes. A key's expiry is stored with its value, so the value is read too.
+const PAGE_BYTES_MAX: usize = 4 << 20;
+
+/// A [`Reader`] of either engine. Each method is the reader's method of that name.
+#[expect(missing_docs, reason = "see the reader")]
+pub trait Store: RowSource + Send {
+    fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault>;
+    fn usage(&self, scope: ScopeId) -> Result<Usage, Fault>;
+    fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault>;
+    fn visit_entries(&self, scope: ScopeId, page: &Page, visit: &mut Visitor<'_>) -> Result<(), Fault>;
+    /// The last time that was committed to the log, in milliseconds.
+    fn logged_ms(&self) -> Result<u64, Fault>;
+}
+
+type Visitor<'a> = dyn FnMut(&[u8], Stored) -> bool + 'a;
+
+impl<V: storage::View> Store for Reader<V> {
+    fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
+        Reader::get(self, scope, key)
+    }
+
+    fn usage(&self, scope: ScopeId) -> Result<Usage, Fault> {
+        Reader::usage(self, scope)
+    }
+
+    fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault> {
+        Reader::listing(self, scope, listed, now_ms, budget)
+    }
+
+    fn visit_entries(&self, scope: ScopeId, page: &Page, visit: &mut Visitor<'_>) -> Result<(), Fault> {
+        Reader::visit_entries(self, scope, page, |key, stored| Ok(visit(key, stored)))
+    }
+
+    fn logged_ms(&self) -> Result<u64, Fault> {
+        Ok(self.applied()?.time_unix_ms)
+    }
+}
+
+/// A view of one store.
+struct View {
+    reader: Box<dyn Store>,
+    /// The store's time for this view, in milliseconds. Expiries are compared with it.
+    now_ms: u64,
+}
+
+/// Keys in order, and the key after which the next page begins, if there is a next page.
+pub(crate) type KeyPage = (Vec<Vec<u8>>, Option<Vec<u8>>);
+
+/// At most one view of each store.
+#[derive(Default)]
+pub struct Views {
+    /// The views, by the number of their database.
+    views: [Option<View>; 2],
+    /// Which view was taken first, while there are two.
+    older: Option<Keyspace>,
+    /// Set while the views are aligned: an earlier reader of the newer view's store, taken before the older view.
+    witness: Option<Box<dyn Store>>,
+}
+
+impl Views {
+    /// The store that is not `store`.
+    pub fn other(store: Keyspace) -> Keyspace {
+        match store {
+            Keyspace::Values => Keyspace::Cache,
+            Keyspace::Cache => Keyspace::Values,
+        }
+    }
+
+    /// Adds the newest view. Expiries are compared with `now_ms`.
+    pub fn insert(&mut self, store: Keyspace, reader: Box<dyn Store>, now_ms: u64) {
+        self.views[index(store)] = Some(View { reader, now_ms });
+        self.older = Some(Self::other(store)).filter(|other| self.has(*other));
+        self.witness = None;
+    }
+
+    /// Adds a reader of the newer view's store that was taken before both views. A key that is the same in that reader and
+    /// in the newer view was also so in between, so both stores can be read as of the moment of the older view.
+    pub fn align(&mut self, witness: Box<dyn Store>) {
+        self.witness = Some(witness);
+    }
+
+    /// Whether there is a view of this store.
+    pub fn has(&self, store: Keyspace) -> bool {
+        self.views[index(store)].is_some()
+    }
+
+    /// Drops the views, so that the next command reads a newer state.
+    pub fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// The store whose view was taken first, if there are two views.
+    pub fn older(&self) -> Option<Keyspace> {
+        self.older
+    }
+
+    /// Forgets the older of two views.
+    pub fn keep_newer(&mut self) {
+        if let Some(older) = self.older.take() {
+            self.views[index(older)] = None;
+            self.witness = None;
+        }
+    }
+
+    /// The scope's usage. Keys that have just expired may still count, as in Redis.
+    ///
+    /// # Errors
+    /// If there is no view of the store, or it is damaged.
+    pub fn usage(&self, store: Keyspace, scope: ScopeId) -> Result<Usage, Abort> {
+        Ok(self.view(store)?.reader.usage(scope)?)
+    }
+
+    pub(crate) fn is_aligned(&self) -> bool {
+        self.witness.is_some()
+    }
+
+    /// Checks that a key, or without one the whole scope, did not change while the views were aligned.
+    pub(crate) fn check_alignment(&self, store: Keyspace, scope: ScopeId, key: Option<&Key>) -> Done {
+        let Some(witness) = self.witness.as_ref().filter(|_| self.older != Some(store)) else { return Ok(()) };
+        let reader = &self.view(store)?.reader;
+        let is_unchanged = match key {
+            Some(key) => Seen::of(witness.get(scope, key)?.as_ref()) == Seen::of(reader.get(scope, key)?.as_ref()),
+            None => witness.usage(scope)? == reader.usage(scope)?,
+        };
+        // Align on the other store in the next try, since it may be written less often.
+        if is_unchanged { Ok(()) } else { Err(Abort::NeedsAlignment(Self::other(store))) }
+    }
+
+    fn view(&self, store: Keyspace) -> Result<&View, Abort> {
+        self.views[index(store)].as_ref().ok_or(Abort::NeedsView(store))
+    }
+
+    /// The store's time, in milliseconds.
+    pub(crate) fn now_ms(&self, store: Keyspace) -> Result<u64, Abort> {
+        Ok(self.view(store)?.now_ms)
+    }
+
+    /// The key's entry. Returns `None` if the key is absent, or has expired by the time in the log. If it has expired
+    /// only by the leader's clock, this aborts with `Abort::HasExpired`. The current time is then committed and the
+    /// command runs again, so that the key cannot reappear under a leader with a slower clock.
+    pub(crate) fn get(&self, store: Keyspace, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Abort> {
+        let View { reader, now_ms } = self.view(store)?;
+        let Some(stored) = reader.get(scope, key)? else { return Ok(None) };
+        match stored.slot().filter(|_| stored.has_expired(*now_ms)) {
+            None => Ok(Some(stored)),
+            Some(_) if stored.has_expired(reader.logged_ms()?) => Ok(None),
+            Some(slot) => Err(Abort::HasExpired(store, slot)),
+        }
+    }
+
+    /// Where the members of the scope's collections are read.
+    pub(crate) fn source(&self, store: Keyspace, scope: ScopeId) -> Result<Source<'_>, Abort> {
+        Ok(Source { rows: &*self.view(store)?.reader, scope })
+    }
+
+    /// The condition that the same keys would be listed again.
+    pub(crate) fn listing(
+        &self,
+        store: Keyspace,
+        scope: ScopeId,
+        listed: Listed,
+        budget: Budget,
+    ) -> Result<Listing, Abort> {
+        let View { reader, now_ms } = self.view(store)?;
+        Ok(reader.listing(scope, listed, *now_ms, budget)?)
+    }
+
+    /// The keys of a page that have not expired, and the last key that was scanned if there may be more. Unlike `get`,
+    /// this hides a key as soon as it has expired by the view's clock, without committing that time to the log.
+    pub(crate) fn keys(&self, store: Keyspace, scope: ScopeId, page: &Page) -> Result<KeyPage, Abort> {
+        let View { reader, now_ms } = self.view(store)?;
+        let (mut keys, mut count, mut bytes, mut last) = (Vec::new(), 0, 0, None);
+        reader.visit_entries(scope, page, &mut |key, stored| {
+            count += 1;
+            bytes += key.len() + stored.value().len();
+            if count == page.limit() || bytes >= PAGE_BYTES_MAX {
+                last = Some(key.to_vec());
+            }
+            if !stored.has_expired(*now_ms) {
+                keys.push(key.to_vec());
+            }
+            last.is_none()
+        })?;
+        Ok((keys, last))
+    }
+}
+
+fn index(store: Keyspace) -> usize {
+    database_number(store).into()
+}

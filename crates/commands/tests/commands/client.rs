@@ -1,0 +1,139 @@
+//! The least that stands in for a connection and an executor: it sends each command on its route, and commits at once.
+
+use std::mem;
+
+use commands::{
+    Abort, Args, Arguments, Command, Context, Error, ErrorKind, Host, Op, Part, Route, Step, Transaction, Views,
+    WriteBatch,
+    connection::{Control, Local},
+    script::{Digest, Found, Named, Source},
+    testing::Node,
+};
+use resp::reply::{Sink, Version, Writer};
+use state::{
+    command::{Atomic, Mode},
+    ids::{Keyspace, ScopeId},
+    outcome::Rejection,
+};
+
+pub(crate) struct Client<'n> {
+    node: &'n Node,
+    /// Whether the commands on [`Route::Write`] take it. Otherwise they run in a transaction, as in a script.
+    writes_blind: bool,
+    database: Keyspace,
+    version: Version,
+    /// The commands since `MULTI`. A command that could not be queued is `None`.
+    queued: Option<Vec<Option<Part>>>,
+}
+
+impl<'n> Client<'n> {
+    pub(crate) fn new(node: &'n Node, writes_blind: bool) -> Self {
+        Self { node, writes_blind, database: Keyspace::Values, version: Version::Resp2, queued: None }
+    }
+
+    /// The encoded reply to a command.
+    pub(crate) fn send(&mut self, args: Args<'_>) -> Vec<u8> {
+        let mut out = Vec::new();
+        if let Err(error) = self.execute(args, &mut out) {
+            out.clear();
+            Writer::new(&mut out, self.version).whole_error(error);
+        }
+        out
+    }
+
+    fn execute(&mut self, args: Args<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
+        let command = Command::parse(args).inspect_err(|_| self.queued.iter_mut().for_each(|it| it.push(None)))?;
+        let reply: &mut dyn Sink = &mut Writer::new(out, self.version);
+        match &command.op {
+            Op::Control(Control::Auth(_)) => reply.ok(),
+            Op::Control(Control::Hello(hello)) => {
+                self.version = hello.clone()?.version.unwrap();
+                reply.ok();
+            }
+            Op::Control(Control::Multi) => {
+                self.queued = Some(Vec::new());
+                reply.ok();
+            }
+            Op::Control(Control::Exec) => {
+                let discarded = Error::new(ErrorKind::Discarded, "Transaction discarded because of previous errors.");
+                let parts = mem::take(&mut self.queued).unwrap().into_iter().collect::<Option<_>>().ok_or(discarded)?;
+                self.run(&Step::Exec { parts, watched: Vec::new() }, out)?;
+            }
+            _ if self.queued.is_some() => {
+                let part = self.part(&command).unwrap_or_else(|error| Part::failed(&error));
+                self.queued.as_mut().unwrap().push(Some(part));
+                reply.simple("QUEUED");
+            }
+            Op::Local(Local::LoadScript(text)) => {
+                reply.bytes(self.source(Named::Text(text))?.digest().to_string().as_bytes());
+            }
+            Op::Local(Local::ScriptsExist(digests)) => {
+                reply.array(digests.len());
+                let find = |text| self.node.caches().script(ScopeId::ROOT, Digest::parse(text)?);
+                digests.iter().for_each(|text| reply.count(find(text).is_some()));
+            }
+            Op::Local(Local::FlushScripts) => {
+                self.node.caches().forget_scripts(ScopeId::ROOT);
+                reply.ok();
+            }
+            _ if self.writes_blind && command.route() == Route::Write => self.write(&command, reply)?,
+            _ => self.run(&Step::Single(self.part(&command)?), out)?,
+        }
+        Ok(())
+    }
+
+    fn part(&self, command: &Command<'_>) -> Result<Part, Error> {
+        Ok(match &command.op {
+            Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script)?)),
+            _ => Part::Command(Arguments::new(command.args)),
+        })
+    }
+
+    fn source(&self, script: Named<'_>) -> Result<Source, Error> {
+        match Source::find(script, self.node, ScopeId::ROOT)? {
+            Found::Cached(source) => Ok(source),
+            Found::New(source) => source.compile(self.node, ScopeId::ROOT, &Node::work()).map(|()| source),
+        }
+    }
+
+    fn write(&self, command: &Command<'_>, reply: &mut dyn Sink) -> Result<(), Error> {
+        let mut writes = Vec::new();
+        let answer = command.writes(self.node.value_bytes_max(), &mut writes)?;
+        let result = match self.node.write(self.database, writes.into(), Mode::Atomic(Atomic::default())).result {
+            Ok(accepted) => Some(accepted.applied().map(|write| write.sum.unwrap_or(write.changed.into())).sum()),
+            Err(refusal) => match refusal.rejection {
+                Rejection::WrongType => return Err(Error::WRONG_TYPE),
+                Rejection::NotAnInteger => return Err(Error::NOT_AN_INTEGER),
+                Rejection::SumOutOfRange => return Err(Error::OVERFLOW),
+                _ => None,
+            },
+        };
+        answer.write(result, reply);
+        Ok(())
+    }
+
+    fn run(&mut self, step: &Step, out: &mut Vec<u8>) -> Result<(), Error> {
+        let (mut views, mut store) = (Views::default(), self.database);
+        loop {
+            out.clear();
+            let (mut writes, work) = (WriteBatch::new(store, None, 1), Node::work());
+            let context = Context::for_reading(self.node, &views, &self.node.caller, &work);
+            let mut transaction = Transaction::new(Context { batch: Some(&writes), ..context }, self.database);
+            match step.run(&mut transaction, out, self.version) {
+                Err(Abort::Error(error)) | Ok((_, Some(error))) => return Err(error),
+                Err(Abort::OtherStore) => store = Views::other(store),
+                Err(need) => self.node.provide(&mut views, &need),
+                Ok((effects, None)) => {
+                    self.database = transaction.database;
+                    writes.add(effects);
+                    // A key that expires just now fails its condition.
+                    let outcome = writes.into_commit().map(|(writes, mode)| self.node.write(store, writes, mode));
+                    if outcome.is_none_or(|outcome| outcome.result.is_ok()) {
+                        return Ok(());
+                    }
+                    views.clear();
+                }
+            }
+        }
+    }
+}

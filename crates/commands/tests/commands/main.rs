@@ -1,0 +1,8 @@
+//! Tests of the commands on stores in memory. No test here starts a node or opens a socket to one.
+
+#![allow(clippy::unwrap_used)]
+
+mod client;
+mod like_redis;
+mod random;
+mod table;

@@ -1,0 +1,223 @@
+//! Runs the steps of several jobs back to back on one view, and collects their writes.
+//!
+//! Each step is a transaction of its own, which reads the writes of earlier steps. A step that fails
+//! adds no writes. A step that cannot commit with the earlier ones ends the batch, and is the first of a later one.
+
+use std::{sync::Arc, time::Duration};
+
+use commands::{Abort, Context, Host, Step, Transaction, Views, WriteBatch};
+use service::admission::{
+    callers::KnownCaller,
+    in_flight::{Pool, Reservation},
+};
+use state::{api_keys::WhenFull, ids::Keyspace};
+use tokio::time::Instant;
+
+use crate::{
+    deadlines::{self, latest_start},
+    error::Error,
+    job::{Job, Origin},
+    request::{Failure, Response},
+    reserve_reply,
+};
+
+/// A batch starts no further job after this time, so that the first jobs get their replies and other tenants the thread.
+const BATCH_TIME_MAX: Duration = Duration::from_millis(5);
+/// A job gets no further step after the batch has taken this long. Its connection then sends the replies that it has.
+const JOB_TIME_MAX: Duration = Duration::from_millis(50);
+/// A job gets no further step once its replies have this many bytes.
+const REPLIES_BYTES_MAX: usize = 1 << 20;
+/// The time that a step must have left to commit. With less, its outcome would probably be unknown.
+const COMMIT_TIME_MIN: Duration = Duration::from_millis(5);
+/// A pop leaves elements to blocked clients while its job has this much time left. So waiters that have gone delay it, but
+/// cannot make it fail.
+const YIELDING_TIME_MIN: Duration = Duration::from_millis(400);
+
+/// The host of the commands, and the pool of large replies.
+type Node<'a> = (&'a dyn Host, &'a Arc<Pool>);
+
+/// Jobs that run on one view, and commit together.
+pub(crate) struct Batch {
+    pub(crate) store: Keyspace,
+    /// The caller of all jobs.
+    pub(crate) caller: Arc<KnownCaller>,
+    pub(crate) jobs: Vec<Job>,
+    pub(crate) views: Views,
+    pub(crate) steps_max: usize,
+    /// Whether an earlier attempt has failed on a conflict.
+    pub(crate) has_conflicted: bool,
+}
+
+/// The result of running a batch. Nothing of it is committed yet.
+pub(crate) struct Ran {
+    pub(crate) writes: WriteBatch,
+    /// The responses of the first jobs. They are valid only if the batch commits.
+    pub(crate) responses: Vec<Response>,
+    /// The positions of the jobs that have writes.
+    pub(crate) writers: Vec<usize>,
+    /// How many steps have a reply.
+    pub(crate) steps: usize,
+    /// The deadline of the commit.
+    pub(crate) deadline: Instant,
+}
+
+impl Batch {
+    /// Runs the jobs in order, until the batch is full. Large replies are reserved in the pool `replies`.
+    ///
+    /// # Errors
+    /// If the first step needs another view. The batch then runs again.
+    pub(crate) fn run(&self, host: &dyn Host, replies: &Arc<Pool>) -> Result<Ran, Abort> {
+        let began = Instant::now();
+        let steps: usize = self.jobs.iter().map(|job| job.request.steps.len()).sum();
+        let writes = WriteBatch::new(self.store, self.free_bytes()?, steps.min(self.steps_max));
+        let responses = Vec::with_capacity(self.jobs.len());
+        let mut ran = Ran { writes, responses, writers: Vec::new(), steps: 0, deadline: began };
+        for job in &self.jobs {
+            let now = Instant::now();
+            if ran.steps > 0 && now > began + BATCH_TIME_MAX {
+                break;
+            }
+            let mut response = Response::default();
+            let goes_on = self.run_job((host, replies), job, (began, now), &mut ran, &mut response)?;
+            if !response.ends.is_empty() || response.failure.is_some() {
+                ran.responses.push(response);
+            }
+            if !goes_on {
+                break;
+            }
+        }
+        Ok(ran)
+    }
+
+    /// Runs the job's first steps. Returns whether the batch may run another job.
+    fn run_job(
+        &self,
+        node: Node<'_>,
+        job: &Job,
+        (began, mut now): (Instant, Instant),
+        ran: &mut Ran,
+        response: &mut Response,
+    ) -> Result<bool, Abort> {
+        for step in &*job.request.steps {
+            if !response.ends.is_empty() {
+                now = Instant::now();
+                if now > began + JOB_TIME_MAX || response.replies.len() >= REPLIES_BYTES_MAX {
+                    break;
+                }
+            }
+            if now + COMMIT_TIME_MIN >= latest_start(job.request.load, job.deadline) {
+                response.failure = Some(if self.has_conflicted { Failure::Contended } else { Failure::Overloaded });
+                break;
+            }
+            let start = response.replies.len();
+            if let Err(abort) = self.run_step(node, (job, step), now, ran, response) {
+                response.replies.truncate(start);
+                match abort {
+                    Abort::Error(error) => response.fail(&job.request, &error.into()),
+                    Abort::OtherStore => response.failure = Some(Failure::OtherStore),
+                    Abort::NeedsTime => response.failure = Some(Failure::NeedsTime),
+                    // The connection tries again in a moment, as after any brief overload.
+                    Abort::Overtakes => response.failure = Some(Failure::Overloaded),
+                    need if ran.steps == 0 => return Err(need),
+                    _ => return Ok(false),
+                }
+            }
+            if response.failure.is_some() {
+                break;
+            }
+            ran.steps += 1;
+            // Reads of two stores are ordered only within one step.
+            if ran.steps >= self.steps_max || ran.writes.is_full() || self.views.older().is_some() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Runs one step, adds its effects to the writes, and appends its reply to the response.
+    fn run_step(
+        &self,
+        (host, replies): Node<'_>,
+        (job, step): (&Job, &Step),
+        now: Instant,
+        ran: &mut Ran,
+        response: &mut Response,
+    ) -> Result<(), Abort> {
+        let (request, start) = (&job.request, response.replies.len());
+        let work = deadlines::work(job.deadline, request.has_extra_time);
+        let context = Context {
+            batch: Some(&ran.writes),
+            clock_skew_ms: job.origin.clock_skew_ms(),
+            published_before: request.published_before,
+            yields_to_waiters: now + YIELDING_TIME_MIN < job.deadline,
+            ..Context::for_reading(host, &self.views, &self.caller.caller, &work)
+        };
+        let mut transaction = Transaction::new(context, request.database);
+        let (effects, error) = step.run(&mut transaction, &mut response.replies, request.version)?;
+        let Transaction { database: selected, hits, misses, .. } = transaction;
+        if let Some(error) = error {
+            ran.writes.add(effects);
+            return Err(error.into());
+        }
+        if let Err(error) = self.reserve_reply(replies, job, response, start) {
+            response.replies.truncate(start);
+            response.fail(request, &error);
+            return Ok(());
+        }
+        if effects.publishes {
+            // The worker fills the position in after the commit.
+            response.published = Some(0);
+        }
+        if effects.needs_commit() {
+            let position = ran.responses.len();
+            if ran.writers.last() != Some(&position) {
+                ran.writers.push(position);
+            }
+            ran.deadline = ran.deadline.max(job.deadline);
+            if request.has_extra_time {
+                ran.deadline = job.deadline.max(Instant::now()) + work.extra_time();
+            }
+        }
+        ran.writes.add(effects);
+        response.ends.push(response.replies.len());
+        response.selected = (selected != request.database).then_some(selected);
+        response.hits += hits;
+        response.misses += misses;
+        Ok(())
+    }
+
+    /// Counts a large response as in flight until its client has read it. `start` is where the newest reply begins.
+    fn reserve_reply(
+        &self,
+        replies: &Arc<Pool>,
+        job: &Job,
+        response: &mut Response,
+        start: usize,
+    ) -> Result<(), Error> {
+        let bytes = response.replies.len();
+        if !response.reserved.is_empty() {
+            return Ok(response.reserved.iter_mut().try_for_each(|reserved| reserved.add(bytes - start))?);
+        }
+        let Some(reserved) = reserve_reply(replies, self.caller.scope_in_flight(), bytes)? else { return Ok(()) };
+        if let Origin::Follower { replies, .. } = &job.origin {
+            let mut in_message = Reservation::new(replies, None);
+            in_message.add(bytes)?;
+            response.reserved.push(in_message);
+        }
+        response.reserved.push(reserved);
+        Ok(())
+    }
+
+    /// The bytes that the quota has left, or `None` if no write is refused for it.
+    fn free_bytes(&self) -> Result<Option<i64>, Abort> {
+        let entity = &self.caller.caller.entity;
+        let quota_bytes = match self.store {
+            _ if self.caller.is_root() => return Ok(None),
+            Keyspace::Cache if entity.cache_when_full == WhenFull::Evict => return Ok(None),
+            Keyspace::Cache => entity.limits.bytes_in_memory,
+            Keyspace::Values => entity.limits.bytes_on_disk,
+        };
+        let used_bytes = self.views.usage(self.store, entity.scope)?.bytes;
+        Ok(Some(i64::try_from(quota_bytes).unwrap_or(i64::MAX).saturating_sub_unsigned(used_bytes)))
+    }
+}

@@ -1,0 +1,108 @@
+//! Runs Redis commands on a cluster: scripts, transactions, mixed pipelines, and every other command that both reads and
+//! writes. It knows no connection.
+//!
+//! 1. A connection submits a [`Request`]. It waits as a *job* in the queue of its scope and store (`queues.rs`).
+//! 2. One *worker* serves each queue that has jobs. On a follower it forwards them to the leader's queue (`forward.rs`).
+//! 3. On the leader it takes a linearizable view, and runs the waiting jobs back to back in one *batch*. Each sees the
+//!    writes of those before it (`batch.rs`).
+//! 4. The batch's writes go into the log as one atomic command, on the condition that the keys it read are unchanged.
+//!    No reply leaves before that command is applied. Jobs that arrive meanwhile form the next batch (`worker.rs`).
+//! 5. If a plain write has changed one of those keys, nothing is applied. The worker then holds back the scope's other
+//!    writes, and runs the batch again.
+//!
+//! So a busy key takes many commands in each round through the log, in their order of arrival at the leader. Only the
+//! view and the conditions make a batch correct, and any node may run one. A follower does so while the cluster is below
+//! feature level 6, while its leader is silent, and for a request that is too large to forward.
+//!
+//! A client that waits for an element is [`Blocked`] on its own node. [`Retry`] is the one rule for trying again.
+
+use std::sync::Arc;
+
+use commands::{Caches, Figures};
+use host::listen::Threads;
+use service::{
+    Service,
+    admission::in_flight::{Pool, Reservation, ScopeInFlight},
+};
+use state::ids::ScopeId;
+
+pub use self::{
+    blocked::Blocked,
+    error::{Error, is_failed_condition},
+    forward::{PeerMessage, encode},
+    request::{Failure, Request, Response},
+    retry::{PAUSE, Retry},
+};
+
+mod batch;
+mod blocked;
+pub mod deadlines;
+mod error;
+mod forward;
+mod job;
+mod node;
+mod permits;
+mod queues;
+mod request;
+mod retry;
+mod submit;
+#[cfg(test)]
+mod tests;
+mod views;
+mod wait_queues;
+mod worker;
+
+/// Replies up to this size, in bytes, need no reservation. They count as part of the connection's fixed overhead.
+const SMALL_REPLY_BYTES: usize = 64 * 1024;
+
+/// The executor of one node. It is also the [`Host`](commands::Host) of all commands that run there.
+pub struct Executor {
+    service: Arc<Service>,
+    clients: Arc<dyn Clients>,
+    /// The threads that execute the commands of other nodes' clients.
+    threads: Threads,
+    caches: Caches,
+    queues: queues::Queues,
+    permits: permits::Permits,
+    wait_queues: wait_queues::WaitQueues,
+}
+
+/// What commands ask about the clients of this node. Each method is that of [`Host`](commands::Host).
+#[expect(missing_docs, reason = "see the host")]
+pub trait Clients: Send + Sync {
+    fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize;
+    fn figures(&self, scope: ScopeId, counts_expiring: bool) -> Result<Figures, service::Error>;
+}
+
+impl Executor {
+    /// Creates the executor of a node. It executes the commands that other nodes forward on `threads`.
+    pub fn new(service: Arc<Service>, clients: Arc<dyn Clients>, threads: Threads) -> Arc<Self> {
+        let (caches, (queues, permits, wait_queues)) = (Caches::new(service.env.random_u64()), Default::default());
+        Arc::new(Self { service, clients, threads, caches, queues, permits, wait_queues })
+    }
+
+    /// Counts a large reply as in flight, until the reservation is dropped.
+    ///
+    /// # Errors
+    /// If the node or the tenant has too many unread replies.
+    pub fn reserve_reply(
+        &self,
+        scope: Option<&Arc<ScopeInFlight>>,
+        bytes: usize,
+    ) -> Result<Option<Reservation>, Error> {
+        reserve_reply(&self.service.in_flight.answer_bytes, scope, bytes)
+    }
+}
+
+fn reserve_reply(
+    pool: &Arc<Pool>,
+    scope: Option<&Arc<ScopeInFlight>>,
+    bytes: usize,
+) -> Result<Option<Reservation>, Error> {
+    if bytes <= SMALL_REPLY_BYTES {
+        return Ok(None);
+    }
+    let mut reserved = Reservation::new(pool, scope.cloned());
+    reserved.add(bytes)?;
+    Ok(Some(reserved))
+}

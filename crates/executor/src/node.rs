@@ -1,0 +1,56 @@
+//! This node as the host of commands.
+
+use commands::{Caches, ErrorKind, Figures, Host, QueueName, Ticket, Waiter};
+use state::{
+    ids::{Keyspace, ScopeId},
+    kv::Key,
+};
+
+use crate::Executor;
+
+impl Host for Executor {
+    fn value_bytes_max(&self) -> usize {
+        self.service.bounds.value_bytes_max
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.service.peer_service().level()
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.service.env.unix_ms()
+    }
+
+    fn unix_offset_ms(&self, store: Keyspace) -> Option<i64> {
+        self.service.unix_offset_ms(store).ok()
+    }
+
+    fn caches(&self) -> &Caches {
+        &self.caches
+    }
+
+    fn record_access(&self, scope: ScopeId, key: &Key) {
+        self.service.record_access(scope, key);
+    }
+
+    fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize {
+        self.clients.receivers(scope, channel)
+    }
+
+    fn figures(&self, scope: ScopeId, counts_expiring: bool) -> Result<Figures, commands::Error> {
+        let fault = |error| commands::Error { kind: ErrorKind::Fault, text: format!("{error:?}").into() };
+        self.clients.figures(scope, counts_expiring).map_err(fault)
+    }
+
+    fn is_next(&self, queue: QueueName<'_>, waiter: Waiter, length: u64) -> bool {
+        self.wait_queues.is_next(self.wait_queues.id(queue), waiter, length)
+    }
+
+    fn has_waiters(&self, queue: QueueName<'_>, length: u64) -> bool {
+        self.wait_queues.has_waiters(self.wait_queues.id(queue), length)
+    }
+
+    fn leave(&self, queue: QueueName<'_>, ticket: Ticket) {
+        self.wait_queues.leave([self.wait_queues.id(queue)], ticket);
+    }
+}

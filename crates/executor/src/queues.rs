@@ -1,0 +1,115 @@
+//! The jobs that wait for a worker, in one queue for each scope and store.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use commands::Step;
+
+use crate::job::{Job, QueueId};
+
+/// The most messages that one queue has on their way to the leader. Further jobs wait, and share the next message.
+const MESSAGES_IN_FLIGHT_MAX: usize = 4;
+/// A batch or a message takes no further job once its requests have this many bytes.
+const TAKEN_BYTES_MAX: usize = 1 << 20;
+
+/// The queues that have jobs, a worker, or messages in flight.
+#[derive(Default)]
+pub(crate) struct Queues(Mutex<HashMap<QueueId, Queue>>);
+
+#[derive(Default)]
+struct Queue {
+    jobs: VecDeque<Job>,
+    has_worker: bool,
+    messages_in_flight: usize,
+}
+
+impl Queues {
+    /// Adds jobs of one scope and store to their queue. Returns that queue if the caller must start its worker.
+    pub(crate) fn push(&self, jobs: impl IntoIterator<Item = Job>) -> Option<QueueId> {
+        let mut jobs = jobs.into_iter().peekable();
+        let (id, mut queues) = (jobs.peek()?.queue_id(), self.lock());
+        let queue = queues.entry(id).or_default();
+        queue.jobs.extend(jobs);
+        queue.needs_worker().then_some(id)
+    }
+
+    /// Records that a message to the leader has ended. Returns whether the caller must start the queue's worker.
+    pub(crate) fn end_message(&self, id: QueueId) -> bool {
+        let mut queues = self.lock();
+        let Some(queue) = queues.get_mut(&id) else { return false };
+        queue.messages_in_flight -= 1;
+        let needs_worker = queue.needs_worker();
+        if queue.is_unused() {
+            queues.remove(&id);
+        }
+        needs_worker
+    }
+
+    /// Takes the jobs for one batch, or for one message if `forwards`. If there are none, the queue's worker must end.
+    pub(crate) fn take(&self, id: QueueId, steps_max: usize, forwards: bool) -> Vec<Job> {
+        let mut queues = self.lock();
+        let Some(queue) = queues.get_mut(&id) else { return Vec::new() };
+        let is_blocked = forwards && queue.messages_in_flight >= MESSAGES_IN_FLIGHT_MAX;
+        let jobs = if is_blocked { Vec::new() } else { queue.take(steps_max) };
+        queue.has_worker = !jobs.is_empty();
+        queue.messages_in_flight += usize::from(forwards && !jobs.is_empty());
+        if queue.is_unused() {
+            queues.remove(&id);
+        }
+        jobs
+    }
+
+    /// Returns jobs that were taken and not executed to the front of their queue.
+    pub(crate) fn put_back(&self, id: QueueId, jobs: impl DoubleEndedIterator<Item = Job>) {
+        let mut queues = self.lock();
+        let queue = queues.entry(id).or_default();
+        jobs.rev().for_each(|job| queue.jobs.push_front(job));
+    }
+
+    /// Lets the next job start a worker, after the queue's worker has panicked or was cancelled.
+    pub(crate) fn lose_worker(&self, id: QueueId) {
+        if let Some(queue) = self.lock().get_mut(&id) {
+            queue.has_worker = false;
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<QueueId, Queue>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Queue {
+    /// Whether the caller must start a worker.
+    fn needs_worker(&mut self) -> bool {
+        !self.jobs.is_empty() && !std::mem::replace(&mut self.has_worker, true)
+    }
+
+    fn is_unused(&self) -> bool {
+        self.jobs.is_empty() && !self.has_worker && self.messages_in_flight == 0
+    }
+
+    /// Takes the oldest job, and the next ones that may share its batch.
+    fn take(&mut self, steps_max: usize) -> Vec<Job> {
+        let (mut taken, mut skipped) = (Vec::with_capacity(self.jobs.len().min(steps_max)), Vec::new());
+        let (mut steps, mut bytes) = (0, 0);
+        while steps < steps_max
+            && bytes < TAKEN_BYTES_MAX
+            && let Some(job) = self.jobs.pop_front()
+        {
+            if job.is_withdrawn() {
+                continue;
+            }
+            if taken.first().is_some_and(|first: &Job| !first.may_share_batch(&job)) {
+                skipped.push(job);
+                continue;
+            }
+            steps += job.request.steps.len();
+            bytes += job.request.steps.iter().map(Step::bytes).sum::<usize>();
+            taken.push(job);
+        }
+        skipped.into_iter().rev().for_each(|job| self.jobs.push_front(job));
+        taken
+    }
+}

@@ -1,0 +1,211 @@
+//! Tests of the executor's parts on stores in memory, with a clock that the test moves.
+
+use std::{sync::Arc, time::Duration};
+
+use commands::{Abort, Arguments, Load, Part, QueueName, Step, Views, Waiter, testing::Node};
+use futures_util::FutureExt;
+use resp::reply::Version;
+use service::admission::{
+    callers::KnownCaller,
+    in_flight::{Pool, Resource},
+};
+use state::{
+    collection::Kind,
+    ids::{ApiKeyHash, Keyspace, ScopeId},
+};
+use tokio::time::{Instant, advance};
+
+use crate::{
+    batch::{Batch, Ran},
+    error::{Error, is_failed_condition},
+    job::{Job, Origin, Submitter},
+    queues::Queues,
+    request::{Failure, Request, Response},
+    retry::Retry,
+    wait_queues::{GRACE, WaitQueueId, WaitQueues},
+};
+
+const BUDGET: Duration = Duration::from_millis(750);
+const STORE: Keyspace = Keyspace::Values;
+
+fn caller(number: u8) -> Arc<KnownCaller> {
+    Arc::new(KnownCaller::root(ApiKeyHash([number; 32]), &service::stats::Stats::new(Duration::ZERO, 0)))
+}
+
+/// A job of commands that are separated by `;`. Those that are joined by `&` are one `EXEC`.
+fn job_of(caller: Arc<KnownCaller>, commands: &str) -> (Job, Submitter) {
+    let part =
+        |text: &str| Part::Command(Arguments::new(&text.split_whitespace().map(str::as_bytes).collect::<Vec<_>>()));
+    let step = |text: &str| match text.contains('&') {
+        true => Step::Exec { parts: text.split('&').map(part).collect(), watched: Vec::new() },
+        false => Step::Single(part(text)),
+    };
+    let request = Request::new(commands.split(';').map(step).collect(), STORE, Version::Resp2, Load::Light);
+    Job::new(request, caller, Instant::now() + BUDGET, Origin::Connection)
+}
+
+fn batch_of(jobs: &[&str]) -> Batch {
+    let jobs = jobs.iter().map(|commands| job_of(caller(1), commands).0).collect();
+    Batch { store: STORE, caller: caller(1), jobs, views: Views::default(), steps_max: 100, has_conflicted: false }
+}
+
+fn run(node: &Node, batch: &mut Batch) -> Ran {
+    batch.views.clear();
+    let mut need = Abort::NeedsView(STORE);
+    loop {
+        node.provide(&mut batch.views, &need);
+        match batch.run(node, &Pool::new(Resource::AnswerBytes, 1 << 20, 0)) {
+            Ok(ran) => return ran,
+            Err(next) => need = next,
+        }
+    }
+}
+
+/// Each response as its replies, followed by its failure.
+fn said(responses: &[Response]) -> Vec<String> {
+    let said = |response: &Response| {
+        let failure = response.failure.map(|failure| format!("{failure:?}")).unwrap_or_default();
+        String::from_utf8_lossy(&response.replies).replace("\r\n", " ") + &failure
+    };
+    responses.iter().map(|response| said(response).trim_end().to_owned()).collect()
+}
+
+/// Runs and commits one batch.
+fn commit(node: &Node, jobs: &[&str]) -> Vec<String> {
+    let Ran { writes, responses, .. } = run(node, &mut batch_of(jobs));
+    if let Some((writes, mode)) = writes.into_commit() {
+        node.write(STORE, writes, mode).result.unwrap();
+    }
+    said(&responses)
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_step_sees_the_writes_before_it_and_fails_alone() {
+    let node = Node::new(1);
+    let responses = commit(&node, &["INCR n; LPUSH n x; INCR n", "GET n"]);
+    assert_eq!(responses, [":1 -WRONGTYPE Operation against a key holding the wrong kind of value :2", "$1 2"]);
+    assert_eq!(commit(&node, &["GET n"]), ["$1 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_commits_only_if_what_it_has_read_is_unchanged() {
+    let node = Node::new(1);
+    let ran = run(&node, &mut batch_of(&["SET a 1", "GET b"]));
+    assert_eq!(ran.writers, [0]);
+    commit(&node, &["SET b 1"]);
+    let (writes, mode) = ran.writes.into_commit().unwrap();
+    let rejection = node.write(STORE, writes, mode).result.unwrap_err().rejection;
+    assert!(is_failed_condition(&service::Error::Refused { rejection, keyspace: STORE, revision: None }));
+    assert!(run(&node, &mut batch_of(&["GET a", "GET b"])).writes.into_commit().is_none(), "reads need no commit");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_cannot_join_ends_its_job_or_the_batch() {
+    let node = Node::new(1);
+    assert_eq!(commit(&node, &["SET a 1; DBSIZE", "GET a"]), ["+OK"], "a listing must be the first writer");
+    assert_eq!(commit(&node, &["COPY a b DB 1"]), ["OtherStore"]);
+    let many: String = (0..1_001).map(|number| format!(" k{number}")).collect();
+    assert_eq!(commit(&node, &[&format!("DEL a & DEL{many}"), "GET a"]), ["NeedsTime", "$1 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_too_late_to_commit_does_not_run() {
+    let (node, mut batch) = (Node::new(1), batch_of(&["SET a 1"]));
+    advance(BUDGET).await;
+    let ran = run(&node, &mut batch);
+    assert_eq!(said(&ran.responses), ["Overloaded"]);
+    assert!(ran.writes.into_commit().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pop_leaves_elements_to_blocked_clients_for_a_while() {
+    let mut node = Node::new(1);
+    node.has_waiters = true;
+    assert_eq!(commit(&node, &["RPUSH k a & LPOP k"]), ["*2 :1 $1 a"], "a transaction may take what it has pushed");
+    assert_eq!(
+        commit(&node, &["RPUSH k a; LPOP k", "LMOVE k to LEFT LEFT", "LLEN k"]),
+        [":1 Overloaded", "Overloaded", ":1"]
+    );
+    assert_eq!(commit(&node, &["ZADD z 1 a; ZPOPMIN z"]), [":1 Overloaded"]);
+    let mut late = batch_of(&["LPOP k"]);
+    advance(BUDGET / 2).await;
+    assert_eq!(said(&run(&node, &mut late).responses), ["$1 a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_is_either_claimed_or_withdrawn() {
+    let (job, submitter) = job_of(caller(1), "SET a 1");
+    assert_eq!(submitter.response().await.failure, Some(Failure::Overloaded));
+    assert!(!job.claim(), "its client was told that nothing was done");
+
+    let (job, submitter) = job_of(caller(1), "SET a 1");
+    assert!(job.claim());
+    assert_eq!(submitter.response().await.failure, Some(Failure::OutcomeUnknown));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_has_one_worker_and_batches_of_one_api_key() {
+    let (queues, id) = (Queues::default(), (ScopeId::ROOT, STORE));
+    let push = |number| queues.push([job_of(caller(number), "GET a").0]);
+    assert_eq!([push(1), push(2), push(1)], [Some(id), None, None]);
+    let take = || queues.take(id, 10, false).iter().map(|job| job.caller.hash.0[0]).collect::<Vec<_>>();
+    assert_eq!([take(), take(), take()], [vec![1, 1], vec![2], vec![]]);
+    assert_eq!(push(1), Some(id), "the worker has ended");
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_wait_while_too_many_messages_are_on_their_way() {
+    let (queues, id) = (Queues::default(), (ScopeId::ROOT, STORE));
+    queues.push((0..6).map(|_| job_of(caller(1), "GET a").0));
+    assert_eq!((0..5).map(|_| queues.take(id, 1, true).len()).collect::<Vec<_>>(), [1, 1, 1, 1, 0]);
+    assert!(queues.end_message(id));
+    assert_eq!(queues.take(id, 10, true).len(), 2);
+}
+
+fn wait_queue(queues: &WaitQueues, key: &[u8]) -> WaitQueueId {
+    queues.id(QueueName { scope: ScopeId::ROOT, store: STORE, kind: Kind::List, key })
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiters_are_served_in_order_unless_they_do_not_come() {
+    let queues = WaitQueues::default();
+    let id = wait_queue(&queues, b"k");
+    let [first, second] = [0; 2].map(|_| Waiter { ticket: queues.ticket(0, 1), wait_ms: 10_000, has_waited: true });
+    assert!(!queues.is_next(id, second, 0) && !queues.is_next(id, first, 0));
+    assert!(!queues.is_next(id, second, 1) && queues.is_next(id, second, 2));
+    advance(GRACE).await;
+    assert!(queues.is_next(id, second, 1), "the first has missed its chance");
+    assert!(queues.is_next(id, first, 1) && !queues.is_next(id, second, 1), "its ticket gives it its position again");
+
+    queues.leave([id], first.ticket);
+    assert!(queues.has_waiters(id, 1));
+    advance(GRACE).await;
+    assert!(!queues.has_waiters(id, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_first_sleeper_follows_a_key_and_wakes_the_next() {
+    let queues = WaitQueues::default();
+    let (shared, both) =
+        ([wait_queue(&queues, b"shared")], [wait_queue(&queues, b"shared"), wait_queue(&queues, b"own")]);
+    let first = queues.sleep(&shared, queues.ticket(0, 1));
+    let second = queues.sleep(&shared, queues.ticket(0, 1));
+    let third = queues.sleep(&both, queues.ticket(0, 1));
+    assert_eq!([first.firsts(), second.firsts(), third.firsts()], [vec![0], vec![], vec![1]]);
+    drop(first);
+    assert!(second.promoted().now_or_never().is_some() && third.promoted().now_or_never().is_none());
+    assert_eq!(second.firsts(), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_transient_errors_are_retried_and_an_outage_is_reported() {
+    let (until, mut retry) = (Instant::now() + BUDGET, Retry::default());
+    assert!(retry.after(service::Error::OutcomeUnknown.into(), until).await.is_err());
+    retry.after(service::Error::NoLeader.into(), until).await.unwrap();
+    let error = loop {
+        if let Err(error) = retry.after(service::Error::Overloaded.into(), until).await {
+            break error;
+        }
+    };
+    assert!(matches!(error, Error::Service(service::Error::NoLeader)) && Instant::now() < until, "{error:?}");
+}

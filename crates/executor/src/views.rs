@@ -1,0 +1,63 @@
+//! Takes the views that an aborted command needs.
+
+use commands::{Abort, Store, Views};
+use service::{AnyReader, Consistency};
+use state::ids::{Keyspace, ScopeId};
+use tokio::time::Instant;
+
+use crate::{Executor, error::Error};
+
+impl Executor {
+    /// Takes the views that an aborted command needs for its next try.
+    ///
+    /// # Errors
+    /// If there is no such view by the deadline, or if an error has aborted the command.
+    pub async fn provide(
+        &self,
+        views: &mut Views,
+        scope: ScopeId,
+        need: Abort,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        match need {
+            Abort::Error(error) => Err(error.into()),
+            Abort::NeedsView(store) => self.take(views, store, deadline).await,
+            Abort::NeedsAlignment(_) if Instant::now() >= deadline => Err(Error::Contended),
+            Abort::NeedsAlignment(store) => Box::pin(self.align(views, store, deadline)).await,
+            Abort::HasExpired(store, slot) => {
+                // The current time is committed first: see `Service::unless_expired`.
+                Box::pin(self.service.log_time(store, scope, slot, deadline)).await?;
+                let reader = Box::pin(self.reader(store, deadline)).await?;
+                let now_ms = reader.logged_ms()?;
+                views.insert(store, reader, now_ms);
+                Ok(())
+            }
+            Abort::NeedsOwnBatch | Abort::OtherStore | Abort::NeedsTime | Abort::Overtakes => {
+                Err(service::Error::Internal(format!("no view helps a command that was aborted with {need:?}")).into())
+            }
+        }
+    }
+
+    async fn take(&self, views: &mut Views, store: Keyspace, deadline: Instant) -> Result<(), Error> {
+        let reader = self.reader(store, deadline).await?;
+        views.insert(store, reader, self.service.now_ms(store)?);
+        Ok(())
+    }
+
+    /// Takes a view of the other store between two readers of `store`.
+    async fn align(&self, views: &mut Views, store: Keyspace, deadline: Instant) -> Result<(), Error> {
+        let witness = self.reader(store, deadline).await?;
+        self.take(views, Views::other(store), deadline).await?;
+        self.take(views, store, deadline).await?;
+        views.align(witness);
+        Ok(())
+    }
+
+    /// A reader that includes all writes that were acknowledged before.
+    async fn reader(&self, store: Keyspace, deadline: Instant) -> Result<Box<dyn Store>, Error> {
+        Ok(match self.service.reader(store, Consistency::Linearizable, deadline).await? {
+            AnyReader::Values(reader) => Box::new(reader),
+            AnyReader::Cache(reader) => Box::new(reader),
+        })
+    }
+}

@@ -1,0 +1,43 @@
+//! The commands that change what the connection does with later commands.
+
+use commands::connection::Control;
+use executor::Error;
+
+use super::Pipeline;
+
+impl Pipeline<'_> {
+    pub(super) async fn control(&mut self, control: Control<'_>) -> Result<(), Error> {
+        use Control::{Auth, Discard, Exec, Hello, Multi, Quit, Reset, Subscribe, Unsubscribe, Watch};
+        if self.queue.is_some() && matches!(control, Auth(_) | Hello(_) | Subscribe(..) | Unsubscribe(..)) {
+            self.spoil_queue();
+            return Err(commands::Error::text("Command not allowed inside a transaction").into());
+        }
+        if !matches!(control, Multi | Exec | Discard | Watch(_)) {
+            self.settle().await;
+        }
+        let status = match control {
+            Hello(hello) => return self.hello(hello?).await,
+            Exec => return self.exec().await,
+            Watch(keys) => return self.watch(keys).await,
+            Subscribe(kind, names) => return self.subscribe(kind, names).await,
+            Unsubscribe(kind, names) => {
+                self.unsubscribe(kind, names).await;
+                return Ok(());
+            }
+            Auth(key) => self.log_in(key?).await.map(|()| "OK")?,
+            Multi => self.multi().map(|()| "OK")?,
+            Discard => self.discard().map(|()| "OK")?,
+            Reset => {
+                self.queue = None;
+                self.session.reset();
+                "RESET"
+            }
+            Quit => {
+                self.is_over = true;
+                "OK"
+            }
+        };
+        self.reply().simple(status);
+        Ok(())
+    }
+}
