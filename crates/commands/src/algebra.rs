@@ -22,8 +22,8 @@ pub struct Op<'a> {
     /// The type of the result. A sorted set may have sets among its inputs.
     kind: Kind,
     inputs: Args<'a>,
-    /// The key that gets the result. Without one, the result is the reply.
-    target: Option<&'a [u8]>,
+    /// The key that gets the result, and the command's name, which announces that. Otherwise the result is the reply.
+    target: Option<(&'a [u8], &'static str)>,
     /// Redis reports invalid options only if the inputs have the right types.
     scoring: Result<Scoring, Error>,
 }
@@ -65,16 +65,16 @@ pub(crate) fn of_sets(args: Args<'_>, operation: Operation) -> Result<Op<'_>, Er
 }
 
 /// `SUNIONSTORE`, `SINTERSTORE` and `SDIFFSTORE`.
-pub(crate) fn store_sets(args: Args<'_>, operation: Operation) -> Result<Op<'_>, Error> {
-    Ok(Op { target: Some(args[1]), ..of_sets(&args[1..], operation)? })
+pub(crate) fn store_sets<'a>(args: Args<'a>, operation: Operation, name: &'static str) -> Result<Op<'a>, Error> {
+    Ok(Op { target: Some((args[1], name)), ..of_sets(&args[1..], operation)? })
 }
 
 /// `ZUNIONSTORE` and `ZINTERSTORE`.
-pub(crate) fn store_sorted_sets<'a>(args: Args<'a>, operation: Operation, name: &str) -> Result<Op<'a>, Error> {
+pub(crate) fn store_sorted_sets<'a>(args: Args<'a>, operation: Operation, name: &'static str) -> Result<Op<'a>, Error> {
     let count = usize::try_from(integer(args[2])?).ok().filter(|count| *count > 0);
     let count = count.ok_or_else(|| Error::invalid(format!("at least 1 input key is needed for '{name}' command")))?;
     let (inputs, options) = args[3..].split_at_checked(count).ok_or(Error::SYNTAX)?;
-    Ok(Op { operation, kind: Kind::SortedSet, inputs, target: Some(args[1]), scoring: Scoring::parse(options, count) })
+    Ok(Op { operation, kind: Kind::SortedSet, inputs, target: Some((args[1], name)), scoring: Scoring::parse(options, count) })
 }
 
 impl Scoring {
@@ -165,14 +165,14 @@ fn combine(
     Ok(result)
 }
 
-fn store(tx: &mut Transaction<'_>, key: &[u8], kind: Kind, result: BTreeMap<Vec<u8>, f64>) -> Result<usize, Abort> {
+fn store(tx: &mut Transaction<'_>, (key, event): (&[u8], &'static str), kind: Kind, result: BTreeMap<Vec<u8>, f64>) -> Result<usize, Abort> {
     let (key, length, mut stored) = (tx.key(key)?, result.len(), tx.new_collection(kind)?);
     stored.work.expect_changes(length as u64)?;
     for (name, score) in result {
         let score = Score::new(score).value();
         stored.set(&name, if kind == Kind::Set { &[] } else { &score })?;
     }
-    tx.replace(&key, stored, None)?;
+    tx.replace(&key, stored, None, event)?;
     Ok(length)
 }
 

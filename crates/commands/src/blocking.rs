@@ -82,7 +82,11 @@ impl<'a> BlockingPop<'a> {
                 }
             }
         }
-        tx.store(&key, collection)
+        let event = match self.take {
+            Take::Element(end) | Take::Move(Move { from_end: end, .. }) => end.pop_event(),
+            Take::Member(order) => order.pop_event(),
+        };
+        tx.store(&key, collection, event)
     }
 
     /// Opens the first collection that has an element for this client. A blocked client must also be next in the queue.

@@ -147,6 +147,11 @@ impl<'a> Command<'a> {
         }
     }
 
+    /// Whether the command certainly changes nothing.
+    pub fn only_reads(&self) -> bool {
+        self.spec.is_readonly() || (self.route() == Route::Read && !matches!(self.op, Op::Local(_) | Op::Control(_)))
+    }
+
     /// How long the command may compute.
     pub fn load(&self) -> Load {
         match &self.op {

@@ -76,6 +76,15 @@ impl Op<'_> {
                 reply.bytes(sum.as_bytes());
             }
         }
-        tx.store(key, hash)
+        tx.store(key, hash, self.event())
+    }
+
+    fn event(&self) -> &'static str {
+        match self {
+            Self::Set(..) | Self::SetIfAbsent(..) => "hset",
+            Self::Add(..) => "hincrby",
+            Self::AddFraction(..) => "hincrbyfloat",
+            Self::Get(_) | Self::GetMany(_) | Self::ValueLength(_) => "",
+        }
     }
 }

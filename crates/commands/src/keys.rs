@@ -238,5 +238,5 @@ fn copy_members(source: &Collection<'_>, to: &Key, expires_at_ms: Option<u64>, t
             Kind::Hash | Kind::Set | Kind::SortedSet => drop(copy.set(&member.name, &member.value)?),
         }
     }
-    tx.replace(to, copy, expires_at_ms)
+    tx.replace(to, copy, expires_at_ms, "copy_to")
 }

@@ -41,7 +41,7 @@ pub enum Op<'a> {
 /// Moves one element to a list, which may be the same.
 #[derive(Clone, Copy)]
 pub struct Move<'a> {
-    from_end: End,
+    pub(crate) from_end: End,
     to: &'a [u8],
     to_end: End,
 }
@@ -142,7 +142,19 @@ impl Op<'_> {
             }
             Self::Position(position) => position.run(&list, tx, reply)?,
         }
-        tx.store(key, list)
+        tx.store(key, list, self.event())
+    }
+
+    fn event(&self) -> &'static str {
+        match self {
+            Self::Push { end, .. } => end.push_event(),
+            Self::Pop(end, _) | Self::Move(Move { from_end: end, .. }) => end.pop_event(),
+            Self::Trim(..) => "ltrim",
+            Self::Set(..) => "lset",
+            Self::Insert { .. } => "linsert",
+            Self::Remove(..) => "lrem",
+            Self::Range(..) | Self::Get(_) | Self::Position(_) => "",
+        }
     }
 }
 
@@ -168,8 +180,9 @@ impl<'a> Move<'a> {
         let Some(element) = source.pop(self.from_end)? else { return Ok(None) };
         if from.as_bytes() == self.to {
             source.push(self.to_end, &element)?;
+            tx.announce(from, self.to_end.push_event());
         } else {
-            tx.change(&tx.key(self.to)?, List, |target| target.push(self.to_end, &element))?;
+            tx.change(&tx.key(self.to)?, List, self.to_end.push_event(), |target| target.push(self.to_end, &element))?;
         }
         Ok(Some(element))
     }

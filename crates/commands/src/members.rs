@@ -27,7 +27,8 @@ const PAGE_BYTES_MAX: usize = 1 << 20;
 pub enum Op<'a> {
     Length,
     Contains(&'a [u8]),
-    Remove(Args<'a>),
+    /// The members, and the event that announces their removal.
+    Remove(Args<'a>, &'static str),
     All(Shape),
     /// A negative count allows repetitions. Without a count the reply is no array.
     Random(Option<i64>, Shape),
@@ -97,11 +98,11 @@ impl Op<'_> {
             Self::Length => reply.count(collection.len()),
             Self::Contains(name) => reply.count(collection.get(name)?.is_some()),
             Self::All(shape) => reply_all(&collection, shape, tx, reply)?,
-            Self::Remove(names) => {
+            Self::Remove(names, event) => {
                 let before = collection.len();
                 names.iter().try_for_each(|name| collection.remove(name).map(drop))?;
                 reply.count(before - collection.len());
-                tx.store(key, collection)?;
+                tx.store(key, collection, event)?;
             }
             Self::Random(None, shape) => {
                 reply.optional(draw(&collection, 1, shape, tx)?.first().map(|member| &*member.name));

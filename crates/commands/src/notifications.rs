@@ -1,7 +1,7 @@
 //! Keyspace notifications: the channels and events by which Redis announces changes of keys.
 
 use state::{
-    changes::{Effect, Removal},
+    changes::{Change, Effect, Removal},
     ids::Keyspace,
 };
 
@@ -24,7 +24,11 @@ pub(crate) fn may_begin_with(start: &[u8]) -> bool {
 }
 
 /// The events of one change, in order.
-pub fn events(effect: &Effect) -> &'static [&'static str] {
+pub fn events(change: &Change) -> impl Iterator<Item = &str> {
+    change.events.split_terminator(' ').chain(generic_events(&change.effect).iter().copied())
+}
+
+fn generic_events(effect: &Effect) -> &'static [&'static str] {
     match effect {
         Effect::Set { expires_at_ms: Some(_), keeps_expiry: false, .. } => &["set", "expire"],
         Effect::Set { .. } => &["set"],

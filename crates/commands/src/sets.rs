@@ -54,7 +54,16 @@ impl Op<'_> {
             }
             Self::Move { to, member } => reply.count(!set.is_empty() && move_member((key, &mut set), to, member, tx)?),
         }
-        tx.store(key, set)
+        tx.store(key, set, self.event())
+    }
+
+    fn event(&self) -> &'static str {
+        match self {
+            Self::Add(_) => "sadd",
+            Self::Pop(_) => "spop",
+            Self::Move { .. } => "srem",
+            Self::ContainsEach(_) => "",
+        }
     }
 }
 
@@ -73,7 +82,7 @@ fn move_member(
     if from.as_bytes() == to {
         return Ok(source.get(member)?.is_some());
     }
-    tx.change(&tx.key(to)?, Set, |target| {
+    tx.change(&tx.key(to)?, Set, "sadd", |target| {
         let is_moved = source.remove(member)?;
         if is_moved { add(target, member).map(|()| true) } else { Ok(false) }
     })

@@ -44,6 +44,12 @@ pub enum Order {
     Descending,
 }
 
+impl Order {
+    pub(crate) fn pop_event(self) -> &'static str {
+        if self == Self::Ascending { "zpopmin" } else { "zpopmax" }
+    }
+}
+
 type Parsed<'a> = Result<Op<'a>, Error>;
 
 /// The options of `ZADD`.
@@ -164,7 +170,19 @@ impl Op<'_> {
             Self::Remove(ref span) => reply.count(set.remove_span(span)?),
             Self::Store(..) => unreachable!("it opens another key"),
         }
-        tx.store(key, set)
+        tx.store(key, set, self.event())
+    }
+
+    fn event(&self) -> &'static str {
+        match self {
+            Self::Add(Add { increments: true, .. }, _) => "zincr",
+            Self::Add(..) => "zadd",
+            Self::Pop(order, _) => order.pop_event(),
+            Self::Remove(Span::Ranks(..)) => "zremrangebyrank",
+            Self::Remove(Span::Scores(..)) => "zremrangebyscore",
+            Self::Remove(Span::Names(..) | Span::Empty) => "zremrangebylex",
+            Self::Score(_) | Self::Scores(_) | Self::Rank { .. } | Self::Range(_) | Self::Count(_) | Self::Store(..) => "",
+        }
     }
 }
 

@@ -131,13 +131,6 @@ impl Step {
 }
 
 impl Part {
-    /// The part for a command that has failed before its transaction runs.
-    pub fn failed(error: &Error) -> Self {
-        let mut reply = Vec::new();
-        Writer::new(&mut reply, Version::default()).whole_error(error);
-        Self::Answered(reply)
-    }
-
     fn bytes(&self) -> usize {
         match self {
             Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) => args.bytes(),

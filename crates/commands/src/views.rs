@@ -9,7 +9,8 @@
 use state::{
     Fault,
     collection::{RowSource, Source},
-    ids::{Keyspace, ScopeId},
+    command::Receipt,
+    ids::{Keyspace, RequestId, ScopeId},
     kv::{Key, Page},
     listing::{Budget, Listed, Listing},
     query::{Reader, Stored},
@@ -30,6 +31,7 @@ const PAGE_BYTES_MAX: usize = 4 << 20;
 pub trait Store: RowSource + Send {
     fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault>;
     fn usage(&self, scope: ScopeId) -> Result<Usage, Fault>;
+    fn receipt(&self, scope: ScopeId, request: RequestId) -> Result<Option<Receipt>, Fault>;
     fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault>;
     fn visit_entries(&self, scope: ScopeId, page: &Page, visit: &mut Visitor<'_>) -> Result<(), Fault>;
     /// The last time that was committed to the log, in milliseconds.
@@ -45,6 +47,10 @@ impl<V: storage::View> Store for Reader<V> {
 
     fn usage(&self, scope: ScopeId) -> Result<Usage, Fault> {
         Reader::usage(self, scope)
+    }
+
+    fn receipt(&self, scope: ScopeId, request: RequestId) -> Result<Option<Receipt>, Fault> {
+        Reader::receipt(self, scope, request)
     }
 
     fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault> {
@@ -132,6 +138,14 @@ impl Views {
     /// If there is no view of the store, or it is damaged.
     pub fn usage(&self, store: Keyspace, scope: ScopeId) -> Result<Usage, Abort> {
         Ok(self.view(store)?.reader.usage(scope)?)
+    }
+
+    /// The receipt with this name.
+    ///
+    /// # Errors
+    /// As [`Views::usage`].
+    pub fn receipt(&self, store: Keyspace, scope: ScopeId, request: RequestId) -> Result<Option<Receipt>, Abort> {
+        Ok(self.view(store)?.reader.receipt(scope, request)?)
     }
 
     pub(crate) fn is_aligned(&self) -> bool {

@@ -61,6 +61,16 @@ pub(crate) struct Ran {
     pub(crate) deadline: Instant,
 }
 
+impl Ran {
+    /// Records that the job which runs now needs the commit, by this deadline.
+    fn add_writer(&mut self, deadline: Instant) {
+        if self.writers.last() != Some(&self.responses.len()) {
+            self.writers.push(self.responses.len());
+        }
+        self.deadline = self.deadline.max(deadline);
+    }
+}
+
 impl Batch {
     /// Runs the jobs in order, until the batch is full. Large replies are reserved in the pool `replies`.
     ///
@@ -89,8 +99,43 @@ impl Batch {
         Ok(ran)
     }
 
-    /// Runs the job's first steps. Returns whether the batch may run another job.
+    /// Runs the job's first steps, or finds their receipt. Returns whether the batch may run another job.
     fn run_job(
+        &self,
+        node: Node<'_>,
+        job: &Job,
+        times: (Instant, Instant),
+        ran: &mut Ran,
+        response: &mut Response,
+    ) -> Result<bool, Abort> {
+        let Some(progress) = job.request.progress else { return self.run_steps(node, job, times, ran, response) };
+        let name = progress.receipt_name().request;
+        if ran.writes.has_receipt(name) {
+            return Ok(false);
+        }
+        if let Some(receipt) = self.views.receipt(self.store, self.caller.scope(), name)? {
+            *response = progress.replay(&receipt);
+            if let Err(error) = self.reserve_reply(node.1, job, response, 0) {
+                *response = Response::failed(&job.request, &error);
+            }
+            ran.steps += 1;
+            return Ok(ran.steps < self.steps_max);
+        }
+        let goes_on = self.run_steps(node, job, times, ran, response)?;
+        let leaves_store = response.failure == Some(Failure::OtherStore) && self.store == job.request.database;
+        if leaves_store && !response.ends.is_empty() {
+            // The next step comes again, and gets a receipt of its own.
+            response.failure = None;
+        }
+        if leaves_store || !response.ends.is_empty() {
+            ran.writes.add_receipt(progress.receipt(response));
+            ran.add_writer(job.deadline);
+            ran.steps += usize::from(response.ends.is_empty());
+        }
+        Ok(goes_on && ran.steps < self.steps_max && !ran.writes.is_full())
+    }
+
+    fn run_steps(
         &self,
         node: Node<'_>,
         job: &Job,
@@ -169,11 +214,7 @@ impl Batch {
             response.published = Some(0);
         }
         if effects.needs_commit() {
-            let position = ran.responses.len();
-            if ran.writers.last() != Some(&position) {
-                ran.writers.push(position);
-            }
-            ran.deadline = ran.deadline.max(job.deadline);
+            ran.add_writer(job.deadline);
             if request.has_extra_time {
                 ran.deadline = job.deadline.max(Instant::now()) + work.extra_time();
             }

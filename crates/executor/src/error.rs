@@ -5,8 +5,8 @@
 
 use std::borrow::Cow;
 
-use commands::ErrorKind;
-use resp::reply::Writer;
+use commands::{ErrorKind, Part};
+use resp::reply::{Version, Writer};
 use service::stats::Refusal;
 use state::{moves::Absence, outcome::Rejection};
 
@@ -105,6 +105,13 @@ impl Error {
         } else {
             self.write(reply);
         }
+    }
+
+    /// A part of a step whose reply is this error.
+    pub fn to_part(&self) -> Part {
+        let mut reply = Vec::new();
+        self.write(&mut Writer::new(&mut reply, Version::default()));
+        Part::Answered(reply)
     }
 
     /// Writes the reply.

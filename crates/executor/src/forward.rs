@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::{
     Executor,
     job::{Job, Origin, WAY_BACK, fail_all},
-    request::{Failure, Request, Response},
+    request::{Failure, Progress, Request, Response},
 };
 
 /// The most steps in one message, unless its last request has more.
@@ -26,11 +26,20 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// A message from another node's Redis front end. The order of the variants is the format.
 #[derive(Serialize, Deserialize)]
 pub enum PeerMessage<Q> {
-    /// Requests for the leader to execute. The sender's wall clock follows the message, in milliseconds since the Unix
-    /// epoch. Releases up to feature level 6 omit and ignore that trailer.
+    /// Requests for the leader to execute. A [`Trailer`] follows the message.
     Execute(Message),
     /// A question about this node's subscribers.
     Census(Q),
+}
+
+/// What follows [`PeerMessage::Execute`]. Releases up to feature level 6 omit and ignore it, and no request has a progress
+/// while one of them runs. The order of the fields is the format.
+#[derive(Serialize, Deserialize)]
+pub struct Trailer {
+    /// The sender's wall clock, in milliseconds since the Unix epoch.
+    pub(crate) sent_unix_ms: u64,
+    /// The [`Request::progress`] of each request.
+    pub(crate) progress: Vec<Option<Progress>>,
 }
 
 /// The message to the leader. The order of its fields is the format.
@@ -60,7 +69,9 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
         caller: (!first.caller.is_root()).then_some(first.caller.hash),
         requests: jobs.iter().map(|job| (job.request.clone(), wait_ms(job))).collect(),
     };
-    let message = Opaque(encode(&(PeerMessage::<()>::Execute(message), executor.service.env.unix_ms())));
+    let progress = jobs.iter().map(|job| job.request.progress).collect();
+    let trailer = Trailer { sent_unix_ms: executor.service.env.unix_ms(), progress };
+    let message = Opaque(encode(&(PeerMessage::<()>::Execute(message), trailer)));
     let (ask, wait_max) = (Ask::Execute(message), until.duration_since(now) + 2 * WAY_BACK);
     let failure = match executor.service.peer_service().peers().ask(address, &ask, wait_max).await {
         Ok(Told::Executed(Opaque(bytes))) => match postcard::from_bytes::<Vec<Response>>(&bytes) {

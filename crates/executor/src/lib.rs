@@ -14,7 +14,8 @@
 //! view and the conditions make a batch correct, and any node may run one. A follower does so while the cluster is below
 //! feature level 6, while its leader is silent, and for a request that is too large to forward.
 //!
-//! A client that waits for an element is [`Blocked`] on its own node. [`Retry`] is the one rule for trying again.
+//! A request with an idempotency key leaves receipts (`receipts.rs`). A client that waits for an element is [`Blocked`] on its own node.
+//! [`Retry`] is the one rule for trying again.
 
 use std::sync::Arc;
 
@@ -29,8 +30,8 @@ use state::ids::ScopeId;
 pub use self::{
     blocked::Blocked,
     error::{Error, is_failed_condition},
-    forward::{PeerMessage, encode},
-    request::{Failure, Request, Response},
+    forward::{PeerMessage, Trailer, encode},
+    request::{Failure, Progress, Request, Response},
     retry::{PAUSE, Retry},
 };
 
@@ -43,6 +44,7 @@ mod job;
 mod node;
 mod permits;
 mod queues;
+mod receipts;
 mod request;
 mod retry;
 mod submit;

@@ -8,7 +8,7 @@ use commands::{Load, Step};
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use service::{admission::in_flight::Reservation, stats::Refusal};
-use state::ids::Keyspace;
+use state::{command::Once, ids::Keyspace, outcome::Rejection};
 
 use crate::error::Error;
 
@@ -30,12 +30,24 @@ pub struct Request {
     pub has_extra_time: bool,
     /// The position of the connection's last message in the log of the other store, which its next ones must follow.
     pub published_before: u64,
+    /// Set if the request has an idempotency key. It travels in the trailer of the message.
+    #[serde(skip)]
+    pub progress: Option<Progress>,
+}
+
+/// Where a request with an idempotency key stands. The order of the fields is the peers' format.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Progress {
+    /// The whole request.
+    pub once: Once,
+    /// The number of its steps that come before the next one.
+    pub position: u32,
 }
 
 impl Request {
     /// A request to execute steps in the selected database.
     pub fn new(steps: Arc<[Step]>, database: Keyspace, version: Version, load: Load) -> Self {
-        Self { steps, database, store: database, version, load, has_extra_time: false, published_before: 0 }
+        Self { steps, database, store: database, version, load, has_extra_time: false, published_before: 0, progress: None }
     }
 
     /// The same request after [`Failure::NeedsTime`].
@@ -82,8 +94,13 @@ impl Response {
         Self { failure: Some(failure), ..Self::default() }
     }
 
-    /// The response to a request whose first step has failed.
+    /// The response to a request whose first step has failed outside a commit.
     pub(crate) fn failed(request: &Request, error: &Error) -> Self {
+        if request.progress.is_some() {
+            // A reply would have to be in a receipt. The client repeats the request, and learns the rest then.
+            let other = if matches!(error, Error::Service(service::Error::DiskFull)) { Failure::DiskFull } else { Failure::Overloaded };
+            return Self::of(Failure::of(error).unwrap_or(other));
+        }
         let mut response = Self::default();
         response.fail(request, error);
         response
@@ -120,6 +137,10 @@ pub enum Failure {
     NoAuth,
     /// The steps may have been executed.
     OutcomeUnknown,
+    /// The idempotency key was sent with another request. This and the next need feature level 7.
+    RequestReused,
+    /// A receipt cannot be stored.
+    DiskFull,
 }
 
 impl Failure {
@@ -145,6 +166,10 @@ impl From<Failure> for Error {
             Failure::NoQuorum => service::Error::NoQuorum.into(),
             Failure::Overloaded | Failure::NeedsTime => service::Error::Overloaded.into(),
             Failure::NoAuth => Self::NoAuth,
+            Failure::DiskFull => service::Error::DiskFull.into(),
+            Failure::RequestReused => {
+                service::Error::Refused { rejection: Rejection::RequestReused, keyspace: Keyspace::Values, revision: None }.into()
+            }
             Failure::OutcomeUnknown => service::Error::OutcomeUnknown.into(),
         }
     }

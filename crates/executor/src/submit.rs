@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::{
     Executor,
     error::Error,
-    forward::Message,
+    forward::{Message, Trailer},
     job::{Job, Origin},
     request::{Request, Response},
     worker::Worker,
@@ -34,12 +34,16 @@ impl Executor {
         submitter.response().await
     }
 
-    /// Executes the requests of another node, whose wall clock showed `sent_unix_ms`.
+    /// Executes the requests of another node.
     pub async fn receive(
         self: &Arc<Self>,
-        Message { caller, requests }: Message,
-        sent_unix_ms: Option<u64>,
+        Message { caller, mut requests }: Message,
+        trailer: Option<Trailer>,
     ) -> Vec<Response> {
+        let sent_unix_ms = trailer.as_ref().map(|trailer| trailer.sent_unix_ms);
+        for ((request, _), progress) in requests.iter_mut().zip(trailer.into_iter().flat_map(|it| it.progress)) {
+            request.progress = progress;
+        }
         let callers = &self.service.callers;
         let caller = match caller.map_or_else(|| Ok(callers.root()), |hash| callers.forwarded(hash)) {
             Ok(caller) => caller,

@@ -2,7 +2,7 @@
 
 use std::{mem, sync::Arc};
 
-use commands::{Abort, Load, Views};
+use commands::{Abort, Load, Part, Step, Views};
 use consensus::{WriteHold, env};
 use service::{
     WriteRequest, Written,
@@ -164,7 +164,16 @@ impl Worker {
         if steps > 1 {
             return Ok(Attempt::Again);
         }
-        responses[writers[0]] = Response::failed(&batch.jobs[writers[0]].request, &error);
+        let Job { request, caller, .. } = &mut batch.jobs[writers[0]];
+        if request.progress.is_some() && matches!(error, Error::Service(service::Error::Refused { .. } | service::Error::MemoryFull))
+            && !matches!(request.steps[0], Step::Single(Part::Answered(_)))
+        {
+            // The refusal becomes the step's reply, which the next attempt records.
+            error.refusal().into_iter().for_each(|refusal| caller.count_refusal(refusal));
+            request.steps = Arc::new([Step::Single(error.to_part())]);
+            return Ok(Attempt::Again);
+        }
+        responses[writers[0]] = Response::failed(request, &error);
         responses.truncate(writers[0] + 1);
         Ok(Attempt::Done(responses))
     }

@@ -159,5 +159,5 @@ pub(crate) fn bytes_of(change: &Change) -> usize {
         }
         Effect::Touch { .. } | Effect::Delete(_) => 0,
     };
-    CHANGE_OVERHEAD_BYTES + change.key.as_bytes().len() + value_bytes
+    CHANGE_OVERHEAD_BYTES + change.key.as_bytes().len() + change.events.len() + value_bytes
 }

@@ -45,6 +45,7 @@ fn batch(before: u64, keys: &[&str], value: &Value) -> Vec<Change> {
     let change = |(revision, key): (u64, &&str)| Change {
         key: Key::new(*key, 64).unwrap(),
         effect: Effect::Set { value: value.clone(), expires_at_ms: None, keeps_expiry: true },
+        events: "".into(),
         concerns_value: true,
         revision,
         before_batch: before,

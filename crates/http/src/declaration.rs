@@ -53,6 +53,7 @@ pub(crate) struct Route {
     /// The names of all URL parameters that the handler reads, including those that it refuses.
     pub(crate) query_names: Vec<&'static str>,
     pub(crate) unknown_parameters: Unknown,
+    pub(crate) tail: &'static [Parameter],
     pub(crate) query: &'static [Parameter],
     pub(crate) headers: &'static [Parameter],
     pub(crate) description: Description,
@@ -81,6 +82,7 @@ impl Route {
             needs_lease: true,
             query_names: Vec::new(),
             unknown_parameters: Unknown::Ignore,
+            tail: &[],
             query: &[],
             headers: &[],
             description: Description::default(),
@@ -138,6 +140,12 @@ impl Route {
     /// Serves the route even on a node that has no lease. For routes that operators need when the cluster is unavailable.
     pub(crate) fn without_lease(self) -> Self {
         Self { needs_lease: false, ..self }
+    }
+
+    /// Serves every path below the route's that no other route has. `tail` describes its first segments.
+    pub(crate) fn tail(mut self, tail: &'static [Parameter]) -> Self {
+        tail.iter().for_each(|segment| self.endpoints[0].path += &format!("/{{{}}}", segment.name));
+        Self { tail, ..self }
     }
 
     /// Sets the URL parameters. Put `key` first, which keeps their check on its fast path.

@@ -1,4 +1,4 @@
-//! Routes a request by its path. No path has variable parts, so routing is one hash lookup.
+//! Routes a request by its path. That is one hash lookup, except for the few paths that have a variable tail.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -18,6 +18,8 @@ pub struct Router {
     app: Arc<App>,
     listener: Listener,
     paths: FxHashMap<String, Path>,
+    /// For each path with a variable tail: the part before the tail, and its key in `paths`.
+    tails: Vec<(String, String)>,
 }
 
 impl Router {
@@ -28,7 +30,8 @@ impl Router {
         for row in rows().chain(console).filter(|row| row.listener == listener) {
             paths.entry(row.path.clone()).or_default().add(row);
         }
-        Self { app, listener, paths }
+        let tails = paths.keys().filter_map(|path| Some((path.split_once('{')?.0.to_owned(), path.clone()))).collect();
+        Self { app, listener, paths, tails }
     }
 
     /// Serves a request that has come from `peer`.
@@ -52,6 +55,7 @@ impl Router {
     }
 
     fn path<B>(&self, request: &Request<B>) -> Option<&Path> {
-        self.paths.get(request.uri().path())
+        let path = request.uri().path();
+        self.paths.get(path).or_else(|| self.paths.get(&self.tails.iter().find(|(base, _)| path.starts_with(base))?.1))
     }
 }

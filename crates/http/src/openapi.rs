@@ -76,7 +76,7 @@ fn operation(row: &Row, schemas: &mut Schemas) -> Value {
     let (route, described) = (&*row.route, &row.route.description);
     assert!(!described.responses.is_empty(), "describe {} and its response with `doc`", row.path);
     let below_base = row.path.strip_prefix(path::BASE).unwrap_or(&row.path);
-    let words = below_base.split(['/', '.']).filter(|word| !word.is_empty()).collect::<Vec<_>>();
+    let words = below_base.split(['/', '.', '{', '}']).filter(|word| !word.is_empty()).collect::<Vec<_>>();
     let mut operation = json!({
         "operationId": format!("{}_{}", row.method.as_str().to_lowercase(), words.join("_")),
         "summary": described.text,

@@ -12,7 +12,7 @@ use consensus::{Member, OnFollower};
 use futures_util::future::join_all;
 use peer::message::{Ask, Told};
 use state::{
-    applied::{FEATURE_LEVEL, FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST},
+    applied::{FEATURE_LEVEL, FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_FIRST},
     command::{Command, RaiseLevel},
 };
 use tokio::time::{Instant, sleep};
@@ -26,12 +26,13 @@ use crate::{
 /// The pause before another attempt, after a member did not support the level or could not pin it.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Raises the cluster to this release's feature level, and pins it on this node. From then on it passes the level on to
+/// Raises the cluster to this release's feature level, and pins it on this node. It passes the cluster's level on to
 /// each generation of the Cache. Never returns.
 pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
     while current(&cluster) < FEATURE_LEVEL {
         let is_leader = cluster.values.status().is_leader;
         let is_blocked = is_leader && try_raise(&cluster, &format).await.is_err();
+        raise_cache(&cluster).await;
         sleep(if is_blocked { PAUSE } else { POLL_INTERVAL }).await;
     }
     // A node that joined after the level was raised has not been asked to pin it.
@@ -47,9 +48,10 @@ pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
 /// Raises the level of the Cache's state, if this node leads the Cache. The next call repeats a failed attempt.
 async fn raise_cache(cluster: &Cluster) {
     let Some(cache) = cluster.cache.load_full().filter(|cache| cache.group.status().is_leader) else { return };
-    let applied = cache.group.local().applied().ok().filter(|applied| applied.feature_level < FEATURE_LEVEL);
+    let level = current(cluster);
+    let applied = cache.group.local().applied().ok().filter(|it| it.feature_level < level && level >= FEATURE_LEVEL_BULK);
     if let Some(membership) = applied.and_then(|applied| applied.membership) {
-        let raise = Command::RaiseLevel(RaiseLevel { level: FEATURE_LEVEL, membership: membership.position });
+        let raise = Command::RaiseLevel(RaiseLevel { level, membership: membership.position });
         drop(cache.group.submit_as(raise, Instant::now() + STEP_WAIT_MAX, OnFollower::Refuse).await);
     }
 }

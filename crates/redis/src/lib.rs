@@ -91,10 +91,10 @@ impl node::peer_service::Executor for Redis {
     fn execute(self: Arc<Self>, bytes: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>> {
         Box::pin(async move {
             let (message, trailer) = postcard::take_from_bytes::<PeerMessage<pubsub::Question>>(&bytes).ok()?;
-            let sent_unix_ms = postcard::from_bytes(trailer).ok();
+            let trailer = postcard::from_bytes(trailer).ok();
             drop(bytes);
             Some(match message {
-                PeerMessage::Execute(message) => encode(&self.executor.receive(message, sent_unix_ms).await),
+                PeerMessage::Execute(message) => encode(&self.executor.receive(message, trailer).await),
                 PeerMessage::Census(question) => encode(&question.answer(&self).await),
             })
         })

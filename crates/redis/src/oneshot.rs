@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use node::rate_limit::Limited;
 use resp::answer::{Answer, Parser};
 use service::{CommandExecutor, Commands, Replies, Reply, stats::Refusal};
+use state::applied::FEATURE_LEVEL_RECEIPTS;
 use tokio::time::Instant;
 
 use crate::{Redis, link::Link, pipeline::Pipeline, session::Session};
@@ -18,19 +19,19 @@ use crate::{Redis, link::Link, pipeline::Pipeline, session::Session};
 const CUT_OFF: &str = "ERR the replies are over 64 MiB, and this command may have been executed: send fewer at once";
 const TOO_DEEP: &str = "ERR the command was executed, but its reply is nested too deeply for HTTP";
 
-/// A command, or why it could not be read.
-type Given<'a> = Result<Vec<&'a [u8]>, &'a str>;
+/// A command, or why it is refused.
+type Given<'a> = Result<Command<'a>, commands::Error>;
 
 impl CommandExecutor for Redis {
-    fn execute_once(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Replies> {
+    fn execute(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Result<Replies, service::Error>> {
         Box::pin(async move { self.collect_replies(commands).await })
     }
 }
 
 impl Redis {
-    async fn collect_replies(self: &Arc<Self>, commands: Commands) -> Replies {
-        let Commands { caller, client, database, commands, is_atomic } = commands;
-        let per_second = caller.caller.entity.limits.rate_per_second_data_limit;
+    async fn collect_replies(self: &Arc<Self>, commands: Commands) -> Result<Replies, service::Error> {
+        let Commands { caller, client, database, commands, is_atomic, is_readonly, once } = commands;
+        let limited = Limited { per_second: caller.caller.entity.limits.rate_per_second_data_limit, retry_after_s: 1 };
         let mut session = Session::new(self.next_id(), (Ipv4Addr::UNSPECIFIED, 0).into());
         session.meter.attach_request(&self.clients.statistics, &caller);
         session.meter.received_at = Some(Instant::now());
@@ -38,31 +39,40 @@ impl Redis {
         (session.caller, session.database) = (Some(caller), database);
         let mut pipeline = Pipeline::new(self, Link::Collected(Vec::new()), session);
         pipeline.client = client;
-        let given = commands.iter().map(|command| match command {
-            Ok(args) => Ok(args.iter().map(Vec::as_slice).collect()),
-            Err(mistake) => Err(mistake.as_str()),
-        });
-        let given: Vec<Given<'_>> = given.collect();
-        if is_atomic {
-            pipeline.execute_atomic(&given).await
-        } else {
-            pipeline.execute_each(&given).await
+
+        let args: Vec<_> = commands.iter().map(|it| it.as_ref().map(|args| args.iter().map(Vec::as_slice).collect::<Vec<_>>())).collect();
+        let given: Vec<Given<'_>> = args.iter().map(|args| match args {
+            Ok(args) => parse(args, is_readonly),
+            Err(mistake) => Err(commands::Error::invalid((*mistake).clone())),
+        }).collect();
+        match once.filter(|_| !given.iter().flatten().all(Command::only_reads)) {
+            Some(once) => {
+                self.service.await_level(FEATURE_LEVEL_RECEIPTS, pipeline.budget.deadline()).await?;
+                match pipeline.execute_once(given, is_atomic, once).await {
+                    // The replies are cut off, and a repeat would get no further.
+                    _ if pipeline.is_over => {}
+                    Ok(()) => {}
+                    Err(Error::Service(error)) => return Err(error),
+                    Err(Error::RateLimited) => return Err(service::Error::RateLimited(limited)),
+                    Err(Error::NoAuth) => return Err(service::Error::Unauthorized),
+                    Err(_) => return Err(service::Error::Overloaded),
+                }
+            }
+            None if is_atomic => pipeline.execute_atomic(&given).await,
+            None => pipeline.execute_each(&given).await,
         }
         pipeline.settle().await;
         // Sending fails only if the replies are cut off.
         drop(pipeline.send().await);
         let refusal = match pipeline.last_refusal {
             _ if pipeline.has_unknown_outcome => Some(service::Error::OutcomeUnknown),
-            Some(Refusal::RateLimited) => Some(service::Error::RateLimited(Limited { per_second, retry_after_s: 1 })),
+            Some(Refusal::RateLimited) => Some(service::Error::RateLimited(limited)),
             Some(Refusal::Forbidden) => Some(service::Error::NotPermitted),
             Some(_) | None => None,
         };
         let Link::Collected(encoded) = pipeline.link else { unreachable!("it was made above") };
-        Replies {
-            bytes: encoded.len(),
-            each: Box::new(decode(encoded, if is_atomic { 1 } else { given.len() })),
-            refusal,
-        }
+        let count = if is_atomic { 1 } else { commands.len() };
+        Ok(Replies { bytes: encoded.len(), each: Box::new(decode(encoded, count)), refusal })
     }
 }
 
@@ -101,24 +111,26 @@ impl Pipeline<'_> {
     }
 
     async fn execute_given(&mut self, command: &Given<'_>) {
-        match command.as_deref().map_err(|mistake| commands::Error::invalid((*mistake).to_owned())).and_then(check) {
-            Ok(args) => self.execute(args).await,
-            Err(error) => self.refuse(&Error::from(error)),
+        match command {
+            Ok(command) => self.execute(command.args).await,
+            Err(error) => self.refuse(&error.clone().into()),
         }
     }
 }
 
-/// Refuses a command that needs a connection.
-fn check(args: Args<'_>) -> Result<Args<'_>, commands::Error> {
-    let Command { spec, op, .. } = Command::parse(args)?;
-    match op {
-        Op::Local(Local::LoadScript(_) | Local::ScriptsExist(_) | Local::FlushScripts | Local::Census(..)) => Ok(args),
-        Op::Local(_) | Op::Control(_) | Op::Select(_) | Op::Pop(_) => Err(commands::Error::invalid(format!(
-            "'{}' needs a connection, and is not available over HTTP: use the Redis port",
-            spec.name
-        ))),
-        _ => Ok(args),
-    }
+/// Parses a command, and refuses one that needs a connection.
+fn parse(args: Args<'_>, is_readonly: bool) -> Given<'_> {
+    let command = Command::parse(args)?;
+    let needs_connection = match command.op {
+        Op::Local(Local::LoadScript(_) | Local::ScriptsExist(_) | Local::FlushScripts | Local::Census(..)) => false,
+        ref op => matches!(op, Op::Local(_) | Op::Control(_) | Op::Select(_) | Op::Pop(_)),
+    };
+    let mistake = match () {
+        () if needs_connection => "needs a connection, and is not available over HTTP: use the Redis port",
+        () if is_readonly && !command.only_reads() => "is not a read, and so not available in a URL: send it with POST",
+        () => return Ok(command),
+    };
+    Err(commands::Error::invalid(format!("'{}' {mistake}", command.spec.name)))
 }
 
 /// Decodes `count` replies, one at a time.

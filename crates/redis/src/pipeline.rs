@@ -29,6 +29,7 @@ mod gather;
 mod handshake;
 mod local;
 mod multi;
+mod once;
 mod parts;
 mod pop;
 mod read;
@@ -106,9 +107,7 @@ impl<'a> Pipeline<'a> {
 
     /// Carries out one command. Its reply is in `out` after the next [`Pipeline::settle`].
     pub(super) async fn execute(&mut self, args: Args<'_>) {
-        self.commands += 1;
-        self.session.meter.pending.commands += 1;
-        self.redis.service.metrics.observe_redis_command(self.class());
+        self.count_command();
         if let Err(error) = self.dispatch(args).await {
             // Other errors may skip the rest of the pipeline, which must not include the earlier commands.
             if !error.fails_alone() {
@@ -132,6 +131,12 @@ impl<'a> Pipeline<'a> {
             self.budget.skip_rest();
         }
         error.write_for(is_watching, &mut self.reply());
+    }
+
+    fn count_command(&mut self) {
+        self.commands += 1;
+        self.session.meter.pending.commands += 1;
+        self.redis.service.metrics.observe_redis_command(self.class());
     }
 
     fn count_error(&mut self, refusal: Option<Refusal>) {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
-use state::ids::Keyspace;
+use state::{command::Once, ids::Keyspace};
 
 use crate::{
     Error, Service,
@@ -22,6 +22,10 @@ pub struct Commands {
     pub commands: Vec<Result<Vec<Vec<u8>>, String>>,
     /// Whether the commands are one transaction.
     pub is_atomic: bool,
+    /// Whether commands that may write are refused.
+    pub is_readonly: bool,
+    /// Identifies the request, if it has an idempotency key.
+    pub once: Option<Once>,
 }
 
 /// The replies to [`Commands`].
@@ -54,7 +58,10 @@ pub enum Reply {
 /// Executes [`Commands`].
 pub trait CommandExecutor: Send + Sync {
     /// Executes the commands. Those whose replies would exceed 64 MiB get an error, and may or may not have been executed.
-    fn execute_once(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Replies>;
+    ///
+    /// # Errors
+    /// Only with an idempotency key: why the request has ended early, and should be repeated.
+    fn execute(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Result<Replies, Error>>;
 }
 
 impl Service {
@@ -63,9 +70,9 @@ impl Service {
         self.executor.get_or_init(|| executor);
     }
 
-    /// As [`CommandExecutor::execute_once`]. Fails while the node starts or stops.
+    /// As [`CommandExecutor::execute`]. Fails while the node starts or stops.
     pub async fn execute(&self, commands: Commands) -> Result<Replies, Error> {
         let executor = self.executor.get().and_then(Weak::upgrade).ok_or(Error::NoLeader)?;
-        Ok(executor.execute_once(commands).await)
+        executor.execute(commands).await
     }
 }

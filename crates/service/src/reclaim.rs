@@ -1,4 +1,5 @@
-//! Frees memory for a write that the Cache has refused because the node is full (`cache_bytes_max`).
+//! Frees memory for a write that the Cache has refused because the node is full (`cache_bytes_max`), or because its
+//! scope has too many members ([`reclaim_members`]). On a full node:
 //!
 //! 1. Only scopes that allow eviction lose keys, the largest first.
 //! 2. Another scope loses keys only while it holds more than the writer's. So a new tenant gets memory on a full node, and no
@@ -16,7 +17,8 @@ use std::{
 use state::{
     api_keys::{Caller, WhenFull},
     applied::FEATURE_LEVEL_BULK,
-    command::{Command, Evict, Reclaim, Write, Writes},
+    bounds::PURGE_ROWS_MAX,
+    command::{Cleanup, Command, Evict, Reclaim, Write, Writes},
     ids::ScopeId,
     outcome::{Done, Outcome, Rejection},
 };
@@ -112,6 +114,25 @@ impl Service {
         }
         Ok(freed_bytes > 0)
     }
+}
+
+/// Makes one step towards fewer members in the scope of `command`, which allows eviction. Members count until they are
+/// reaped, so this evicts only when nothing is left to reap. Returns false if no other key is left.
+///
+/// # Errors
+/// As [`Service::reclaim`].
+pub(super) async fn reclaim_members(cache: &Cache, command: &Writes, deadline: Instant) -> Result<bool, Error> {
+    let &Writes { scope, control_index, ref writes, .. } = command;
+    if cache.group.read(deadline).await?.unreaped()?.iter().any(|(unreaped, _)| *unreaped == scope) {
+        return match cache.group.submit(Command::Cleanup(Cleanup::Reap { scope, rows_max: PURGE_ROWS_MAX }), deadline).await {
+            Ok(_) | Err(consensus::Error::OutcomeUnknown) => Ok(true),
+            Err(error) => Err(error.into()),
+        };
+    }
+    let bytes = writes.iter().map(Write::weight_bytes).sum::<usize>() as u64;
+    let bytes = bytes.max(command.quota_bytes.unwrap_or(0) / HEADROOM_DIVISOR);
+    let step = Evict { scope, bytes, spared: writes.iter().flat_map(Write::keys).cloned().collect() };
+    Ok(evict(cache, Command::Reclaim(Reclaim { step, control_index }), deadline).await? != Some(0))
 }
 
 impl EvictingScopes {

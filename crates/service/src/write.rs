@@ -22,6 +22,7 @@ use super::{
     Cache, Error, Service,
     admission::callers::{KeyExpiry, KnownCaller},
     permit,
+    reclaim::reclaim_members,
 };
 
 /// The longest time that one step of eviction is expected to take.
@@ -192,6 +193,12 @@ impl Admitted<'_> {
             let began = Instant::now();
             let full_cache = match (self.submit(Command::Writes(command.clone())).await, &self.cache) {
                 (Ok(Outcome::Writes(outcome)), _) if needs_another_step(&outcome) => None,
+                (Ok(Outcome::Writes(outcome)), Some(cache)) if lacks_members(&outcome) && command.mode.eviction().evicts() => {
+                    if !Box::pin(reclaim_members(cache, command, self.deadline)).await? {
+                        return Ok(outcome);
+                    }
+                    None
+                }
                 (Ok(Outcome::Writes(outcome)), _) => return Ok(outcome),
                 (Ok(other), _) => return Err(Error::Internal(format!("writes were answered with {other:?}"))),
                 (Err(Error::MemoryFull), Some(cache)) => Some(cache),
@@ -285,6 +292,11 @@ fn needs_another_step(outcome: &WritesOutcome) -> bool {
         Ok(accepted) => !accepted.results.is_empty() && accepted.results.iter().all(is_unfinished),
         Err(refusal) => refusal.rejection == Rejection::EvictionUnfinished,
     }
+}
+
+/// Whether the writes were refused because the scope has as many members as its quota allows.
+fn lacks_members(outcome: &WritesOutcome) -> bool {
+    outcome.result.as_ref().is_err_and(|refusal| matches!(refusal.rejection, Rejection::TooManyMembers { .. }))
 }
 
 fn is_unfinished(result: &Result<WriteOutcome, Rejection>) -> bool {

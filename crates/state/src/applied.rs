@@ -21,8 +21,10 @@ pub const FEATURE_LEVEL_ACCESS: u32 = 5;
 /// Adds atomic deletes of many keys, eviction by age, changes of an API key's expiry, commands that followers forward
 /// to the leader, published messages, collections, keys that are not UTF-8, and moves of tenants.
 pub const FEATURE_LEVEL_BULK: u32 = 6;
+/// Adds receipts for Redis commands over HTTP, and the events of changed collections.
+pub const FEATURE_LEVEL_RECEIPTS: u32 = 7;
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_BULK;
+pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_RECEIPTS;
 
 /// A state machine's log position and metadata. It is stored in the engine and committed together with the data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,6 +22,7 @@ mod moves;
 mod operators;
 mod precheck;
 mod reap;
+mod receipts;
 mod receive;
 mod recover;
 mod registry;

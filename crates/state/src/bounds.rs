@@ -68,6 +68,8 @@ pub const UNREAPED_BYTES_MAX_LEAST: u64 = 64 * 1_048_576;
 pub const REQUEST_KEPT_MS: u64 = 600_000;
 /// An idempotency record is dropped early once its scope's revision has grown by more than this.
 pub const REQUEST_KEPT_WRITES: u64 = 1_000_000;
+/// The most bytes of replies that a scope's receipts keep in one store. Changing it requires a new feature level.
+pub const REPLIES_KEPT_BYTES: u64 = 4 * 1_048_576;
 /// The most scopes that one scan for expired keys returns.
 pub const EXPIRIES_PAGE_MAX: usize = 256;
 /// The most scopes that one scan for unfinished deletions returns.

@@ -3,7 +3,7 @@
 //! The record is no part of the state, so replicas may record different scopes. A rollback drops what it undoes, and the
 //! caller gets the record only from a commit.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use crate::{
     ids::ScopeId,
@@ -18,6 +18,8 @@ pub struct Change {
     pub key: Key,
     /// What happened to it.
     pub effect: Effect,
+    /// How a collection was changed, as [`Edit::events`].
+    pub events: Cow<'static, str>,
     /// Whether the key held a value before or holds one now, as opposed to a collection.
     pub concerns_value: bool,
     /// The scope's revision after this change.
@@ -134,12 +136,22 @@ impl Recorder {
             let change = Change {
                 key: key.clone(),
                 effect: effect(),
+                events: Cow::Borrowed(""),
                 concerns_value,
                 revision,
                 before_batch: revision - 1,
                 ends_batch: true,
             };
             self.recorded.changes.push((scope, change));
+        }
+    }
+
+    /// Gives the change that was just made its events, if it was recorded.
+    pub(crate) fn announce(&mut self, scope: ScopeId, revision: u64, events: impl FnOnce() -> Cow<'static, str>) {
+        if let Some((of, change)) = self.recorded.changes.last_mut()
+            && (*of, change.revision) == (scope, revision)
+        {
+            change.events = events();
         }
     }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     admin::{Admin, AdminOnce, KeyRef},
     write::{Condition, Counter, Expiry, Write},
-    writes::{Atomic, Eviction, Mode, Once, Writes},
+    writes::{Atomic, Eviction, Mode, Once, Receipt, Writes},
 };
 pub use crate::api_keys::Seed;
 use crate::{

@@ -16,6 +16,7 @@
 //! | atomic, with idempotency, eviction or `reports_absence` | `Execute` | `Executed` | 3 |
 //! | independent | `Pipeline` | `Pipeline` | 4 |
 //! | atomic, with a listing | `Guarded` | `Executed` | 5 |
+//! | atomic, with receipts | `Receipted` | `Executed` | 7 |
 //!
 //! The leader applies a command as it was proposed, and the followers apply it as it was decoded. So the encoding must
 //! keep every option that affects the state.
@@ -30,11 +31,11 @@ use serde::{
 use crate::{
     applied::{
         FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
-        FEATURE_LEVEL_REDIS,
+        FEATURE_LEVEL_RECEIPTS, FEATURE_LEVEL_REDIS,
     },
     command::{
         Accessed, Admin, AdminOnce, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry,
-        Fence, Flush, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Write, Writes,
+        Fence, Flush, LastBackup, Mode, Once, RaiseLevel, Receipt, Reclaim, Registry, Write, Writes,
     },
     ids::{ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
@@ -66,6 +67,7 @@ enum CommandForm<'a> {
     Reclaim(Cow<'a, Reclaim>),
     Flush(Flush),
     Move(Cow<'a, Box<Move>>),
+    Receipted(Data<'a>, u64, Option<Once>, Eviction, Cow<'a, Option<Box<Listing>>>, Cow<'a, [Receipt]>),
 }
 
 /// The fields that all forms of [`Writes`] begin with.
@@ -101,6 +103,14 @@ enum WriteForm<'a> {
     ),
     /// The new key, and the old one.
     Rename(Cow<'a, Key>, Cow<'a, Key>),
+    /// An `Edit`, and its events.
+    AnnouncedEdit(
+        Cow<'a, Key>,
+        #[serde(deserialize_with = "decode_edit")] Cow<'a, Box<Edit>>,
+        Cow<'a, Condition>,
+        Option<Expiry>,
+        Cow<'a, str>,
+    ),
 }
 
 /// An [`Outcome`].
@@ -120,7 +130,7 @@ enum Form {
     /// `Data` or `Admitted`.
     Data,
     Transaction,
-    /// `Execute` or `Guarded`.
+    /// `Execute`, `Guarded` or `Receipted`.
     Execute,
     Pipeline,
 }
@@ -129,7 +139,7 @@ impl Form {
     fn of(mode: &Mode) -> Self {
         match mode {
             Mode::Plain => Self::Data,
-            Mode::Atomic(Atomic { once: None, listing: None, eviction: Eviction::Off, reports_absence: false }) => {
+            Mode::Atomic(Atomic { once: None, listing: None, eviction: Eviction::Off, reports_absence: false, receipts }) if receipts.is_empty() => {
                 Self::Transaction
             }
             Mode::Atomic(_) => Self::Execute,
@@ -152,6 +162,9 @@ impl Writes {
             (Form::Transaction, None, _) => FEATURE_LEVEL_EXPIRY,
             (Form::Data, None, _) => FEATURE_LEVEL_FIRST,
         };
+        if matches!(&self.mode, Mode::Atomic(atomic) if !atomic.receipts.is_empty()) {
+            level = FEATURE_LEVEL_RECEIPTS;
+        }
         for write in &*self.writes {
             level = level.max(write_level(write));
         }
@@ -174,6 +187,7 @@ fn write_level(write: &Write) -> u32 {
         | Write::Check { .. }
         | Write::DeleteUpTo { .. } => FEATURE_LEVEL_EXPIRY,
         Write::Add { counter: Counter::Signed, .. } => FEATURE_LEVEL_REDIS,
+        Write::Edit { edit, .. } if !edit.events.is_empty() => FEATURE_LEVEL_RECEIPTS,
         Write::Publish { .. } | Write::Edit { .. } | Write::Rename { .. } => FEATURE_LEVEL_BULK,
     };
     match write.condition() {
@@ -218,7 +232,11 @@ impl<'a> CommandForm<'a> {
             Mode::Plain if control_index == 0 => Self::Data(data),
             Mode::Plain => Self::Admitted(data, control_index),
             Mode::Atomic(_) if matches!(Form::of(mode), Form::Transaction) => Self::Transaction(data, control_index),
-            Mode::Atomic(Atomic { once, listing, eviction, reports_absence: _ }) => match listing {
+            Mode::Atomic(Atomic { once, listing, receipts, eviction, reports_absence: _ }) => match listing {
+                _ if !receipts.is_empty() => {
+                    let (listing, receipts) = (Cow::Borrowed(listing), Cow::Borrowed(&**receipts));
+                    Self::Receipted(data, control_index, *once, *eviction, listing, receipts)
+                }
                 None => Self::Execute(data, control_index, *once, *eviction),
                 Some(listing) => Self::Guarded(data, control_index, *once, *eviction, Cow::Borrowed(listing)),
             },
@@ -232,14 +250,19 @@ impl<'de> Deserialize<'de> for Command {
         let writes = |Data { scope, api_key, unused: _, quota_bytes, writes }, control_index, mode| {
             Self::Writes(Writes { scope, api_key, control_index, quota_bytes, writes: writes.into_owned(), mode })
         };
-        let execute = |once, eviction, listing| Mode::Atomic(Atomic { once, listing, eviction, reports_absence: true });
+        let execute = |once, eviction, listing, receipts| {
+            Mode::Atomic(Atomic { once, listing, receipts, eviction, reports_absence: true })
+        };
         Ok(match CommandForm::deserialize(deserializer)? {
             CommandForm::Data(data) => writes(data, 0, Mode::Plain),
             CommandForm::Admitted(data, index) => writes(data, index, Mode::Plain),
             CommandForm::Transaction(data, index) => writes(data, index, Mode::Atomic(Atomic::default())),
-            CommandForm::Execute(data, index, once, eviction) => writes(data, index, execute(once, eviction, None)),
+            CommandForm::Execute(data, index, once, eviction) => writes(data, index, execute(once, eviction, None, Box::default())),
             CommandForm::Guarded(data, index, once, eviction, listing) => {
-                writes(data, index, execute(once, eviction, Some(listing.into_owned())))
+                writes(data, index, execute(once, eviction, Some(listing.into_owned()), Box::default()))
+            }
+            CommandForm::Receipted(data, index, once, eviction, listing, receipts) => {
+                writes(data, index, execute(once, eviction, listing.into_owned(), receipts.into()))
             }
             CommandForm::Pipeline(data, index, eviction) => writes(data, index, Mode::Independent(eviction)),
             CommandForm::Flush(flush) => Self::Flush(flush),
@@ -306,6 +329,9 @@ impl Serialize for Write {
             Self::Touch { condition, ttl_ms, .. } => WriteForm::Touch(key, Borrowed(condition), *ttl_ms),
             Self::Check { condition, .. } => WriteForm::Check(key, Borrowed(condition)),
             Self::DeleteUpTo { revision, .. } => WriteForm::DeleteUpTo(key, *revision),
+            Self::Edit { edit, condition, expiry, .. } if !edit.events.is_empty() => {
+                WriteForm::AnnouncedEdit(key, Borrowed(edit), Borrowed(condition), *expiry, Borrowed(&edit.events))
+            }
             Self::Edit { edit, condition, expiry, .. } => {
                 WriteForm::Edit(key, Borrowed(edit), Borrowed(condition), *expiry)
             }
@@ -339,6 +365,14 @@ impl<'de> Deserialize<'de> for Write {
             WriteForm::DeleteUpTo(key, revision) => Self::DeleteUpTo { key: own(key), revision },
             WriteForm::Edit(key, edit, condition, expiry) => {
                 Self::Edit { key: own(key), edit: own(edit), condition: own(condition), expiry }
+            }
+            WriteForm::AnnouncedEdit(_, _, _, _, events) if events.is_empty() => {
+                return Err(serde::de::Error::custom("an announced edit has no event"));
+            }
+            WriteForm::AnnouncedEdit(key, edit, condition, expiry, events) => {
+                let mut edit = own(edit);
+                edit.events = events.into_owned().into();
+                Self::Edit { key: own(key), edit, condition: own(condition), expiry }
             }
             WriteForm::Rename(key, from) => Self::Rename { key: own(key), from: own(from) },
             WriteForm::Publish(channel, payload, after) => {

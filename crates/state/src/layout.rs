@@ -35,6 +35,8 @@
 //! | `24` | scope | [`MemberCounts`](members::MemberCounts) |
 //! | `25` | scope | [`Residence`](crate::moves::Residence), while the tenant moves and after it has left |
 //! | `26` | entity key's id, log index (8 bytes, big-endian) | empty; this cluster has taken the tenant over by that move |
+//! | `27` | scope, log index (8 bytes, big-endian), request's id (16 bytes) | the replies of a [`Receipt`](crate::command::Receipt) |
+//! | `28` | scope | [`KeptReplies`] |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value`] describes the encoding of a client's value.
@@ -85,6 +87,8 @@ const TAG_ADMIN_RECORD: u8 = 0x20;
 const TAG_ALIAS_NAME: u8 = 0x21;
 const TAG_RESIDENCE: u8 = 0x25;
 const TAG_TAKEOVER: u8 = 0x26;
+const TAG_REPLIES: u8 = 0x27;
+const TAG_KEPT_REPLIES: u8 = 0x28;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -333,6 +337,27 @@ pub(crate) fn request_list_key(scope: ScopeId, index: u64) -> [u8; 25] {
 pub(crate) fn request_list_index(row_key: &[u8]) -> Result<u64, Fault> {
     let index = row_key.get(SCOPE_PREFIX_BYTES..).and_then(|index| index.try_into().ok());
     index.map(u64::from_be_bytes).ok_or_else(|| damaged("the key of an entry's requests", "it has another length"))
+}
+
+/// The key prefix of the replies of a scope's receipts, which are ordered by log index.
+pub(crate) fn replies_prefix(scope: ScopeId) -> IdKey {
+    id_key(TAG_REPLIES, scope.0.as_bytes())
+}
+
+/// The key of the replies of a receipt that the log entry at `index` has stored.
+pub(crate) fn replies_key(scope: ScopeId, index: u64, request: RequestId) -> Vec<u8> {
+    [&replies_prefix(scope)[..], &index.to_be_bytes(), &request.0].concat()
+}
+
+/// Extracts the log index from a key that [`replies_key`] built.
+pub(crate) fn replies_index(row_key: &[u8]) -> Result<u64, Fault> {
+    let index = row_key.get(SCOPE_PREFIX_BYTES..).and_then(<[u8]>::first_chunk);
+    index.map(|index| u64::from_be_bytes(*index)).ok_or_else(|| damaged("the key of replies", "it is too short"))
+}
+
+/// The key of a scope's [`KeptReplies`].
+pub(crate) fn kept_replies_key(scope: ScopeId) -> IdKey {
+    id_key(TAG_KEPT_REPLIES, scope.0.as_bytes())
 }
 
 /// The key of a scope's [`RequestCursor`].

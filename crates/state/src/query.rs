@@ -26,6 +26,7 @@ use crate::{
 
 mod api_keys;
 mod listing;
+mod receipts;
 pub(crate) mod moves;
 
 /// A stored value with its metadata. It shares the stored row without copying it.

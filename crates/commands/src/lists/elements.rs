@@ -17,6 +17,16 @@ pub enum End {
     Right,
 }
 
+impl End {
+    pub(crate) fn push_event(self) -> &'static str {
+        if self == Self::Left { "lpush" } else { "rpush" }
+    }
+
+    pub(crate) fn pop_event(self) -> &'static str {
+        if self == Self::Left { "lpop" } else { "rpop" }
+    }
+}
+
 impl Collection<'_> {
     fn position_of(&self, index: u64) -> i64 {
         self.members.first().wrapping_add_unsigned(index)

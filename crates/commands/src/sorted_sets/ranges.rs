@@ -149,6 +149,6 @@ impl<'a> Query<'a> {
             stored.set(&member.name, &member.value)?;
         }
         let length = stored.len();
-        tx.replace(to, stored, None).map(|()| length)
+        tx.replace(to, stored, None, "zrangestore").map(|()| length)
     }
 }

@@ -7,8 +7,8 @@
 use std::{collections::HashMap, sync::Arc};
 
 use state::{
-    command::{Atomic, Mode, Write},
-    ids::Keyspace,
+    command::{Atomic, Mode, Receipt, Write},
+    ids::{Keyspace, RequestId},
     kv::Key,
     listing::Listing,
 };
@@ -27,6 +27,7 @@ pub struct WriteBatch {
     writes: Vec<Write>,
     bytes: usize,
     listing: Option<Listing>,
+    receipts: Vec<Receipt>,
     /// A lower bound on the bytes that the quota has left after the writes so far. `None` if it refuses no write.
     free_bytes: Option<i64>,
     is_closed: bool,
@@ -56,7 +57,7 @@ impl WriteBatch {
     /// or `None` if it refuses no write.
     pub fn new(store: Keyspace, free_bytes: Option<i64>, steps: usize) -> Self {
         let (changed, writes) = (HashMap::with_capacity(steps), Vec::with_capacity(steps));
-        Self { store, changed, writes, bytes: 0, listing: None, free_bytes, is_closed: false }
+        Self { store, changed, writes, bytes: 0, listing: None, receipts: Vec::new(), free_bytes, is_closed: false }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -89,12 +90,23 @@ impl WriteBatch {
         self.changed.extend(changed);
     }
 
+    /// Adds a receipt, which must be new at the commit.
+    pub fn add_receipt(&mut self, receipt: Receipt) {
+        self.bytes += receipt.replies.as_bytes().len();
+        self.receipts.push(receipt);
+    }
+
+    /// Whether the batch has a receipt with this name.
+    pub fn has_receipt(&self, request: RequestId) -> bool {
+        self.receipts.iter().any(|receipt| receipt.once.request == request)
+    }
+
     /// The writes that commit the batch, and their mode. `None` if no transaction needs a commit.
     pub fn into_commit(self) -> Option<(Arc<[Write]>, Mode)> {
-        let mode = match (self.writes.len(), self.listing) {
-            (0, _) => return None,
-            (1, None) => Mode::Plain,
-            (_, listing) => Mode::Atomic(Atomic { listing: listing.map(Box::new), ..Atomic::default() }),
+        let mode = match (self.writes.len(), self.listing, self.receipts.len()) {
+            (0, _, 0) => return None,
+            (1, None, 0) => Mode::Plain,
+            (_, listing, _) => Mode::Atomic(Atomic { listing: listing.map(Box::new), receipts: self.receipts.into(), ..Atomic::default() }),
         };
         Some((self.writes.into(), mode))
     }

@@ -3,6 +3,7 @@
 use std::{mem, sync::Arc};
 
 use state::{
+    applied::FEATURE_LEVEL_RECEIPTS,
     collection::{Edit, Kind, Members},
     command::Write,
     kv::Key,
@@ -43,11 +44,12 @@ impl<'a> Transaction<'a> {
         &mut self,
         key: &Key,
         kind: Kind,
+        event: &'static str,
         change: impl FnOnce(&mut Collection<'a>) -> Result<T, Abort>,
     ) -> Result<T, Abort> {
         let mut collection = self.open(key, kind)?;
         let result = change(&mut collection)?;
-        self.store(key, collection)?;
+        self.store(key, collection, event)?;
         Ok(result)
     }
 
@@ -73,20 +75,21 @@ impl<'a> Transaction<'a> {
     }
 
     /// Stores the changes of a collection that was opened at this key. The key keeps its expiry, and is deleted with its
-    /// last member.
-    pub(crate) fn store(&mut self, key: &Key, collection: Collection<'_>) -> Done {
+    /// last member. `event` names the keyspace notification for the changes, if there are any.
+    pub(crate) fn store(&mut self, key: &Key, collection: Collection<'_>, event: &'static str) -> Done {
         let Collection { members, edit, .. } = collection;
-        if members.summary().length == 0 {
-            let exists = self.rows().get(key).is_some_and(|row| row.entry.is_some());
-            return if exists { self.delete(key).map(drop) } else { Ok(()) };
-        }
-        if edit.is_empty() {
+        let is_empty = members.summary().length == 0;
+        if if is_empty { !self.rows().get(key).is_some_and(|row| row.entry.is_some()) } else { edit.is_empty() } {
             return Ok(());
         }
         self.count_added(edit.weight_bytes());
+        self.announce(key, event);
         let Some(row) = self.rows().get_mut(key) else {
             unreachable!("only a transaction in a batch writes, and it keeps each key that it reads")
         };
+        if is_empty {
+            return self.delete(key).map(drop);
+        }
         let expires_at_ms = row.entry.as_ref().and_then(|entry| entry.expires_at_ms);
         row.entry = Some(Entry { content: Content::Collection(members), expires_at_ms });
         row.change = Change::Value;
@@ -97,10 +100,20 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
+    /// Adds a keyspace notification to the changes of a key that was opened.
+    pub(crate) fn announce(&mut self, key: &Key, event: &'static str) {
+        if self.context.host.feature_level() >= FEATURE_LEVEL_RECEIPTS {
+            self.rows().get_mut(key).into_iter().for_each(|row| row.announce(event));
+        }
+    }
+
     /// Replaces whatever the key holds by a [new collection](Transaction::new_collection) with this expiry.
-    pub(crate) fn replace(&mut self, key: &Key, collection: Collection<'_>, expires_at_ms: Option<u64>) -> Done {
+    pub(crate) fn replace(&mut self, key: &Key, collection: Collection<'_>, expires_at_ms: Option<u64>, event: &'static str) -> Done {
         self.get(key)?;
-        self.store(key, collection)?;
+        if collection.is_empty() {
+            return self.delete(key).map(drop);
+        }
+        self.store(key, collection, event)?;
         self.expire(key, expires_at_ms)
     }
 

@@ -1,9 +1,9 @@
 //! One key of a transaction: what was read, what was written, and the write or check that follows from both.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use state::{
-    collection::Edit,
+    collection::{Edit, Kind},
     command::{Condition, Expiry, Write},
     ids::{Keyspace, ScopeId},
     kv::Key,
@@ -33,6 +33,8 @@ pub(super) struct Row {
     pub(super) was_renamed: bool,
     /// The changes that lead to the entry, if that is a collection.
     pub(super) edit: Option<Box<Edit>>,
+    /// The events that announce the changes of its members, as [`Edit::events`].
+    pub(super) events: Cow<'static, str>,
 }
 
 /// Where a transaction found a key's former entry.
@@ -89,6 +91,15 @@ impl Row {
         Ok(Self { base, before: entry.as_ref().map(Before::of), entry, ..Self::default() })
     }
 
+    /// Adds an event, unless the row has it.
+    pub(super) fn announce(&mut self, event: &'static str) {
+        if self.events.is_empty() {
+            self.events = event.into();
+        } else if !self.events.split(' ').any(|known| known == event) {
+            self.events = format!("{} {event}", self.events).into();
+        }
+    }
+
     fn condition(&self) -> Condition {
         match self.base {
             Base::Unread | Base::Batch => Condition::Always,
@@ -115,7 +126,15 @@ impl Row {
             return self.into_check(key);
         }
         let condition = self.condition();
-        let Some(Entry { content, expires_at_ms }) = self.entry else { return Some(Write::Delete { key, condition }) };
+        let Some(Entry { content, expires_at_ms }) = self.entry else {
+            if self.events.is_empty() {
+                return Some(Write::Delete { key, condition });
+            }
+            // An edit without members deletes its key, whatever its type.
+            let mut edit = Box::new(Edit::new(Kind::Set, true));
+            edit.events = self.events;
+            return Some(Write::Edit { key, edit, condition, expiry: None });
+        };
         let ttl_ms = expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms).max(1));
         // A time to live counts from the commit, so it would extend the key's life a little with each write.
         let had_expiry = self.before.is_some_and(|before| before.expires_at_ms == expires_at_ms);
@@ -123,7 +142,10 @@ impl Row {
         let expiry = ttl_ms.map(|ttl_ms| if is_kept { Expiry::Kept } else { Expiry::After(ttl_ms) });
         Some(match (content, self.edit) {
             (Content::New(value), _) if self.change == Change::Value => Write::Put { key, value, condition, expiry },
-            (Content::Collection(_), Some(edit)) => Write::Edit { key, edit, condition, expiry },
+            (Content::Collection(_), Some(mut edit)) => {
+                edit.events = self.events;
+                Write::Edit { key, edit, condition, expiry }
+            }
             (Content::New(_) | Content::Stored(_) | Content::InView { .. } | Content::Collection(_), _) => {
                 Write::Touch { key, condition, ttl_ms }
             }

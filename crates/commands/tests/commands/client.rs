@@ -60,7 +60,7 @@ impl<'n> Client<'n> {
                 self.run(&Step::Exec { parts, watched: Vec::new() }, out)?;
             }
             _ if self.queued.is_some() => {
-                let part = self.part(&command).unwrap_or_else(|error| Part::failed(&error));
+                let part = self.part(&command).unwrap_or_else(|error| Part::Answered(format!("-{error}\r\n").into()));
                 self.queued.as_mut().unwrap().push(Some(part));
                 reply.simple("QUEUED");
             }

@@ -1,19 +1,24 @@
 //! Executes Redis commands that come as JSON, in the form of Upstash's REST interface.
 
 use api::{
-    header,
+    header, path,
     redis::{Argument, COMMANDS_MAX, Executed, Reply},
 };
 use axum::{http::HeaderMap, response::Response};
 use base64::Engine as _;
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, from_str, from_value};
 use service::{
     Commands, Replies,
     admission::{addresses::Client, in_flight::count_answer},
 };
-use state::ids::Keyspace;
+use sha2::{Digest, Sha256};
+use state::{
+    command::Once,
+    ids::{Keyspace, RequestId},
+};
 
-use crate::{KnownCall, error::Error, handlers::CommandsForm, request::bytes::BASE64, response::json::written};
+use crate::{KnownCall, error::Error, handlers::CommandsForm, request::{bytes::BASE64, idempotency}, response::json::written};
 
 const SEVERAL: &str = r#"[["SET","a",1],["GET","a"]]"#;
 const NOT_TEXT: &str = "ERR the command was executed, but its reply is not UTF-8: send Upstash-Encoding: base64";
@@ -25,19 +30,50 @@ pub(crate) async fn execute(
     database: Keyspace,
     form: CommandsForm,
 ) -> Result<Response, Error> {
-    let (app, in_base64) = (call.call.app, wants_base64(call.call.headers)?);
-    if call.call.headers.contains_key(header::IDEMPOTENCY_KEY) {
-        return Err(Error::invalid("Redis commands take no Idempotency-Key; nothing was done"));
-    }
+    let (app, headers, in_base64) = (call.call.app, call.call.headers, wants_base64(call.call.headers)?);
+    let key = idempotency::key(headers)?;
     let text = call.call.text().await?;
-    let commands = app.long_texts.work(text.len(), move || parse(&text, form)).await?;
-    let is_atomic = form == CommandsForm::Transaction;
-    let commands = Commands { caller: call.known.clone(), client, database, commands, is_atomic };
-    let replies = app.service.execute(commands).await?;
+    let request = key.map(|key| RequestId(digest([call.known.caller.id.0.as_bytes(), &[database as u8], key])));
+    let read = move |text: &str| {
+        let once = request.map(|request| Once { request, fingerprint: digest([&[form as u8], text.as_bytes()]) });
+        parse(text, form).map(|commands| (commands, once))
+    };
+    let (commands, once) = app.long_texts.work(text.len(), move || read(&text)).await?;
+    let (caller, is_atomic) = (call.known.clone(), form == CommandsForm::Transaction);
+    let commands = Commands { caller, client, database, commands, is_atomic, is_readonly: false, once };
+    respond(call, commands, form, in_base64).await
+}
+
+/// `GET /redis/{0,1}/COMMAND/ARGUMENT/…`.
+pub(crate) async fn read(call: KnownCall<'_>, client: Client, database: Keyspace) -> Result<Response, Error> {
+    let (in_base64, (_, below)) = (wants_base64(call.call.headers)?, call.call.uri.path().split_once(path::REDIS).unwrap_or_default());
+    // The path goes on with a slash and the number of the database.
+    let commands = vec![Ok(below.split('/').skip(2).map(|argument| percent_decode_str(argument).collect()).collect())];
+    let caller = call.known.clone();
+    let commands = Commands { caller, client, database, commands, is_atomic: false, is_readonly: true, once: None };
+    respond(call, commands, CommandsForm::Single, in_base64).await
+}
+
+async fn respond(call: KnownCall<'_>, commands: Commands, form: CommandsForm, in_base64: bool) -> Result<Response, Error> {
+    let app = call.call.app;
+    let replies = app.service.execute(commands).await.map_err(|error| match error {
+        // Clients send the request without the header after this status, which the earlier releases give too.
+        service::Error::UpgradeUnfinished(laggard) => {
+            Error::invalid(format!("Redis commands take no Idempotency-Key yet; nothing was done. {laggard}"))
+        }
+        error => error.into(),
+    })?;
     let json = app.long_texts.work(replies.bytes, move || encode(replies, form, in_base64)).await?;
     // The commands have run, so this must not fail as an overload, which says that nothing was done.
     let json = count_answer(&app.service.in_flight.answer_bytes, call.scope_in_flight(), json);
     Ok(written(json.map_err(|_| service::Error::OutcomeUnknown)?))
+}
+
+/// Hashes parts, of which only the last may vary in length. The name of a request includes its API key, so that an alias with fewer
+/// rights cannot ask for another's replies.
+fn digest<const N: usize>(parts: [&[u8]; N]) -> [u8; 16] {
+    let digest = parts.into_iter().fold(Sha256::new_with_prefix(b"insidb commands v1\0"), Sha256::chain_update).finalize();
+    std::array::from_fn(|at| digest[at])
 }
 
 fn wants_base64(headers: &HeaderMap) -> Result<bool, Error> {

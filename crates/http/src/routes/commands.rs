@@ -7,30 +7,36 @@ use api::{
 use axum::http::Method;
 use state::ids::Keyspace;
 
+use super::keys::IDEMPOTENCY_KEY;
 use crate::{
     declaration::{Permission::Tenant, Values::*, *},
     handlers::{CommandsForm, commands},
+    request::parameters::Unknown,
 };
 
 /// The routes of the Redis database that is `store`.
 pub(super) fn routes(store: Keyspace) -> Vec<Route> {
-    let database = match store {
-        Keyspace::Values => 0,
-        Keyspace::Cache => 1,
-    };
-    let route = |path: &str, form| {
+    let base = format!("{}/{}", path::REDIS, u8::from(store == Keyspace::Cache));
+    let post = |path: &str, form, description: Description| {
         let handler = Handler::commands(move |call, client| Box::pin(commands::execute(call, client, store, form)));
-        Route::new(Method::POST, format!("{}/{database}{path}", path::REDIS), Tenant, handler).headers(&[ENCODING])
+        let route = Route::new(Method::POST, format!("{base}{path}"), Tenant, handler);
+        route.headers(&[ENCODING, IDEMPOTENCY_KEY]).doc(description.fails(&[422]))
     };
+    let several = |text| to(text).takes::<Vec<Vec<Argument>>>().gives::<Vec<Executed>>();
+    let read = Handler::commands(move |call, client| Box::pin(commands::read(call, client, store)));
     vec![
-        route("", CommandsForm::Single).doc(to("Execute a Redis command").takes::<Vec<Argument>>().gives::<Executed>()),
-        route(path::PIPELINE, CommandsForm::Pipeline)
-            .doc(to("Execute Redis commands in order").takes::<Vec<Vec<Argument>>>().gives::<Vec<Executed>>()),
-        route(path::MULTI_EXEC, CommandsForm::Transaction).doc(
-            to("Execute Redis commands as one transaction").takes::<Vec<Vec<Argument>>>().gives::<Vec<Executed>>(),
-        ),
+        post("", CommandsForm::Single, to("Execute a Redis command").takes::<Vec<Argument>>().gives::<Executed>()),
+        post(path::PIPELINE, CommandsForm::Pipeline, several("Execute Redis commands in order")),
+        post(path::MULTI_EXEC, CommandsForm::Transaction, several("Execute Redis commands as one transaction")),
+        Route::new(Method::GET, base.clone(), Tenant, read)
+            .tail(&[COMMAND, KEY])
+            .headers(&[ENCODING])
+            .unknown_parameters(Unknown::RefuseWithNearest)
+            .doc(to("Execute a Redis command that only reads\n\nFurther arguments are further segments.").gives::<Executed>()),
     ]
 }
 
+const COMMAND: Parameter = parameter("command", Pattern("^[A-Za-z_]+$"), "The name of the command");
+const KEY: Parameter = parameter("key", FilledText, "Its first argument").with_id("first_argument");
 const ENCODING: Parameter =
     parameter("Upstash-Encoding", Pattern("^base64$"), "`base64` asks for the strings of the replies in base64");

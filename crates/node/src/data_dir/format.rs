@@ -6,9 +6,9 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use state::applied::FEATURE_LEVEL_ACCESS;
+use state::applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK};
 
-use super::identity::{FORMAT, FORMAT_WITH_RIGHTS, Identity};
+use super::identity::{FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_RIGHTS, Identity};
 
 /// The format of an open data directory.
 pub(crate) struct Format {
@@ -20,7 +20,11 @@ impl Format {
     /// Raises the format so that releases without this feature level refuse the directory. Blocks for two syncs if the
     /// format changes.
     pub(crate) fn raise(&self, level: u32) -> anyhow::Result<()> {
-        let format = if level <= FEATURE_LEVEL_ACCESS { FORMAT_WITH_RIGHTS } else { FORMAT };
+        let format = match level {
+            ..=FEATURE_LEVEL_ACCESS => FORMAT_WITH_RIGHTS,
+            FEATURE_LEVEL_BULK => FORMAT_WITH_COLLECTIONS,
+            _ => FORMAT,
+        };
         let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
         if identity.format < format {
             Identity { format, ..*identity }.write(&self.dir)?;

@@ -13,9 +13,11 @@ use state::ids::NodeId;
 use uuid::Uuid;
 
 /// The data directory format of this release. Format 5 introduced sorted runs, 6 expiring keys, 7 idempotency records,
-/// 9 rights of API keys, and 10 the commands of feature level 6. Formats 4 and 8 are skipped: one flipped bit would
-/// turn those digits into [`HANDOVER_UNDER_WAY`].
-pub(crate) const FORMAT: u32 = 10;
+/// 9 rights of API keys, 10 the commands of feature level 6, and 11 those of level 7. Formats 4 and 8 are skipped: one
+/// flipped bit would turn those digits into [`HANDOVER_UNDER_WAY`].
+pub(crate) const FORMAT: u32 = 11;
+/// The format of a cluster with feature level 6.
+pub(crate) const FORMAT_WITH_COLLECTIONS: u32 = 10;
 /// The format of feature level 5.
 pub(crate) const FORMAT_WITH_RIGHTS: u32 = 9;
 /// Opening an older directory raises it to this format. It stays there until all nodes are upgraded, so that a node can

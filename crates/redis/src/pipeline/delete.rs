@@ -33,12 +33,17 @@ pub(super) fn is_bulk(names: Args<'_>) -> bool {
     names.len() >= BULK_KEYS_MIN || (names.len() > 1 && bytes_of(names) > GATHERED_KEY_BYTES_MAX)
 }
 
+/// Whether these keys can be deleted atomically.
+pub(super) fn fits_one_entry(names: Args<'_>) -> bool {
+    names.len() <= DELETE_KEYS_MAX && bytes_of(names) <= DELETE_KEY_BYTES_MAX
+}
+
 impl Pipeline<'_> {
     /// `DEL` and `UNLINK` of many keys.
     pub(super) async fn delete(&mut self, names: Args<'_>) -> Result<(), Error> {
         self.await_earlier().await?;
         let mut writes = deletes(names, self.redis.service.bounds.value_bytes_max);
-        let count = if names.len() <= DELETE_KEYS_MAX && bytes_of(names) <= DELETE_KEY_BYTES_MAX {
+        let count = if fits_one_entry(names) {
             self.delete_at_once(writes.collect::<Result<_, _>>()?).await?
         } else {
             // A command with an invalid key deletes none.

@@ -10,7 +10,7 @@
 use std::{mem, sync::Arc};
 
 use commands::{Answer, Arguments, Command, Load, Part, Step, Views, database_number};
-use executor::{Error, Failure, PAUSE, Request, Response, Retry, deadlines::latest_attempt, is_failed_condition};
+use executor::{Error, Failure, PAUSE, Progress, Request, Response, Retry, deadlines::latest_attempt, is_failed_condition};
 use state::{
     command::{Eviction, Mode, Write},
     ids::Keyspace,
@@ -137,7 +137,7 @@ impl Pipeline<'_> {
         } else if reads == steps.len() {
             Box::pin(self.settle_reads(&steps, &mut order)).await
         } else {
-            Box::pin(self.settle_steps(steps.into(), load, &mut order)).await
+            Box::pin(self.settle_steps(steps.into(), load, None, &mut order)).await
         };
         let Err(mut error) = done else { return order.pop_waits };
         while !order.is_done() {
@@ -213,11 +213,22 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    async fn settle_steps(&mut self, steps: Arc<[Step]>, load: Load, order: &mut Order) -> Result<(), Error> {
+    /// Executes steps of a request with an idempotency key, and advances its progress.
+    pub(super) async fn settle_recorded(&mut self, steps: Vec<Step>, load: Load, progress: &mut Progress) -> Result<(), Error> {
+        if steps.is_empty() {
+            return Ok(());
+        }
+        let mut order = Order { offsets: vec![0; steps.len()], later: Vec::new(), answered: 0, pop_waits: false };
+        let done = self.settle_steps(steps.into(), load, Some(*progress), &mut order).await;
+        progress.position += order.answered as u32;
+        done
+    }
+
+    async fn settle_steps(&mut self, steps: Arc<[Step]>, load: Load, progress: Option<Progress>, order: &mut Order) -> Result<(), Error> {
         self.views.clear();
         let mut all = Request::new(steps, self.session.database, self.session.version, load);
         // Messages alone go through the Cache's log, which waits for no disk.
-        if all.steps.iter().all(|step| matches!(step, Step::Single(Part::Publish(..)))) {
+        if progress.is_none() && all.steps.iter().all(|step| matches!(step, Step::Single(Part::Publish(..)))) {
             all.store = Keyspace::Cache;
         }
         let (mut request, mut retry) = (all.clone(), Retry::default());
@@ -225,6 +236,7 @@ impl Pipeline<'_> {
             self.prepare_next(order).await?;
             let (caller, deadline) = (self.caller()?.clone(), self.budget.deadline());
             let log = usize::from(database_number(request.store));
+            request.progress = progress.map(|first| Progress { position: first.position + order.answered as u32, ..first });
             request.published_before = self.session.published[1 - log];
             let response = self.redis.executor.execute(request.clone(), caller, deadline).await;
             self.session.published[log] = response.published.unwrap_or(self.session.published[log]);

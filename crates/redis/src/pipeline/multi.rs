@@ -154,28 +154,15 @@ impl Pipeline<'_> {
         gathered
     }
 
-    /// Prepares the commands for another node to execute. Those that need this node are executed now.
     async fn parts(&mut self, commands: Vec<Arguments>) -> Result<Vec<Part>, Error> {
         let mut parts = Vec::with_capacity(commands.len());
-        for arguments in commands {
-            let (args, start) = (arguments.split(), self.out.len());
-            let command = Command::parse(&args)?;
-            let part = match command.op {
-                Op::Invalid(error) => Err(error.into()),
-                Op::Local(local) => Box::pin(self.local(local)).await.map(|()| self.answered_since(start)),
-                Op::Info(_) => Box::pin(self.read_alone(&command)).await.map(|()| self.answered_since(start)),
-                _ => self.part(&command).await,
-            };
-            parts.push(match part {
-                Err(Error::Command(error)) if error.fails_alone() => Part::failed(&error),
+        for args in commands {
+            parts.push(match self.part_or_reply(&Command::parse(&args.split())?).await {
+                Err(error) if error.fails_alone() => error.to_part(),
                 part => part?,
             });
         }
         Ok(parts)
-    }
-
-    fn answered_since(&mut self, start: usize) -> Part {
-        Part::Answered(self.out.split_off(start))
     }
 }
 

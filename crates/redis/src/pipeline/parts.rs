@@ -24,6 +24,18 @@ impl Pipeline<'_> {
         })
     }
 
+    /// As [`Pipeline::part`], for any command. One that needs this node is executed now.
+    pub(super) async fn part_or_reply(&mut self, command: &Command<'_>) -> Result<Part, Error> {
+        let start = self.out.len();
+        match &command.op {
+            Op::Invalid(error) => return Err(error.clone().into()),
+            Op::Local(local) => Box::pin(self.local(*local)).await?,
+            Op::Info(_) => Box::pin(self.read_alone(command)).await?,
+            _ => return self.part(command).await,
+        }
+        Ok(Part::Answered(self.out.split_off(start)))
+    }
+
     /// Finds a script in this node's cache, or compiles it and adds it there.
     pub(super) async fn source(&mut self, script: Named<'_>) -> Result<Source, Error> {
         let scope = self.caller()?.scope();

@@ -181,7 +181,7 @@ impl Relay {
         };
         *revision = cursor.up_to_date().or(events.last().map(|last| last.change.revision)).unwrap_or(*revision);
         for feed::Event { change, .. } in events {
-            for event in notifications::events(&change.effect) {
+            for event in notifications::events(&change) {
                 for (channel, payload) in notifications::messages(STORES[database], change.key.as_bytes(), event) {
                     self.pass_on(hub, &channel, payload, Some(&change.key)).await;
                 }

@@ -65,7 +65,8 @@ impl Tenant {
         let dir = tempdir().unwrap();
         let server = Server::start_with(&dir.path().join("node"), &[], env);
         let key = server.create_key("shop");
-        wait_for("level 6", || (server.client(&key).get("/ping").json()["feature_level"] == 6).then_some(()));
+        let level = || server.client(&key).get("/ping").json()["feature_level"].clone();
+        wait_for("the feature level", || (level() == state::applied::FEATURE_LEVEL).then_some(()));
         Self { server, key, dir }
     }
 

@@ -135,7 +135,12 @@ impl OpenScope {
         {
             return Err(Abort::from(Rejection::RevisionDiffers).into());
         }
+        self.records().check_new(rows, &options.receipts)?;
         let accepted = self.within_quota(rows, writer, writes, |rows, writer| write_atomic(rows, writer, writes))?;
+        for receipt in &options.receipts {
+            self.records().insert_receipt(rows, receipt, self.index).map_err(Abort::from)?;
+            self.recorded.push(receipt.once.request);
+        }
         if let Some(once) = options.once {
             self.records().insert(rows, once, self.index, &accepted).map_err(Abort::from)?;
             self.recorded.push(once.request);

@@ -133,7 +133,9 @@ impl Writer {
         usage.replace(self.scope, Some(freed_bytes), Some(moved.size_bytes(to.as_bytes())), self.quota_bytes)?;
         let quota_bytes = self.quota_bytes.take();
         self.unlink(rows, from, &source, Removal::Requested)?;
+        rows.recorder.announce(self.scope, self.usage.revision, || "rename_from".into());
         self.store_head(rows, to, row, (moved.value, None), moved.expires_at_ms)?;
+        rows.recorder.announce(self.scope, self.usage.revision, || "rename_to".into());
         self.quota_bytes = quota_bytes;
         Ok(self.release(rows, row.stored()?)?)
     }

@@ -6,14 +6,17 @@
 //! 3. An expired record is ignored, and is deleted later together with its list. Each new list deletes expired lists
 //!    until about twice as many records are gone as it adds. The removal of expired keys deletes the rest.
 
+use std::collections::BTreeSet;
+
 use storage::{KeyRange, Transaction};
 
+use super::receipts;
 use crate::{
     bounds::{REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
-    command::Once,
+    command::{Once, Receipt},
     ids::{RequestId, ScopeId, Slot},
     layout::{self, RequestCursor, RequestList},
-    outcome::{Accepted, Fault, Rejection, RequestRecord, WritesOutcome},
+    outcome::{Accepted, Fault, Rejection, RequestRecord, WriteOutcome, WritesOutcome},
     rows::{Abort, Rows},
 };
 
@@ -60,6 +63,24 @@ impl IdempotencyRecords {
             writes: accepted.applied().collect(),
         };
         rows.store(&layout::request_record_key(self.scope, once.request), &record)
+    }
+
+    /// Refuses receipts unless all are new. Unlike other records, a receipt counts until it is deleted.
+    pub(super) fn check_new<T: Transaction>(&self, rows: &Rows<T>, receipts: &[Receipt]) -> Result<(), Abort> {
+        let mut seen = BTreeSet::new();
+        for Receipt { once, .. } in receipts {
+            if !seen.insert(once.request.0) || rows.contains(&layout::request_record_key(self.scope, once.request))? {
+                return Err(Rejection::RevisionDiffers.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`IdempotencyRecords::insert`], for a [receipt](receipts).
+    pub(super) fn insert_receipt<T: Transaction>(&self, rows: &mut Rows<T>, receipt: &Receipt, index: u64) -> Result<(), Fault> {
+        let commands = WriteOutcome { revision: self.revision, sum: Some(receipt.commands.into()), changed: false };
+        self.insert(rows, receipt.once, index, &Accepted::of(vec![Ok(commands)]))?;
+        receipts::keep(rows, self.scope, index, receipt)
     }
 
     /// Lists the records that the log entry `index` has added, and deletes some expired records.
@@ -126,6 +147,7 @@ fn delete_while<T: Transaction>(
             if rows.load::<RequestRecord>(&row_key)?.is_some_and(|first| first.index == index) {
                 rows.discard(&row_key)?;
             }
+            receipts::discard(rows, scope, &layout::replies_key(scope, index, *id))?;
         }
         left = left.saturating_sub(listed.ids.len() as u64);
         rows.discard(&layout::request_list_key(scope, index))?;

@@ -80,7 +80,13 @@ impl Writer {
             }
             Write::Edit { edit, condition, expiry, .. } => {
                 row.check(condition)?;
-                self.edit(rows, key, &row, edit, self.deadline(&row, *expiry)?)?;
+                let before = self.usage.revision;
+                if edit.is_delete() {
+                    self.delete(rows, key, row, Removal::Requested)?;
+                } else {
+                    self.edit(rows, key, &row, edit, self.deadline(&row, *expiry)?)?;
+                }
+                rows.recorder.announce(self.scope, before + 1, || edit.events.clone());
             }
             Write::Rename { from, .. } => self.rename(rows, from, key, &row)?,
             Write::Delete { condition, .. } => {

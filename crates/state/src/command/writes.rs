@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::Write;
 use crate::{
     ids::{ApiKeyId, RequestId, ScopeId},
+    kv::Value,
     listing::Listing,
 };
 
@@ -51,6 +52,8 @@ pub struct Atomic {
     pub once: Option<Once>,
     /// The keys that the proposer listed. The writes are refused if the same listing would now give other keys.
     pub listing: Option<Box<Listing>>,
+    /// Stored with the writes, which are refused if one of them exists already. Needs feature level 7.
+    pub receipts: Box<[Receipt]>,
     /// Which other keys are removed if the writes exceed the quota.
     pub eviction: Eviction,
     /// Whether the proposer needs [`Accepted::was_absent`](crate::outcome::Accepted::was_absent). It selects the
@@ -86,6 +89,18 @@ pub struct Once {
     pub fingerprint: [u8; 16],
 }
 
+/// Records that consecutive Redis commands of a request with an idempotency key were executed. The order of the fields is
+/// the format of the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receipt {
+    /// Names the request, and the first of the commands.
+    pub once: Once,
+    /// The number of commands.
+    pub commands: u32,
+    /// Their replies, as the proposer encodes them. Empty if they were dropped.
+    pub replies: Value,
+}
+
 impl Writes {
     /// Writes of the root key to its own scope, which has no quota.
     pub fn of_root(writes: impl Into<Arc<[Write]>>, mode: Mode) -> Self {
@@ -96,20 +111,25 @@ impl Writes {
     /// Whether [`Reader::refusal`](crate::query::Reader::refusal) may be able to tell the outcome without the log.
     pub fn is_conditional(&self) -> bool {
         let mode_allows = match &self.mode {
-            Mode::Plain | Mode::Atomic(Atomic { once: None, listing: None, .. }) => self.writes.len() == 1,
-            // An idempotency record or a listing is checked before the conditions, and can give another outcome.
-            Mode::Atomic(_) => false,
+            Mode::Plain => self.writes.len() == 1,
+            // An idempotency record, a listing or a receipt is checked before the conditions, and can give another outcome.
+            Mode::Atomic(Atomic { once, listing, receipts, .. }) => {
+                once.is_none() && listing.is_none() && receipts.is_empty() && self.writes.len() == 1
+            }
             Mode::Independent(_) => !self.writes.is_empty(),
         };
         mode_allows && self.writes.iter().all(|write| write.condition().is_some())
     }
 
     pub(super) fn weight_bytes(&self) -> usize {
-        let listing_bytes = match &self.mode {
-            Mode::Atomic(Atomic { listing: Some(listing), .. }) => listing.weight_bytes(),
-            Mode::Plain | Mode::Atomic(_) | Mode::Independent(_) => 0,
+        let option_bytes = match &self.mode {
+            Mode::Atomic(Atomic { listing, receipts, .. }) => {
+                let receipts = receipts.iter().map(|receipt| size_of::<Receipt>() + receipt.replies.as_bytes().len());
+                listing.as_ref().map_or(0, |listing| listing.weight_bytes()) + receipts.sum::<usize>()
+            }
+            Mode::Plain | Mode::Independent(_) => 0,
         };
-        listing_bytes + self.writes.iter().map(Write::weight_bytes).sum::<usize>()
+        option_bytes + self.writes.iter().map(Write::weight_bytes).sum::<usize>()
     }
 }
 

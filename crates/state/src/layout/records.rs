@@ -145,6 +145,15 @@ pub(crate) struct RequestCursor {
     pub(crate) index: u64,
 }
 
+/// The replies that a scope's receipts keep. The row exists while there are any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeptReplies {
+    /// The size of their rows.
+    pub(crate) bytes: u64,
+    /// None of them has a lower log index, so that a scan can skip the tombstones of removed ones.
+    pub(crate) index: u64,
+}
+
 /// An entity key's policy for a full Cache. The row exists only if the policy is not the default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CachePolicy {
@@ -217,6 +226,9 @@ impl Record for EvictionCursor {
 }
 impl Record for EvictedKeys {
     const WHAT: &'static str = "a count of evicted keys";
+}
+impl Record for KeptReplies {
+    const WHAT: &'static str = "the size of a scope's kept replies";
 }
 impl Record for RequestRecord {
     const WHAT: &'static str = "the answer to a request";

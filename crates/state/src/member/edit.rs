@@ -1,6 +1,6 @@
 //! The changes that one transaction makes to one collection.
 
-use std::{fmt, iter};
+use std::{borrow::Cow, fmt, iter};
 
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use serde_bytes::Bytes;
@@ -22,17 +22,26 @@ pub struct Edit {
     /// Each change as a name and a value, or no value for a removal.
     #[serde(with = "serde_bytes")]
     changes: Vec<u8>,
+    /// The names of the keyspace notifications that announce the changes, separated by spaces. They are no part of the
+    /// state, and need feature level 7.
+    #[serde(skip)]
+    pub events: Cow<'static, str>,
 }
 
 impl Edit {
     /// An edit without changes.
     pub fn new(kind: Kind, is_new: bool) -> Self {
-        Self { kind, is_new, first: 0, bytes_after: 0, changes: Vec::new() }
+        Self { kind, is_new, first: 0, bytes_after: 0, changes: Vec::new(), events: Cow::Borrowed("") }
     }
 
     /// Whether it has no change.
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty()
+    }
+
+    /// Whether it only deletes its key, and announces how the last members went.
+    pub(crate) fn is_delete(&self) -> bool {
+        self.is_new && self.is_empty() && !self.events.is_empty()
     }
 
     /// The size of the changes. It is at least the bytes by which they raise the usage.

@@ -199,7 +199,7 @@ impl<H: Host> Runner<H> {
             Some("age") => Eviction::ByUseAndAge,
             Some(_) => Eviction::ByUse,
         };
-        let options = Atomic { once, listing: None, eviction, reports_absence: true };
+        let options = Atomic { once, eviction, reports_absence: true, ..Atomic::default() };
         let mode = match name {
             "transact" => Mode::Atomic(Atomic::default()),
             "execute" => Mode::Atomic(options),

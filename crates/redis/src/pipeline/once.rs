@@ -1,0 +1,138 @@
+//! Executes the commands of an HTTP request that has an idempotency key.
+//!
+//! Each command becomes a step of the executor, which records its reply or returns the recorded one. That includes the
+//! commands that this node refuses, because an earlier attempt may have executed them. An error that is not recorded
+//! ends the whole request, and the client repeats it.
+
+use std::mem;
+
+use commands::{Args, Command, Load, Op, Part, Step};
+use executor::{Error, Progress};
+use state::{
+    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
+    command::Once,
+};
+
+use super::{Pipeline, delete::fits_one_entry};
+
+/// A command that is ready to be executed.
+enum Planned<'a> {
+    Part(Part),
+    /// A delete that is too large for a transaction. `None` deletes all keys.
+    Bulk(Option<Args<'a>>),
+}
+
+impl Pipeline<'_> {
+    /// Executes commands in order, or as one transaction.
+    ///
+    /// # Errors
+    /// Why the request has ended early. After any progress this is an unknown outcome.
+    pub(crate) async fn execute_once(
+        &mut self,
+        commands: Vec<Result<Command<'_>, commands::Error>>,
+        is_atomic: bool,
+        once: Once,
+    ) -> Result<(), Error> {
+        let (mut plan, mut load) = (Vec::with_capacity(commands.len()), Load::Light);
+        for command in &commands {
+            self.count_command();
+            let error = match self.plan(command, is_atomic).await {
+                Ok(planned) => {
+                    load = load.max(command.as_ref().map_or(Load::Light, Command::load));
+                    plan.push(planned);
+                    continue;
+                }
+                Err(Error::RateLimited) if !plan.is_empty() && !is_atomic => Error::RateLimited,
+                Err(error) if error.fails_alone() => error,
+                Err(error) => {
+                    self.count_error(error.refusal());
+                    return Err(error);
+                }
+            };
+            if is_atomic || commands.len() == 1 {
+                // No attempt executes anything.
+                self.refuse(&error);
+                return Ok(());
+            }
+            plan.push(Planned::Part(self.refused(&error)));
+        }
+        self.budget.sent();
+        let mut progress = Progress { once, position: 0 };
+        let done = self.execute_plan(plan, is_atomic, load, &mut progress).await;
+        done.map_err(|error| if progress.position > 0 { service::Error::OutcomeUnknown.into() } else { error })
+    }
+
+    async fn plan<'c>(
+        &mut self,
+        command: &Result<Command<'c>, commands::Error>,
+        is_atomic: bool,
+    ) -> Result<Planned<'c>, Error> {
+        let command = command.as_ref().map_err(Clone::clone)?;
+        command.check_rights(&self.caller()?.caller.rights)?;
+        if is_atomic || command.spec.is_rate_limited() {
+            self.admit().await?;
+        }
+        Ok(match command.op {
+            Op::Delete(names) if !is_atomic && !fits_one_entry(names) => Planned::Bulk(Some(names)),
+            Op::Flush if !is_atomic && !self.may_flush_in_transaction()? => Planned::Bulk(None),
+            _ => Planned::Part(match self.part_or_reply(command).await {
+                Err(error) if error.fails_alone() => self.refused(&error),
+                part => part?,
+            }),
+        })
+    }
+
+    /// Whether the database is small enough by a wide margin, for this node may lag.
+    fn may_flush_in_transaction(&self) -> Result<bool, Error> {
+        let usage = self.redis.service.local_usage(self.session.database, self.caller()?.scope())?;
+        Ok(usage.keys <= DELETE_KEYS_MAX as u64 / 2 && usage.bytes <= DELETE_KEY_BYTES_MAX as u64 / 2)
+    }
+
+    fn refused(&mut self, error: &Error) -> Part {
+        self.count_error(error.refusal());
+        error.to_part()
+    }
+
+    async fn execute_plan(
+        &mut self,
+        plan: Vec<Planned<'_>>,
+        is_atomic: bool,
+        load: Load,
+        progress: &mut Progress,
+    ) -> Result<(), Error> {
+        let mut parts = Vec::with_capacity(plan.len());
+        for planned in plan {
+            match planned {
+                Planned::Part(part) => parts.push(part),
+                Planned::Bulk(names) => {
+                    self.settle_recorded(mem::take(&mut parts).into_iter().map(Step::Single).collect(), load, progress).await?;
+                    self.delete_once(names, progress).await?;
+                }
+            }
+        }
+        let steps = match is_atomic {
+            true => vec![Step::Exec { parts, watched: Vec::new() }],
+            false => parts.into_iter().map(Step::Single).collect(),
+        };
+        self.settle_recorded(steps, load, progress).await
+    }
+
+    /// Records an empty reply first. Only the attempt that has done so gets that reply, and deletes. A repeat is told that
+    /// the reply was not kept.
+    async fn delete_once(&mut self, names: Option<Args<'_>>, progress: &mut Progress) -> Result<(), Error> {
+        self.send_early().await;
+        self.settle_recorded(vec![Step::Single(Part::Answered(Vec::new()))], Load::Light, progress).await?;
+        let deleted = match names {
+            _ if !self.out.is_empty() => return Ok(()),
+            Some(names) => self.delete(names).await,
+            None => self.flush().await,
+        };
+        self.budget.end_command();
+        match deleted {
+            Err(error) if error.fails_alone() => self.refuse(&error),
+            deleted => deleted?,
+        }
+        self.send_early().await;
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! Stores [`Receipt`]s: how far a request of Redis commands has come, and its replies.
+//!
+//! 1. A receipt is an [idempotency record](super::requests), and so expires, is backed up and moves like one. Its only
+//!    write outcome holds the number of commands.
+//! 2. The replies have a row of their own, which is deleted with the record. A move leaves it behind.
+//! 3. A scope keeps [`REPLIES_KEPT_BYTES`] of replies. New ones push the oldest out, because repeats come soon.
+
+use storage::{KeyRange, Transaction};
+
+use crate::{
+    bounds::REPLIES_KEPT_BYTES,
+    command::Receipt,
+    ids::{RequestId, ScopeId},
+    layout::{self, KeptReplies},
+    outcome::Fault,
+    rows::Rows,
+};
+
+/// Stores the replies of a receipt that the log entry `index` has.
+pub(super) fn keep<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, index: u64, receipt: &Receipt) -> Result<(), Fault> {
+    let (row_key, replies) = (layout::replies_key(scope, index, receipt.once.request), receipt.replies.as_bytes());
+    let mut kept: KeptReplies = rows.load(&layout::kept_replies_key(scope))?.unwrap_or(KeptReplies { bytes: 0, index });
+    while kept.bytes > 0 && kept.bytes + size_bytes(&row_key, replies) > REPLIES_KEPT_BYTES {
+        let start = layout::replies_key(scope, kept.index, RequestId([0; 16])).into();
+        let oldest = rows.scan(KeyRange { start, ..KeyRange::prefix(&layout::replies_prefix(scope)) }).next();
+        let (oldest_key, oldest) = oldest.ok_or(Fault::Unbalanced { scope })??;
+        rows.remove(&oldest_key, &oldest);
+        kept = KeptReplies { bytes: kept.bytes - size_bytes(&oldest_key, &oldest), index: layout::replies_index(&oldest_key)? };
+    }
+    rows.replace(&row_key, None, replies);
+    rows.store(&layout::kept_replies_key(scope), &KeptReplies { bytes: kept.bytes + size_bytes(&row_key, replies), ..kept })
+}
+
+/// Deletes a row of replies, if it exists. Records are deleted in the order of their log indexes.
+pub(super) fn discard<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, row_key: &[u8]) -> Result<(), Fault> {
+    let Some(replies) = rows.get(row_key)? else { return Ok(()) };
+    rows.remove(row_key, &replies);
+    let kept: KeptReplies = rows.load(&layout::kept_replies_key(scope))?.ok_or(Fault::Unbalanced { scope })?;
+    match kept.bytes.checked_sub(size_bytes(row_key, &replies)).ok_or(Fault::Unbalanced { scope })? {
+        0 => rows.discard(&layout::kept_replies_key(scope)),
+        bytes => rows.store(&layout::kept_replies_key(scope), &KeptReplies { bytes, index: layout::replies_index(row_key)? }),
+    }
+}
+
+fn size_bytes(row_key: &[u8], replies: &[u8]) -> u64 {
+    (row_key.len() + replies.len()) as u64
+}
