@@ -1,5 +1,6 @@
 //! Redis commands over HTTP, which is how programs use hashes, sets, sorted sets and lists.
 
+use api::code::Code;
 use api::path;
 use api::redis::{self, Argument, Executed};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -54,8 +55,12 @@ impl Reply {
 }
 
 impl<S: Keyspace> Store<S> {
-    /// Executes Redis commands in order, and returns one reply for each. Commands have no idempotency key, so the request
-    /// is not repeated once a node may have received it.
+    /// Executes Redis commands in order, and returns one reply for each. The request has an idempotency key, so it is
+    /// retried like any other write, and no command is executed twice. After a retry, a reply that was too large for the
+    /// cluster to keep is a [`Reply::Error`], although its command was executed.
+    ///
+    /// A cluster with a node of release 944e4c7 refuses the key. The request is then sent without it, and is not repeated
+    /// once a node may have received it.
     ///
     /// ```no_run
     /// # async fn example(client: insidb_client::Client) -> Result<(), insidb_client::Error> {
@@ -92,7 +97,14 @@ impl<S: Keyspace> Store<S> {
         self.client().require_level(COMMANDS_LEVEL).await?;
         let route = format!("{}/{}{form}", path::REDIS, S::DATABASE);
         let call = Call::new(Listener::Public, Effect::Write, Method::POST, &route).json(&commands);
-        let success = self.client().send(&Call { wants_base64: true, ..call }).await?;
+        let call = Call { wants_base64: true, ..call };
+        let success = match self.client().send(&call.clone().once(self.client().new_name())).await {
+            // An older cluster refuses the key. `Refused` means that no earlier try had an unknown outcome.
+            Err(Error::Refused(refusal)) if refusal.status == 400 && refusal.code == Some(Code::InvalidParameter) => {
+                self.client().send(&call).await?
+            }
+            result => result?,
+        };
         let executed = serde_json::from_slice::<Vec<Executed>>(&success.body).ok();
         let replies = executed.and_then(|executed| executed.into_iter().map(Reply::read).collect::<Option<Vec<_>>>());
         replies.filter(|replies| replies.len() == commands.len()).ok_or_else(|| unreadable(Effect::Write, success))

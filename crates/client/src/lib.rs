@@ -10,8 +10,9 @@
 //! 4. `retry` decides whether to try again and how long to wait. The next try goes to the next node.
 //! 5. The method parses the body and returns it in an [`Answer`], with the revision and the Cache's generation.
 //!
-//! A write to a store carries an idempotency key, so the cluster recognizes a retry and applies the write once. There
-//! are two exceptions: a Cache that is lost also loses its idempotency keys, and `Store::clear` is retried like a read.
+//! A write to a store carries an idempotency key, so the cluster recognizes a retry and applies the write once. So do
+//! [`Store::pipeline`] and [`Store::transaction`]. There are two exceptions: a Cache that is lost also loses its
+//! idempotency keys, and `Store::clear` is retried like a read.
 //! If the cluster is too old for idempotency keys, a write is retried only when it certainly was not applied. A write
 //! that may have been applied ends with [`Error::OutcomeUnknown`].
 //!

@@ -42,6 +42,58 @@ async fn a_refusal_after_a_lost_answer_leaves_the_outcome_unknown() {
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
 }
 
+fn pushed() -> Reply {
+    Reply::json(200, r#"[{"result":1}]"#)
+}
+
+fn key_refused() -> Reply {
+    Reply::problem(400, "invalid_parameter")
+}
+
+const PUSH: [[&str; 3]; 1] = [["RPUSH", "jobs", "a"]];
+
+#[tokio::test]
+async fn commands_are_retried_with_one_idempotency_key() {
+    let server = Server::of_this_release([Reply::HangUp, Reply::problem(503, "no_leader"), pushed(), pushed()]);
+    let values = client(&server).values();
+    assert_eq!(values.pipeline(PUSH).await.unwrap(), [insidb_client::Reply::Integer(1)]);
+    values.transaction(PUSH).await.unwrap();
+    let names: Vec<_> = (0..4).map(|request| name(&server, request).unwrap()).collect();
+    assert!(names[0] == names[1] && names[1] == names[2] && names[2] != names[3], "{names:?}");
+}
+
+#[tokio::test]
+async fn commands_go_without_the_key_to_a_cluster_that_refuses_it() {
+    let server = Server::of_this_release([key_refused(), Reply::problem(503, "overloaded"), pushed()]);
+    assert_eq!(client(&server).values().pipeline(PUSH).await.unwrap(), [insidb_client::Reply::Integer(1)]);
+    assert_eq!([0, 1, 2].map(|request| name(&server, request).is_some()), [true, false, false]);
+}
+
+#[tokio::test]
+async fn commands_that_may_have_been_executed_are_never_sent_without_the_key() {
+    for replies in [
+        [Reply::HangUp, key_refused(), pushed()],
+        [Reply::problem(503, "outcome_unknown"), key_refused(), pushed()],
+        [key_refused(), Reply::HangUp, pushed()],
+    ] {
+        let server = Server::of_this_release(replies);
+        let error = client(&server).values().pipeline(PUSH).await.unwrap_err();
+        assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
+        assert_eq!(server.requests().len(), 2);
+    }
+}
+
+#[tokio::test]
+async fn other_refusals_of_commands_are_final() {
+    for replies in [vec![Reply::problem(400, "command_failed")], vec![key_refused(), key_refused()]] {
+        let count = replies.len();
+        let server = Server::of_this_release(replies.into_iter().chain([pushed()]));
+        let error = client(&server).values().transaction(PUSH).await.unwrap_err();
+        assert!(matches!(error, Error::Refused(_)), "{error}");
+        assert_eq!(server.requests().len(), count);
+    }
+}
+
 #[tokio::test]
 async fn an_older_cluster_gets_no_names_and_nothing_that_it_would_ignore() {
     let server = Server::start([ok(), Reply::HangUp]);
