@@ -66,6 +66,54 @@ def test_a_refused_retry_leaves_the_outcome_unknown(connect, node, key, fails):
     assert answers == []
 
 
+PUSH = [["RPUSH", "jobs", "a"]]
+PUSHED = httpx.Response(200, json=[{"result": 1}])
+KEY_REFUSED = httpx.Response(400, json={"code": "invalid_parameter", "detail": "Refused"})
+OVERLOADED = httpx.Response(503, json={"code": "overloaded", "detail": "Refused"})
+FAILED = httpx.Response(400, json={"code": "command_failed", "detail": "ERR"})
+
+
+@pytest.mark.parametrize("form", ["pipeline", "transaction"])
+@pytest.mark.parametrize(
+    ("answers", "has_key", "code"),
+    [
+        ([None, OVERLOADED, PUSHED], [True, True, True], None),
+        ([KEY_REFUSED, OVERLOADED, PUSHED], [True, False, False], None),
+        ([None, KEY_REFUSED], [True, True], "outcome_unknown"),
+        ([KEY_REFUSED, None], [True, False], "outcome_unknown"),
+        ([KEY_REFUSED, KEY_REFUSED], [True, False], "invalid_parameter"),
+        ([FAILED], [True], "command_failed"),
+    ],
+)
+def test_commands_keep_their_idempotency_key_unless_the_cluster_refuses_it(
+    connect: Any, fails: Any, form: str, answers: list[httpx.Response | None], has_key: list[bool], code: str | None
+) -> None:
+    keys: list[str | None] = []
+
+    def answer(request: httpx.Request) -> httpx.Response | None:
+        keys.append(request.headers.get("Idempotency-Key"))
+        return [*answers, PUSHED][len(keys) - 1]
+
+    with stand_in(answer) as url:
+        execute = getattr(connect(url, "key").values, form)
+        if code:
+            fails(code, execute, PUSH)
+        else:
+            assert execute(PUSH) == [1]
+    assert keys == [keys[0] if has else None for has in has_key]
+    assert keys[0]
+
+
+def test_commands_whose_answer_is_lost_are_executed_once(connect: Any, node: Cluster, key: str) -> None:
+    def lose_answer(request: httpx.Request) -> None:
+        forward(request, node.urls[0])
+
+    with stand_in(lose_answer) as url:
+        assert connect([url, *node.urls], key).values.pipeline(PUSH * 2) == [1, 2]
+        assert connect([url, *node.urls], key).values.transaction(PUSH * 2) == [3, 4]
+    assert connect(node.urls, key).values.pipeline([["LLEN", "jobs"]]) == [4]
+
+
 def test_no_write_goes_to_a_cluster_that_ignores_idempotency_keys(connect, fails):
     methods = []
     with stand_in(lambda request: methods.append(request.method) or httpx.Response(200, json={"status": "ok"})) as url:

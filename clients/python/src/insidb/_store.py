@@ -122,7 +122,8 @@ class AsyncStore:
     async def pipeline(self, commands: Iterable[Command]) -> list[Reply]:
         """Executes Redis commands in order. Returns the reply of each, or its `InsiDBError`.
 
-        Bytes in a reply are `str` if they are UTF-8.
+        Bytes in a reply are `str` if they are UTF-8. A retry executes no command twice, but returns an error in place
+        of a reply that was too large for the cluster to keep.
         """
         return await self._execute("pipeline", commands)
 
@@ -201,10 +202,9 @@ class AsyncStore:
 
     async def _execute(self, form: str, commands: Iterable[Command]) -> list[Reply]:
         path = f"/redis/{0 if self._path == '/vs' else 1}/{form}"
-        call = Call("POST", path, encode_commands(commands), has_commands=True)
-        if not call.body:
+        if not (encoded := encode_commands(commands)):
             return []
-        return await self._transport.call(call, lambda response: [read_result(one) for one in response.json()])
+        return await self._transport.execute(path, encoded, lambda answer: [read_result(one) for one in answer.json()])
 
     async def _read(self, route: str, fields: dict[str, Any], parse: Callable[[Any], T], stale: bool = False) -> T:
         call = Call("POST", self._path + route, fields, {"consistency": "stale"} if stale else {})

@@ -6,7 +6,7 @@ import ssl
 import uuid
 import weakref
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Protocol, TypeVar
 
 import httpx
@@ -38,7 +38,7 @@ class Call:
     idempotency_key: str | None = None
     is_stream: bool = False
     timeout_seconds: float | None = None
-    # Redis commands take no idempotency key, so they are not repeated after an unknown outcome.
+    # Redis commands are writes, even without an idempotency key.
     has_commands: bool = False
 
     @property
@@ -116,6 +116,17 @@ class Transport:
             self._has_write_level = True
         return await self.call(Call(method, path, body, idempotency_key=key, timeout_seconds=timeout_seconds), parse)
 
+    async def execute(self, path: str, commands: list[Any], parse: Callable[[httpx.Response], T]) -> T:
+        """Sends Redis commands with an idempotency key, or without one to an older cluster that refuses it."""
+        call = Call("POST", path, commands, has_commands=True)
+        try:
+            return await self.call(replace(call, idempotency_key=uuid.uuid4().hex), parse)
+        except InsiDBError as error:
+            # After a try that may have been applied, the code is `outcome_unknown` instead.
+            if (error.status, error.code) != (400, "invalid_parameter"):
+                raise
+        return await self.call(call, parse)
+
     async def _send(self, call: Call) -> httpx.Response:
         first, tried, failures = self.preferred, 0, Failures()
         unknown: InsiDBError | None = None
@@ -132,7 +143,7 @@ class Transport:
             if error.code == "outcome_unknown":
                 unknown = unknown or error
             pause = _retry.pause(error, tried, len(self.urls), self.tries_max)
-            if pause is None or (unknown and call.has_commands):
+            if pause is None or (unknown and call.idempotency_key is None):
                 # If a retry is refused, the earlier try may still be applied.
                 raise unknown or failures.explain(error)
             said = None if pause else error
