@@ -142,7 +142,10 @@ export class Store {
     );
   }
 
-  /** Executes Redis commands in order, and returns one reply for each. */
+  /**
+   * Executes Redis commands in order, and returns one reply for each. A retry executes no command twice, but returns an
+   * error in place of a reply that was too large for the cluster to keep.
+   */
   pipeline(commands: readonly Command[]): Promise<Reply[]> {
     return this.#execute("pipeline", commands);
   }
@@ -219,7 +222,12 @@ export class Store {
     const [path, body] = [`/redis/${this.#path === "/vs" ? 0 : 1}/${form}`, encodeCommands(commands)];
     if (body.length === 0) return [];
     const call = { method: "POST", path, body, isWrite: true, hasCommands: true, field: "length" } as const;
-    return (await this.#transport.send<WireResult[]>(call)).body.map(decodeResult);
+    const answer = await this.#transport.send<WireResult[]>(call).catch((error: unknown) => {
+      // An older cluster refuses the key. After a try that may have been applied, the code is `outcome_unknown` instead.
+      if (!hasCode(error, "invalid_parameter") || error.status !== 400) throw error;
+      return this.#transport.send<WireResult[]>({ ...call, omitsKey: true });
+    });
+    return answer.body.map(decodeResult);
   }
 
   async #read<T>(route: string, body: object, field: string, { stale }: ReadOptions = {}): Promise<T> {

@@ -39,7 +39,9 @@ export interface Call extends Bounds {
   path: string;
   body?: object;
   isWrite?: boolean;
-  /** Redis commands take no idempotency key, so they are not repeated after an unknown outcome. */
+  /** Marks a write without an idempotency key, which is not repeated after an unknown outcome. */
+  omitsKey?: boolean;
+  /** Asks for the replies to Redis commands in base64. */
   hasCommands?: boolean;
   /** A field that the response must have. Without it, the response must have a revision. */
   field?: string;
@@ -86,7 +88,7 @@ export class Transport {
   async send<T>(call: Call): Promise<Answer<T>> {
     const headers: Record<string, string> = call.body ? { "content-type": "application/json" } : {};
     if (call.hasCommands) headers["upstash-encoding"] = "base64";
-    else if (call.isWrite) headers["idempotency-key"] = randomToken();
+    if (call.isWrite && !call.omitsKey) headers["idempotency-key"] = randomToken();
     const request = { method: call.method, headers, body: call.body && toJson(call.body) };
     const first = this.preferred;
     let unknown: InsiDBError | undefined;
@@ -103,7 +105,7 @@ export class Transport {
         if (thrown.status !== undefined && thrown.status >= 400 && thrown.status < 500) this.preferred = index;
         failures.record(this.node(index), thrown);
         if (thrown.code === "outcome_unknown") unknown ??= thrown;
-        if (unknown && call.hasCommands) throw unknown;
+        if (unknown && call.omitsKey) throw unknown;
         // Within a round, prefer one node's refusal to another's silence, because it has a reason and a time to wait.
         const error: InsiDBError = thrown.code === "unreachable" ? (inRound ?? thrown) : thrown;
         const pause = pauseMs(error, tried, this.nodes.length, this.triesMax);

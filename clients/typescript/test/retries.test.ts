@@ -21,7 +21,10 @@ test("each kind of write is applied once when its response is lost", async (t) =
   assert.equal((await values.batch([{ op: "bump", key: "k" }]))[0]?.sum, 5n);
   assert.equal(await values.touch("k", null), true);
   await values.delete("k", { ifValue: "5" });
-  assert.equal(seen.size, 7);
+  const push = ["RPUSH", "jobs", "a"];
+  assert.deepEqual(await values.pipeline([push, push]), [1, 2]);
+  assert.deepEqual(await values.transaction([push, push]), [3, 4]);
+  assert.equal(seen.size, 9);
 });
 
 test("a write without any response has an unknown outcome, and a read is safe to retry", async (t) => {
@@ -47,6 +50,41 @@ test("the outcome stays unknown if the retry is refused", async (t) => {
   );
   await assert.rejects(new InsiDB(url, "key").values.setnx("k", "v"), { code: "outcome_unknown" });
   assert.equal(tries, 2);
+});
+
+test("commands keep their idempotency key unless the cluster refuses it", async (t) => {
+  const cases: [answers: string[], hasKey: boolean[], code?: string][] = [
+    [
+      ["lost", "overloaded"],
+      [true, true, true],
+    ],
+    [
+      ["invalid_parameter", "overloaded"],
+      [true, false, false],
+    ],
+    [["lost", "invalid_parameter"], [true, true], "outcome_unknown"],
+    [["invalid_parameter", "lost"], [true, false], "outcome_unknown"],
+    [["invalid_parameter", "invalid_parameter"], [true, false], "invalid_parameter"],
+    [["command_failed"], [true], "command_failed"],
+  ];
+  for (const [answers, hasKey, code] of cases) {
+    const keys: unknown[] = [];
+    const url = await serve(t, (request, response) => {
+      const answer = answers[keys.length];
+      keys.push(request.headers["idempotency-key"]);
+      if (answer === undefined) response.end('[{"result":1}]');
+      else if (answer === "lost") response.destroy();
+      else refuse(response, answer === "overloaded" ? 503 : 400, answer);
+    });
+    const call = new InsiDB(url, "key").values.pipeline([["RPUSH", "jobs", "a"]]);
+    if (code) await assert.rejects(call, { code });
+    else assert.deepEqual(await call, [1]);
+    assert(keys[0]);
+    assert.deepEqual(
+      keys,
+      hasKey.map((has) => (has ? keys[0] : undefined)),
+    );
+  }
 });
 
 test("every node is tried, and the next call starts at the node that answered", async (t) => {
