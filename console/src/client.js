@@ -21,6 +21,7 @@ const PASSING = ["no_leader", "no_quorum", "overloaded", "outcome_unknown", "rat
  * @property {Blob} [body]
  * @property {string} [idempotencyKey] Marks a write.
  * @property {boolean} [isOnce] Marks a write that cannot have an idempotency key, and so is sent only once.
+ * @property {boolean} [keepsUnknown] Reports an attempt that may have been applied, rather than a later refusal.
  * @property {boolean} [isData] Whether the request counts against the rate limit.
  * @property {AbortSignal} [signal]
  */
@@ -75,13 +76,16 @@ export class Client {
   /** @type {(path: string, options?: Options) => Promise<Response>} */
   async send(path, options = {}) {
     const deadline = performance.now() + (options.idempotencyKey ? WRITE_RETRIES_MS : READ_RETRIES_MS);
+    /** @type {ApiError | undefined} */
+    let unknown;
     for (;;) {
       if (options.isData) await this.#turn(options.signal);
       const result = await this.#attempt(path, options);
       options.signal?.throwIfAborted();
       if (result instanceof Response) return result;
       if (result.status === 401) this.onUnauthorized();
-      if (options.isOnce || !PASSING.includes(result.code) || performance.now() > deadline) throw result;
+      if (options.keepsUnknown && ["outcome_unknown", "unreachable"].includes(result.code)) unknown ??= result;
+      if (options.isOnce || !PASSING.includes(result.code) || performance.now() > deadline) throw unknown ?? result;
       await sleep(RETRY_PAUSE_MS, options.signal);
     }
   }

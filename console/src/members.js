@@ -71,8 +71,7 @@ export async function addMember(store, key, type, name, value) {
     zset: ["ZADD", key, "NX", value, name],
     list: ["RPUSH", key, value],
   };
-  if ((await store.command(words[type], { isOnce: true })) === 0)
-    throw new Error("It exists already, so nothing was added.");
+  if ((await store.change(words[type])) === 0) throw new Error("It exists already, so nothing was added.");
 }
 
 /**
@@ -91,7 +90,7 @@ export async function changeMember(store, key, type, member, value) {
     { base64: member.value },
     ...(value === undefined ? [] : [value]),
   ];
-  if ((await store.command(type === "set" ? ["SREM", key, name] : change, { isOnce: true })) === 0) {
+  if ((await store.change(type === "set" ? ["SREM", key, name] : change)) === 0) {
     throw new Error("Somebody else changed this member, so nothing was done. Cancel to see the change.");
   }
 }

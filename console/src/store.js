@@ -1,5 +1,5 @@
 // The data operations on one store. Every write names the revision that it replaces.
-/** @import { Client } from "./client.js" */
+/** @import { Client, Options } from "./client.js" */
 import { apiUrl, hasCode, newIdempotencyKey } from "./client.js";
 
 /**
@@ -74,11 +74,24 @@ export class Store {
 
   /**
    * Executes a Redis command. The strings of its result are in base64.
-   * @type {(words: unknown[], options: {isOnce?: boolean, signal?: AbortSignal}) => Promise<any>}
+   * @type {(words: unknown[], options: Options) => Promise<any>}
    */
   async command(words, options) {
     const request = { json: words, headers: { "Upstash-Encoding": "base64" }, isData: true, ...options };
     return (await this.client.json(`redis/${this.id === "vs" ? 0 : 1}`, request)).result;
+  }
+
+  /**
+   * Executes a Redis command that writes. An older cluster refuses the idempotency key, and gets the command without it.
+   * @type {(words: unknown[]) => Promise<any>}
+   */
+  async change(words) {
+    try {
+      return await this.command(words, { idempotencyKey: newIdempotencyKey(), keepsUnknown: true });
+    } catch (error) {
+      if (!hasCode(error, "invalid_parameter")) throw error;
+      return this.command(words, { isOnce: true });
+    }
   }
 
   /**

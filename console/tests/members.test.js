@@ -66,3 +66,52 @@ test("members are added to sets and sorted sets, but never over an existing one"
   await confirm(page, "Remove member");
   assert.deepEqual(await redis("SMEMBERS", "top"), ["second"]);
 });
+
+/** @typedef {(route: import("playwright-core").Route) => Promise<void>} Fault */
+/** @type {Fault} */
+const loseResponse = (route) => route.fetch().then(() => route.abort());
+/** @type {Fault} */
+const refuseKey = (route) => route.fulfill({ status: 400, json: { code: "invalid_parameter", detail: "Refused" } });
+
+/**
+ * Adds an element to a list of one, while the first attempts meet `faults`. `keys` gets each attempt's idempotency key.
+ * @param {import("node:test").TestContext} t
+ * @param {Fault[]} faults
+ */
+async function push(t, faults) {
+  const { redis, page } = await open(t, ["RPUSH", "jobs", "first"]);
+  const keys = [];
+  await page.route("**/redis/0", (route) => {
+    if (route.request().postDataJSON()[0] !== "RPUSH") return route.continue();
+    const fault = faults[keys.length];
+    keys.push(route.request().headers()["idempotency-key"]);
+    return fault ? fault(route) : route.continue();
+  });
+  await button(page, "Add member").click();
+  await field(page, "Element").fill("second");
+  await button(page, "Add").click();
+  return { redis, page, keys };
+}
+
+test("an element whose response is lost is added once", async (t) => {
+  const { redis, page, keys } = await push(t, [loseResponse]);
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  assert.deepEqual([keys, await redis("LLEN", "jobs")], [[keys[0], keys[0]], 2]);
+});
+
+test("a cluster that refuses the idempotency key gets the command without it", async (t) => {
+  const { redis, page, keys } = await push(t, [refuseKey]);
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  assert.deepEqual([keys.map(Boolean), await redis("LLEN", "jobs")], [[true, false], 2]);
+});
+
+test("a command that may have been executed is never sent without the idempotency key", async (t) => {
+  for (const faults of [
+    [loseResponse, refuseKey],
+    [refuseKey, loseResponse],
+  ]) {
+    const { page, keys } = await push(t, faults);
+    await see(page.getByRole("dialog"), "may or may not have been made");
+    assert.equal(keys.length, 2);
+  }
+});
