@@ -74,7 +74,13 @@ pub(crate) fn store_sorted_sets<'a>(args: Args<'a>, operation: Operation, name: 
     let count = usize::try_from(integer(args[2])?).ok().filter(|count| *count > 0);
     let count = count.ok_or_else(|| Error::invalid(format!("at least 1 input key is needed for '{name}' command")))?;
     let (inputs, options) = args[3..].split_at_checked(count).ok_or(Error::SYNTAX)?;
-    Ok(Op { operation, kind: Kind::SortedSet, inputs, target: Some((args[1], name)), scoring: Scoring::parse(options, count) })
+    Ok(Op {
+        operation,
+        kind: Kind::SortedSet,
+        inputs,
+        target: Some((args[1], name)),
+        scoring: Scoring::parse(options, count),
+    })
 }
 
 impl Scoring {
@@ -165,7 +171,12 @@ fn combine(
     Ok(result)
 }
 
-fn store(tx: &mut Transaction<'_>, (key, event): (&[u8], &'static str), kind: Kind, result: BTreeMap<Vec<u8>, f64>) -> Result<usize, Abort> {
+fn store(
+    tx: &mut Transaction<'_>,
+    (key, event): (&[u8], &'static str),
+    kind: Kind,
+    result: BTreeMap<Vec<u8>, f64>,
+) -> Result<usize, Abort> {
     let (key, length, mut stored) = (tx.key(key)?, result.len(), tx.new_collection(kind)?);
     stored.work.expect_changes(length as u64)?;
     for (name, score) in result {

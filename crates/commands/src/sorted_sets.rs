@@ -181,7 +181,12 @@ impl Op<'_> {
             Self::Remove(Span::Ranks(..)) => "zremrangebyrank",
             Self::Remove(Span::Scores(..)) => "zremrangebyscore",
             Self::Remove(Span::Names(..) | Span::Empty) => "zremrangebylex",
-            Self::Score(_) | Self::Scores(_) | Self::Rank { .. } | Self::Range(_) | Self::Count(_) | Self::Store(..) => "",
+            Self::Score(_)
+            | Self::Scores(_)
+            | Self::Rank { .. }
+            | Self::Range(_)
+            | Self::Count(_)
+            | Self::Store(..) => "",
         }
     }
 }

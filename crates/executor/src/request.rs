@@ -47,7 +47,16 @@ pub struct Progress {
 impl Request {
     /// A request to execute steps in the selected database.
     pub fn new(steps: Arc<[Step]>, database: Keyspace, version: Version, load: Load) -> Self {
-        Self { steps, database, store: database, version, load, has_extra_time: false, published_before: 0, progress: None }
+        Self {
+            steps,
+            database,
+            store: database,
+            version,
+            load,
+            has_extra_time: false,
+            published_before: 0,
+            progress: None,
+        }
     }
 
     /// The same request after [`Failure::NeedsTime`].
@@ -98,7 +107,11 @@ impl Response {
     pub(crate) fn failed(request: &Request, error: &Error) -> Self {
         if request.progress.is_some() {
             // A reply would have to be in a receipt. The client repeats the request, and learns the rest then.
-            let other = if matches!(error, Error::Service(service::Error::DiskFull)) { Failure::DiskFull } else { Failure::Overloaded };
+            let other = if matches!(error, Error::Service(service::Error::DiskFull)) {
+                Failure::DiskFull
+            } else {
+                Failure::Overloaded
+            };
             return Self::of(Failure::of(error).unwrap_or(other));
         }
         let mut response = Self::default();
@@ -167,9 +180,12 @@ impl From<Failure> for Error {
             Failure::Overloaded | Failure::NeedsTime => service::Error::Overloaded.into(),
             Failure::NoAuth => Self::NoAuth,
             Failure::DiskFull => service::Error::DiskFull.into(),
-            Failure::RequestReused => {
-                service::Error::Refused { rejection: Rejection::RequestReused, keyspace: Keyspace::Values, revision: None }.into()
+            Failure::RequestReused => service::Error::Refused {
+                rejection: Rejection::RequestReused,
+                keyspace: Keyspace::Values,
+                revision: None,
             }
+            .into(),
             Failure::OutcomeUnknown => service::Error::OutcomeUnknown.into(),
         }
     }

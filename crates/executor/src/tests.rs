@@ -11,7 +11,8 @@ use service::admission::{
 };
 use state::{
     collection::Kind,
-    ids::{ApiKeyHash, Keyspace, ScopeId},
+    command::Once,
+    ids::{ApiKeyHash, Keyspace, RequestId, ScopeId},
 };
 use tokio::time::{Instant, advance};
 
@@ -20,7 +21,7 @@ use crate::{
     error::{Error, is_failed_condition},
     job::{Job, Origin, Submitter},
     queues::Queues,
-    request::{Failure, Request, Response},
+    request::{Failure, Progress, Request, Response},
     retry::Retry,
     wait_queues::{GRACE, WaitQueueId, WaitQueues},
 };
@@ -72,7 +73,11 @@ fn said(responses: &[Response]) -> Vec<String> {
 
 /// Runs and commits one batch.
 fn commit(node: &Node, jobs: &[&str]) -> Vec<String> {
-    let Ran { writes, responses, .. } = run(node, &mut batch_of(jobs));
+    commit_batch(node, &mut batch_of(jobs))
+}
+
+fn commit_batch(node: &Node, batch: &mut Batch) -> Vec<String> {
+    let Ran { writes, responses, .. } = run(node, batch);
     if let Some((writes, mode)) = writes.into_commit() {
         node.write(STORE, writes, mode).result.unwrap();
     }
@@ -130,6 +135,42 @@ async fn a_pop_leaves_elements_to_blocked_clients_for_a_while() {
     let mut late = batch_of(&["LPOP k"]);
     advance(BUDGET / 2).await;
     assert_eq!(said(&run(&node, &mut late).responses), ["$1 a"]);
+}
+
+/// A batch of attempts at one request. Each has its position, and the commands from there on.
+fn attempts(fingerprint: u8, attempts: &[(u32, &str)]) -> Batch {
+    let mut batch = batch_of(&Vec::from_iter(attempts.iter().map(|(_, commands)| *commands)));
+    for (job, &(position, _)) in batch.jobs.iter_mut().zip(attempts) {
+        let once = Once { request: RequestId([1; 16]), fingerprint: [fingerprint; 16] };
+        job.request.progress = Some(Progress { once, position });
+    }
+    batch
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeat_gets_the_recorded_replies_and_goes_on_after_them() {
+    let (node, whole) = (Node::new(1), (0, "INCR n; GET n; INCR n"));
+    let mut first = Batch { steps_max: 2, ..attempts(1, &[whole]) };
+    assert_eq!(commit_batch(&node, &mut first), [":1 $1 1"]);
+    assert_eq!(commit_batch(&node, &mut attempts(1, &[whole])), [":1 $1 1"]);
+    assert_eq!(commit_batch(&node, &mut attempts(1, &[(2, "INCR n"); 2])), [":2"], "the twin waits for the commit");
+    assert_eq!(commit_batch(&node, &mut attempts(1, &[(2, "INCR n")])), [":2"]);
+    assert_eq!(commit_batch(&node, &mut attempts(2, &[(0, "DEL n")])), ["RequestReused"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_one_of_two_concurrent_attempts_commits() {
+    let node = Node::new(1);
+    // The attempts read no key, so only their receipts conflict.
+    let [first, second] = [(); 2].map(|()| run(&node, &mut attempts(1, &[(0, "PUBLISH news a")])).writes);
+    let results =
+        [first, second].map(|writes| writes.into_commit().map(|it| node.write(STORE, it.0, it.1)).unwrap().result);
+    let [Ok(_), Err(refusal)] = results else { panic!("{results:?}") };
+    assert!(is_failed_condition(&service::Error::Refused {
+        rejection: refusal.rejection,
+        keyspace: STORE,
+        revision: None
+    }));
 }
 
 #[tokio::test(start_paused = true)]

@@ -165,7 +165,8 @@ impl Worker {
             return Ok(Attempt::Again);
         }
         let Job { request, caller, .. } = &mut batch.jobs[writers[0]];
-        if request.progress.is_some() && matches!(error, Error::Service(service::Error::Refused { .. } | service::Error::MemoryFull))
+        if request.progress.is_some()
+            && matches!(error, Error::Service(service::Error::Refused { .. } | service::Error::MemoryFull))
             && !matches!(request.steps[0], Step::Single(Part::Answered(_)))
         {
             // The refusal becomes the step's reply, which the next attempt records.

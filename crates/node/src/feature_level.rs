@@ -49,7 +49,8 @@ pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
 async fn raise_cache(cluster: &Cluster) {
     let Some(cache) = cluster.cache.load_full().filter(|cache| cache.group.status().is_leader) else { return };
     let level = current(cluster);
-    let applied = cache.group.local().applied().ok().filter(|it| it.feature_level < level && level >= FEATURE_LEVEL_BULK);
+    let applied =
+        cache.group.local().applied().ok().filter(|it| it.feature_level < level && level >= FEATURE_LEVEL_BULK);
     if let Some(membership) = applied.and_then(|applied| applied.membership) {
         let raise = Command::RaiseLevel(RaiseLevel { level, membership: membership.position });
         drop(cache.group.submit_as(raise, Instant::now() + STEP_WAIT_MAX, OnFollower::Refuse).await);

@@ -40,11 +40,17 @@ impl Redis {
         let mut pipeline = Pipeline::new(self, Link::Collected(Vec::new()), session);
         pipeline.client = client;
 
-        let args: Vec<_> = commands.iter().map(|it| it.as_ref().map(|args| args.iter().map(Vec::as_slice).collect::<Vec<_>>())).collect();
-        let given: Vec<Given<'_>> = args.iter().map(|args| match args {
-            Ok(args) => parse(args, is_readonly),
-            Err(mistake) => Err(commands::Error::invalid((*mistake).clone())),
-        }).collect();
+        let args: Vec<_> = commands
+            .iter()
+            .map(|it| it.as_ref().map(|args| args.iter().map(Vec::as_slice).collect::<Vec<_>>()))
+            .collect();
+        let given: Vec<Given<'_>> = args
+            .iter()
+            .map(|args| match args {
+                Ok(args) => parse(args, is_readonly),
+                Err(mistake) => Err(commands::Error::invalid((*mistake).clone())),
+            })
+            .collect();
         match once.filter(|_| !given.iter().flatten().all(Command::only_reads)) {
             Some(once) => {
                 self.service.await_level(FEATURE_LEVEL_RECEIPTS, pipeline.budget.deadline()).await?;

@@ -124,7 +124,11 @@ impl Service {
 pub(super) async fn reclaim_members(cache: &Cache, command: &Writes, deadline: Instant) -> Result<bool, Error> {
     let &Writes { scope, control_index, ref writes, .. } = command;
     if cache.group.read(deadline).await?.unreaped()?.iter().any(|(unreaped, _)| *unreaped == scope) {
-        return match cache.group.submit(Command::Cleanup(Cleanup::Reap { scope, rows_max: PURGE_ROWS_MAX }), deadline).await {
+        return match cache
+            .group
+            .submit(Command::Cleanup(Cleanup::Reap { scope, rows_max: PURGE_ROWS_MAX }), deadline)
+            .await
+        {
             Ok(_) | Err(consensus::Error::OutcomeUnknown) => Ok(true),
             Err(error) => Err(error.into()),
         };

@@ -193,7 +193,9 @@ impl Admitted<'_> {
             let began = Instant::now();
             let full_cache = match (self.submit(Command::Writes(command.clone())).await, &self.cache) {
                 (Ok(Outcome::Writes(outcome)), _) if needs_another_step(&outcome) => None,
-                (Ok(Outcome::Writes(outcome)), Some(cache)) if lacks_members(&outcome) && command.mode.eviction().evicts() => {
+                (Ok(Outcome::Writes(outcome)), Some(cache))
+                    if lacks_members(&outcome) && command.mode.eviction().evicts() =>
+                {
                     if !Box::pin(reclaim_members(cache, command, self.deadline)).await? {
                         return Ok(outcome);
                     }

@@ -139,9 +139,13 @@ impl Form {
     fn of(mode: &Mode) -> Self {
         match mode {
             Mode::Plain => Self::Data,
-            Mode::Atomic(Atomic { once: None, listing: None, eviction: Eviction::Off, reports_absence: false, receipts }) if receipts.is_empty() => {
-                Self::Transaction
-            }
+            Mode::Atomic(Atomic {
+                once: None,
+                listing: None,
+                eviction: Eviction::Off,
+                reports_absence: false,
+                receipts,
+            }) if receipts.is_empty() => Self::Transaction,
             Mode::Atomic(_) => Self::Execute,
             Mode::Independent(_) => Self::Pipeline,
         }
@@ -257,7 +261,9 @@ impl<'de> Deserialize<'de> for Command {
             CommandForm::Data(data) => writes(data, 0, Mode::Plain),
             CommandForm::Admitted(data, index) => writes(data, index, Mode::Plain),
             CommandForm::Transaction(data, index) => writes(data, index, Mode::Atomic(Atomic::default())),
-            CommandForm::Execute(data, index, once, eviction) => writes(data, index, execute(once, eviction, None, Box::default())),
+            CommandForm::Execute(data, index, once, eviction) => {
+                writes(data, index, execute(once, eviction, None, Box::default()))
+            }
             CommandForm::Guarded(data, index, once, eviction, listing) => {
                 writes(data, index, execute(once, eviction, Some(listing.into_owned()), Box::default()))
             }

@@ -26,8 +26,8 @@ use crate::{
 
 mod api_keys;
 mod listing;
-mod receipts;
 pub(crate) mod moves;
+mod receipts;
 
 /// A stored value with its metadata. It shares the stored row without copying it.
 #[derive(Clone, Debug)]

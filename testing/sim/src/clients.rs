@@ -132,6 +132,8 @@ enum Pending {
     Redis(redis::Sent),
     /// A request to the collections.
     Queue(queues::Sent),
+    /// Pushes over HTTP, with an idempotency key.
+    Pushes(queues::once::Pushes),
 }
 
 impl Pending {
@@ -247,6 +249,7 @@ impl Clients {
             .header("content-length", body.len());
         let request = match &pending {
             Pending::Single { again: Some(again), .. } => again.add_header(request),
+            Pending::Pushes(pushes) => pushes.add_header(request),
             _ => request,
         };
         let request = request.body(Body::from(body)).expect("a well-formed request");
@@ -440,6 +443,7 @@ impl Clients {
             Pending::Rotation(step) => self.continue_rotation(now, step, answer),
             Pending::Redis(sent) => self.finish_pipeline(now, sent, answer),
             Pending::Queue(sent) => self.finish_queue_request(now, sent, answer),
+            Pending::Pushes(pushes) => self.finish_pushes(now, pushes, answer),
             Pending::Ignored => {}
             Pending::Limits { tenant, quota } => self.tenants[tenant].quota_changed(now, quota, answer.as_ref()),
             Pending::Deletion { tenant } => {

@@ -106,7 +106,11 @@ impl WriteBatch {
         let mode = match (self.writes.len(), self.listing, self.receipts.len()) {
             (0, _, 0) => return None,
             (1, None, 0) => Mode::Plain,
-            (_, listing, _) => Mode::Atomic(Atomic { listing: listing.map(Box::new), receipts: self.receipts.into(), ..Atomic::default() }),
+            (_, listing, _) => Mode::Atomic(Atomic {
+                listing: listing.map(Box::new),
+                receipts: self.receipts.into(),
+                ..Atomic::default()
+            }),
         };
         Some((self.writes.into(), mode))
     }

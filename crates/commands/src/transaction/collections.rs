@@ -79,7 +79,7 @@ impl<'a> Transaction<'a> {
     pub(crate) fn store(&mut self, key: &Key, collection: Collection<'_>, event: &'static str) -> Done {
         let Collection { members, edit, .. } = collection;
         let is_empty = members.summary().length == 0;
-        if if is_empty { !self.rows().get(key).is_some_and(|row| row.entry.is_some()) } else { edit.is_empty() } {
+        if if is_empty { self.rows().get(key).is_none_or(|row| row.entry.is_none()) } else { edit.is_empty() } {
             return Ok(());
         }
         self.count_added(edit.weight_bytes());
@@ -108,7 +108,13 @@ impl<'a> Transaction<'a> {
     }
 
     /// Replaces whatever the key holds by a [new collection](Transaction::new_collection) with this expiry.
-    pub(crate) fn replace(&mut self, key: &Key, collection: Collection<'_>, expires_at_ms: Option<u64>, event: &'static str) -> Done {
+    pub(crate) fn replace(
+        &mut self,
+        key: &Key,
+        collection: Collection<'_>,
+        expires_at_ms: Option<u64>,
+        event: &'static str,
+    ) -> Done {
         self.get(key)?;
         if collection.is_empty() {
             return self.delete(key).map(drop);

@@ -18,7 +18,13 @@ use state::{
     ids::{Keyspace, RequestId},
 };
 
-use crate::{KnownCall, error::Error, handlers::CommandsForm, request::{bytes::BASE64, idempotency}, response::json::written};
+use crate::{
+    KnownCall,
+    error::Error,
+    handlers::CommandsForm,
+    request::{bytes::BASE64, idempotency},
+    response::json::written,
+};
 
 const SEVERAL: &str = r#"[["SET","a",1],["GET","a"]]"#;
 const NOT_TEXT: &str = "ERR the command was executed, but its reply is not UTF-8: send Upstash-Encoding: base64";
@@ -46,7 +52,8 @@ pub(crate) async fn execute(
 
 /// `GET /redis/{0,1}/COMMAND/ARGUMENT/…`.
 pub(crate) async fn read(call: KnownCall<'_>, client: Client, database: Keyspace) -> Result<Response, Error> {
-    let (in_base64, (_, below)) = (wants_base64(call.call.headers)?, call.call.uri.path().split_once(path::REDIS).unwrap_or_default());
+    let (in_base64, (_, below)) =
+        (wants_base64(call.call.headers)?, call.call.uri.path().split_once(path::REDIS).unwrap_or_default());
     // The path goes on with a slash and the number of the database.
     let commands = vec![Ok(below.split('/').skip(2).map(|argument| percent_decode_str(argument).collect()).collect())];
     let caller = call.known.clone();
@@ -54,7 +61,12 @@ pub(crate) async fn read(call: KnownCall<'_>, client: Client, database: Keyspace
     respond(call, commands, CommandsForm::Single, in_base64).await
 }
 
-async fn respond(call: KnownCall<'_>, commands: Commands, form: CommandsForm, in_base64: bool) -> Result<Response, Error> {
+async fn respond(
+    call: KnownCall<'_>,
+    commands: Commands,
+    form: CommandsForm,
+    in_base64: bool,
+) -> Result<Response, Error> {
     let app = call.call.app;
     let replies = app.service.execute(commands).await.map_err(|error| match error {
         // Clients send the request without the header after this status, which the earlier releases give too.
@@ -72,7 +84,8 @@ async fn respond(call: KnownCall<'_>, commands: Commands, form: CommandsForm, in
 /// Hashes parts, of which only the last may vary in length. The name of a request includes its API key, so that an alias with fewer
 /// rights cannot ask for another's replies.
 fn digest<const N: usize>(parts: [&[u8]; N]) -> [u8; 16] {
-    let digest = parts.into_iter().fold(Sha256::new_with_prefix(b"insidb commands v1\0"), Sha256::chain_update).finalize();
+    let digest =
+        parts.into_iter().fold(Sha256::new_with_prefix(b"insidb commands v1\0"), Sha256::chain_update).finalize();
     std::array::from_fn(|at| digest[at])
 }
 

@@ -24,15 +24,17 @@ pub(super) fn all() -> Map<String, Value> {
 }
 
 fn described(route: &Route) -> impl Iterator<Item = (&'static str, Value)> + use<> {
-    [("path", route.tail), ("query", route.query), ("header", route.headers)].into_iter().flat_map(|(place, parameters)| {
-        parameters.iter().map(move |Parameter { name, id, values, text }| {
-            let mut parameter = json!({"name": name, "in": place, "description": text, "schema": schema(values)});
-            if place == "path" {
-                parameter["required"] = json!(true);
-            }
-            (*id, parameter)
-        })
-    })
+    [("path", route.tail), ("query", route.query), ("header", route.headers)].into_iter().flat_map(
+        |(place, parameters)| {
+            parameters.iter().map(move |Parameter { name, id, values, text }| {
+                let mut parameter = json!({"name": name, "in": place, "description": text, "schema": schema(values)});
+                if place == "path" {
+                    parameter["required"] = json!(true);
+                }
+                (*id, parameter)
+            })
+        },
+    )
 }
 
 fn schema(values: &Values) -> Value {

@@ -32,7 +32,10 @@ pub(super) fn routes(store: Keyspace) -> Vec<Route> {
             .tail(&[COMMAND, KEY])
             .headers(&[ENCODING])
             .unknown_parameters(Unknown::RefuseWithNearest)
-            .doc(to("Execute a Redis command that only reads\n\nFurther arguments are further segments.").gives::<Executed>()),
+            .doc(
+                to("Execute a Redis command that only reads\n\nFurther arguments are further segments.")
+                    .gives::<Executed>(),
+            ),
     ]
 }
 

@@ -10,7 +10,9 @@
 use std::{mem, sync::Arc};
 
 use commands::{Answer, Arguments, Command, Load, Part, Step, Views, database_number};
-use executor::{Error, Failure, PAUSE, Progress, Request, Response, Retry, deadlines::latest_attempt, is_failed_condition};
+use executor::{
+    Error, Failure, PAUSE, Progress, Request, Response, Retry, deadlines::latest_attempt, is_failed_condition,
+};
 use state::{
     command::{Eviction, Mode, Write},
     ids::Keyspace,
@@ -214,7 +216,12 @@ impl Pipeline<'_> {
     }
 
     /// Executes steps of a request with an idempotency key, and advances its progress.
-    pub(super) async fn settle_recorded(&mut self, steps: Vec<Step>, load: Load, progress: &mut Progress) -> Result<(), Error> {
+    pub(super) async fn settle_recorded(
+        &mut self,
+        steps: Vec<Step>,
+        load: Load,
+        progress: &mut Progress,
+    ) -> Result<(), Error> {
         if steps.is_empty() {
             return Ok(());
         }
@@ -224,7 +231,13 @@ impl Pipeline<'_> {
         done
     }
 
-    async fn settle_steps(&mut self, steps: Arc<[Step]>, load: Load, progress: Option<Progress>, order: &mut Order) -> Result<(), Error> {
+    async fn settle_steps(
+        &mut self,
+        steps: Arc<[Step]>,
+        load: Load,
+        progress: Option<Progress>,
+        order: &mut Order,
+    ) -> Result<(), Error> {
         self.views.clear();
         let mut all = Request::new(steps, self.session.database, self.session.version, load);
         // Messages alone go through the Cache's log, which waits for no disk.
@@ -236,7 +249,8 @@ impl Pipeline<'_> {
             self.prepare_next(order).await?;
             let (caller, deadline) = (self.caller()?.clone(), self.budget.deadline());
             let log = usize::from(database_number(request.store));
-            request.progress = progress.map(|first| Progress { position: first.position + order.answered as u32, ..first });
+            request.progress =
+                progress.map(|first| Progress { position: first.position + order.answered as u32, ..first });
             request.published_before = self.session.published[1 - log];
             let response = self.redis.executor.execute(request.clone(), caller, deadline).await;
             self.session.published[log] = response.published.unwrap_or(self.session.published[log]);

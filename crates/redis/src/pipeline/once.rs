@@ -105,7 +105,8 @@ impl Pipeline<'_> {
             match planned {
                 Planned::Part(part) => parts.push(part),
                 Planned::Bulk(names) => {
-                    self.settle_recorded(mem::take(&mut parts).into_iter().map(Step::Single).collect(), load, progress).await?;
+                    self.settle_recorded(mem::take(&mut parts).into_iter().map(Step::Single).collect(), load, progress)
+                        .await?;
                     self.delete_once(names, progress).await?;
                 }
             }

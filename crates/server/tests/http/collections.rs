@@ -43,6 +43,35 @@ fn commands_come_alone_in_pipelines_and_in_transactions() {
 }
 
 #[test]
+fn a_bad_argument_fails_only_its_own_command_of_a_pipeline() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let (mut client, body) = (tenant(&server), json!([["INCR", "n"], ["SET", "n", null], [], ["INCR", "n"]]));
+    let replies = client.post("/redis/0/pipeline", body.clone()).json();
+    assert!(replies[1]["error"].as_str().unwrap().contains("strings, numbers and booleans"), "{replies}");
+    assert!(replies[2]["error"].is_string() && replies[3]["result"] == 2, "{replies}");
+    assert_eq!(client.post("/redis/0/multi-exec", body).status, 400);
+    assert_eq!(client.post("/redis/0", json!(["GET", "n"])).json()["result"], "2");
+}
+
+#[test]
+fn a_path_can_be_a_command_that_only_reads() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut client = tenant(&server);
+    client.post("/redis/1/pipeline", json!([["SET", "a/b c+é", "v"], ["RPUSH", "l", "x", "y"]]));
+    assert_eq!(client.get("/redis/1/get/a%2Fb%20c+%C3%A9").json(), json!({"result": "v"}));
+    assert_eq!(client.get("/redis/1/LRANGE/l/0/-1").json(), json!({"result": ["x", "y"]}));
+    assert_eq!(client.get("/redis/0/llen/l").json(), json!({"result": 0}));
+    for write in ["del/l", "lpop/l", "flushdb", "eval/return%201/0", "publish/news/x", "script/flush", "getex/l"] {
+        let refused = client.get(&format!("/redis/1/{write}"));
+        assert!(refused.status == 400 && refused.text().contains("with POST"), "{write}: {}", refused.text());
+    }
+    assert_eq!(server.client("wrong").get("/redis/1/llen/l").status, 401);
+    assert_eq!(client.get("/redis/1/llen/l").json(), json!({"result": 2}));
+}
+
+#[test]
 fn every_error_of_commands_is_json_with_its_cause() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
@@ -54,7 +83,7 @@ fn every_error_of_commands_is_json_with_its_cause() {
         (&key, "/redis/0", "[]", 400, "must have a name"),
         (&key, "/redis/1", r#"["BLPOP","a",0]"#, 400, "needs a connection"),
         (&key, "/redis/1", r#"["XADD","a"]"#, 400, "docs/redis.md"),
-        (&key, "/redis/1", r#"["EVAL","return {err='ERR outcome unknown'}",0]"#, 503, "may or may not"),
+        (&key, "/redis/1", r#"["EVAL","return {err='ERR outcome unknown'}",0]"#, 400, "ERR outcome unknown"),
         (&key, "/redis/1/pipeline", "[]", 400, "1 to 10000"),
     ] {
         let answer = server.client(key).request("POST", route, body);

@@ -7,6 +7,7 @@ mod alias_names;
 mod bounds;
 mod caching;
 mod collections;
+mod commands_once;
 mod concurrency;
 mod console;
 mod cors;

@@ -74,6 +74,22 @@ fn a_collection_is_evicted_as_a_whole() {
 }
 
 #[test]
+fn an_evicting_cache_makes_room_at_the_limit_on_members() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    // This quota allows 100,000 members, which take less than half of it.
+    set_limits(&server, &key, json!({"bytes_in_memory": 800_000, "cache_when_full": "evict"}));
+    let (mut redis, members) = (login(&server, &key, "1"), String::from_iter((0..1_000).map(|it| format!(" {it}"))));
+    for number in 0..130 {
+        let reply = turns::undisturbed(|| turns::ask(&mut redis, &[format!("SADD s{number}{members}")])).remove(0);
+        assert!(!reply.starts_with('-'), "{number}: {reply}");
+    }
+    assert_eq!(redis.ask(&["SCARD", "s129"]), "1000");
+    assert!((50..=100).contains(&redis.ask(&["DBSIZE"]).parse::<u32>().unwrap()));
+}
+
+#[test]
 fn a_large_collection_survives_a_crash_and_its_members_never_come_back() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
@@ -154,6 +170,52 @@ fn blocked_clients_are_served_in_turn_and_one_that_has_gone_takes_nothing() {
             producer.pipeline(&["LRANGE jobs 0 -1", "LRANGE working 0 -1", "BLPOP none 0.05", "DEL jobs working"]);
         assert_eq!(left, ["[c]", "[b]", "nil", "2"]);
     }
+}
+
+#[test]
+fn a_later_pop_leaves_the_element_to_a_blocked_client() {
+    let cluster = turns::start();
+    let key = cluster.create_key(0, "tenant").0;
+    for node in 0..3 {
+        // A waiter that is too slow loses its place.
+        turns::undisturbed(|| {
+            let [mut waiter, mut observer] = [(); 2].map(|()| cluster.redis(node, &key, 0));
+            await_blocked(&mut observer, 0);
+            block(&mut waiter, "BLPOP jobs 0", &mut observer, 1);
+            match &turns::ask(&mut cluster.redis((node + 1) % 3, &key, 0), &["RPUSH jobs a", "LPOP jobs"])?[1][..] {
+                "nil" => assert_eq!(waiter.read().unwrap(), "[jobs a]"),
+                taken => return Err(format!("LPOP has got {taken}")),
+            }
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_closed_client_takes_nothing_whatever_it_has_sent_behind_its_pop() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    let [mut gone, mut observer] = [(); 2].map(|()| login(&server, &key, "0"));
+    block(&mut gone, "BLPOP jobs 0", &mut observer, 1);
+    gone.send("PING\r\n".repeat(1 << 20).as_bytes());
+    drop(gone);
+    await_blocked(&mut observer, 0);
+    assert_eq!(observer.pipeline(&["RPUSH jobs a", "LPOP jobs"]), ["1", "a"]);
+}
+
+#[test]
+fn a_blocked_resp3_client_gets_its_messages() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    let [mut blocked, mut other] = [(); 2].map(|()| login(&server, &key, "0"));
+    blocked.pipeline(&["HELLO 3", "SUBSCRIBE news"]);
+    block(&mut blocked, "BLPOP jobs 0", &mut other, 1);
+    assert_eq!(other.ask(&["PUBLISH", "news", "hello"]), "1");
+    assert_eq!(blocked.read().unwrap(), "[message news hello]");
+    assert_eq!(other.ask(&["RPUSH", "jobs", "a"]), "1");
+    assert_eq!(blocked.read().unwrap(), "[jobs a]");
 }
 
 #[test]

@@ -32,6 +32,7 @@ fn info_counts_the_data_and_the_traffic_of_one_tenant() {
     for (name, value) in [
         ("connected_clients", "2"),
         ("blocked_clients", "0"),
+        ("arch_bits", "64"),
         ("total_connections_received", "2"),
         ("total_commands_processed", "10"),
         ("total_error_replies", "1"),
@@ -76,4 +77,20 @@ fn the_expiring_keys_of_a_large_database_are_counted() {
         wait_for(&expected, || info(&mut redis)["db0"].starts_with(&expected).then_some(()));
         redis.ask(&["PERSIST", "k0"]);
     }
+}
+
+#[test]
+fn what_clients_ask_on_connecting_is_answered_and_no_refusal() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    let mut redis = Redis::login(&server, &key);
+    assert!(info(&mut redis)["os"].starts_with("Linux"));
+    let replies = redis.pipeline(&["CLIENT MAINT_NOTIFICATIONS ON", "CLUSTER SLOTS", "SENTINEL MASTERS", "NOTHING"]);
+    assert!(replies.iter().all(|reply| reply.starts_with("-ERR unknown")), "{replies:?}");
+    let refusals = wait_for("the statistics", || {
+        let refusals = server.client(&key).get("/stats").json()["total"]["refusals"].take();
+        Some(refusals.as_object()?.values().filter_map(serde_json::Value::as_u64).sum::<u64>()).filter(|sum| *sum > 0)
+    });
+    assert_eq!(refusals, 1);
 }

@@ -19,6 +19,7 @@ mod rights;
 mod scan;
 mod script_limits;
 mod scripts;
+mod select;
 mod stores;
 mod transcripts;
 mod turns;

@@ -7,7 +7,7 @@ use tempfile::tempdir;
 use crate::harness::Server;
 
 /// All transcripts except the one that lists InsiDB's differences from Redis.
-const TRANSCRIPTS: [&str; 13] = [
+const TRANSCRIPTS: [&str; 14] = [
     "connection.txt",
     "counters.txt",
     "databases.txt",
@@ -16,6 +16,7 @@ const TRANSCRIPTS: [&str; 13] = [
     "libraries.txt",
     "many.txt",
     "newer.txt",
+    "notifications.txt",
     "pubsub.txt",
     "scripts.txt",
     "strings.txt",

@@ -17,7 +17,12 @@ use crate::{
 };
 
 /// Stores the replies of a receipt that the log entry `index` has.
-pub(super) fn keep<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, index: u64, receipt: &Receipt) -> Result<(), Fault> {
+pub(super) fn keep<T: Transaction>(
+    rows: &mut Rows<T>,
+    scope: ScopeId,
+    index: u64,
+    receipt: &Receipt,
+) -> Result<(), Fault> {
     let (row_key, replies) = (layout::replies_key(scope, index, receipt.once.request), receipt.replies.as_bytes());
     let mut kept: KeptReplies = rows.load(&layout::kept_replies_key(scope))?.unwrap_or(KeptReplies { bytes: 0, index });
     while kept.bytes > 0 && kept.bytes + size_bytes(&row_key, replies) > REPLIES_KEPT_BYTES {
@@ -25,10 +30,16 @@ pub(super) fn keep<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, index: u6
         let oldest = rows.scan(KeyRange { start, ..KeyRange::prefix(&layout::replies_prefix(scope)) }).next();
         let (oldest_key, oldest) = oldest.ok_or(Fault::Unbalanced { scope })??;
         rows.remove(&oldest_key, &oldest);
-        kept = KeptReplies { bytes: kept.bytes - size_bytes(&oldest_key, &oldest), index: layout::replies_index(&oldest_key)? };
+        kept = KeptReplies {
+            bytes: kept.bytes - size_bytes(&oldest_key, &oldest),
+            index: layout::replies_index(&oldest_key)?,
+        };
     }
     rows.replace(&row_key, None, replies);
-    rows.store(&layout::kept_replies_key(scope), &KeptReplies { bytes: kept.bytes + size_bytes(&row_key, replies), ..kept })
+    rows.store(
+        &layout::kept_replies_key(scope),
+        &KeptReplies { bytes: kept.bytes + size_bytes(&row_key, replies), ..kept },
+    )
 }
 
 /// Deletes a row of replies, if it exists. Records are deleted in the order of their log indexes.
@@ -38,7 +49,9 @@ pub(super) fn discard<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, row_ke
     let kept: KeptReplies = rows.load(&layout::kept_replies_key(scope))?.ok_or(Fault::Unbalanced { scope })?;
     match kept.bytes.checked_sub(size_bytes(row_key, &replies)).ok_or(Fault::Unbalanced { scope })? {
         0 => rows.discard(&layout::kept_replies_key(scope)),
-        bytes => rows.store(&layout::kept_replies_key(scope), &KeptReplies { bytes, index: layout::replies_index(row_key)? }),
+        bytes => {
+            rows.store(&layout::kept_replies_key(scope), &KeptReplies { bytes, index: layout::replies_index(row_key)? })
+        }
     }
 }
 

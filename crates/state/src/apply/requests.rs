@@ -77,7 +77,12 @@ impl IdempotencyRecords {
     }
 
     /// As [`IdempotencyRecords::insert`], for a [receipt](receipts).
-    pub(super) fn insert_receipt<T: Transaction>(&self, rows: &mut Rows<T>, receipt: &Receipt, index: u64) -> Result<(), Fault> {
+    pub(super) fn insert_receipt<T: Transaction>(
+        &self,
+        rows: &mut Rows<T>,
+        receipt: &Receipt,
+        index: u64,
+    ) -> Result<(), Fault> {
         let commands = WriteOutcome { revision: self.revision, sum: Some(receipt.commands.into()), changed: false };
         self.insert(rows, receipt.once, index, &Accepted::of(vec![Ok(commands)]))?;
         receipts::keep(rows, self.scope, index, receipt)

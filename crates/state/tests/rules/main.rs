@@ -16,6 +16,7 @@ mod moves;
 mod opening;
 mod precheck;
 mod random;
+mod receipts;
 mod released;
 mod scripts;
 mod snapshots;

@@ -253,8 +253,15 @@ fn once() -> impl Strategy<Value = Once> {
 fn atomic() -> impl Strategy<Value = Atomic> {
     let listing =
         proptest::option::weighted(0.2, (0..4_u64).prop_map(|revision| Box::new(Listing::Revision(revision))));
-    (proptest::option::of(once()), listing, eviction(), any::<bool>())
-        .prop_map(|(once, listing, eviction, reports_absence)| Atomic { once, listing, eviction, reports_absence, ..Atomic::default() })
+    (proptest::option::of(once()), listing, eviction(), any::<bool>()).prop_map(
+        |(once, listing, eviction, reports_absence)| Atomic {
+            once,
+            listing,
+            eviction,
+            reports_absence,
+            ..Atomic::default()
+        },
+    )
 }
 
 fn writes(control_index: Range<u64>, mode: impl Strategy<Value = Mode>) -> impl Strategy<Value = Command> {

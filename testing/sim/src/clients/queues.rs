@@ -2,6 +2,7 @@
 //!
 //! - They push numbered elements to two lists, move them from one to the other, and pop them, blocking or not. In the end
 //!   each acknowledged element is still there, was delivered once, or is explained by a pop of unknown outcome.
+//! - Some pushes go over HTTP, and are [repeated](once).
 //! - They replace a set that is too large for its key's row. It must never show the members of an earlier set.
 
 use std::collections::BTreeSet;
@@ -12,6 +13,8 @@ use serde_json::Value;
 
 use super::{MS_NS, Pending, redis::UNKNOWN};
 use crate::network::{Answer, Pipeline};
+
+pub(super) mod once;
 
 const CLIENTS: usize = 3;
 const LISTS: [&str; 2] = ["waiting", "working"];
@@ -146,6 +149,11 @@ impl super::Clients {
             let Some(key) = queues.key.as_ref().filter(|_| queues.free_at[client] <= now) else { continue };
             let mut bytes = Vec::new();
             resp::request::write(&mut bytes, &["AUTH", key]);
+            queues.free_at[client] = u64::MAX;
+            if queues.random.chance(150) {
+                self.begin_pushes(now, client);
+                continue;
+            }
             let (act, request) = queues.request();
             request
                 .split(';')
@@ -157,7 +165,6 @@ impl super::Clients {
                 node,
                 Pipeline { connection, opens: true, closes: true, bytes, commands },
             );
-            queues.free_at[client] = u64::MAX;
             self.trace.note(now, &format!("request {id} to the queues: {act:?}"));
             self.pending.insert(id, (now, Pending::Queue(Sent { client, act })));
         }

@@ -46,6 +46,7 @@ fn seeds_from_1000() {
         ("revoked aliases", 20),
         ("elements delivered", 100),
         ("sets read", 50),
+        ("pipelines replayed", 20),
         ("freezes", 1),
     ] {
         assert!(count(&said, &format!(" {what}")) >= least, "{said}");

@@ -1,0 +1,38 @@
+//! A client that goes on after a refused `SELECT` must not reach the database of another application.
+
+use tempfile::tempdir;
+
+use crate::{
+    client::Redis,
+    harness::{Server, wait_for},
+};
+
+const NO_DATABASE: &str = "-ERR SELECT was refused on this connection";
+
+#[test]
+fn data_commands_are_refused_until_a_select_succeeds() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut redis = Redis::login(&server, &server.create_key("tenant"));
+    let replies = redis.pipeline(&["SET k v", "SELECT 2", "PING"]);
+    assert!(replies[1].contains("1 (the Cache)") && replies[1].contains("further API key"), "{}", replies[1]);
+    assert_eq!(replies[2], "PONG");
+    for command in ["GET k", "SET k w", "FLUSHDB", "KEYS *", "BLPOP l 0", "WATCH k", "EVAL \"return 1\" 0"] {
+        let reply = redis.pipeline(&[command]).remove(0);
+        assert!(reply.starts_with(NO_DATABASE), "{command}: {reply}");
+    }
+    assert!(redis.pipeline(&["MULTI", "DEL k", "EXEC"])[2].starts_with("-EXECABORT"));
+    assert!(redis.pipeline(&["MULTI", "SELECT 0", "DISCARD", "GET k"])[3].starts_with(NO_DATABASE));
+    assert_eq!(redis.pipeline(&["SELECT 0", "GET k"]), ["OK", "v"]);
+}
+
+#[test]
+fn without_the_setting_only_a_flush_is_refused_and_the_log_warns() {
+    let (dir, logs) = (tempdir().unwrap(), tempdir().unwrap());
+    let log = logs.path().join("log");
+    let server = Server::start_with_log(dir.path(), &log, &[("INSIDB_RESP_STRICT_SELECT", "false")]);
+    let replies =
+        Redis::login(&server, &server.create_key("tenant")).pipeline(&["SELECT 2", "SET k v", "FLUSHDB", "GET k"]);
+    assert!(replies[1] == "OK" && replies[2].starts_with(NO_DATABASE) && replies[3] == "v", "{replies:?}");
+    wait_for("the warning", || std::fs::read_to_string(&log).unwrap().contains("refused SELECT").then_some(()));
+}
