@@ -12,7 +12,7 @@ use consensus::{Member, OnFollower};
 use futures_util::future::join_all;
 use peer::message::{Ask, Told};
 use state::{
-    applied::{FEATURE_LEVEL, FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_FIRST},
+    applied::{FEATURE_LEVEL, FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST},
     command::{Command, RaiseLevel},
 };
 use tokio::time::{Instant, sleep};
@@ -50,7 +50,7 @@ async fn raise_cache(cluster: &Cluster) {
     let Some(cache) = cluster.cache.load_full().filter(|cache| cache.group.status().is_leader) else { return };
     let level = current(cluster);
     let applied =
-        cache.group.local().applied().ok().filter(|it| it.feature_level < level && level >= FEATURE_LEVEL_BULK);
+        cache.group.local().applied().ok().filter(|it| it.feature_level < level && level >= FEATURE_LEVEL_COLLECTIONS);
     if let Some(membership) = applied.and_then(|applied| applied.membership) {
         let raise = Command::RaiseLevel(RaiseLevel { level, membership: membership.position });
         drop(cache.group.submit_as(raise, Instant::now() + STEP_WAIT_MAX, OnFollower::Refuse).await);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use consensus::{Group, WriteHold};
 use state::{
-    applied::FEATURE_LEVEL_BULK,
+    applied::FEATURE_LEVEL_COLLECTIONS,
     ids::{Keyspace, ScopeId},
 };
 use storage::Engine;
@@ -29,7 +29,7 @@ impl Service {
             Keyspace::Values => self.address_of_leader(&self.values),
             Keyspace::Cache => self.address_of_leader(&self.cache()?.group),
         };
-        address.filter(|_| self.peer_service().has_level(FEATURE_LEVEL_BULK))
+        address.filter(|_| self.peer_service().has_level(FEATURE_LEVEL_COLLECTIONS))
     }
 
     fn address_of_leader<E: Engine>(&self, group: &Group<E>) -> Option<String> {

@@ -6,28 +6,28 @@
 use serde::{Deserialize, Serialize};
 use state::{
     api_keys::Entity,
-    applied::FEATURE_LEVEL_BULK,
+    applied::FEATURE_LEVEL_COLLECTIONS,
     bounds::EXPIRE_KEYS_MAX,
     command::{Command, Expire, Fence, KeyRef},
     ids::{ApiKeyId, Keyspace, ScopeId, Slot},
-    moves::{Move, MoveId, Parcel, Progress, Residence},
+    moves::{Chunk, Move, MoveId, Progress, Residence},
     outcome::{Done, Outcome, Rejection},
 };
 use tokio::time::Instant;
 
 use super::{Consistency, Error, Service};
 
-/// The size of each part of a parcel. The target's other tenants wait while it applies one.
-const PARCEL_BYTES: usize = 256 * 1024;
-/// The most changes that one parcel covers.
-const PARCEL_CHANGES_MAX: usize = 8_192;
+/// The size of each part of a chunk. The target's other tenants wait while it applies one.
+const CHUNK_BYTES: usize = 256 * 1024;
+/// The most changes that one chunk covers.
+const CHUNK_CHANGES_MAX: usize = 8_192;
 
 /// Where a move goes on. The target issues it, and the source reads from it.
 #[derive(Serialize, Deserialize)]
 pub struct Bookmark {
     /// The move.
     pub move_id: MoveId,
-    /// The progress after the last parcel that the target has stored.
+    /// The progress after the last chunk that the target has stored.
     pub progress: Progress,
 }
 
@@ -42,15 +42,15 @@ impl Service {
         done
     }
 
-    /// The next parcel of a leaving tenant, or `None` if this node does not have the changes since the bookmark. With
-    /// `freezes`, this first stops serving the tenant, and a current parcel has the handover.
-    pub async fn read_parcel(
+    /// The next chunk of a leaving tenant, or `None` if this node does not have the changes since the bookmark. With
+    /// `freezes`, this first stops serving the tenant, and a current chunk has the handover.
+    pub async fn read_chunk(
         &self,
         key: ApiKeyId,
         Bookmark { move_id, progress }: Bookmark,
         freezes: bool,
         deadline: Instant,
-    ) -> Result<Option<Parcel>, Error> {
+    ) -> Result<Option<Chunk>, Error> {
         let Entity { scope, .. } = self.entity(&KeyRef::Id(key), deadline).await?;
         let history = self.peer_service().watch(&self.values, scope).await?;
         let cache_revision = if freezes { Some(self.freeze((key, scope), move_id, deadline).await?) } else { None };
@@ -61,14 +61,14 @@ impl Service {
             Some(Residence::Leaving(id)) if id == move_id && !freezes => {}
             _ => return Err(conflict()),
         }
-        let changes = progress.revision.map(|revision| history.changes_after(revision, PARCEL_CHANGES_MAX));
+        let changes = progress.revision.map(|revision| history.changes_after(revision, CHUNK_CHANGES_MAX));
         let Some(changes) = changes.unwrap_or(Some(Vec::new())) else { return Ok(None) };
         let pack = move || {
-            let mut parcel = reader.parcel((&entity, move_id), progress, &changes, (PARCEL_BYTES, now_ms))?;
-            if let Some(cache_revision) = cache_revision.filter(|_| parcel.is_current) {
-                parcel.handover = Some(reader.handover(&entity, cache_revision)?);
+            let mut chunk = reader.chunk((&entity, move_id), progress, &changes, (CHUNK_BYTES, now_ms))?;
+            if let Some(cache_revision) = cache_revision.filter(|_| chunk.is_current) {
+                chunk.handover = Some(reader.handover(&entity, cache_revision)?);
             }
-            Ok(Some(parcel))
+            Ok(Some(chunk))
         };
         consensus::env::blocking(&*self.env, pack).await
     }
@@ -88,13 +88,13 @@ impl Service {
         Ok(self.feed(Keyspace::Cache).ok_or(Error::NoLeader)?.revision(revision))
     }
 
-    /// Stores a parcel of an arriving tenant. One with a handover makes this cluster serve the tenant.
-    pub async fn write_parcel(&self, parcel: Parcel, deadline: Instant) -> Result<(), Error> {
-        self.check_target(parcel.move_id)?;
-        let Some(handover) = &parcel.handover else { return self.commit_move(Move::Receive(parcel), deadline).await };
-        let Entity { scope, .. } = self.entity(&KeyRef::Id(parcel.key), deadline).await?;
+    /// Stores a chunk of an arriving tenant. One with a handover makes this cluster serve the tenant.
+    pub async fn write_chunk(&self, chunk: Chunk, deadline: Instant) -> Result<(), Error> {
+        self.check_target(chunk.move_id)?;
+        let Some(handover) = &chunk.handover else { return self.commit_move(Move::Receive(chunk), deadline).await };
+        let Entity { scope, .. } = self.entity(&KeyRef::Id(chunk.key), deadline).await?;
         self.tell_cache(&Command::Move(Move::StartCache(scope, handover.cache_revision).into()), deadline).await?;
-        self.step_move(Move::Receive(parcel), deadline).await
+        self.step_move(Move::Receive(chunk), deadline).await
     }
 
     /// Refuses a move that another cluster has issued.
@@ -103,7 +103,7 @@ impl Service {
     }
 
     async fn commit_move(&self, step: Move, deadline: Instant) -> Result<(), Error> {
-        self.await_level(FEATURE_LEVEL_BULK, deadline).await?;
+        self.await_level(FEATURE_LEVEL_COLLECTIONS, deadline).await?;
         self.commit_admin(Command::Move(step.into()), deadline).await.map(drop)
     }
 }

@@ -16,7 +16,7 @@ use std::{
 
 use state::{
     api_keys::{Caller, WhenFull},
-    applied::FEATURE_LEVEL_BULK,
+    applied::FEATURE_LEVEL_COLLECTIONS,
     bounds::PURGE_ROWS_MAX,
     command::{Cleanup, Command, Evict, Reclaim, Write, Writes},
     ids::ScopeId,
@@ -86,7 +86,7 @@ impl Service {
         }
         let missing_bytes = need.missing_bytes - unreaped_bytes;
         let writes = &command.writes;
-        let has_level = self.peer_service().has_level(FEATURE_LEVEL_BULK);
+        let has_level = self.peer_service().has_level(FEATURE_LEVEL_COLLECTIONS);
         // The index is read before the scopes, so that the fence of any later change refuses the eviction.
         let control_index = self.control_index();
         let others = if has_level { evicting.current(self)? } else { &[] };

@@ -10,7 +10,7 @@ use std::{iter, slice, sync::Arc, time::Duration};
 use consensus::{OnFollower, WriteHold};
 use state::{
     api_keys::{Caller, WhenFull},
-    applied::{FEATURE_LEVEL_BULK, FEATURE_LEVEL_FIRST},
+    applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST},
     command::{Command, Eviction, Flush, Mode, Write, Writes},
     ids::{Keyspace, ScopeId},
     moves::Absence,
@@ -110,7 +110,7 @@ impl Service {
         let admitted = self.admit(request)?;
         let Admitted { caller, control_index, deadline, .. } = admitted;
         permit(caller.rights.may_write(b""))?;
-        self.await_level(FEATURE_LEVEL_BULK, deadline).await?;
+        self.await_level(FEATURE_LEVEL_COLLECTIONS, deadline).await?;
         let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index };
         match admitted.submit(Command::Flush(flush)).await? {
             Outcome::Done(Done::Accepted) => Ok(true),
@@ -174,7 +174,7 @@ impl Admitted<'_> {
 
     /// Sets the best eviction that the scope's policy and the cluster's present feature level allow.
     fn choose_eviction(&self, Writes { writes, mode, .. }: &mut Writes) {
-        let has_bulk_level = || self.service.peer_service().has_level(FEATURE_LEVEL_BULK);
+        let has_bulk_level = || self.service.peer_service().has_level(FEATURE_LEVEL_COLLECTIONS);
         if self.cache.is_some() && self.caller.entity.cache_when_full == WhenFull::Evict {
             mode.set_eviction(if has_bulk_level() { Eviction::ByUseAndAge } else { Eviction::ByUse });
         } else if matches!(mode, Mode::Independent(_)) && writes.len() > 1 && has_bulk_level() {

@@ -20,7 +20,7 @@ pub const FEATURE_LEVEL_REDIS: u32 = 4;
 pub const FEATURE_LEVEL_ACCESS: u32 = 5;
 /// Adds atomic deletes of many keys, eviction by age, changes of an API key's expiry, commands that followers forward
 /// to the leader, published messages, collections, keys that are not UTF-8, and moves of tenants.
-pub const FEATURE_LEVEL_BULK: u32 = 6;
+pub const FEATURE_LEVEL_COLLECTIONS: u32 = 6;
 /// Adds receipts for Redis commands over HTTP, and the events of changed collections.
 pub const FEATURE_LEVEL_RECEIPTS: u32 = 7;
 /// The highest feature level that this release supports.

@@ -45,7 +45,7 @@ use crate::{
     hash::StateHash,
     ids::{Keyspace, Position},
     layout::{self, damaged},
-    moves::{Move, Parcel},
+    moves::{Chunk, Move},
     outcome::{Done, Fault, Outcome, Rejection},
     query::Reader,
     rows::{Abort, Rows},
@@ -328,7 +328,7 @@ impl<'a, E: Engine> Applying<'a, E> {
             }
             Command::Move(step) => {
                 let done = moves::apply(rows, &self.next, self.first_revision, step);
-                self.control_changed |= done.is_ok() && !matches!(**step, Move::Receive(Parcel { handover: None, .. }));
+                self.control_changed |= done.is_ok() && !matches!(**step, Move::Receive(Chunk { handover: None, .. }));
                 done
             }
             Command::Cleanup(cleanup) => cleanup::apply(rows, keyspace, cleanup),

@@ -87,7 +87,7 @@ pub struct Expire {
     pub keys_max: u32,
 }
 
-/// Deletes all keys of a scope, or none. Needs [`FEATURE_LEVEL_BULK`](crate::applied::FEATURE_LEVEL_BULK).
+/// Deletes all keys of a scope, or none. Needs [`FEATURE_LEVEL_COLLECTIONS`](crate::applied::FEATURE_LEVEL_COLLECTIONS).
 ///
 /// It is refused with [`NotReady`](crate::outcome::Rejection::NotReady) if the scope's keys exceed
 /// [`DELETE_KEYS_MAX`](crate::bounds::DELETE_KEYS_MAX) or

@@ -30,7 +30,7 @@ use serde::{
 
 use crate::{
     applied::{
-        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
+        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
         FEATURE_LEVEL_RECEIPTS, FEATURE_LEVEL_REDIS,
     },
     command::{
@@ -158,7 +158,7 @@ impl Writes {
         let listing = if let Mode::Atomic(atomic) = &self.mode { atomic.listing.as_deref() } else { None };
         let mut level = match (Form::of(&self.mode), listing, self.mode.eviction()) {
             (_, Some(Listing::BulkKeys { .. }), _) | (_, _, Eviction::ExpiredOnly | Eviction::ByUseAndAge) => {
-                FEATURE_LEVEL_BULK
+                FEATURE_LEVEL_COLLECTIONS
             }
             (_, Some(Listing::Keys { .. } | Listing::Revision(_)), _) => FEATURE_LEVEL_ACCESS,
             (Form::Pipeline, None, Eviction::Off | Eviction::ByUse) => FEATURE_LEVEL_REDIS,
@@ -179,7 +179,7 @@ impl Writes {
 fn write_level(write: &Write) -> u32 {
     let own = match write {
         // Earlier releases would apply such a key, and then fail to list it.
-        Write::Put { key, .. } | Write::Add { key, .. } if !is_text(key.as_bytes()) => FEATURE_LEVEL_BULK,
+        Write::Put { key, .. } | Write::Add { key, .. } if !is_text(key.as_bytes()) => FEATURE_LEVEL_COLLECTIONS,
         Write::Put { expiry: None, .. }
         | Write::Delete { .. }
         | Write::Add { counter: Counter::Clamped { condition: Condition::Always, ttl_ms: None }, .. } => {
@@ -192,7 +192,7 @@ fn write_level(write: &Write) -> u32 {
         | Write::DeleteUpTo { .. } => FEATURE_LEVEL_EXPIRY,
         Write::Add { counter: Counter::Signed, .. } => FEATURE_LEVEL_REDIS,
         Write::Edit { edit, .. } if !edit.events.is_empty() => FEATURE_LEVEL_RECEIPTS,
-        Write::Publish { .. } | Write::Edit { .. } | Write::Rename { .. } => FEATURE_LEVEL_BULK,
+        Write::Publish { .. } | Write::Edit { .. } | Write::Rename { .. } => FEATURE_LEVEL_COLLECTIONS,
     };
     match write.condition() {
         None | Some(Condition::Always | Condition::Absent | Condition::ValueIs(_) | Condition::RevisionIs(_)) => own,

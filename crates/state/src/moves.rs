@@ -20,9 +20,9 @@
 //!
 //! # Why the copy is exact
 //!
-//! The source reads each [`Parcel`] from one view (`pack.rs`). It has the next keys, and the present state of all
-//! copied keys that have changed. The target stores the source's [`Progress`] with each parcel, and accepts only the
-//! parcel that continues from it. A second pass compares hashes of all keys (`pack/digest.rs`).
+//! The source reads each [`Chunk`] from one view (`pack.rs`). It has the next keys, and the present state of all
+//! copied keys that have changed. The target stores the source's [`Progress`] with each chunk, and accepts only the
+//! chunk that continues from it. A second pass compares hashes of all keys (`pack/digest.rs`).
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -47,8 +47,8 @@ pub enum Move {
     Expect(Identity, ScopeId),
     /// At the source: binds the API key to a move.
     Leave(ApiKeyId, MoveId),
-    /// At the target: applies the next parcel. Any other parcel of the same move is accepted and ignored.
-    Receive(Parcel),
+    /// At the target: applies the next chunk. Any other chunk of the same move is accepted and ignored.
+    Receive(Chunk),
     /// At the source: stops serving the tenant.
     Freeze(ApiKeyId, MoveId),
     /// In the target's Cache: lets the scope's revisions begin above this one.
@@ -95,7 +95,7 @@ pub enum Residence {
 pub struct Arrival {
     /// The move's [`MoveId::index`]. `None` once it is cancelled.
     pub index: Option<u64>,
-    /// The progress after the last parcel.
+    /// The progress after the last chunk.
     pub progress: Progress,
     /// The number of ids that large collections have got.
     pub(crate) collections: u64,
@@ -104,9 +104,9 @@ pub struct Arrival {
 /// How far the source has got. Only the source interprets it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// The number of parcels.
-    pub(crate) parcels: u64,
-    /// The source's revision up to which changes were sent. `None` before the first parcel.
+    /// The number of chunks.
+    pub(crate) chunks: u64,
+    /// The source's revision up to which changes were sent. `None` before the first chunk.
     pub revision: Option<u64>,
     /// How many members of the next change were sent.
     pub(crate) members_sent: usize,
@@ -169,12 +169,12 @@ pub(crate) struct Alias {
 
 /// A bounded part of a tenant's data, as of one view of the source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Parcel {
+pub struct Chunk {
     /// The API key.
     pub key: ApiKeyId,
     /// The move.
     pub move_id: MoveId,
-    /// The progress after this parcel.
+    /// The progress after this chunk.
     pub progress: Progress,
     /// Whether the copy then has every change of the view.
     pub is_current: bool,
@@ -184,7 +184,7 @@ pub struct Parcel {
     pub(crate) revision: u64,
     pub(crate) items: Vec<Item>,
     pub(crate) records: Vec<(RequestId, RequestRecord)>,
-    /// The hash that the copy must have after this parcel, from a place on and over so many bytes.
+    /// The hash that the copy must have after this chunk, from a place on and over so many bytes.
     pub(crate) digest: Option<(Place, usize, StateHash)>,
 }
 

@@ -252,7 +252,7 @@ pub enum Rejection {
     /// A step does not fit the state of the tenant's move, or belongs to another move.
     #[error("the step does not fit the move")]
     MoveConflict,
-    /// A parcel is invalid, or the copy's hash or usage differs from the source's.
+    /// A chunk is invalid, or the copy's hash or usage differs from the source's.
     #[error("the copy differs from the source")]
     CopyDiffers,
     /// A move cannot be cancelled, because this cluster has taken the tenant over.

@@ -1,4 +1,4 @@
-//! Reads the next [`Parcel`] of a moving tenant from one view of the source.
+//! Reads the next [`Chunk`] of a moving tenant from one view of the source.
 //!
 //! A change only says *which* key or members to send again. Their state always comes from the view. The copy may thus be
 //! ahead of the changes that it has got, which the remaining changes make harmless: once none remains, the copied keys
@@ -20,7 +20,7 @@ use crate::{
         members::{Collection, PREFIX_BYTES},
     },
     member::Edit,
-    moves::{Content, Handover, Item, MoveId, Parcel, Place, Progress, Stage},
+    moves::{Chunk, Content, Handover, Item, MoveId, Place, Progress, Stage},
     outcome::{Fault, RequestRecord},
     query::Reader,
 };
@@ -32,21 +32,21 @@ const BACKLOG_MAX: usize = 4;
 /// Hashing is this many times cheaper than sending.
 const DIGEST_FACTOR: usize = 4;
 
-/// The bytes that a key, a member or a record counts beside its own, which bounds their number in a parcel.
+/// The bytes that a key, a member or a record counts beside its own, which bounds their number in a chunk.
 const OVERHEAD_BYTES: usize = 64;
 
 impl<V: View> Reader<V> {
-    /// The parcel that continues from `progress`. `changes` are the scope's first changes after [`Progress::revision`].
+    /// The chunk that continues from `progress`. `changes` are the scope's first changes after [`Progress::revision`].
     /// Changes, keys and idempotency records each take about `bytes_max`. `now_ms` is the group's time.
-    pub fn parcel(
+    pub fn chunk(
         &self,
         (entity, move_id): (&Entity, MoveId),
         mut progress: Progress,
         changes: &[Change],
         (bytes_max, now_ms): (usize, u64),
-    ) -> Result<Parcel, Fault> {
+    ) -> Result<Chunk, Fault> {
         let (view, scope, revision) = (self.view(), entity.scope, self.usage(entity.scope)?.revision);
-        progress.parcels = progress.parcels.saturating_add(1);
+        progress.chunks = progress.chunks.saturating_add(1);
         progress.revision.get_or_insert(revision);
         let mut packer = Packer { view, scope, now_ms, progress, items: Vec::new(), bytes_left: bytes_max };
         packer.pack_changes(changes.iter().take_while(|change| change.revision <= revision))?;
@@ -69,10 +69,10 @@ impl<V: View> Reader<V> {
         }
         let is_current = has_all_changes && has_all_records && progress.stage == Stage::Following;
         let (key, digest) = (entity.id, compared);
-        Ok(Parcel { key, move_id, progress, is_current, handover: None, revision, items, records, digest })
+        Ok(Chunk { key, move_id, progress, is_current, handover: None, revision, items, records, digest })
     }
 
-    /// The handover for a [current](Parcel::is_current) parcel of this view. The tenant's freeze must have been in force
+    /// The handover for a [current](Chunk::is_current) chunk of this view. The tenant's freeze must have been in force
     /// on all nodes, and its expired keys removed, before the view was taken.
     pub fn handover(&self, entity: &Entity, cache_revision: u64) -> Result<Handover, Fault> {
         let usage = self.usage(entity.scope)?;

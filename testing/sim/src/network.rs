@@ -33,14 +33,14 @@ use crate::trace::Trace;
 
 mod delays;
 mod names;
-mod parcel;
+mod packet;
 mod redis;
 mod sockets;
 mod way;
 
 use delays::DelayedVotes;
 use names::{Directory, NameServer};
-use parcel::{Asked, Parcel, Replied, Reply};
+use packet::{Asked, Packet, Replied, Reply};
 
 pub(crate) use names::NameService;
 pub(crate) use redis::Pipeline;
@@ -104,7 +104,7 @@ struct Link {
     is_cut: bool,
     /// Whether the receiver's peer port is closed. Connections that the receiver opens still work.
     is_closed: bool,
-    held: Vec<Parcel>,
+    held: Vec<Packet>,
 }
 
 struct State {
@@ -115,7 +115,7 @@ struct State {
     sequence: u64,
     weather: Weather,
     directory: Directory,
-    due: BTreeMap<(Place, u64, u64), (Place, Parcel)>,
+    due: BTreeMap<(Place, u64, u64), (Place, Packet)>,
     links: BTreeMap<(Place, Place), Link>,
     delayed_votes: DelayedVotes,
     lanes: BTreeMap<(u64, bool), u64>,
@@ -143,47 +143,47 @@ impl State {
         self.next_id
     }
 
-    fn send(&mut self, from: Place, to: Place, parcel: Parcel) {
-        let Some(parcel) = self.delayed_votes.intercept(from, to, parcel) else { return };
-        let is_stream = parcel.lane().is_some() || matches!(parcel, Parcel::Broken { .. });
+    fn send(&mut self, from: Place, to: Place, packet: Packet) {
+        let Some(packet) = self.delayed_votes.intercept(from, to, packet) else { return };
+        let is_stream = packet.lane().is_some() || matches!(packet, Packet::Broken { .. });
         let link = self.links.entry((from, to)).or_default();
-        if link.is_cut || (link.is_closed && parcel.is_for_listener()) {
+        if link.is_cut || (link.is_closed && packet.is_for_listener()) {
             if is_stream || self.random.chance(500) {
-                link.held.push(parcel);
+                link.held.push(packet);
             }
             return;
         }
         if !is_stream && self.random.chance(self.weather.loss_per_mille) {
             return;
         }
-        if let Parcel::Call { sender, asked, .. } = &parcel
+        if let Packet::Call { sender, asked, .. } = &packet
             && asked.may_arrive_twice()
             && self.random.chance(self.weather.doubled_per_mille)
         {
             // The duplicate gets a new id, so its response is discarded.
-            let double = Parcel::Call { id: self.id(), sender: *sender, asked: asked.clone() };
+            let double = Packet::Call { id: self.id(), sender: *sender, asked: asked.clone() };
             self.deliver(from, to, double);
         }
-        self.deliver(from, to, parcel);
+        self.deliver(from, to, packet);
     }
 
-    fn deliver(&mut self, from: Place, to: Place, parcel: Parcel) {
+    fn deliver(&mut self, from: Place, to: Place, packet: Packet) {
         let (low, high) = self.weather.delay_us;
         let mut at = self.now_ns + 1_000 * self.random.between(low, high);
-        if let Some(lane) = parcel.lane() {
+        if let Some(lane) = packet.lane() {
             let last = self.lanes.entry(lane).or_default();
             at = at.max(*last);
             *last = at;
         }
         self.sequence += 1;
-        self.due.insert((to, at, self.sequence), (from, parcel));
+        self.due.insert((to, at, self.sequence), (from, packet));
     }
 
     /// Breaks a stream. Each end is notified when its link allows.
     fn break_stream(&mut self, id: u64) {
         let Some(Ends { opener, acceptor, .. }) = self.streams.remove(&id) else { return };
-        self.send(acceptor, opener, Parcel::Broken { id });
-        self.send(opener, acceptor, Parcel::Broken { id });
+        self.send(acceptor, opener, Packet::Broken { id });
+        self.send(opener, acceptor, Packet::Broken { id });
     }
 
     fn streams_between(&self, one: Place, other: Place) -> Vec<u64> {
@@ -245,8 +245,8 @@ impl Net {
             let link = state.links.entry((from, to)).or_default();
             (link.is_cut, link.is_closed) = (false, false);
             let held = std::mem::take(&mut link.held);
-            for parcel in held {
-                state.send(from, to, parcel);
+            for packet in held {
+                state.send(from, to, packet);
             }
             if state.random.chance(500) {
                 for id in state.streams_between(from, to) {
@@ -261,10 +261,10 @@ impl Net {
         let mut state = self.state();
         let due = state.due.range((place, 0, 0)..=(place, state.now_ns, u64::MAX));
         let requests =
-            due.filter(|(_, (_, parcel))| matches!(parcel, Parcel::Request { .. } | Parcel::Pipeline { .. }));
+            due.filter(|(_, (_, packet))| matches!(packet, Packet::Request { .. } | Packet::Pipeline { .. }));
         for key in requests.map(|(key, _)| *key).collect::<Vec<_>>() {
             let (from, request) = state.due.remove(&key).expect("it is there");
-            state.send(place, from, Parcel::Response { id: request.id(), answer: None });
+            state.send(place, from, Packet::Response { id: request.id(), answer: None });
         }
     }
 
@@ -276,15 +276,15 @@ impl Net {
         let mut retries = BTreeMap::new();
         let missed: Vec<_> = state.due.range((place, 0, 0)..=(place, now, u64::MAX)).map(|(key, _)| *key).collect();
         for key in missed {
-            let (from, parcel) = state.due.remove(&key).expect("it is there");
+            let (from, packet) = state.due.remove(&key).expect("it is there");
             let backoff_ns = 1_000 * state.random.below(RETRY_MAX_US);
             let mut at = *retries.entry(from).or_insert(now + backoff_ns);
-            if let Some(lane) = parcel.lane() {
+            if let Some(lane) = packet.lane() {
                 let last = state.lanes.entry(lane).or_default();
                 at = at.max(*last);
                 *last = at;
             }
-            state.due.insert((place, at, key.2), (from, parcel));
+            state.due.insert((place, at, key.2), (from, packet));
         }
     }
 
@@ -330,7 +330,7 @@ impl Net {
     pub(crate) fn request(&self, from: Place, to: Place, is_private: bool, request: Request<Body>) -> u64 {
         let mut state = self.state();
         let id = state.id();
-        state.send(from, to, Parcel::Request { id, is_private, request: Box::new(request) });
+        state.send(from, to, Packet::Request { id, is_private, request: Box::new(request) });
         id
     }
 
@@ -338,74 +338,74 @@ impl Net {
     pub(crate) fn responses(&self, place: Place) -> Vec<(u64, Option<Answer>)> {
         let due = self.take_due(place);
         due.into_iter()
-            .filter_map(|(_, parcel)| match parcel {
-                Parcel::Response { id, answer } => Some((id, answer)),
+            .filter_map(|(_, packet)| match packet {
+                Packet::Response { id, answer } => Some((id, answer)),
                 _ => None,
             })
             .collect()
     }
 
-    fn take_due(&self, place: Place) -> Vec<(Place, Parcel)> {
+    fn take_due(&self, place: Place) -> Vec<(Place, Packet)> {
         let mut state = self.state();
         let now = state.now_ns;
         let keys: Vec<_> = state.due.range((place, 0, 0)..=(place, now, u64::MAX)).map(|(key, _)| *key).collect();
         let mut due = Vec::with_capacity(keys.len());
         for key in keys {
-            let (from, parcel) = state.due.remove(&key).expect("it is there");
-            let event = format_args!("{} {from}>{place} {} {}", parcel.kind(), parcel.id(), parcel.bytes()).to_string();
+            let (from, packet) = state.due.remove(&key).expect("it is there");
+            let event = format_args!("{} {from}>{place} {} {}", packet.kind(), packet.id(), packet.bytes()).to_string();
             state.trace.note(now, &event);
-            due.push((from, parcel));
+            due.push((from, packet));
         }
         due
     }
 
     /// Delivers the messages that are due for a node. Call it on that node's runtime.
     pub(crate) fn receive(&self, place: Place) {
-        for (from, parcel) in self.take_due(place) {
-            self.receive_one(place, from, parcel);
+        for (from, packet) in self.take_due(place) {
+            self.receive_one(place, from, packet);
         }
     }
 
     /// Refuses the messages that are due for a node without a process.
     pub(crate) fn refuse(&self, place: Place) {
-        for (from, parcel) in self.take_due(place) {
+        for (from, packet) in self.take_due(place) {
             let mut state = self.state();
             let refused = || WireError::Unreachable("nobody listens".to_owned());
-            match parcel {
-                Parcel::Call { id, .. } => state.send(place, from, Parcel::Reply { id, replied: Err(refused()) }),
-                Parcel::Open { id, .. } => {
+            match packet {
+                Packet::Call { id, .. } => state.send(place, from, Packet::Reply { id, replied: Err(refused()) }),
+                Packet::Open { id, .. } => {
                     state.streams.remove(&id);
-                    state.send(place, from, Parcel::Opened { id, opened: Err(refused()) });
+                    state.send(place, from, Packet::Opened { id, opened: Err(refused()) });
                 }
-                Parcel::Request { id, .. } | Parcel::Pipeline { id, .. } => {
-                    state.send(place, from, Parcel::Response { id, answer: None })
+                Packet::Request { id, .. } | Packet::Pipeline { id, .. } => {
+                    state.send(place, from, Packet::Response { id, answer: None })
                 }
-                Parcel::Connect { id, .. } => {
-                    state.send(place, from, Parcel::Segment { id, to_client: true, bytes: None })
+                Packet::Connect { id, .. } => {
+                    state.send(place, from, Packet::Segment { id, to_client: true, bytes: None })
                 }
                 _ => {}
             }
         }
     }
 
-    fn receive_one(&self, place: Place, from: Place, parcel: Parcel) {
+    fn receive_one(&self, place: Place, from: Place, packet: Packet) {
         let mut state = self.state();
         let Some(port) = state.ports.get_mut(&place) else { return };
-        match parcel {
-            Parcel::Call { id, sender, asked } => {
+        match packet {
+            Packet::Call { id, sender, asked } => {
                 let Some(inbound) = port.inbound.clone() else {
                     let replied = Err(WireError::Unreachable("nobody listens".to_owned()));
-                    return state.send(place, from, Parcel::Reply { id, replied });
+                    return state.send(place, from, Packet::Reply { id, replied });
                 };
                 state.serving.insert(id, (place, from));
                 drop(state);
                 let net = self.clone();
                 tokio::spawn(async move {
                     let replied = answer(&*inbound, sender, asked).await;
-                    net.finish(place, from, id, Parcel::Reply { id, replied });
+                    net.finish(place, from, id, Packet::Reply { id, replied });
                 });
             }
-            Parcel::Reply { id, replied } => {
+            Packet::Reply { id, replied } => {
                 let waiting = port.calls.remove(&id);
                 if matches!(&replied, Ok(Reply::Node(told)) if matches!(**told, Told::Executed(_))) {
                     state.forwarded += 1;
@@ -415,8 +415,8 @@ impl Net {
                     let _ = waiting.send(replied);
                 }
             }
-            Parcel::Open { id, sender, route } => self.accept(state, place, from, id, (sender, route)),
-            Parcel::Opened { id, opened } => {
+            Packet::Open { id, sender, route } => self.accept(state, place, from, id, (sender, route)),
+            Packet::Opened { id, opened } => {
                 let waiting = port.opening.remove(&id);
                 if opened.is_err() {
                     port.frames.remove(&(id, true));
@@ -427,25 +427,25 @@ impl Net {
                     let _ = waiting.send(opened);
                 }
             }
-            Parcel::Frame { id, to_opener, bytes } => {
+            Packet::Frame { id, to_opener, bytes } => {
                 if let Some(frames) = port.frames.get(&(id, to_opener)).cloned() {
                     drop(state);
                     let _ = frames.send(Ok(bytes));
                 }
             }
-            Parcel::End { id, to_opener } => {
+            Packet::End { id, to_opener } => {
                 let frames = port.frames.remove(&(id, to_opener));
                 drop(state);
                 drop(frames);
             }
-            Parcel::Abandoned { id } => {
+            Packet::Abandoned { id } => {
                 let (frames, pump) = (port.frames.remove(&(id, false)), port.pumps.remove(&id));
                 state.streams.remove(&id);
                 drop(state);
                 drop(frames);
                 pump.inspect(AbortHandle::abort);
             }
-            Parcel::Broken { id } => {
+            Packet::Broken { id } => {
                 let ends = [port.frames.remove(&(id, true)), port.frames.remove(&(id, false))];
                 let (opening, pump) = (port.opening.remove(&id), port.pumps.remove(&id));
                 drop(state);
@@ -458,9 +458,9 @@ impl Net {
                 }
                 pump.inspect(AbortHandle::abort);
             }
-            Parcel::Request { id, is_private, request } => {
+            Packet::Request { id, is_private, request } => {
                 let Some(app) = port.app.clone() else {
-                    return state.send(place, from, Parcel::Response { id, answer: None });
+                    return state.send(place, from, Packet::Response { id, answer: None });
                 };
                 state.serving.insert(id, (place, from));
                 drop(state);
@@ -468,24 +468,24 @@ impl Net {
                 tokio::spawn(async move {
                     let answer = http_answer(&app, is_private, *request).await;
                     drop(app);
-                    net.finish(place, from, id, Parcel::Response { id, answer });
+                    net.finish(place, from, id, Packet::Response { id, answer });
                 });
             }
-            Parcel::Pipeline { id, pipeline } => self.serve_pipeline(state, place, from, id, pipeline),
-            Parcel::Connect { id, listener } => self.serve_socket(state, place, from, id, listener),
-            Parcel::Segment { id, bytes: Some(bytes), .. } => {
+            Packet::Pipeline { id, pipeline } => self.serve_pipeline(state, place, from, id, pipeline),
+            Packet::Connect { id, listener } => self.serve_socket(state, place, from, id, listener),
+            Packet::Segment { id, bytes: Some(bytes), .. } => {
                 drop(port.sockets.get(&id).map(|input| input.send(bytes)))
             }
-            Parcel::Segment { id, bytes: None, .. } => drop(port.sockets.remove(&id)),
-            Parcel::Response { .. } => {}
+            Packet::Segment { id, bytes: None, .. } => drop(port.sockets.remove(&id)),
+            Packet::Response { .. } => {}
         }
     }
 
     /// Sends the response to a request, unless its connection has broken.
-    fn finish(&self, place: Place, to: Place, id: u64, parcel: Parcel) {
+    fn finish(&self, place: Place, to: Place, id: u64, packet: Packet) {
         let mut state = self.state();
         if state.serving.remove(&id).is_some() {
-            state.send(place, to, parcel);
+            state.send(place, to, packet);
         }
     }
 
@@ -502,7 +502,7 @@ impl Net {
         let (Some(inbound), Some(credit)) = (port.inbound.clone(), known) else {
             state.streams.remove(&id);
             let opened = Err(WireError::Unreachable("nobody listens".to_owned()));
-            return state.send(place, from, Parcel::Opened { id, opened });
+            return state.send(place, from, Packet::Opened { id, opened });
         };
         let (incoming_frames, frames) = mpsc::unbounded_channel();
         port.frames.insert((id, false), incoming_frames);
@@ -511,12 +511,12 @@ impl Net {
         let pump = tokio::spawn(async move {
             match inbound.group_stream(sender, route, frames).await {
                 Ok(answers) => {
-                    net.state().send(place, from, Parcel::Opened { id, opened: Ok(()) });
+                    net.state().send(place, from, Packet::Opened { id, opened: Ok(()) });
                     net.pump(place, from, id, answers, credit[1].clone()).await;
                 }
                 Err(refusal) => {
                     let opened = Err(WireError::Refused(refusal.0));
-                    net.state().send(place, from, Parcel::Opened { id, opened });
+                    net.state().send(place, from, Packet::Opened { id, opened });
                 }
             }
         });
@@ -539,11 +539,11 @@ impl Net {
             credit.acquire().await.expect("it is never closed").forget();
             let mut state = self.state();
             let Some(to_opener) = state.streams.get(&id).map(is_of) else { return };
-            state.send(from, to, Parcel::Frame { id, to_opener, bytes });
+            state.send(from, to, Packet::Frame { id, to_opener, bytes });
         }
         let mut state = self.state();
         if let Some(to_opener) = state.streams.get(&id).map(is_of) {
-            state.send(from, to, Parcel::End { id, to_opener });
+            state.send(from, to, Packet::End { id, to_opener });
         }
     }
 }
@@ -551,12 +551,12 @@ impl Net {
 impl State {
     fn reply_broken(&mut self, from: Place, to: Place, id: u64) {
         let is_client = !self.ports.contains_key(&to) && !self.directory.has(to);
-        let parcel = if is_client {
-            Parcel::Response { id, answer: None }
+        let packet = if is_client {
+            Packet::Response { id, answer: None }
         } else {
-            Parcel::Reply { id, replied: Err(WireError::Broken("the connection broke".to_owned())) }
+            Packet::Reply { id, replied: Err(WireError::Broken("the connection broke".to_owned())) }
         };
-        self.send(from, to, parcel);
+        self.send(from, to, packet);
     }
 }
 

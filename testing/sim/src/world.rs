@@ -43,7 +43,7 @@ const TICK_NS: u64 = MS_NS;
 const EPOCH_MS: u64 = 1_800_000_000_000;
 /// A tenant's highest quota, before scaling. It is about the size of the tenant's data, so that the quota is hit often.
 const QUOTA_BYTES_MAX: u64 = 700;
-/// How long before each fault the Redis clients start a burst, so that the fault hits turns in progress.
+/// How long before each fault the Redis clients start a burst, so that the fault hits batches in progress.
 const BURST_LEAD_NS: u64 = 10 * TICK_NS;
 /// How often the invariants of the nodes' states are checked.
 const LOOK_TICKS: u64 = 16;

@@ -240,7 +240,7 @@ impl Mover {
         Err(stopped("the tenant changes its data faster than it is copied", hint, Exit::Refused))
     }
 
-    /// Carries parcels until the copy is current, freezes the tenant, and carries the rest.
+    /// Carries chunks until the copy is current, freezes the tenant, and carries the rest.
     async fn copy(&mut self, mut bookmark: String, here: &MoveStatus, is_quiet: bool) -> Result<Copied, Failure> {
         let progress = Progress::new(is_quiet);
         let mut read = if here.state == Some(MoveState::Frozen) { MoveStep::Freeze } else { MoveStep::Read };

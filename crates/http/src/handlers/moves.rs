@@ -9,7 +9,7 @@ use service::{Bookmark, Service};
 use state::{
     command::KeyRef,
     ids::{ApiKeyId, ScopeId},
-    moves::{Identity, Move, MoveId, Parcel, Residence},
+    moves::{Chunk, Identity, Move, MoveId, Residence},
     outcome::Rejection,
 };
 use tokio::time::Instant;
@@ -22,12 +22,12 @@ use crate::{
     response::json::json,
 };
 
-/// A parcel may exceed the bound of other bodies by this much, however small `max_value_size` is.
-const PARCEL_BYTES_EXTRA: usize = 4 << 20;
+/// A chunk may exceed the bound of other bodies by this much, however small `max_value_size` is.
+const CHUNK_BYTES_EXTRA: usize = 4 << 20;
 
 pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let (app, service) = (call.call.app, &*call.call.app.service);
-    let bounds = BodyBounds { bytes_max: app.body_bounds.bytes_max + PARCEL_BYTES_EXTRA, ..app.body_bounds };
+    let bounds = BodyBounds { bytes_max: app.body_bounds.bytes_max + CHUNK_BYTES_EXTRA, ..app.body_bounds };
     let text = call.call.payload.read(bounds).await?;
     let mut request: Request = call.call.parse(text).await?;
     let deadline = call.call.deadline();
@@ -43,12 +43,12 @@ pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let mut status = MoveStatus::default();
     let has_handover = perform(service, key, &request, &mut status, deadline).await?;
     describe(service, key, request.step, &mut status, deadline).await?;
-    // A parcel that does not continue the copy is ignored.
+    // A chunk that does not continue the copy is ignored.
     status.has_taken_over |= has_handover && status.key_uuid.is_some() && status.state != Some(MoveState::Arriving);
     Ok(json(&status))
 }
 
-/// Performs the step, and notes its results. Returns whether it has written a parcel with a handover.
+/// Performs the step, and notes its results. Returns whether it has written a chunk with a handover.
 async fn perform(
     service: &Service,
     key: ApiKeyId,
@@ -62,15 +62,15 @@ async fn perform(
         MoveStep::Read | MoveStep::Freeze => {
             let (bookmark, freezes) =
                 (decode("bookmark", &request.bookmark, |_| true)?, request.step == MoveStep::Freeze);
-            let parcel = service.read_parcel(key, bookmark, freezes, deadline).await?;
-            status.is_current = parcel.as_ref().is_some_and(|parcel| parcel.is_current);
-            status.parcel = parcel.as_ref().map(encode);
+            let chunk = service.read_chunk(key, bookmark, freezes, deadline).await?;
+            status.is_current = chunk.as_ref().is_some_and(|chunk| chunk.is_current);
+            status.parcel = chunk.as_ref().map(encode);
             return Ok(false);
         }
         MoveStep::Write => {
-            let parcel = decode("parcel", &request.parcel, |parcel: &Parcel| parcel.key == key)?;
-            let has_handover = parcel.handover.is_some();
-            service.write_parcel(parcel, deadline).await?;
+            let chunk = decode("parcel", &request.parcel, |chunk: &Chunk| chunk.key == key)?;
+            let has_handover = chunk.handover.is_some();
+            service.write_chunk(chunk, deadline).await?;
             return Ok(has_handover);
         }
         MoveStep::Expect => {

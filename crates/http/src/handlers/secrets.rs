@@ -16,7 +16,7 @@ use serde::Serialize;
 use service::admission::callers::hash_api_key;
 use sha2::{Digest, Sha256};
 use state::{
-    applied::FEATURE_LEVEL_BULK,
+    applied::FEATURE_LEVEL_COLLECTIONS,
     command::{Admin, Once, Seed},
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
 };
@@ -108,7 +108,7 @@ async fn once(
     body: &(impl Serialize + Sync),
 ) -> Result<Option<Once>, Error> {
     let Some(idempotency_key) = idempotency_key else { return Ok(None) };
-    match call.call.app.service.await_level(FEATURE_LEVEL_BULK, call.call.deadline()).await {
+    match call.call.app.service.await_level(FEATURE_LEVEL_COLLECTIONS, call.call.deadline()).await {
         Err(service::Error::UpgradeUnfinished(_)) => {
             call.call.payload.note_ignored(["Idempotency-Key"]);
             return Ok(None);

@@ -6,7 +6,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use state::applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK};
+use state::applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS};
 
 use super::identity::{FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_RIGHTS, Identity};
 
@@ -22,7 +22,7 @@ impl Format {
     pub(crate) fn raise(&self, level: u32) -> anyhow::Result<()> {
         let format = match level {
             ..=FEATURE_LEVEL_ACCESS => FORMAT_WITH_RIGHTS,
-            FEATURE_LEVEL_BULK => FORMAT_WITH_COLLECTIONS,
+            FEATURE_LEVEL_COLLECTIONS => FORMAT_WITH_COLLECTIONS,
             _ => FORMAT,
         };
         let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);

@@ -10,7 +10,7 @@ use commands::{Args, BULK_KEYS_MIN, delete_time, deletes};
 use executor::{Error, Retry};
 use service::{AnyReader, Consistency};
 use state::{
-    applied::FEATURE_LEVEL_BULK,
+    applied::FEATURE_LEVEL_COLLECTIONS,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Atomic, Mode, Write},
     kv::{Page, PageStart},
@@ -69,7 +69,7 @@ impl Pipeline<'_> {
     pub(super) async fn flush(&mut self) -> Result<(), Error> {
         self.await_earlier().await?;
         self.views.clear();
-        match self.redis.service.await_level(FEATURE_LEVEL_BULK, self.budget.deadline()).await {
+        match self.redis.service.await_level(FEATURE_LEVEL_COLLECTIONS, self.budget.deadline()).await {
             Ok(()) if self.flush_at_once().await.map_err(|error| unfinished(error, false))? => {}
             Ok(()) | Err(service::Error::UpgradeUnfinished(_)) => self.flush_in_steps().await?,
             Err(error) => return Err(error.into()),

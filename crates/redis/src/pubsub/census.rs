@@ -8,7 +8,7 @@ use peer::message::{Ask, Opaque, Told};
 use resp::reply::Writer;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use state::{applied::FEATURE_LEVEL_BULK, ids::ScopeId, rights::Rights};
+use state::{applied::FEATURE_LEVEL_COLLECTIONS, ids::ScopeId, rights::Rights};
 use tokio::task::yield_now;
 
 use super::{Kind, MATCH_STEPS_MAX, STEPS_PER_YIELD, hub::Hub, matches};
@@ -48,7 +48,7 @@ impl Question {
     pub(crate) async fn ask(&self, redis: &Redis, reply: &mut Writer<'_>) -> Result<(), commands::Error> {
         let peers = redis.service.peer_service();
         let mut answers = vec![self.answer(redis).await];
-        if peers.has_level(FEATURE_LEVEL_BULK) {
+        if peers.has_level(FEATURE_LEVEL_COLLECTIONS) {
             let ask = Ask::Execute(Opaque(encode(&PeerMessage::Census(self))));
             answers.extend(peers.ask_others(&ask, WAIT_MAX).await.into_iter().filter_map(|told| match told {
                 Told::Executed(Opaque(bytes)) => postcard::from_bytes::<Counts>(&bytes).ok(),

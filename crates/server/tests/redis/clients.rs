@@ -68,7 +68,7 @@ fn libraries_do_their_everyday_jobs_on_one_node_and_on_three() {
 
 #[test]
 fn libraries_publish_and_subscribe_across_three_nodes() {
-    let cluster = crate::turns::start();
+    let cluster = crate::batches::start();
     let urls = cluster.nodes.iter().map(|node| format!("--url=redis://default:{}@{}/0", cluster.root_key, node.resp));
     for mut program in programs("pubsub") {
         let output = program.args(urls.clone()).output().unwrap();
@@ -186,8 +186,8 @@ fn libraries_that_need_collections_go_on_when_the_leader_dies() {
         ("laravel", script("php", "php/rounds.php")),
         ("sidekiq", script("ruby", "ruby/rounds.rb")),
     ];
-    let mut cluster = crate::turns::start();
-    crate::turns::elect(&cluster, 0);
+    let mut cluster = crate::batches::start();
+    crate::batches::elect(&cluster, 0);
     let mut all = commands.map(|(library, command)| {
         let mut rounds = Rounds::start(library, command, &cluster, 1 + library.len() % 2);
         rounds.await_more();

@@ -11,9 +11,9 @@ use serde_json::json;
 use tempfile::tempdir;
 
 use crate::{
+    batches,
     client::Redis,
     harness::{Server, wait_for},
-    turns,
 };
 
 /// Waits until the node has the feature level of collections.
@@ -82,7 +82,7 @@ fn an_evicting_cache_makes_room_at_the_limit_on_members() {
     set_limits(&server, &key, json!({"bytes_in_memory": 800_000, "cache_when_full": "evict"}));
     let (mut redis, members) = (login(&server, &key, "1"), String::from_iter((0..1_000).map(|it| format!(" {it}"))));
     for number in 0..130 {
-        let reply = turns::undisturbed(|| turns::ask(&mut redis, &[format!("SADD s{number}{members}")])).remove(0);
+        let reply = batches::undisturbed(|| batches::ask(&mut redis, &[format!("SADD s{number}{members}")])).remove(0);
         assert!(!reply.starts_with('-'), "{number}: {reply}");
     }
     assert_eq!(redis.ask(&["SCARD", "s129"]), "1000");
@@ -152,7 +152,7 @@ fn await_blocked(observer: &mut Redis, count: usize) {
 
 #[test]
 fn blocked_clients_are_served_in_turn_and_one_that_has_gone_takes_nothing() {
-    let cluster = turns::start();
+    let cluster = batches::start();
     let key = cluster.create_key(0, "tenant").0;
     for (database, node) in [(0, 0), (1, 1), (0, 2)] {
         let [mut gone, mut first, mut second, mut observer] = [(); 4].map(|()| cluster.redis(node, &key, database));
@@ -174,15 +174,15 @@ fn blocked_clients_are_served_in_turn_and_one_that_has_gone_takes_nothing() {
 
 #[test]
 fn a_later_pop_leaves_the_element_to_a_blocked_client() {
-    let cluster = turns::start();
+    let cluster = batches::start();
     let key = cluster.create_key(0, "tenant").0;
     for node in 0..3 {
         // A waiter that is too slow loses its place.
-        turns::undisturbed(|| {
+        batches::undisturbed(|| {
             let [mut waiter, mut observer] = [(); 2].map(|()| cluster.redis(node, &key, 0));
             await_blocked(&mut observer, 0);
             block(&mut waiter, "BLPOP jobs 0", &mut observer, 1);
-            match &turns::ask(&mut cluster.redis((node + 1) % 3, &key, 0), &["RPUSH jobs a", "LPOP jobs"])?[1][..] {
+            match &batches::ask(&mut cluster.redis((node + 1) % 3, &key, 0), &["RPUSH jobs a", "LPOP jobs"])?[1][..] {
                 "nil" => assert_eq!(waiter.read().unwrap(), "[jobs a]"),
                 taken => return Err(format!("LPOP has got {taken}")),
             }
@@ -220,7 +220,7 @@ fn a_blocked_resp3_client_gets_its_messages() {
 
 #[test]
 fn a_pop_behind_other_commands_waits_only_if_they_leave_it_nothing() {
-    let cluster = turns::start();
+    let cluster = batches::start();
     let key = cluster.create_key(0, "tenant").0;
     for (database, node) in [(0, 0), (1, 1), (0, 2)] {
         let [mut consumer, mut producer] = [(); 2].map(|()| cluster.redis(node, &key, database));
@@ -236,7 +236,7 @@ fn a_pop_behind_other_commands_waits_only_if_they_leave_it_nothing() {
 
 #[test]
 fn a_queue_delivers_each_element_at_most_once_and_loses_none_when_leaders_die() {
-    let mut cluster = turns::start();
+    let mut cluster = batches::start();
     let key = cluster.create_key(0, "tenant").0;
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.resp).collect();
     let (is_over, pops) = (AtomicBool::new(false), AtomicUsize::new(0));

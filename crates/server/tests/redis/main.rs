@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
 
+mod batches;
 mod bounds;
 mod callers;
 mod clients;
@@ -22,6 +23,5 @@ mod scripts;
 mod select;
 mod stores;
 mod transcripts;
-mod turns;
 
 use insidb_harness::{self as harness, redis as client};

@@ -9,10 +9,10 @@ use serde_json::json;
 use tempfile::tempdir;
 
 use crate::{
+    batches::{ask, undisturbed},
     client::Redis,
     harness::{Server, wait_for},
     rights::grant,
-    turns::{ask, undisturbed},
 };
 
 /// Sends a command that may be repeated, until it meets its deadline.

@@ -20,7 +20,7 @@ use super::{
     writes::{WriteAbort, write_atomic, write_one, write_plain},
 };
 use crate::{
-    applied::{Applied, FEATURE_LEVEL_BULK},
+    applied::{Applied, FEATURE_LEVEL_COLLECTIONS},
     bounds::EXPIRE_KEYS_MAX,
     command::{Atomic, Eviction, Mode, Write, Writes},
     ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
@@ -70,7 +70,7 @@ impl OpenScope {
             index: next.position.map_or(0, |position| position.index),
             now_ms: next.time_unix_ms,
             first_revision,
-            extends_lazily: next.feature_level >= FEATURE_LEVEL_BULK,
+            extends_lazily: next.feature_level >= FEATURE_LEVEL_COLLECTIONS,
             opened: Opened::find(rows, scope)?,
             checked: None,
             recorded: Vec::new(),

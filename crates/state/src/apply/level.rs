@@ -5,7 +5,7 @@
 //! After that no member can be downgraded, because an older release refuses the newer format of the data directory.
 
 use crate::{
-    applied::{Applied, FEATURE_LEVEL_BULK},
+    applied::{Applied, FEATURE_LEVEL_COLLECTIONS},
     command::RaiseLevel,
     ids::Keyspace,
     outcome::{Done, Rejection},
@@ -15,7 +15,7 @@ use crate::{
 /// Raises the feature level, and never lowers it. Refused if the membership has changed since the command was proposed.
 pub(super) fn apply(next: &mut Applied, raise: RaiseLevel) -> Result<Done, Abort> {
     // The Cache's state needs a level of its own only from level 6 on.
-    if next.keyspace != Keyspace::Values && raise.level < FEATURE_LEVEL_BULK {
+    if next.keyspace != Keyspace::Values && raise.level < FEATURE_LEVEL_COLLECTIONS {
         return Err(Rejection::WrongGroup.into());
     }
     if next.membership.as_ref().map(|membership| membership.position) != Some(raise.membership) {

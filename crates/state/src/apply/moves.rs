@@ -10,7 +10,7 @@ use crate::{
     command::KeyRef,
     ids::{ApiKeyId, Keyspace, ScopeId},
     layout::{self, EntityRow},
-    moves::{Arrival, Identity, Move, MoveId, Parcel, Residence},
+    moves::{Arrival, Chunk, Identity, Move, MoveId, Residence},
     outcome::{Done, Fault, Rejection},
     query::moves::residence,
     rows::{Abort, Rows},
@@ -29,7 +29,7 @@ pub(super) fn apply<T: Transaction>(
     let (index, savepoint) = (next.position.map_or(0, |position| position.index), rows.savepoint());
     let applied = match step {
         Move::Expect(identity, scope) => expect(rows, identity, *scope, index),
-        Move::Receive(parcel) => receive(rows, parcel, index, next.time_unix_ms),
+        Move::Receive(chunk) => receive(rows, chunk, index, next.time_unix_ms),
         Move::StartCache(scope, revision) => start_cache(rows, *scope, first_revision.max(*revision)),
         Move::Cancel { key, index, deletes } => cancel(rows, *key, *index, *deletes),
         Move::Leave(key, id) => depart(rows, *key, *id, |now| Some(now.or(Some(Residence::Leaving(*id))))),
@@ -72,23 +72,23 @@ fn expect<T: Transaction>(rows: &mut Rows<T>, identity: &Identity, scope: ScopeI
     Ok(set_residence(rows, scope, Some(Residence::Arriving(Arrival { index: Some(index), ..Arrival::default() })))?)
 }
 
-fn receive<T: Transaction>(rows: &mut Rows<T>, parcel: &Parcel, index: u64, now_ms: u64) -> Result<(), Abort> {
-    let running = arrival(rows, parcel.key)?.filter(|(_, arrival)| arrival.index == Some(parcel.move_id.index));
+fn receive<T: Transaction>(rows: &mut Rows<T>, chunk: &Chunk, index: u64, now_ms: u64) -> Result<(), Abort> {
+    let running = arrival(rows, chunk.key)?.filter(|(_, arrival)| arrival.index == Some(chunk.move_id.index));
     let (scope, mut arrival) = running.ok_or(Rejection::MoveConflict)?;
-    if parcel.progress.parcels != arrival.progress.parcels + 1 {
+    if chunk.progress.chunks != arrival.progress.chunks + 1 {
         return Ok(());
     }
-    let usage = receive::store(rows, (scope, &mut arrival), parcel, index, now_ms)?;
-    let Some(handover) = &parcel.handover else {
-        arrival.progress = parcel.progress.clone();
+    let usage = receive::store(rows, (scope, &mut arrival), chunk, index, now_ms)?;
+    let Some(handover) = &chunk.handover else {
+        arrival.progress = chunk.progress.clone();
         return Ok(set_residence(rows, scope, Some(Residence::Arriving(arrival)))?);
     };
-    if handover.usage != (usage.keys, usage.bytes) || handover.identity.id != parcel.key {
+    if handover.usage != (usage.keys, usage.bytes) || handover.identity.id != chunk.key {
         return Err(Rejection::CopyDiffers.into());
     }
-    admin::forget_identity(rows, parcel.key)?;
+    admin::forget_identity(rows, chunk.key)?;
     admin::store_identity(rows, &handover.identity, scope)?;
-    rows.replace(&layout::takeover_key(parcel.key, parcel.move_id.index), None, &[]);
+    rows.replace(&layout::takeover_key(chunk.key, chunk.move_id.index), None, &[]);
     Ok(set_residence(rows, scope, None)?)
 }
 

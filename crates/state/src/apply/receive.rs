@@ -1,6 +1,6 @@
-//! Stores a parcel's keys and idempotency records in the arriving scope.
+//! Stores a chunk's keys and idempotency records in the arriving scope.
 //!
-//! It uses the writer of ordinary writes, so the copy's usage and indexes are right after every parcel. A parcel comes
+//! It uses the writer of ordinary writes, so the copy's usage and indexes are right after every chunk. A chunk comes
 //! from outside the cluster: whatever is wrong with it is a refusal, and never a fault.
 
 use storage::Transaction;
@@ -18,7 +18,7 @@ use crate::{
     ids::{Keyspace, ScopeId},
     layout::{self, Head, StoredValue},
     member::Edit,
-    moves::{Arrival, Content, Item, Parcel},
+    moves::{Arrival, Chunk, Content, Item},
     outcome::{Rejection, RequestRecord},
     pack::digest,
     rows::{Abort, Rows},
@@ -28,19 +28,19 @@ use crate::{
 /// No revision comes near this. The ids of copied collections begin here, because other ids are revisions.
 const REVISION_END: u64 = 1 << 62;
 
-/// Returns the scope's new usage. The caller rolls a refused parcel back.
+/// Returns the scope's new usage. The caller rolls a refused chunk back.
 pub(super) fn store<T: Transaction>(
     rows: &mut Rows<T>,
     (scope, arrival): (ScopeId, &mut Arrival),
-    parcel: &Parcel,
+    chunk: &Chunk,
     index: u64,
     now_ms: u64,
 ) -> Result<Usage, Abort> {
     let mut opened = account_of(rows, scope)?;
     let mut writer = Writer::unlimited(Keyspace::Values, scope, now_ms, opened.account.usage);
-    let revision = parcel.revision.max(writer.usage.revision);
+    let revision = chunk.revision.max(writer.usage.revision);
     check_revision(revision)?;
-    for item in &parcel.items {
+    for item in &chunk.items {
         if item.key.as_bytes().is_empty() || item.revision > revision {
             return Err(Rejection::CopyDiffers.into());
         }
@@ -50,15 +50,15 @@ pub(super) fn store<T: Transaction>(
     opened.account.usage = usage;
     opened.store(rows)?;
 
-    for (id, record) in &parcel.records {
+    for (id, record) in &chunk.records {
         check_revision(record.revision)?;
         rows.store(&layout::request_record_key(scope, *id), &RequestRecord { index, at_ms: now_ms, ..record.clone() })?;
     }
-    if let Some(revision) = parcel.records.iter().map(|(_, record)| record.revision).max() {
-        let ids = parcel.records.iter().map(|(id, _)| *id).collect();
+    if let Some(revision) = chunk.records.iter().map(|(_, record)| record.revision).max() {
+        let ids = chunk.records.iter().map(|(id, _)| *id).collect();
         IdempotencyRecords { scope, now_ms, revision }.list(rows, index, ids)?;
     }
-    if let Some((from, bytes, expected)) = &parcel.digest
+    if let Some((from, bytes, expected)) = &chunk.digest
         && (*bytes > PURGE_BYTES_MAX || digest(rows.read(), scope, from, *bytes)?.0 != *expected)
     {
         return Err(Rejection::CopyDiffers.into());

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::Once;
 use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Seed, WhenFull},
-    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_BULK, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
+    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     rights::Rights,
 };
@@ -107,7 +107,7 @@ pub enum Admin {
     },
 }
 
-/// A change that issues a secret, with the idempotency key of its request. Needs [`FEATURE_LEVEL_BULK`].
+/// A change that issues a secret, with the idempotency key of its request. Needs [`FEATURE_LEVEL_COLLECTIONS`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminOnce {
     /// The request's idempotency key and fingerprint.
@@ -133,7 +133,7 @@ impl Admin {
             | Self::RotateKey { .. }
             | Self::CreateOperator(..)
             | Self::DeleteOperator(_) => FEATURE_LEVEL_ACCESS,
-            Self::SetExpiry(..) | Self::GrantNamedAlias { .. } => FEATURE_LEVEL_BULK,
+            Self::SetExpiry(..) | Self::GrantNamedAlias { .. } => FEATURE_LEVEL_COLLECTIONS,
         }
     }
 

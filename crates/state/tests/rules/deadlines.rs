@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::{collection::vec, prelude::*};
 use state::{
-    applied::FEATURE_LEVEL_BULK,
+    applied::FEATURE_LEVEL_COLLECTIONS,
     apply::{Payload, StateMachine},
     command::{Batch, Command, Condition, Expire, Expiry, Mode, RaiseLevel, Write, Writes},
     ids::{Keyspace, Position, ScopeId, Slot},
@@ -69,7 +69,7 @@ impl<E: Engine> Store<E> {
                 return;
             }
             Step::RaiseLevel => {
-                let raise = RaiseLevel { level: FEATURE_LEVEL_BULK, membership: MEMBERSHIP };
+                let raise = RaiseLevel { level: FEATURE_LEVEL_COLLECTIONS, membership: MEMBERSHIP };
                 return assert_eq!(self.apply(Command::RaiseLevel(raise)), Outcome::Done(Done::Accepted));
             }
         };

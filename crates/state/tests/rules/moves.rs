@@ -1,4 +1,4 @@
-//! Moves a tenant between two state machines while it is written, in parcels of a few keys.
+//! Moves a tenant between two state machines while it is written, in chunks of a few keys.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use state::{
     collection::{Edit, Kind, Members, Order, Score, Source, position},
     command::{Admin, Atomic, Batch, Cleanup, Command, Condition, Expire, Expiry, KeyRef, Mode, Once, Write, Writes},
     ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, ScopeId, Slot},
-    moves::{Move, MoveId, Parcel, Residence},
+    moves::{Chunk, Move, MoveId, Residence},
     outcome::{Done, Outcome, Rejection, WritesOutcome},
 };
 use storage::{Engine, KeyRange, MemoryEngine, Read};
@@ -107,7 +107,7 @@ enum Step {
     Delete(char),
     /// Time passes, and both sides remove expired keys.
     Wait(u64),
-    /// Carries a parcel of this size, which sees so many changes. It arrives twice.
+    /// Carries a chunk of this size, which sees so many changes. It arrives twice.
     Carry(usize, usize),
 }
 
@@ -162,8 +162,8 @@ impl Pair {
                 return;
             }
             Step::Carry(bytes_max, changes_max) => {
-                let parcel = self.parcel(*bytes_max, *changes_max);
-                return (0..2).for_each(|_| assert_eq!(self.target.step(Move::Receive(parcel.clone())), ACCEPTED));
+                let chunk = self.chunk(*bytes_max, *changes_max);
+                return (0..2).for_each(|_| assert_eq!(self.target.step(Move::Receive(chunk.clone())), ACCEPTED));
             }
         };
         let request = self.source.index;
@@ -171,30 +171,26 @@ impl Pair {
         self.written.extend(outcome.result.is_ok().then_some((write, request, outcome)));
     }
 
-    fn parcel(&self, bytes_max: usize, changes_max: usize) -> Parcel {
+    fn chunk(&self, bytes_max: usize, changes_max: usize) -> Chunk {
         let residence = self.target.machine.reader().residence(self.target.entity().scope).unwrap();
         let Some(Residence::Arriving(arrival)) = residence else { panic!("{residence:?}") };
         let is_new = |change: &&Change| arrival.progress.revision.is_some_and(|sent| change.revision > sent);
         let changes = Vec::from_iter(self.source.changes.iter().filter(is_new).take(changes_max).cloned());
         let (entity, now_ms) = (self.source.entity(), self.source.now_ms);
-        self.source
-            .machine
-            .reader()
-            .parcel((&entity, self.id), arrival.progress, &changes, (bytes_max, now_ms))
-            .unwrap()
+        self.source.machine.reader().chunk((&entity, self.id), arrival.progress, &changes, (bytes_max, now_ms)).unwrap()
     }
 
-    /// Freezes the tenant, and carries all but the parcel with the handover.
-    fn last_parcel(&mut self, bytes_max: usize) -> Parcel {
+    /// Freezes the tenant, and carries all but the chunk with the handover.
+    fn last_chunk(&mut self, bytes_max: usize) -> Chunk {
         assert_eq!(self.source.step(Move::Freeze(KEY, self.id)), ACCEPTED);
         self.source.sweep();
         loop {
-            let mut parcel = self.parcel(bytes_max, usize::MAX);
-            if parcel.is_current {
-                parcel.handover = Some(self.source.machine.reader().handover(&self.source.entity(), 0).unwrap());
-                return parcel;
+            let mut chunk = self.chunk(bytes_max, usize::MAX);
+            if chunk.is_current {
+                chunk.handover = Some(self.source.machine.reader().handover(&self.source.entity(), 0).unwrap());
+                return chunk;
             }
-            assert_eq!(self.target.step(Move::Receive(parcel)), ACCEPTED);
+            assert_eq!(self.target.step(Move::Receive(chunk)), ACCEPTED);
         }
     }
 
@@ -239,7 +235,7 @@ proptest! {
     fn the_copy_equals_the_source(steps in steps(), bytes_max in 1..3_000_usize) {
         let mut pair = Pair::new();
         steps.iter().for_each(|step| pair.step(step));
-        let last = pair.last_parcel(bytes_max);
+        let last = pair.last_chunk(bytes_max);
         prop_assert_eq!(pair.target.step(Move::Receive(last)), ACCEPTED);
         prop_assert_eq!(pair.source.contents(), pair.target.contents());
         let usage = |side: &Side| side.machine.reader().usage(side.entity().scope).unwrap();
@@ -266,7 +262,7 @@ fn a_copy_does_not_expire_while_the_source_may_extend_it() {
     let steps = [Step::Edit('a', Kind::Hash, true, members), Step::Touch('a', Some(10)), Step::Carry(100_000, 9)];
     steps.iter().chain(&[Step::Touch('a', None), Step::Wait(100_000)]).for_each(|step| pair.step(step));
     assert_eq!(pair.target.machine.reader().expiries_due(Slot::FIRST, pair.target.now_ms).unwrap().scopes, []);
-    let last = pair.last_parcel(1_000);
+    let last = pair.last_chunk(1_000);
     assert_eq!(pair.target.step(Move::Receive(last)), ACCEPTED);
     assert_eq!((pair.target.contents().len(), pair.target.contents()), (1, pair.source.contents()));
 }
@@ -279,14 +275,14 @@ fn a_copy_that_differs_is_refused() {
         .for_each(|step| pair.step(step));
     // The history has a change of the wrong key.
     pair.source.changes.last_mut().unwrap().key = parse_key("b");
-    assert_eq!(pair.target.step(Move::Receive(pair.parcel(1_000, 9))), Outcome::Refused(Rejection::CopyDiffers));
+    assert_eq!(pair.target.step(Move::Receive(pair.chunk(1_000, 9))), Outcome::Refused(Rejection::CopyDiffers));
 }
 
 #[test]
 fn a_cancelled_move_never_takes_over_and_never_freezes_again() {
     let (mut pair, conflict) = (Pair::new(), Outcome::Refused(Rejection::MoveConflict));
     assert!(is_served(&mut pair.source) && !is_served(&mut pair.target));
-    let late = pair.last_parcel(1_000);
+    let late = pair.last_chunk(1_000);
     assert!(!is_served(&mut pair.source));
     for change in [Admin::DeleteKey(KeyRef::Id(KEY)), Admin::SetExpiry(KeyRef::Id(KEY), Some(1))] {
         assert_eq!(pair.source.apply(Command::Admin(change)), Outcome::Refused(Rejection::NotServed));
@@ -306,7 +302,7 @@ fn a_cancelled_move_never_takes_over_and_never_freezes_again() {
 #[test]
 fn a_takeover_cannot_be_cancelled_even_after_the_tenant_has_gone_on() {
     let mut pair = Pair::new();
-    let last = pair.last_parcel(1_000);
+    let last = pair.last_chunk(1_000);
     assert_eq!(pair.target.step(Move::Receive(last)), ACCEPTED);
     assert!(!is_served(&mut pair.source) && is_served(&mut pair.target));
     pair.target.apply(Command::Admin(Admin::DeleteKey(KeyRef::Id(KEY))));

@@ -4,7 +4,7 @@
 //! 2. It sends a few pipelines of [commands](command), scripts and transactions, one at a time. Then it connects again.
 //! 3. Each command becomes an operation in the history that the HTTP clients share ([`replies`]).
 //!
-//! The clients send in bursts, and prefer the same key. So their commands meet in the leader's turns. A burst also
+//! The clients send in bursts, and prefer the same key. So their commands meet in the leader's batches. A burst also
 //! precedes each fault. Some clients only read, and so would reveal a reply that shows an uncommitted write.
 
 use std::collections::BTreeMap;

@@ -2,23 +2,23 @@
 
 use insidb_oracle::Store;
 
-use super::{Net, Parcel, Place};
+use super::{Net, Packet, Place};
 
 /// Holds back the vote requests that leadership transfers cause.
 #[derive(Default)]
 pub(super) struct DelayedVotes {
     /// The store whose group is affected. `None` if vote requests are not being delayed.
     store: Option<Store>,
-    held: Vec<(Place, Place, Parcel)>,
+    held: Vec<(Place, Place, Packet)>,
 }
 
 impl DelayedVotes {
-    /// Keeps the parcel if it is to be delayed, and returns it otherwise.
-    pub(super) fn intercept(&mut self, from: Place, to: Place, parcel: Parcel) -> Option<Parcel> {
-        if self.store.is_none() || parcel.transfer_vote_in() != self.store {
-            return Some(parcel);
+    /// Keeps the packet if it is to be delayed, and returns it otherwise.
+    pub(super) fn intercept(&mut self, from: Place, to: Place, packet: Packet) -> Option<Packet> {
+        if self.store.is_none() || packet.transfer_vote_in() != self.store {
+            return Some(packet);
         }
-        self.held.push((from, to, parcel));
+        self.held.push((from, to, packet));
         None
     }
 }
@@ -34,8 +34,8 @@ impl Net {
         let mut state = self.state();
         let DelayedVotes { held, .. } = std::mem::take(&mut state.delayed_votes);
         let count = held.len();
-        for (from, to, parcel) in held {
-            state.send(from, to, parcel);
+        for (from, to, packet) in held {
+            state.send(from, to, packet);
         }
         count
     }
@@ -44,8 +44,8 @@ impl Net {
     pub(crate) fn release_acks(&self, from: Place, to: Place) {
         let mut state = self.state();
         let held = &mut state.links.entry((from, to)).or_default().held;
-        let is_ack = |parcel: &mut Parcel| parcel.lane().is_some_and(|(_, to_opener)| to_opener);
-        let acks: Vec<Parcel> = held.extract_if(.., is_ack).collect();
+        let is_ack = |packet: &mut Packet| packet.lane().is_some_and(|(_, to_opener)| to_opener);
+        let acks: Vec<Packet> = held.extract_if(.., is_ack).collect();
         for ack in acks {
             state.deliver(from, to, ack);
         }

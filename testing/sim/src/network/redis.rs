@@ -10,7 +10,7 @@ use resp::answer::Parser;
 use server::embed::Embedded;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
-use super::{Answer, Net, Parcel, Place, State};
+use super::{Answer, Net, Packet, Place, State};
 
 /// The buffer of a connection in each direction. It holds any pipeline, so a client can write before it reads.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -34,7 +34,7 @@ impl Net {
     pub(crate) fn pipeline(&self, from: Place, to: Place, pipeline: Pipeline) -> u64 {
         let mut state = self.state();
         let id = state.id();
-        state.send(from, to, Parcel::Pipeline { id, pipeline });
+        state.send(from, to, Packet::Pipeline { id, pipeline });
         id
     }
 
@@ -54,7 +54,7 @@ impl Net {
         let port = state.ports.get_mut(&place).expect("the caller has looked");
         let stream = port.connections.remove(&pipeline.connection);
         let Some(app) = port.app.clone().filter(|_| pipeline.opens || stream.is_some()) else {
-            return state.send(place, from, Parcel::Response { id, answer: None });
+            return state.send(place, from, Packet::Response { id, answer: None });
         };
         state.serving.insert(id, (place, from));
         drop(state);
@@ -68,7 +68,7 @@ impl Net {
                 port.connections.insert(pipeline.connection, stream);
             }
             let answer = replies.map(|body| Answer { status: 200, generation, body });
-            net.finish(place, from, id, Parcel::Response { id, answer });
+            net.finish(place, from, id, Packet::Response { id, answer });
         });
     }
 }

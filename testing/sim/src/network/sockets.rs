@@ -12,7 +12,7 @@ use tokio::{
     sync::mpsc::{UnboundedReceiver, unbounded_channel},
 };
 
-use super::{Net, Parcel, Place, State, redis};
+use super::{Net, Packet, Place, State, redis};
 
 /// One end of a connection. Dropping it closes the connection.
 pub(crate) struct Socket {
@@ -29,7 +29,7 @@ impl Socket {
     }
 
     fn send_segment(&self, bytes: Option<Bytes>) {
-        self.net.state().send(self.from, self.to, Parcel::Segment { id: self.id, to_client: self.is_server, bytes });
+        self.net.state().send(self.from, self.to, Packet::Segment { id: self.id, to_client: self.is_server, bytes });
     }
 }
 
@@ -43,14 +43,14 @@ impl Net {
     pub(crate) fn connect(&self, from: Place, to: Place, listener: Listener) -> Socket {
         let mut state = self.state();
         let id = state.id();
-        state.send(from, to, Parcel::Connect { id, listener });
+        state.send(from, to, Packet::Connect { id, listener });
         Socket { net: self.clone(), id, from, to, is_server: false }
     }
 
     /// Takes the bytes that have arrived for clients, with their connections. `None` marks a connection's end.
     pub(crate) fn segments(&self, place: Place) -> impl Iterator<Item = (u64, Option<Bytes>)> {
-        self.take_due(place).into_iter().filter_map(|(_, parcel)| match parcel {
-            Parcel::Segment { id, bytes, .. } => Some((id, bytes)),
+        self.take_due(place).into_iter().filter_map(|(_, packet)| match packet {
+            Packet::Segment { id, bytes, .. } => Some((id, bytes)),
             _ => None,
         })
     }
@@ -65,7 +65,7 @@ impl Net {
     ) {
         let port = state.ports.get_mut(&place).expect("the caller has looked");
         let Some(app) = port.app.clone() else {
-            return state.send(place, from, Parcel::Segment { id, to_client: true, bytes: None });
+            return state.send(place, from, Packet::Segment { id, to_client: true, bytes: None });
         };
         let (sender, input) = unbounded_channel();
         port.sockets.insert(id, sender);

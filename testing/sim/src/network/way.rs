@@ -16,7 +16,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Asked, Ends, NameServer, Net, Parcel, Place, Replied, Reply, WINDOW_FRAMES, incoming};
+use super::{Asked, Ends, NameServer, Net, Packet, Place, Replied, Reply, WINDOW_FRAMES, incoming};
 
 /// One node's access to the network.
 #[derive(Clone, Debug)]
@@ -86,7 +86,7 @@ impl SimWay {
             if let Some(port) = state.ports.get_mut(&self.place) {
                 port.calls.insert(id, sender);
             }
-            state.send(self.place, to, Parcel::Call { id, sender: self.sender, asked });
+            state.send(self.place, to, Packet::Call { id, sender: self.sender, asked });
             replied
         };
         match timeout(wait_max, replied).await {
@@ -111,7 +111,7 @@ impl Drop for Opened {
         let mut state = self.net.state();
         let frames = state.ports.get_mut(&self.place).and_then(|port| port.frames.remove(&(self.id, true)));
         if state.streams.contains_key(&self.id) {
-            state.send(self.place, self.to, Parcel::Abandoned { id: self.id });
+            state.send(self.place, self.to, Packet::Abandoned { id: self.id });
         }
         drop(state);
         drop(frames);
@@ -154,7 +154,7 @@ impl Way for SimWay {
                     port.frames.insert((id, true), sender);
                     port.opening.insert(id, told);
                 }
-                state.send(self.place, to, Parcel::Open { id, sender: self.sender, route });
+                state.send(self.place, to, Packet::Open { id, sender: self.sender, route });
                 id
             };
             let (net, place, outgoing) = (self.net.clone(), self.place, credit[0].clone());

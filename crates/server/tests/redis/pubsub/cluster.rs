@@ -10,9 +10,9 @@ use std::{
 
 use super::{bytes_until_closed, insist, subscribed};
 use crate::{
+    batches::{Round, elect, start, undisturbed},
     client::Redis,
     harness::{cluster::Cluster, wait_for},
-    turns::{Round, elect, start, undisturbed},
 };
 
 #[test]
@@ -39,7 +39,7 @@ fn one_publishers_order_holds_across_both_logs(cluster: &Cluster, channel: &str)
     subscribers.into_iter().try_for_each(|subscriber| hears_exactly(subscriber, channel, MESSAGES))
 }
 
-/// Plain writes of a key that the scripts read make their turns conflict and run again.
+/// Plain writes of a key that the scripts read make their batches conflict and run again.
 fn contended_scripts_publish_once_and_after_their_commit(cluster: &Cluster, channel: &str) -> Round {
     const CALLS: usize = 10;
     let script = "redis.call('GET', 'noise') return redis.call('PUBLISH', KEYS[1], redis.call('INCR', KEYS[1]))";

@@ -114,7 +114,7 @@ fn writes_in_a_turn_do_not_move_an_expiry_that_they_keep() {
         if afterwards != expires_at {
             return Err(format!("the expiry has moved from {expires_at:?} to {afterwards:?}"));
         }
-        // The expiry that is kept may also come from an earlier write of the same turn.
+        // The expiry that is kept may also come from an earlier write of the same batch.
         ask(redis, &[&["SET n 1 EX 5000"], &writes[..]].concat())?;
         let ttl: u64 = ask(redis, &["TTL n"])?[0].parse().unwrap();
         assert!((4_000..=5_000).contains(&ttl), "{ttl}");

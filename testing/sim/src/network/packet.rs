@@ -37,7 +37,7 @@ pub(super) enum Reply {
 
 pub(super) type Replied = Result<Reply, WireError>;
 
-pub(super) enum Parcel {
+pub(super) enum Packet {
     Call { id: u64, sender: Sender, asked: Asked },
     Reply { id: u64, replied: Replied },
     Open { id: u64, sender: Sender, route: Route },
@@ -53,8 +53,8 @@ pub(super) enum Parcel {
     Segment { id: u64, to_client: bool, bytes: Option<Bytes> },
 }
 
-impl Parcel {
-    /// The parcel's kind, for the trace. It omits details that differ between equal runs.
+impl Packet {
+    /// The packet's kind, for the trace. It omits details that differ between equal runs.
     pub(super) fn kind(&self) -> &'static str {
         match self {
             Self::Call { .. } => "call",
@@ -100,7 +100,7 @@ impl Parcel {
         }
     }
 
-    /// If the parcel is a vote request of a leadership transfer, returns the store of its group.
+    /// If the packet is a vote request of a leadership transfer, returns the store of its group.
     pub(super) fn transfer_vote_in(&self) -> Option<Store> {
         let Self::Call { asked: Asked::Group(route, question), .. } = self else { return None };
         is_transfer_vote(question).then_some(match route.group {
@@ -109,12 +109,12 @@ impl Parcel {
         })
     }
 
-    /// Whether the parcel travels to a node's peer port, on a connection that its sender has opened.
+    /// Whether the packet travels to a node's peer port, on a connection that its sender has opened.
     pub(super) fn is_for_listener(&self) -> bool {
         matches!(self, Self::Call { .. }) || self.lane().is_some_and(|(_, to_opener)| !to_opener)
     }
 
-    /// The stream and direction within which the parcel must stay in order, if any.
+    /// The stream and direction within which the packet must stay in order, if any.
     pub(super) fn lane(&self) -> Option<(u64, bool)> {
         match self {
             Self::Open { id, .. } | Self::Abandoned { id } | Self::Connect { id, .. } => Some((*id, false)),

@@ -27,7 +27,7 @@ enum Way {
     Http,
 }
 
-/// The ways that need a turn.
+/// The ways that need the executor.
 const IN_TURNS: [Way; 4] = [Way::Script, Way::Transaction, Way::Float, Way::Pipeline];
 
 /// Writes the key. Returns its new value, if the write was an increment.
