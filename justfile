@@ -2,7 +2,7 @@
 _default:
     @just --list
 
-# Format, lints, docs and tests, as CI runs them: all stages, or `gate`, `long` or `web`.
+# Format, lints, docs and tests, as CI runs them: all stages, or `gate`, `long` or `web`. `quick` checks only the changed crates.
 test *STAGE:
     ./test.sh {{STAGE}}
 
@@ -59,11 +59,11 @@ soak N="180":
 
 # Compare Lua's functions with those of redis-server 7.0, N calls of each.
 lua N="2000" SEED="1":
-    INSIDB_NO_SKIPS=1 INSIDB_LUA_CALLS={{N}} INSIDB_LUA_SEED={{SEED}} cargo test -p insidb-server --test redis differential::every_lua -- --nocapture
+    INSIDB_NO_SKIPS=1 INSIDB_LUA_CALLS={{N}} INSIDB_LUA_SEED={{SEED}} cargo test -p insidb-commands --test commands like_redis::every_lua -- --nocapture
 
 # Compare the commands on collections with Redis, with so many calls of each form.
 commands N="2000" SEED="1":
-    INSIDB_NO_SKIPS=1 INSIDB_COMMAND_CALLS={{N}} INSIDB_COMMAND_SEED={{SEED}} cargo test -p insidb-server --test redis differential::commands -- --nocapture
+    INSIDB_NO_SKIPS=1 INSIDB_COMMAND_CALLS={{N}} INSIDB_COMMAND_SEED={{SEED}} cargo test -p insidb-commands --test commands like_redis::commands_on -- --nocapture
 
 # Take a CSV export through LibreOffice Calc, which must be installed, and import it again.
 spreadsheet:

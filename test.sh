@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # What a change must pass, here and in CI: the gate, the long runs, and the console and clients. `./test.sh gate`,
-# `./test.sh long` and `./test.sh web` run one stage.
+# `./test.sh long` and `./test.sh web` run one stage. `./test.sh quick [CRATE...]` is for the time between two commits.
 # Needs cargo and a C compiler.
 #
 # Cargo compiles a dependency again for each set of features. So each step selects the whole workspace with its dev-dependencies
@@ -8,9 +8,11 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 target=${CARGO_TARGET_DIR:-target}
+# No failure shows the line tables of debug information.
+export CARGO_PROFILE_DEV_DEBUG=0
 # Cargo cuts a crate into many pieces, to compile fewer of them the next time. The first time that takes twice as long as one
-# piece. No failure shows the line tables of debug information.
-export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1 CARGO_PROFILE_DEV_DEBUG=0
+# piece.
+[ "${1:-}" = quick ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1
 
 # Lists at the end what could not run on this machine (testing/skip.sh).
 INSIDB_SKIP_LOG=$(mktemp)
@@ -32,10 +34,52 @@ run_tests() {
     if command -v python3 >/dev/null; then .ci/slowest.py target/nextest/default/junit.xml; fi
 }
 
+clients=crates/server/tests/redis/clients
+
+# Installs the linters, the Redis clients and moto. They need no root. Without them their checks are skipped.
+install_tools() {
+    local wanted
+    wanted=$(cat $clients/install.sh $clients/requirements-lint.txt $clients/python/requirements.txt $clients/node/package-lock.json | cksum)
+    if [ "$(cat "$target/redis-clients/installed" 2>/dev/null)" != "$wanted" ]; then
+        # A failed download gets one more try.
+        if $clients/install.sh "$target/redis-clients" || $clients/install.sh "$target/redis-clients"; then
+            echo "$wanted" >"$target/redis-clients/installed"
+        else
+            echo "test.sh: cannot install the linters and Redis clients; they need python3 with venv, and npm" >&2
+        fi
+    fi
+    [ -x "$target/moto/bin/moto_server" ] || install_moto || install_moto || echo "test.sh: cannot install moto" >&2
+}
+
+# moto stands in for the S3 bucket of backups.
+install_moto() {
+    python3 -m venv "$target/moto" && "$target/moto/bin/pip" install --quiet --disable-pip-version-check 'moto[server]==5.2.5'
+}
+
+# The crates that are named, or that differ from the last commit.
+quick() {
+    local crates=("$@") crate targets
+    if [ $# -eq 0 ]; then
+        mapfile -t crates < <(git status --porcelain --untracked-files=all --no-renames crates testing | awk -F / 'NF > 2 { print $2 }' | sort -u)
+        [ ${#crates[@]} -gt 0 ] || { echo "test.sh: no crate has changed since the last commit; name one: ./test.sh quick state" >&2; exit 2; }
+    fi
+    for crate in "${crates[@]}"; do
+        # The integration tests of these start servers or clusters, and are left to the gate.
+        case $crate in
+        cli) targets=(--bins) ;;
+        blackbox | client | consensus | server | sim) targets=(--lib) ;;
+        *) targets=(--tests) ;;
+        esac
+        cargo fmt --check --package "insidb-$crate"
+        cargo clippy --locked --package "insidb-$crate" "${targets[@]}" -- -D warnings
+        cargo test --locked --quiet --package "insidb-$crate" "${targets[@]}"
+    done
+    echo "The quick checks of ${crates[*]} have passed after $SECONDS s."
+}
+
 lint() {
     cargo fmt --all --check
     cargo clippy --workspace --all-targets --locked -- -D warnings
-    clients=crates/server/tests/redis/clients
     if [ -d "$target/redis-clients/node/node_modules" ]; then
         tools=$(realpath "$target/redis-clients/python/bin")
         # The other programs in Python are older than these checks.
@@ -47,7 +91,7 @@ lint() {
         (cd $clients && "$tools/mypy" --cache-dir /dev/null .)
         (cd "$target/redis-clients/node" && npm run --silent lint)
     else
-        testing/skip.sh lint::python-and-javascript "the linters are missing; run $clients/install.sh $target/redis-clients"
+        testing/skip.sh lint::python-and-javascript "the linters could not be installed"
     fi
     if type php ruby >/dev/null 2>&1; then
         php -l $clients/php/rounds.php
@@ -61,6 +105,7 @@ lint() {
 }
 
 gate() {
+    install_tools
     lint
     if has_nextest; then run_tests "not ($long_runs)"; else cargo test --workspace --tests --locked; fi
     cargo test --workspace --doc --locked
@@ -87,9 +132,11 @@ web() {
 }
 
 case ${1:-all} in
+quick) quick "${@:2}" ;;
 gate) gate ;;
 long)
     has_nextest || { echo "test.sh: the long runs alone need cargo-nextest; without it the gate includes them" >&2; exit 2; }
+    install_tools
     run_tests "$long_runs"
     ;;
 web) web ;;
@@ -98,5 +145,5 @@ all)
     if has_nextest; then run_tests "$long_runs"; fi
     web
     ;;
-*) echo "usage: ./test.sh [gate | long | web]" >&2; exit 2 ;;
+*) echo "usage: ./test.sh [quick [CRATE...] | gate | long | web]" >&2; exit 2 ;;
 esac

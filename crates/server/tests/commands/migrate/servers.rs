@@ -162,6 +162,9 @@ fn a_source_that_dies_leaves_an_exact_count() {
 
 #[test]
 fn etcds_export_arrives_without_its_leased_keys() {
+    if Command::new("etcdctl").arg("version").output().is_err() {
+        return skip("etcdctl is not installed");
+    }
     let (tenant, port) = (Tenant::start(), free_port());
     let (url, peer) = (format!("http://127.0.0.1:{port}"), format!("http://127.0.0.1:{}", free_port()));
     let mut etcd = Command::new("etcd");
