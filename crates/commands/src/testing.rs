@@ -9,8 +9,8 @@ use state::{
     api_keys::Caller,
     applied::FEATURE_LEVEL,
     apply::{Payload, StateMachine},
-    command::{Batch, Command, Mode, Write, Writes},
-    ids::{Keyspace, Position, ScopeId},
+    command::{Batch, Command, Expire, Mode, Write, Writes},
+    ids::{Keyspace, Position, ScopeId, Slot},
     kv::Key,
     outcome::{Outcome, WritesOutcome},
 };
@@ -67,6 +67,14 @@ impl Node {
                 self.provide(views, &Abort::NeedsView(store));
             }
             _ => panic!("no view helps after {need:?}"),
+        }
+    }
+
+    /// Removes the keys that have expired, as a leader does in the background.
+    pub fn remove_expired(&self, store: Keyspace) {
+        let due = self.store(store).reader().expiries_due(Slot::FIRST, self.unix_ms()).expect("memory is sound");
+        for (scope, slot) in due.scopes {
+            self.apply(store, vec![Command::Expire(Expire { scope, slot, keys_max: 1_000 })]);
         }
     }
 

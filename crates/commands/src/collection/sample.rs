@@ -5,7 +5,8 @@
 //! - For many draws or few members, choose positions, and read all members up to the last of them.
 //! - Otherwise sample by rejection. Choose a random window of hashes that is expected to hold [`WINDOW_MEMBERS`]
 //!   members, and a random position below [`WINDOW_MEMBERS_MAX`]. If the window has a member there, that is the draw.
-//!   Every member is in the same share of all windows, whatever the gaps beside it.
+//!   Every member is in the same share of all windows, whatever the gaps beside it. Members that were removed in the
+//!   order of a scan leave the others crowded in a part of the hashes, so the windows' width is measured, not assumed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +18,11 @@ use crate::{error::Abort, host::Caches};
 /// The end of the hashes that order the members.
 const HASH_END: u64 = 1 << 48;
 const WINDOW_MEMBERS: u64 = 2;
-/// A window with more members would favour its first ones. That happens to one window in 4,000, or after members were
-/// removed in the order of their hashes. The windows are then halved.
+/// A window with more members is passed over. That happens to one window in 4,000. If it happens more often, the windows
+/// are halved.
 const WINDOW_MEMBERS_MAX: u64 = 8;
+/// The gaps between neighbouring members that are measured to choose the windows' width.
+const GAPS_MEASURED: usize = 16;
 /// About the rows that one draw by rejection reads.
 const ROWS_PER_DRAW: u64 = 24;
 /// About the rows that cost as much as finding and reading one window.
@@ -57,7 +60,7 @@ impl Collection<'_> {
         caches: &Caches,
     ) -> Result<Option<BTreeMap<Vec<u8>, u64>>, Abort> {
         let (mut names, mut drawn) = (BTreeMap::new(), 0);
-        let (mut width, mut overflows) = (HASH_END / self.len() * WINDOW_MEMBERS, 0);
+        let (mut width, mut overflows) = (self.mean_gap(caches)? * WINDOW_MEMBERS, 0);
         // The bound is generous, so that giving up is too rare to bias the draws.
         for windows in 0..self.len() / ROWS_PER_WINDOW + 64 {
             if drawn == count {
@@ -86,6 +89,19 @@ impl Collection<'_> {
             }
         }
         Ok((drawn == count).then_some(names))
+    }
+
+    /// The mean distance between the hashes of the members after a random hash, or of all members if that is smaller.
+    fn mean_gap(&self, caches: &Caches) -> Result<u64, Abort> {
+        let of_all = HASH_END / self.len();
+        for start in [caches.random() % HASH_END, 0] {
+            let members = self.scan(Order::Cursor(start)).take(GAPS_MEASURED + 1);
+            let hashes = members.map(|member| Ok(member?.cursor())).collect::<Result<Vec<_>, Abort>>()?;
+            if let Some(last) = hashes.get(GAPS_MEASURED) {
+                return Ok(((last - hashes[0]) / GAPS_MEASURED as u64).clamp(1, of_all));
+            }
+        }
+        Ok(of_all)
     }
 }
 

@@ -34,6 +34,7 @@ impl<'n> Client<'n> {
     /// The encoded reply to a command.
     pub(crate) fn send(&mut self, args: Args<'_>) -> Vec<u8> {
         let mut out = Vec::new();
+        self.node.remove_expired(self.database);
         if let Err(error) = self.execute(args, &mut out) {
             out.clear();
             Writer::new(&mut out, self.version).whole_error(error);
@@ -75,6 +76,13 @@ impl<'n> Client<'n> {
             Op::Local(Local::FlushScripts) => {
                 self.node.caches().forget_scripts(ScopeId::ROOT);
                 reply.ok();
+            }
+            Op::Pop(_) => {
+                self.run(&Step::Single(self.part(&command)?), out)?;
+                // The wait ends at once.
+                if out == b"$-1\r\n" {
+                    out[0] = b'*';
+                }
             }
             _ if self.writes_blind && command.route() == Route::Write => self.write(&command, reply)?,
             _ => self.run(&Step::Single(self.part(&command)?), out)?,

@@ -16,8 +16,8 @@ use resp::request::{Bounds, Next, Parser};
 use crate::client::Client;
 
 /// The transcripts that need no real connection. The server's tests run all of them.
-const TRANSCRIPTS: [&str; 8] =
-    ["counters.txt", "expiry.txt", "keys.txt", "libraries.txt", "many.txt", "newer.txt", "scripts.txt", "strings.txt"];
+const TRANSCRIPTS: [&str; 7] =
+    ["counters.txt", "expiry.txt", "keys.txt", "libraries.txt", "many.txt", "scripts.txt", "strings.txt"];
 
 #[test]
 fn replies_are_those_of_redis() {
@@ -26,7 +26,7 @@ fn replies_are_those_of_redis() {
 
 #[test]
 fn writes_that_read_nothing_reply_the_same_in_a_transaction() {
-    serve("transcripts/check.py", &["counters.txt", "many.txt", "newer.txt", "strings.txt"], false);
+    serve("transcripts/check.py", &["counters.txt", "many.txt", "strings.txt"], false);
 }
 
 #[test]

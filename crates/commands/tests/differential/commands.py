@@ -26,16 +26,19 @@ CONTENTS = {
     b"+list": ["LRANGE", "0", "-1"],
 }
 SCRIPT = "return redis.pcall(unpack(ARGV))"
-FRACTION = re.compile(rb"-?\d+(\.\d+(e[-+]?\d+)?|e[-+]?\d+)|-0")
+FRACTION = re.compile(rb"-?\d+(\.\d+(e[-+]?\d+)?|e[-+]?\d+)")
 
 
 def normal(reply: Reply) -> object:
-    """Redis 7.0 writes 17 digits of a score, where InsiDB writes the fewest, as Redis 7.2 does."""
+    """Redis 7.0 writes 17 digits of a score, where InsiDB writes the fewest, as Redis 7.2 does.
+
+    Redis keeps the sign of a score of -0 only in its encoding for large sorted sets. InsiDB never keeps it.
+    """
     line, data, elements = reply
     kind, text = (line, data) if line == b"$" else (line[:1], line[1:])
     if kind in b"$," and FRACTION.fullmatch(text):
         return kind, float(text)
-    return kind, text, [normal(element) for element in elements]
+    return kind, b"0" if kind in b"$," and text == b"-0" else text, [normal(element) for element in elements]
 
 
 def unordered(reply: Reply, width: int) -> object:
