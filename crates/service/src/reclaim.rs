@@ -27,7 +27,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{Cache, Error, Service, write::quota_in_memory};
+use super::{Cache, Error, Service};
 
 /// Eviction frees an extra 1/256 of the stored bytes, so that the next writes are not refused immediately.
 const HEADROOM_DIVISOR: u64 = 256;
@@ -119,11 +119,21 @@ impl Service {
 /// Makes one step towards fewer members in the scope of `command`, which allows eviction. Members count until they are
 /// reaped, so this evicts only when nothing is left to reap. Returns false if no other key is left.
 ///
+/// Eviction counts bytes, not members. So each step evicts as much as the write's earlier steps, `evicted_bytes`, together.
+///
 /// # Errors
 /// As [`Service::reclaim`].
-pub(super) async fn reclaim_members(cache: &Cache, command: &Writes, deadline: Instant) -> Result<bool, Error> {
+pub(super) async fn reclaim_members(
+    cache: &Cache,
+    command: &Writes,
+    evicted_bytes: &mut u64,
+    deadline: Instant,
+) -> Result<bool, Error> {
     let &Writes { scope, control_index, ref writes, .. } = command;
-    if cache.group.read(deadline).await?.unreaped()?.iter().any(|(unreaped, _)| *unreaped == scope) {
+    let state = cache.group.read(deadline).await?;
+    let (unreaped, used_bytes) = (state.unreaped()?, state.usage(scope)?.bytes);
+    drop(state);
+    if unreaped.iter().any(|(unreaped, _)| *unreaped == scope) {
         return match cache
             .group
             .submit(Command::Cleanup(Cleanup::Reap { scope, rows_max: PURGE_ROWS_MAX }), deadline)
@@ -133,10 +143,15 @@ pub(super) async fn reclaim_members(cache: &Cache, command: &Writes, deadline: I
             Err(error) => Err(error.into()),
         };
     }
-    let bytes = writes.iter().map(Write::weight_bytes).sum::<usize>() as u64;
-    let bytes = bytes.max(command.quota_bytes.unwrap_or(0) / HEADROOM_DIVISOR);
+    let bytes = (used_bytes / HEADROOM_DIVISOR + 1).max(*evicted_bytes);
+    *evicted_bytes += bytes;
     let step = Evict { scope, bytes, spared: writes.iter().flat_map(Write::keys).cloned().collect() };
     Ok(evict(cache, Command::Reclaim(Reclaim { step, control_index }), deadline).await? != Some(0))
+}
+
+/// The caller's quota in the Cache. The root key's scope has none.
+pub(super) fn quota_in_memory(caller: &Caller) -> Option<u64> {
+    (caller.entity.scope != ScopeId::ROOT).then_some(caller.entity.limits.bytes_in_memory)
 }
 
 impl EvictingScopes {

@@ -12,7 +12,7 @@ use state::{
     api_keys::{Caller, WhenFull},
     applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST},
     command::{Command, Eviction, Flush, Mode, Write, Writes},
-    ids::{Keyspace, ScopeId},
+    ids::Keyspace,
     moves::Absence,
     outcome::{Accepted, Done, Outcome, Rejection, WriteOutcome, WritesOutcome},
 };
@@ -22,7 +22,7 @@ use super::{
     Cache, Error, Service,
     admission::callers::{KeyExpiry, KnownCaller},
     permit,
-    reclaim::reclaim_members,
+    reclaim::{quota_in_memory, reclaim_members},
 };
 
 /// The longest time that one step of eviction is expected to take.
@@ -189,6 +189,7 @@ impl Admitted<'_> {
     /// [`Error::MemoryFull`] if the node is full and eviction cannot free enough memory. [`Error::Overloaded`] if the
     /// deadline comes first.
     async fn submit_until_it_fits(&self, command: &Writes) -> Result<WritesOutcome, Error> {
+        let mut evicted_bytes = 0;
         loop {
             let began = Instant::now();
             let full_cache = match (self.submit(Command::Writes(command.clone())).await, &self.cache) {
@@ -196,7 +197,7 @@ impl Admitted<'_> {
                 (Ok(Outcome::Writes(outcome)), Some(cache))
                     if lacks_members(&outcome) && command.mode.eviction().evicts() =>
                 {
-                    if !Box::pin(reclaim_members(cache, command, self.deadline)).await? {
+                    if !Box::pin(reclaim_members(cache, command, &mut evicted_bytes, self.deadline)).await? {
                         return Ok(outcome);
                     }
                     None
@@ -303,9 +304,4 @@ fn lacks_members(outcome: &WritesOutcome) -> bool {
 
 fn is_unfinished(result: &Result<WriteOutcome, Rejection>) -> bool {
     matches!(result, Err(Rejection::EvictionUnfinished))
-}
-
-/// The caller's quota in the Cache. The root key's scope has none.
-pub(super) fn quota_in_memory(caller: &Caller) -> Option<u64> {
-    (caller.entity.scope != ScopeId::ROOT).then_some(caller.entity.limits.bytes_in_memory)
 }

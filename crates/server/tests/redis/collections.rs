@@ -86,7 +86,12 @@ fn an_evicting_cache_makes_room_at_the_limit_on_members() {
         assert!(!reply.starts_with('-'), "{number}: {reply}");
     }
     assert_eq!(redis.ask(&["SCARD", "s129"]), "1000");
-    assert!((50..=100).contains(&redis.ask(&["DBSIZE"]).parse::<u32>().unwrap()));
+    assert!((90..=100).contains(&redis.ask(&["DBSIZE"]).parse::<u32>().unwrap()));
+    // These elements take many more bytes in the log than of the quota.
+    let reply =
+        batches::undisturbed(|| batches::ask(&mut redis, &[format!("RPUSH l{}", " x".repeat(10_000))])).remove(0);
+    assert!(!reply.starts_with('-'), "{reply}");
+    assert!((70..=91).contains(&redis.ask(&["DBSIZE"]).parse::<u32>().unwrap()));
 }
 
 #[test]
