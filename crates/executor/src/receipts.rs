@@ -20,6 +20,9 @@ use crate::request::{Failure, Progress, Response};
 const REPLIES_BYTES_MAX: usize = 256 * 1024;
 const NOT_KEPT: &[u8] =
     b"-ERR an earlier attempt of this request has handled the command, and its reply was not kept; it was not run again\r\n";
+const BEGUN: &[u8] =
+    b"-ERR an earlier attempt of this request has begun this delete in steps, and may not have finished it: \
+    send it again with a new idempotency key\r\n";
 
 impl Progress {
     /// Names the receipt that begins at this position.
@@ -29,11 +32,12 @@ impl Progress {
         once
     }
 
-    /// The receipt for a response. An empty reply is not kept either.
+    /// The receipt for a response. An empty reply marks the beginning of a delete in steps.
     pub(crate) fn receipt(self, response: &Response) -> Receipt {
         let (mut start, mut free_bytes) = (0, REPLIES_BYTES_MAX);
         let kept = |end: &usize| {
             let reply = &response.replies[std::mem::replace(&mut start, *end)..*end];
+            let reply = if reply.is_empty() { BEGUN } else { reply };
             let reply = if reply.len() <= free_bytes { reply } else { &[] };
             free_bytes -= reply.len();
             Bytes::new(reply)

@@ -124,12 +124,12 @@ impl Pipeline<'_> {
     }
 }
 
-/// Parses a command, and refuses one that needs a connection.
+/// Parses a command, and refuses one that needs a connection. The pipeline refuses `SELECT`.
 fn parse(args: Args<'_>, is_readonly: bool) -> Given<'_> {
     let command = Command::parse(args)?;
     let needs_connection = match command.op {
         Op::Local(Local::LoadScript(_) | Local::ScriptsExist(_) | Local::FlushScripts | Local::Census(..)) => false,
-        ref op => matches!(op, Op::Local(_) | Op::Control(_) | Op::Select(_) | Op::Pop(_)),
+        ref op => matches!(op, Op::Local(_) | Op::Control(_) | Op::Pop(_)),
     };
     let mistake = match () {
         () if needs_connection => "needs a connection, and is not available over HTTP: use the Redis port",

@@ -174,7 +174,7 @@ impl<'a> Pipeline<'a> {
             _ => self.spoil_queue(),
         })?;
         if !matches!(command.op, Op::Control(Control::Auth(_) | Control::Hello(_) | Control::Quit | Control::Reset)) {
-            self.check_caller()?;
+            self.check_caller().inspect_err(|_| self.note_refusal(&command))?;
             let is_permitted = command.check_rights(&self.caller()?.caller.rights);
             is_permitted.and_then(|()| self.check_database(&command)).inspect_err(|_| self.spoil_queue())?;
         }

@@ -7,7 +7,7 @@ use api::{
 use axum::{http::HeaderMap, response::Response};
 use base64::Engine as _;
 use percent_encoding::percent_decode_str;
-use serde_json::{Value, from_str, from_value};
+use serde_json::{from_str, value::RawValue};
 use service::{
     Commands, Replies,
     admission::{addresses::Client, in_flight::count_answer},
@@ -123,9 +123,10 @@ fn parse(text: &str, form: CommandsForm) -> Result<Vec<Command>, Error> {
     commands.into_iter().collect::<Result<_, _>>().map_err(Error::invalid)
 }
 
-fn lenient(arguments: Vec<Value>) -> Command {
-    let argument = |(at, json): (usize, Value)| {
-        let argument = from_value(json).map_err(|_| "It must be a string, a number or a boolean");
+fn lenient(arguments: Vec<&RawValue>) -> Command {
+    let argument = |(at, json): (usize, &RawValue)| {
+        let argument =
+            from_str(json.get()).map_err(|_| "It must be a string of whole Unicode characters, a number or a boolean");
         argument.and_then(bytes).map_err(|mistake| format!("argument {at} is invalid; nothing was done. {mistake}"))
     };
     arguments.into_iter().enumerate().map(argument).collect()

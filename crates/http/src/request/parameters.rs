@@ -72,6 +72,9 @@ fn permit_unknown(name: &str, known: &[&str], unknown: Unknown) -> Result<(), Er
             let (name, known): (String, _) = (name.chars().take(64).collect(), known.join("`, `"));
             return Err(Error::invalid(format!("{subject} has no parameter {name:?}: it takes `{known}`")));
         }
+        (None, Unknown::RefuseWithNearest) if known.is_empty() => {
+            return Err(Error::invalid("This route takes no parameters: write a `?` in the path as `%3F`"));
+        }
         (None, Unknown::RefuseWithNearest) => nearest(name, known),
         (None, Unknown::Ignore) => return Ok(()),
     };

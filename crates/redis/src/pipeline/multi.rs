@@ -4,7 +4,10 @@ use std::mem;
 
 use commands::{Args, Arguments, Command, ErrorKind, Load, Op, Part, Step, Watched};
 use executor::Error;
-use service::admission::in_flight::Reservation;
+use service::{
+    Service,
+    admission::{callers::KnownCaller, in_flight::Reservation},
+};
 use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
 
 use super::Pipeline;
@@ -81,15 +84,8 @@ impl Pipeline<'_> {
 
     /// Queues a command after `MULTI`.
     pub(super) fn enqueue(&mut self, command: &Command<'_>) -> Result<(), Error> {
-        let (service, caller) = (&self.redis.service, self.session.caller.as_ref());
-        let scope_in_flight = || caller.and_then(|known| known.scope_in_flight().cloned());
         let queue = self.queue.get_or_insert_default();
-        let counted = match command.op {
-            Op::Delete(keys) => {
-                queue.count_delete(keys, || Reservation::new(&service.in_flight.body_bytes, scope_in_flight()))
-            }
-            _ => queue.count_other(command.args, 3 * service.bounds.value_bytes_max),
-        };
+        let counted = queue.count(command, &self.redis.service, self.session.caller.as_deref());
         counted.inspect_err(|_| queue.is_spoilt = true)?;
         queue.load = queue.load.max(command.load());
         queue.concerns_connection |= matches!(command.op, Op::Local(_) | Op::Info(_) | Op::Select(_));
@@ -167,6 +163,22 @@ impl Pipeline<'_> {
 }
 
 impl Queue {
+    /// Counts a command against the bounds of a transaction.
+    pub(super) fn count(
+        &mut self,
+        command: &Command<'_>,
+        service: &Service,
+        caller: Option<&KnownCaller>,
+    ) -> Result<(), Error> {
+        let scope_in_flight = || caller.and_then(|known| known.scope_in_flight().cloned());
+        match command.op {
+            Op::Delete(keys) => {
+                self.count_delete(keys, || Reservation::new(&service.in_flight.body_bytes, scope_in_flight()))
+            }
+            _ => self.count_other(command.args, 3 * service.bounds.value_bytes_max),
+        }
+    }
+
     fn count_other(&mut self, args: Args<'_>, bytes_max: usize) -> Result<(), Error> {
         let size = &mut self.others;
         size.count += 1;

@@ -13,7 +13,7 @@ use state::{
     command::Once,
 };
 
-use super::{Pipeline, delete::fits_one_entry};
+use super::{Pipeline, delete::fits_one_entry, multi::Queue};
 
 /// A command that is ready to be executed.
 enum Planned<'a> {
@@ -34,9 +34,10 @@ impl Pipeline<'_> {
         once: Once,
     ) -> Result<(), Error> {
         let (mut plan, mut load) = (Vec::with_capacity(commands.len()), Load::Light);
+        let mut transaction = is_atomic.then(Queue::default);
         for command in &commands {
             self.count_command();
-            let error = match self.plan(command, is_atomic).await {
+            let error = match self.plan(command, transaction.as_mut()).await {
                 Ok(planned) => {
                     load = load.max(command.as_ref().map_or(Load::Light, Command::load));
                     plan.push(planned);
@@ -65,10 +66,14 @@ impl Pipeline<'_> {
     async fn plan<'c>(
         &mut self,
         command: &Result<Command<'c>, commands::Error>,
-        is_atomic: bool,
+        transaction: Option<&mut Queue>,
     ) -> Result<Planned<'c>, Error> {
-        let command = command.as_ref().map_err(Clone::clone)?;
+        let (command, is_atomic) = (command.as_ref().map_err(Clone::clone)?, transaction.is_some());
         command.check_rights(&self.caller()?.caller.rights)?;
+        self.check_database(command)?;
+        if let Some(queue) = transaction {
+            queue.count(command, &self.redis.service, self.session.caller.as_deref())?;
+        }
         if is_atomic || command.spec.is_rate_limited() {
             self.admit().await?;
         }
@@ -119,7 +124,7 @@ impl Pipeline<'_> {
     }
 
     /// Records an empty reply first. Only the attempt that has done so gets that reply, and deletes. A repeat is told that
-    /// the reply was not kept.
+    /// the delete may be unfinished.
     async fn delete_once(&mut self, names: Option<Args<'_>>, progress: &mut Progress) -> Result<(), Error> {
         self.send_early().await;
         self.settle_recorded(vec![Step::Single(Part::Answered(Vec::new()))], Load::Light, progress).await?;

@@ -8,19 +8,26 @@ use std::sync::atomic::Ordering::Relaxed;
 use commands::{Command, Error, Op};
 
 use super::Pipeline;
+use crate::link::Link;
 
 /// The least time between two warnings of a node, in seconds.
 const WARNING_INTERVAL_S: u64 = 60;
 
 const NO_DATABASE: Error = Error::text(
-    "SELECT was refused on this connection, so no database is selected; nothing was done. Use database 0 (the Value \
-     Store) or 1 (the Cache). A further application takes a further API key",
+    "SELECT was refused on this connection, so this command could reach the wrong database; nothing was done. Use \
+     database 0 (the Value Store) or 1 (the Cache). A further application takes a further API key",
 );
+const NOT_OVER_HTTP: Error =
+    Error::text("'select' needs a connection, and is not available over HTTP: use the Redis port");
 
 impl Pipeline<'_> {
     /// Notes the result of a `SELECT`, and refuses a command that needs one to have succeeded.
     pub(super) fn check_database(&mut self, command: &Command<'_>) -> Result<(), Error> {
         match (&command.op, self.redis.has_strict_select) {
+            (Op::Select(_), _) if matches!(self.link, Link::Collected(_)) => {
+                self.note_refusal(command);
+                return Err(NOT_OVER_HTTP);
+            }
             // A queued `SELECT` may be discarded.
             (Op::Select(Ok(_)), _) => self.session.lacks_database &= self.queue.is_some(),
             (Op::Select(Err(_)), _) => self.session.lacks_database = true,
@@ -29,6 +36,13 @@ impl Pipeline<'_> {
             (_, false) => self.warn_of_wrong_database(),
         }
         Ok(())
+    }
+
+    /// Notes that a command was refused before it could run, which matters if it would have changed the database.
+    pub(super) fn note_refusal(&mut self, command: &Command<'_>) {
+        if let Op::Select(database) = &command.op {
+            self.session.lacks_database |= database.as_ref().ok() != Some(&self.session.database);
+        }
     }
 
     fn warn_of_wrong_database(&self) {

@@ -48,10 +48,17 @@ fn a_bad_argument_fails_only_its_own_command_of_a_pipeline() {
     let server = Server::start(dir.path());
     let (mut client, body) = (tenant(&server), json!([["INCR", "n"], ["SET", "n", null], [], ["INCR", "n"]]));
     let replies = client.post("/redis/0/pipeline", body.clone()).json();
-    assert!(replies[1]["error"].as_str().unwrap().contains("strings, numbers and booleans"), "{replies}");
+    assert!(replies[1]["error"].as_str().unwrap().contains("a number or a boolean"), "{replies}");
     assert!(replies[2]["error"].is_string() && replies[3]["result"] == 2, "{replies}");
     assert_eq!(client.post("/redis/0/multi-exec", body).status, 400);
     assert_eq!(client.post("/redis/0", json!(["GET", "n"])).json()["result"], "2");
+    // JavaScript writes half an emoji this way.
+    let replies =
+        client.request("POST", "/redis/0/pipeline", r#"[["SET","n","\ud83d"],["SET","n",1e999],["INCR","n"]]"#).json();
+    assert!(
+        replies[0]["error"].is_string() && replies[1]["error"].is_string() && replies[2]["result"] == 3,
+        "{replies}"
+    );
 }
 
 #[test]

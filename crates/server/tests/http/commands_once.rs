@@ -81,7 +81,7 @@ fn refusals_flushes_and_writes_to_the_other_store_are_not_repeated() {
     let mut client = server.client(&key);
     set_quota(100);
     let other_store = "redis.call('SELECT', 1) return redis.call('INCR', 'n')";
-    let many = Value::from_iter(["DEL".to_owned()].into_iter().chain((0..5_000).map(|number| format!("k{number}"))));
+    let many = Value::from_iter(["DEL".to_owned()].into_iter().chain((0..=100_000).map(|number| format!("k{number}"))));
     let large = json!(["SET", "large", "x".repeat(200)]);
     let body = json!([["FLUSHDB"], ["INCR", "n"], large, ["EVAL", other_store, 0], many, ["INCR", "n"]]);
     let first = replies(&mut client, "/redis/0/pipeline", "once", &body);
@@ -92,6 +92,7 @@ fn refusals_flushes_and_writes_to_the_other_store_are_not_repeated() {
     replies(&mut client, "/redis/0", "later", &json!(["SET", "k1", "later"]));
     let again = replies(&mut client, "/redis/0/pipeline", "once", &body);
     assert_eq!([0, 1, 2, 3, 5].map(|at| &again[at]), [0, 1, 2, 3, 5].map(|at| &first[at]));
+    assert!(again[4]["error"].as_str().unwrap().contains("may not have finished"), "{again}");
     assert_eq!(read(&mut client, "/redis/0/mget/n/large/k1"), json!(["2", null, "later"]));
     assert_eq!(read(&mut client, "/redis/1/get/n"), "1");
 }

@@ -1,5 +1,6 @@
 //! A client that goes on after a refused `SELECT` must not reach the database of another application.
 
+use serde_json::json;
 use tempfile::tempdir;
 
 use crate::{
@@ -35,4 +36,22 @@ fn without_the_setting_only_a_flush_is_refused_and_the_log_warns() {
         Redis::login(&server, &server.create_key("tenant")).pipeline(&["SELECT 2", "SET k v", "FLUSHDB", "GET k"]);
     assert!(replies[1] == "OK" && replies[2].starts_with(NO_DATABASE) && replies[3] == "v", "{replies:?}");
     wait_for("the warning", || std::fs::read_to_string(&log).unwrap().contains("refused SELECT").then_some(()));
+}
+
+#[test]
+fn a_select_that_is_refused_for_another_reason_counts_too() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    let replies =
+        Redis::login(&server, &key).pipeline(&["SET k v", "RESET", "SELECT 1", &format!("AUTH {key}"), "FLUSHDB"]);
+    assert!(replies[2].starts_with("-NOAUTH") && replies[4].starts_with(NO_DATABASE), "{replies:?}");
+
+    let mut http = server.client(&key);
+    let body = json!([["SELECT", 0], ["GET", "k"], ["SELECT", 1], ["FLUSHDB"]]).to_string();
+    for header in ["", "Idempotency-Key: once\r\n"] {
+        let replies = http.request_with("POST", "/redis/0/pipeline", header, body.as_bytes()).json();
+        assert_eq!(replies[1]["result"], "v", "{replies}");
+        assert!(replies[3]["error"].as_str().unwrap().starts_with(&NO_DATABASE[1..]), "{replies}");
+    }
 }

@@ -287,6 +287,6 @@ fn directories_keep_their_format_until_the_last_node_is_upgraded() {
         assert_eq!(formats(&cluster), during_upgrade, "{release}");
         cluster.spawn(2);
         wait_for("the new level", || (change(&cluster).status == 200).then_some(()));
-        assert_eq!(formats(&cluster), [10; 3], "{release}");
+        assert_eq!(formats(&cluster), [11; 3], "{release}");
     }
 }
