@@ -22,6 +22,8 @@ def example(operation):
     route, name = operation.path.removeprefix(BASE), uuid.uuid4().hex[:12]
     if route.startswith("/admin/"):
         return admin_example(route.removeprefix("/admin"), name, post)
+    if route.endswith("/{command}/{key}"):
+        return {"path_parameters": {"command": "get", "key": name}}
     if route.startswith("/redis/"):
         command = ["HSET", name, "a", 1, "b", {"base64": "/w=="}]
         return {"body": command if route[-1].isdigit() else [command, ["HGETALL", "none"], ["GET", name]]}

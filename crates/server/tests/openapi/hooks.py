@@ -118,7 +118,16 @@ def filter_failure(context, failure, case, response):
         if "must be a whole number" in reason and has_whole_float(case.body):
             return False
         return not any(re.search(pattern, reason) for pattern in DOCUMENTED_REJECTIONS)
-    return not (failure.code == ACCEPTED_INVALID_DATA and has_only_ignored_entity_tags(case, response))
+    if failure.code != ACCEPTED_INVALID_DATA:
+        return True
+    return not (has_only_ignored_entity_tags(case, response) or has_refused_an_argument(case, response))
+
+
+def has_refused_an_argument(case, response):
+    """An invalid argument fails only its own command of a pipeline, so the status is 200 (docs/collections.md)."""
+    return case.path.endswith("/pipeline") and any(
+        re.match(r"ERR argument \d+ is invalid", reply.get("error", "")) for reply in response.json()
+    )
 
 
 def has_only_ignored_entity_tags(case, response):
