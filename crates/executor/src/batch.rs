@@ -127,7 +127,8 @@ impl Batch {
             // The next step comes again, and gets a receipt of its own.
             response.failure = None;
         }
-        if leaves_store || !response.ends.is_empty() {
+        let has_written = ran.writers.last() == Some(&ran.responses.len());
+        if leaves_store || has_written || (progress.records_reads && !response.ends.is_empty()) {
             ran.writes.add_receipt(progress.receipt(response));
             ran.add_writer(job.deadline);
             ran.steps += usize::from(response.ends.is_empty());

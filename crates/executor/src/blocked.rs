@@ -6,6 +6,8 @@
 //!    keys. The first sleeper follows a key in the node's feed, as a watcher does.
 //! 3. A waiter that is woken reads the lengths of its keys from the node's replica. It makes the next attempt only if an
 //!    element is for it.
+//! 4. A follower's attempt in the Value Store leaves a [receipt](crate::receipts) if it takes an element. If the leader fails
+//!    before it replies, the follower repeats the attempt, and so gets that element.
 
 use std::{future::pending, mem, sync::Arc, time::Duration};
 
@@ -14,8 +16,10 @@ use feed::{Cursor, Feed, Filter};
 use futures_util::future::select_all;
 use service::{Consistency, OUTAGE_TIME_MAX, StreamSignal};
 use state::{
+    applied::FEATURE_LEVEL_RECEIPTS,
     collection::Kind,
-    ids::{Keyspace, ScopeId},
+    command::Once,
+    ids::{Keyspace, RequestId, ScopeId},
     kv::Key,
 };
 use tokio::time::{Instant, sleep_until};
@@ -23,6 +27,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{
     Executor,
     error::Error,
+    request::Progress,
     wait_queues::{ENTRY_TIME_MAX, GRACE, WaitQueueId},
 };
 
@@ -98,6 +103,17 @@ impl<'a> Blocked<'a> {
     pub fn waiter(&self) -> Waiter {
         let left = self.until.map_or(ENTRY_TIME_MAX, |until| until.saturating_duration_since(Instant::now()));
         Waiter { wait_ms: left.min(ENTRY_TIME_MAX).as_millis() as u64, ..self.waiter }
+    }
+
+    /// Names an attempt that needs a receipt. In the Cache, the receipts of a busy queue would take too much memory.
+    pub fn name_attempt(&self) -> Option<Progress> {
+        let service = &self.executor.service;
+        let is_forwarded = self.store == Keyspace::Values && !service.leads(self.store);
+        (is_forwarded && service.peer_service().has_level(FEATURE_LEVEL_RECEIPTS)).then(|| {
+            let random = u128::from(service.env.random_u64()) << 64 | u128::from(service.env.random_u64());
+            let once = Once { request: RequestId(random.to_le_bytes()), fingerprint: [0; 16] };
+            Progress { once, position: 0, records_reads: false }
+        })
     }
 
     /// Prepares an attempt. One that is lost on its way has an unknown outcome. A read has none, so an idle waiter tries

@@ -42,6 +42,8 @@ pub struct Progress {
     pub once: Once,
     /// The number of its steps that come before the next one.
     pub position: u32,
+    /// Whether steps that write nothing get a receipt too. Only the first attempt of a single step may go without.
+    pub records_reads: bool,
 }
 
 impl Request {

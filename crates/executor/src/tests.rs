@@ -142,7 +142,7 @@ fn attempts(fingerprint: u8, attempts: &[(u32, &str)]) -> Batch {
     let mut batch = batch_of(&Vec::from_iter(attempts.iter().map(|(_, commands)| *commands)));
     for (job, &(position, _)) in batch.jobs.iter_mut().zip(attempts) {
         let once = Once { request: RequestId([1; 16]), fingerprint: [fingerprint; 16] };
-        job.request.progress = Some(Progress { once, position });
+        job.request.progress = Some(Progress { once, position, records_reads: true });
     }
     batch
 }
@@ -156,6 +156,20 @@ async fn a_repeat_gets_the_recorded_replies_and_goes_on_after_them() {
     assert_eq!(commit_batch(&node, &mut attempts(1, &[(2, "INCR n"); 2])), [":2"], "the twin waits for the commit");
     assert_eq!(commit_batch(&node, &mut attempts(1, &[(2, "INCR n")])), [":2"]);
     assert_eq!(commit_batch(&node, &mut attempts(2, &[(0, "DEL n")])), ["RequestReused"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pop_that_finds_nothing_is_logged_only_to_stop_an_attempt_that_is_still_on_its_way() {
+    let node = Node::new(1);
+    let first_attempt = || {
+        let mut batch = attempts(1, &[(0, "LPOP k")]);
+        batch.jobs[0].request.progress.as_mut().unwrap().records_reads = false;
+        batch
+    };
+    assert!(run(&node, &mut first_attempt()).writes.into_commit().is_none());
+    assert_eq!(commit_batch(&node, &mut attempts(1, &[(0, "LPOP k")])), ["$-1"]);
+    commit_batch(&node, &mut batch_of(&["RPUSH k a"]));
+    assert_eq!(commit_batch(&node, &mut first_attempt()), ["$-1"]);
 }
 
 #[tokio::test(start_paused = true)]

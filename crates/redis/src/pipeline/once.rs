@@ -58,7 +58,7 @@ impl Pipeline<'_> {
             plan.push(Planned::Part(self.refused(&error)));
         }
         self.budget.sent();
-        let mut progress = Progress { once, position: 0 };
+        let mut progress = Progress { once, position: 0, records_reads: true };
         let done = self.execute_plan(plan, is_atomic, load, &mut progress).await;
         done.map_err(|error| if progress.position > 0 { service::Error::OutcomeUnknown.into() } else { error })
     }

@@ -6,9 +6,9 @@
 use std::{future::pending, io, pin::pin, sync::Arc, time::Duration};
 
 use commands::{Args, Arguments, BlockingPop, Load, Part, Step};
-use executor::{Blocked, Error, Failure, Request, Response, Retry};
+use executor::{Blocked, Error, Failure, Progress, Request, Response, Retry};
 use futures_util::FutureExt;
-use service::admission::in_flight::Reservation;
+use service::{OUTAGE_TIME_MAX, admission::in_flight::Reservation};
 use tokio::{task::coop::unconstrained, time::Instant};
 
 use super::Pipeline;
@@ -75,13 +75,33 @@ impl Pipeline<'_> {
         }
     }
 
-    /// Makes an attempt, and repeats it through an outage. Returns whether the pop has its reply.
+    /// Makes an attempt. Returns whether the pop has its reply.
     async fn attempt(&mut self, blocked: &Blocked<'_>, step: impl Fn(&Blocked<'_>) -> Step) -> Result<bool, Ended> {
+        let mut in_doubt = None;
+        match self.repeat_through_outage(blocked, step, &mut in_doubt).await {
+            Err(Ended::Failed(_)) if in_doubt.is_some() => Err(Error::from(Failure::OutcomeUnknown).into()),
+            result => result,
+        }
+    }
+
+    /// Repeats an attempt until it has a reply. `in_doubt` is its name once it may have taken an element.
+    async fn repeat_through_outage(
+        &mut self,
+        blocked: &Blocked<'_>,
+        step: impl Fn(&Blocked<'_>) -> Step,
+        in_doubt: &mut Option<Progress>,
+    ) -> Result<bool, Ended> {
         let (mut retry, mut outage_since) = (Retry::every(OUTAGE_PAUSE), None);
         loop {
+            let name = in_doubt.or_else(|| blocked.name_attempt());
             let error = match blocked.confirm_leader().await {
                 Err(error) => error,
-                Ok(()) => match self.execute_attempt(step(blocked), blocked.waiter().has_waited).await? {
+                Ok(()) => match self.execute_attempt(step(blocked), name, blocked.waiter().has_waited).await? {
+                    Response { failure: Some(Failure::OutcomeUnknown), .. } if name.is_some() => {
+                        // The repeat's receipt stops the lost attempt, if that has not run yet.
+                        *in_doubt = name.map(|name| Progress { records_reads: true, ..name });
+                        Failure::NoLeader.into()
+                    }
                     Response { failure: Some(Failure::Contended), .. } => Failure::Overloaded.into(),
                     Response { failure: Some(failure), .. } => failure.into(),
                     response if is_empty_reply(&response.replies) => return Ok(false),
@@ -96,16 +116,25 @@ impl Pipeline<'_> {
                 blocked.check_may_wait()?;
                 self.begin_waiting().await?;
             }
-            retry.after(error, blocked.outage_end(*outage_since.get_or_insert_with(Instant::now))).await?;
+            let since = *outage_since.get_or_insert_with(Instant::now);
+            // An element that may have been taken matters more than the client's timeout.
+            let until = if in_doubt.is_some() { since + OUTAGE_TIME_MAX } else { blocked.outage_end(since) };
+            retry.after(error, until).await?;
             self.end_waiting();
         }
     }
 
-    async fn execute_attempt(&mut self, step: Step, has_waited: bool) -> Result<Response, Ended> {
+    async fn execute_attempt(
+        &mut self,
+        step: Step,
+        name: Option<Progress>,
+        has_waited: bool,
+    ) -> Result<Response, Ended> {
         self.read_arrived(if has_waited { usize::MAX } else { SMALL_INPUT_BYTES })?;
         self.check_caller()?;
         self.views.clear();
         let mut request = Request::new(Arc::new([step]), self.session.database, self.session.version, Load::Light);
+        request.progress = name;
         loop {
             let (caller, deadline) = (self.caller()?.clone(), self.budget.deadline());
             let response = self.redis.executor.execute(request.clone(), caller, deadline).await;

@@ -298,6 +298,36 @@ fn a_queue_delivers_each_element_at_most_once_and_loses_none_when_leaders_die() 
 }
 
 #[test]
+fn a_followers_blocking_pop_gets_the_element_that_a_dying_leader_has_taken() {
+    const ELEMENTS: usize = 600;
+    let mut cluster = batches::start();
+    batches::elect(&cluster, 0);
+    let key = cluster.create_key(0, "tenant").0;
+    let fill =
+        ["DEL jobs".to_owned(), format!("RPUSH jobs{}", String::from_iter((0..ELEMENTS).map(|it| format!(" {it}"))))];
+    batches::undisturbed(|| batches::ask(&mut cluster.redis(1, &key, 0), &fill));
+    let pops = AtomicUsize::new(0);
+    let consume = |mut redis: Redis| {
+        let mut replies = Vec::new();
+        while pops.fetch_add(1, Relaxed) < ELEMENTS {
+            let pop = || Some(redis.ask(&["BLPOP", "jobs", "10"])).filter(|reply| !reply.contains("nothing was done"));
+            replies.push(wait_for("a pop", pop));
+        }
+        replies
+    };
+    let replies = scope(|scope| {
+        let consumers =
+            [1, 1, 2, 2].map(|node| cluster.redis(node, &key, 0)).map(|redis| scope.spawn(|| consume(redis)));
+        while pops.load(Relaxed) < ELEMENTS / 10 && !consumers.iter().all(|it| it.is_finished()) {
+            std::thread::yield_now();
+        }
+        cluster.kill(0);
+        BTreeSet::from_iter(consumers.map(|it| it.join().unwrap()).concat())
+    });
+    assert_eq!(replies, BTreeSet::from_iter((0..ELEMENTS).map(|it| format!("[jobs {it}]"))));
+}
+
+#[test]
 fn random_members_of_a_large_set_are_even_and_scores_reach_scripts_in_resp3() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
