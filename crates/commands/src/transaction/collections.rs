@@ -3,7 +3,7 @@
 use std::{mem, sync::Arc};
 
 use state::{
-    applied::FEATURE_LEVEL_RECEIPTS,
+    applied::FEATURE_LEVEL_COLLECTIONS,
     collection::{Edit, Kind, Members},
     command::Write,
     kv::Key,
@@ -102,7 +102,8 @@ impl<'a> Transaction<'a> {
 
     /// Adds a keyspace notification to the changes of a key that was opened.
     pub(crate) fn announce(&mut self, key: &Key, event: &'static str) {
-        if self.context.host.feature_level() >= FEATURE_LEVEL_RECEIPTS {
+        // Only this level has collections without events. Below it, as in a new cluster, the write waits for the level to rise.
+        if self.context.host.feature_level() != FEATURE_LEVEL_COLLECTIONS {
             self.rows().get_mut(key).into_iter().for_each(|row| row.announce(event));
         }
     }

@@ -217,9 +217,9 @@ fn a_renamed_collection_is_announced_as_in_redis_and_as_deleted() {
     let server = Server::start(dir.path());
     let key = server.create_key("tenant");
     let mut writer = Redis::login(&server, &key);
-    insist(&mut writer, "SADD old member");
     let events = subscribed(Redis::login(&server, &key), "psubscribe __keyevent@0__:*");
+    insist(&mut writer, "SADD old member");
     insist(&mut writer, "RENAME old new");
-    let expected = ["rename_from old", "del old", "rename_to new"];
+    let expected = ["sadd old", "rename_from old", "del old", "rename_to new"];
     assert_eq!(rest(events), expected.map(|event| format!("[pmessage __keyevent@0__:* __keyevent@0__:{event}]")));
 }
