@@ -25,10 +25,14 @@ fn no_route_lets_a_cache_store_its_response() {
                 None => (server.public, &tenant),
             };
             let parameter = if operation["parameters"].to_string().contains("/prefix\"") { "prefix" } else { "key" };
+            let target = match path.strip_suffix("{command}/{key}") {
+                Some(database) => format!("{database}get/k"),
+                None => format!("{path}?{parameter}=k"),
+            };
             for condition in ["", "If-None-Match: \"1\"\r\n"] {
                 let (method, mut client) = (method.to_uppercase(), Client::connect(address));
                 let head = format!("Host: x\r\nAuthorization: Bearer {key}\r\nContent-Length: 0\r\n{condition}");
-                client.send(format!("{method} {path}?{parameter}=k HTTP/1.1\r\n{head}\r\n").as_bytes()).unwrap();
+                client.send(format!("{method} {target} HTTP/1.1\r\n{head}\r\n").as_bytes()).unwrap();
                 // Only the head is read, since a watch never ends.
                 let answer = client.read_answer("HEAD").unwrap();
                 assert_eq!(answer.header("cache-control"), Some("no-store"), "{method} {path}");
