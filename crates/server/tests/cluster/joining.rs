@@ -46,6 +46,8 @@ fn empty_join(cluster: &Cluster, number: usize) {
 fn a_node_that_is_stopped_before_it_is_admitted_joins_at_its_next_start() {
     let mut cluster = Cluster::start(2);
     cluster.kill(1);
+    // While its lease lasts, the leader would still send its log to a new node.
+    wait_for("the loss of the majority", || (cluster.root(0).get("/vs?key=k").status == 503).then_some(()));
     let new = cluster.reserve();
     cluster.configure(new);
     for is_killed in [false, true] {
