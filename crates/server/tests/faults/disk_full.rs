@@ -277,8 +277,12 @@ fn write_until(cluster: &Cluster, key: &str, taken: &mut Vec<String>, is_enough:
 
 fn transfer(cluster: &Cluster, to: usize) {
     let body = json!({ "node": cluster.id(to) }).to_string();
-    let done = cluster.admin(to, "POST", "/admin/cluster/transfer", &body);
-    assert_eq!(done.status, 200, "{}", done.text());
+    // Under load, a node can lose the election that a transfer starts.
+    wait_for("the transfer", || {
+        let done = cluster.admin(to, "POST", "/admin/cluster/transfer", &body);
+        assert!(done.status == 200 || done.text().contains("not elected in time"), "{}", done.text());
+        (done.status == 200).then_some(())
+    });
     wait_for("the node to lead", || (cluster.leader() == to).then_some(()));
 }
 
