@@ -84,7 +84,7 @@ lint() {
         tools=$(realpath "$target/redis-clients/python/bin")
         # The other programs in Python are older than these checks.
         typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/replicated.py bench/resp.py bench/backup.py bench/large.py)
-        typed+=(bench/members.py bench/moving.py bench/readers.py bench/watch.py)
+        typed+=(bench/isolation.py bench/members.py bench/moving.py bench/readers.py bench/tenants.py bench/watch.py)
         typed+=(crates/commands/tests/differential/*.py crates/server/tests/commands/compat/{record*,peer_tap}.py)
         "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
         "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"

@@ -75,6 +75,7 @@ def parse():
     add("--builds", type=listed(pathlib.Path), default=[], metavar="DIR[,DIR…]", help="the `insid` of these folders too, in turns with this one")
     add("--tenants", type=at_least(1), default=10_000, help="of the suite tenants [10000]")
     add("--open-seconds", type=at_least(1), help="of the open loop of the suite latency [60]")
+    add("--isolation-seconds", type=at_least(1), default=600, help="of the careless loads of the suite isolation, at most 3300 [600]")
     add("--trials", type=at_least(1), help="of the suite failover [20]")
     add("--batch", action="store_true", help="start what is measured under Linux's policy for batch work (chrt --batch 0); not the clients")
     add("--minutes", type=float, default=120, help="the most that all of it may take; what is found by then is reported [120]")
@@ -96,6 +97,8 @@ def parse():
         parser.error("--builds stands beside insid: --peers has to name it")
     if unknown := [name for name in arguments.peers or [] if name not in PEERS]:
         parser.error(f"no peer: {', '.join(unknown)}; there are {', '.join(PEERS)}")
+    if arguments.isolation_seconds > 3300:
+        parser.error("--isolation-seconds is at most 3300, because a node keeps statistics for one hour")
     if arguments.minutes <= 0:
         parser.error("--minutes has to be more than 0")
     if arguments.dir and not arguments.dir.is_dir():
