@@ -14,6 +14,7 @@ interface Limits {
     bytes_in_memory?: number;
     rate_per_second_data_limit?: number;
     cache_when_full?: string;
+    connections?: number;
   };
 }
 
@@ -57,12 +58,16 @@ interface Counts {
   refusals: Record<string, number>;
   latency_p50_us?: number;
   latency_p99_us?: number;
+  processor_us?: number;
+  waiting_us?: number;
 }
 
 interface Traffic {
   key_uuid: string;
   total: Counts;
   minutes?: Counts[];
+  memory_bytes?: number;
+  connections?: number;
 }
 
 interface TenantStats {

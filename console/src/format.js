@@ -60,6 +60,21 @@ export function duration(ms) {
 }
 
 /**
+ * A sum of processor or waiting time.
+ * @param {number} us
+ */
+export function timeSpent(us) {
+  if (us >= 60e6) return duration(us / 1000);
+  return us < 1e6 ? `${short.format(us / 1000)} ms` : `${short.format(us / 1e6)} s`;
+}
+
+/**
+ * Formats a figure that the server may omit.
+ * @type {(format: (number: number) => string, number?: number) => string}
+ */
+export const optional = (format, number) => (number === undefined ? "–" : format(number));
+
+/**
  * The server reports a latency as the upper bound of a bucket.
  * @param {number | undefined} us
  */

@@ -3,7 +3,7 @@
 /** @import { Session } from "./session.js" */
 import { hasCode } from "./client.js";
 import { div, h, render, span } from "./dom.js";
-import { bytes, count, date, latency, printable, words } from "./format.js";
+import { bytes, count, date, latency, optional, printable, timeSpent, words } from "./format.js";
 import { icon } from "./icons.js";
 import { href } from "./route.js";
 import { mayAdminister } from "./session.js";
@@ -88,6 +88,7 @@ function describe(session, entity, traffic, refresh) {
       ["Value Store quota", bytes(limits.bytes_on_disk ?? 0)],
       ["Cache quota", bytes(limits.bytes_in_memory ?? 0)],
       ["Rate limit", `${count(limits.rate_per_second_data_limit ?? 0)} per second`],
+      ["Connection limit", limits.connections ? `${count(limits.connections)} per node` : "None"],
       ["When the Cache is full", WHEN_FULL[limits.cache_when_full ?? "refuse"]],
     ]),
     div("actions slot", action("Edit limits", editLimits)),
@@ -113,7 +114,7 @@ function describe(session, entity, traffic, refresh) {
     div("tiles", usageTiles(entity.usage, traffic)),
     div(
       "panes",
-      div("stack", refusalsPanel(traffic?.total), trafficPanel(traffic)),
+      div("stack", refusalsPanel(traffic?.total), trafficPanel(traffic), resourcesPanel(traffic)),
       div("stack", limitsPanel, keyPanel),
     ),
   ];
@@ -142,6 +143,19 @@ function trafficPanel(traffic) {
       ["Evictions", count(total.evictions)],
       ["Received", bytes(total.bytes_in)],
       ["Sent", bytes(total.bytes_out)],
+    ]),
+  );
+}
+
+/** @param {Traffic} [traffic] */
+function resourcesPanel(traffic) {
+  return panel(
+    "Resources on all nodes",
+    facts([
+      ["Processor time, last hour", optional(timeSpent, traffic?.total.processor_us)],
+      ["Waiting time, last hour", optional(timeSpent, traffic?.total.waiting_us)],
+      ["Memory held", optional(bytes, traffic?.memory_bytes)],
+      ["Open connections", optional(count, traffic?.connections)],
     ]),
   );
 }

@@ -85,7 +85,8 @@ export function createTenant(client, isTaken, onChange) {
 
 /** @type {TenantDialog} */
 export function editLimits(client, entity, onChange) {
-  const { usage, max_limits: before } = entity.usage;
+  const { usage } = entity.usage;
+  const before = { connections: 0, ...entity.usage.max_limits };
   const disk = quantityField(
     "Value Store quota",
     BYTE_UNITS,
@@ -99,12 +100,14 @@ export function editLimits(client, entity, onChange) {
     `${bytes(usage.bytes_in_memory)} in use`,
   );
   const rate = h("input", { type: "number", min: 0, required: true, value: before.rate_per_second_data_limit });
+  const connections = h("input", { type: "number", min: 0, max: 1e9, value: before.connections || "" });
   const whenFull = select(WHEN_FULL, before.cache_when_full);
   async function run() {
     const after = {
       bytes_on_disk: disk.value(),
       bytes_in_memory: memory.value(),
       rate_per_second_data_limit: rate.valueAsNumber,
+      connections: Number(connections.value),
       cache_when_full: whenFull.value,
     };
     // Unchanged limits are left out, so that another operator's change to them survives.
@@ -120,6 +123,7 @@ export function editLimits(client, entity, onChange) {
     disk.element,
     memory.element,
     field("Rate limit", rate, "Requests per second, for the whole cluster. 0 refuses every data request."),
+    field("Connection limit", connections, "Open connections on each node. Leave it empty for no limit."),
     field(
       "When the Cache is full",
       whenFull,

@@ -1,14 +1,14 @@
 // The columns of the list of tenants: what each shows, and how it sorts.
 /** @import { Child } from "./dom.js" */
 import { div, h, span } from "./dom.js";
-import { bytes, count, latency, printable } from "./format.js";
+import { bytes, count, latency, optional, printable, timeSpent } from "./format.js";
 import { href } from "./route.js";
 import { statusBadge } from "./tenant-detail.js";
 import { chart, mainReason, refused } from "./usage.js";
 import { meter } from "./widgets.js";
 
 /** @typedef {Entity & {total?: Counts}} Tenant */
-/** @typedef {"name" | "disk" | "memory" | "requests" | "refused" | "latency"} ColumnId */
+/** @typedef {"name" | "disk" | "memory" | "requests" | "refused" | "processor" | "latency"} ColumnId */
 /** @typedef {{column: ColumnId, isReversed: boolean}} Order */
 
 /**
@@ -57,6 +57,11 @@ export const COLUMNS = {
       div(refused(total) > 0 ? "alarming" : "muted", count(refused(total))),
       div("hint", mainReason(total)),
     ],
+  },
+  processor: {
+    title: "Processor",
+    rank: ({ total }) => total?.processor_us ?? 0,
+    cell: ({ total }) => optional(timeSpent, total?.processor_us),
   },
   latency: {
     title: "p99 latency",

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -15,6 +17,7 @@ const secret = (page) =>
     .getByRole("dialog")
     .getByText(/^insi_/)
     .textContent();
+const fact = (page, term) => page.locator("dl > div", { hasText: term });
 const statusOf = (key) => world.cluster.nodes[0].as(key).status("ping");
 
 async function openTenants(t) {
@@ -52,6 +55,43 @@ test("an operator finds a refused tenant, and raises its quota", async (t) => {
   };
   assert.deepEqual((await tenant.call("limits")).max_limits, limits);
   assert.equal(await tenant.status("vs", write), 200);
+});
+
+test("a connection limit is set and removed, and is sent only when it changes", async (t) => {
+  await world.cluster.tenant("leaky");
+  const page = await openTenants(t);
+  await link(page, "leaky").click();
+  async function save(label, value, shown) {
+    await button(page, "Edit limits").click();
+    await field(page, label).fill(value);
+    const [request] = await Promise.all([page.waitForRequest("**/limits/set*"), confirm(page, "Save")]);
+    await see(fact(page, label), shown);
+    return request.postDataJSON().limits;
+  }
+  assert.deepEqual(await save("Rate limit", "70", "70 per second"), { rate_per_second_data_limit: 70 });
+  assert.deepEqual(await save("Connection limit", "25", "25 per node"), { connections: 25 });
+  assert.deepEqual(await save("Rate limit", "80", "80 per second"), { rate_per_second_data_limit: 80 });
+  assert.deepEqual(await save("Connection limit", "", "None"), { connections: 0 });
+});
+
+test("an operator finds the tenant that uses the most processor time, and sees its resources", async (t) => {
+  const tenant = await world.cluster.tenant("wasteful");
+  const [host, port] = world.cluster.nodes[0].resp.split(":");
+  const socket = connect(Number(port), host);
+  t.after(() => socket.destroy());
+  // The script runs until the node aborts it.
+  for (const command of [`AUTH ${tenant.key}`, 'EVAL "while true do end" 0']) {
+    socket.write(`${command}\r\n`);
+    await once(socket, "data");
+  }
+  const page = await openTenants(t);
+  await button(page, "Processor").click();
+  await link(page.getByRole("row").nth(1), "wasteful").click();
+  await see(fact(page, "Processor time"), /^[1-9][\d.]* m?s$/);
+  await see(fact(page, "Waiting time"), /^[\d.]+ m?s$/);
+  await see(fact(page, "Memory held"), /^[\d,.]+ (Ki|Mi)?B$/);
+  await see(fact(page, "Open connections"), /^1$/);
+  await audit(page);
 });
 
 test("a key with markup in its name is created, rotated, revoked, reinstated and deleted", async (t) => {
