@@ -20,6 +20,8 @@ export interface Limits {
     bytes_in_memory?: number;
     rate_per_second_data_limit?: number;
     cache_when_full?: "refuse" | "evict";
+    /** The most connections on each node. Absent without a limit. */
+    connections?: number;
   };
 }
 
@@ -35,6 +37,9 @@ export interface Counts {
   refusals: Record<string, number>;
   latency_p50_us?: number;
   latency_p99_us?: number;
+  processor_us?: number;
+  /** The time spent waiting for a fair share of the processors. */
+  waiting_us?: number;
 }
 
 /** The response of `GET /stats`. */
@@ -44,6 +49,10 @@ export interface Stats {
   total: Counts;
   /** Oldest first. The last item is the running minute. */
   minutes: Counts[];
+  /** The memory that connections and requests hold now, on all nodes. */
+  memory_bytes?: number;
+  /** The connections that are open now, on all nodes. */
+  connections?: number;
   /** The time that `total` covers. */
   seconds: number;
   nodes: number;

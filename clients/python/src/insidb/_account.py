@@ -24,6 +24,7 @@ class MaxLimits(TypedDict, total=False):
     bytes_in_memory: int
     rate_per_second_data_limit: int
     cache_when_full: str
+    connections: int
 
 
 class Limits(TypedDict):
@@ -45,6 +46,8 @@ class Counts(TypedDict):
     refusals: dict[str, int]
     latency_p50_us: NotRequired[int]
     latency_p99_us: NotRequired[int]
+    processor_us: NotRequired[int]
+    waiting_us: NotRequired[int]
 
 
 class Stats(TypedDict):
@@ -54,6 +57,8 @@ class Stats(TypedDict):
     key_uuid: str
     total: Counts
     minutes: list[Counts]
+    memory_bytes: NotRequired[int]
+    connections: NotRequired[int]
     seconds: int
     nodes: int
     nodes_answered: int
