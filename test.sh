@@ -19,9 +19,9 @@ INSIDB_SKIP_LOG=$(mktemp)
 export INSIDB_SKIP_LOG
 trap 'sort -u "$INSIDB_SKIP_LOG" >&2; rm -f "$INSIDB_SKIP_LOG"' EXIT
 
-# Seeds of the simulator, and rounds of faults under load.
+# Seeds of the simulator, rounds of faults under load, and the costs of all commands.
 long_runs='package(insidb-sim) & test(/^seeds::/)
-    | package(insidb-server) & (binary(soak) | binary(faults) | binary(redis) & test(/^clients::/))
+    | package(insidb-server) & (binary(soak) | binary(costs) | binary(faults) | binary(redis) & test(/^clients::/))
     | package(insidb-server) & binary(cluster) & test(/^(watch|watch_clients|moves)::/)'
 
 has_nextest() {

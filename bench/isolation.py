@@ -26,10 +26,10 @@ Row = dict[str, Any]
 
 
 def memory_cap_bytes(settings: Row) -> int:
-    """The formula for a node's memory in docs/operations.md, without its terms for each key and row."""
-    return (3 * settings["cache_bytes_max"] + settings["values_dirty_bytes_max"] + settings["values_page_cache_bytes"]
-            + 48 * 1024 * settings["connections_max"] + 4 * settings["body_bytes_in_flight_max"]
-            + settings["answer_bytes_in_flight_max"] + 3 * 64 * MIB)
+    """The formula for a node's memory in docs/operations.md, without its terms for rows and for the Cache, which no load uses."""
+    return (settings["values_dirty_bytes_max"] + settings["values_page_cache_bytes"] + 48 * 1024 * settings["connections_max"]
+            + 4 * settings["body_bytes_in_flight_max"] + settings.get("work_bytes_in_flight_max", 0)
+            + 3 * settings["answer_bytes_in_flight_max"] + 384 * MIB)
 
 
 class InitCluster(Cluster):

@@ -40,6 +40,9 @@ pub struct LimitsPatch {
     /// Whether a write refuses or evicts when the Cache quota is used up.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub cache_when_full: Option<CacheWhenFull>,
+    /// The most connections on each node. 0 removes the limit.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub connections: Option<i64>,
 }
 
 /// Changes an API key's limits.
@@ -69,6 +72,9 @@ pub struct MaxLimits {
     /// Whether a write refuses or evicts when the Cache quota is used up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache_when_full: Option<CacheWhenFull>,
+    /// The most connections on each node. Absent if there is no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connections: Option<u64>,
 }
 
 answer! {
@@ -156,6 +162,6 @@ impl MaxLimits {
     /// The limits of an API key.
     #[must_use]
     pub fn new(numbers: response::MaxLimits, cache_when_full: CacheWhenFull) -> Self {
-        Self { numbers, cache_when_full: Some(cache_when_full) }
+        Self { numbers, cache_when_full: Some(cache_when_full), connections: None }
     }
 }

@@ -30,6 +30,12 @@ pub struct Counts {
     pub misses: u64,
     /// Keys that the Cache has evicted.
     pub evictions: u64,
+    /// The processor time that the nodes have used for the tenant, in microseconds.
+    #[serde(default)]
+    pub processor_us: u64,
+    /// The time that its connections have waited for its share of the processors, all added up, in microseconds.
+    #[serde(default)]
+    pub waiting_us: u64,
     /// Refused requests by reason. Reasons that did not occur are absent, and later releases may add reasons.
     pub refusals: BTreeMap<String, u64>,
     /// The median latency in microseconds, rounded up to a power of two. Absent without requests.
@@ -52,6 +58,11 @@ answer! {
         /// Each minute, oldest first. The last one is still running. Absent in a list of the busiest tenants.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         minutes: Vec<Counts>,
+    } added {
+        /// The memory that its connections and requests have reserved now, in bytes.
+        memory_bytes: u64,
+        /// Its open connections.
+        connections: u64,
     }
 }
 answer! {

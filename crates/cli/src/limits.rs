@@ -43,6 +43,9 @@ pub(crate) struct Limits {
     /// What to do when a write would exceed the quota in the Cache
     #[arg(long, value_name = "POLICY")]
     cache_when_full: Option<WhenFull>,
+    /// The most connections on each node; 0 removes the limit
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    connections: Option<i64>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -69,6 +72,9 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             if patch != request::LimitsPatch::default() {
                 client.admin().set_limits(key.clone(), patch).await?;
             }
+            if let Some(connections) = limits.connections {
+                client.admin().set_connections(key.clone(), connections).await?;
+            }
             if let Some(when_full) = limits.cache_when_full {
                 let when_full = match when_full {
                     WhenFull::Refuse => CacheWhenFull::Refuse,
@@ -87,8 +93,7 @@ fn print(limits: &account::Limits, out: &mut Output) -> Result<(), Failure> {
         return Ok(out.json(limits)?);
     }
     let account::Limits { usage, max_limits, .. } = limits;
-    let cache_when_full = max_limits.cache_when_full;
-    let max_limits = max_limits.numbers;
+    let account::MaxLimits { numbers: max_limits, cache_when_full, connections, .. } = *max_limits;
     let bytes = |name: &str, used: u64, max| [name.to_owned(), used.to_string(), limit(max, size::show)];
     let mut rows = vec![
         bytes("disk", usage.bytes_on_disk, max_limits.bytes_on_disk),
@@ -98,5 +103,6 @@ fn print(limits: &account::Limits, out: &mut Output) -> Result<(), Failure> {
     if cache_when_full == Some(CacheWhenFull::Evict) {
         rows.push(["when full".to_owned(), "-".to_owned(), "the Cache evicts".to_owned()]);
     }
+    rows.extend(connections.map(|max| ["connections".to_owned(), "-".to_owned(), format!("{max} on each node")]));
     Ok(out.table(["", "USED", "LIMIT"], rows)?)
 }

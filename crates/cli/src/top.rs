@@ -1,4 +1,4 @@
-//! `insic top`: the busiest tenants, with their refusals and latency.
+//! `insic top`: the busiest tenants, with their refusals, latency and costs.
 
 use std::{cmp::Reverse, io, time::Duration};
 
@@ -57,7 +57,10 @@ fn print(stats: &Stats, out: &mut Output) -> io::Result<()> {
         return out.json(stats);
     }
     let Coverage { seconds, nodes, nodes_answered, .. } = stats.coverage;
-    let header = ["NAME", "REQUESTS", "PER S", "IN", "OUT", "HITS", "EVICTED", "P50", "P99", "REFUSED"];
+    let header = [
+        "NAME", "REQUESTS", "PER S", "IN", "OUT", "HITS", "EVICTED", "P50", "P99", "CPU", "WAITED", "HELD", "CONNS",
+        "REFUSED",
+    ];
     out.table(header, stats.tenants.iter().map(|tenant| row(tenant, seconds)).collect())?;
     let time = text::duration::show(Duration::from_secs(seconds));
     out.remark(&format!("the last {time}, counted by {nodes_answered} of {nodes} nodes"))
@@ -66,7 +69,7 @@ fn print(stats: &Stats, out: &mut Output) -> io::Result<()> {
 /// Longer names are cut, so that one of them does not make every row wrap.
 const NAME_CHARS_MAX: usize = 32;
 
-fn row(tenant: &TenantStats, seconds: u64) -> [String; 10] {
+fn row(tenant: &TenantStats, seconds: u64) -> [String; 14] {
     let Counts { requests, bytes_in, bytes_out, hits, misses, evictions, refusals, .. } = &tenant.total;
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let latency = |us: Option<u64>| or_dash(us.map(|us| format!("{:.1} ms", us as f64 / 1e3)));
@@ -87,6 +90,10 @@ fn row(tenant: &TenantStats, seconds: u64) -> [String; 10] {
         evictions.to_string(),
         latency(tenant.total.latency_p50_us),
         latency(tenant.total.latency_p99_us),
+        format!("{:.1} s", tenant.total.processor_us as f64 / 1e6),
+        format!("{:.1} s", tenant.total.waiting_us as f64 / 1e6),
+        HumanBytes(tenant.memory_bytes).to_string(),
+        tenant.connections.to_string(),
         or_dash(refusals.reduce(|all, next| format!("{all}, {next}"))),
     ]
 }

@@ -247,6 +247,17 @@ impl Admin {
         self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await.map(drop)
     }
 
+    /// Sets the most connections that an API key and its aliases may have on each node. 0 removes the limit.
+    ///
+    /// # Errors
+    /// `invalid_parameter` for a negative limit, `api_key_not_found`; see [`Error`].
+    pub async fn set_connections(&self, key: ApiKey, connections: i64) -> Result<(), Error> {
+        let mut body = account::SetLimits::default();
+        (body.api_key, body.key_uuid) = key.parts();
+        body.limits.connections = Some(connections);
+        self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await.map(drop)
+    }
+
     /// As [`Admin::limits`], and includes the Cache's eviction policy.
     ///
     /// # Errors

@@ -22,7 +22,7 @@ pub(crate) struct Collection<'a> {
     /// The changes of this copy.
     pub(crate) edit: Edit,
     pub(crate) source: Source<'a>,
-    pub(crate) work: &'a Work,
+    pub(crate) work: &'a Work<'a>,
 }
 
 impl<'a> Collection<'a> {
@@ -47,7 +47,7 @@ impl<'a> Collection<'a> {
     /// The value of a member.
     pub(crate) fn get(&self, name: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Abort> {
         let value = self.members.get(self.source, name)?;
-        self.work.member(value.as_ref().map_or(0, |value| value.len()))?;
+        self.work.member(name.len() + value.as_ref().map_or(0, |value| value.len()))?;
         Ok(value)
     }
 
@@ -76,6 +76,7 @@ impl<'a> Collection<'a> {
 
     /// The members from a start on.
     pub(crate) fn scan<'s>(&'s self, order: Order<'_>) -> Walk<'s> {
+        self.work.tick();
         Box::new(self.members.scan(self.source, order).map(|member| {
             let member = member?;
             self.work.member(member.name.len() + member.value.len())?;

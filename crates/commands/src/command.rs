@@ -12,7 +12,7 @@ use crate::{
     blocking::BlockingPop,
     channels::Publish,
     connection::{Control, Local},
-    error::{Done, Error},
+    error::{Abort, Done, Error},
     hashes,
     keys::{self, deletes},
     lists, members,
@@ -96,7 +96,7 @@ pub enum Route {
     Executor,
 }
 
-/// How long a command may compute. The order of the variants is the peers' format.
+/// How much time a command must have left when it starts. The order of the variants is the peers' format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Load {
     /// Briefly.
@@ -201,13 +201,12 @@ impl<'a> Command<'a> {
             Op::Keys(op) => op.run(tx, reply)?,
             Op::Server(op) => op.run(tx, reply),
             Op::Describe(op) => op.run(self.spec, reply),
-            Op::Delete(_) => {
-                let (mut writes, mut count) = (Vec::new(), 0);
-                let answer = self.writes(tx.value_bytes_max(), &mut writes)?;
-                for write in writes {
+            Op::Delete(names) => {
+                let (writes, mut count) = (deletes(names, tx.value_bytes_max()).inspect(|_| tx.context.work.tick()), 0);
+                for write in writes.collect::<Result<Vec<_>, _>>()? {
                     count += tx.apply(write)?.unwrap_or(0);
                 }
-                answer.write(Some(count), reply);
+                Answer::Integer.write(Some(count), reply);
             }
             Op::Flush => keys::scan::flush(tx).map(|()| reply.ok())?,
             Op::Pop(pop) => pop.run(None, tx, reply)?,
@@ -223,11 +222,13 @@ impl<'a> Command<'a> {
             // The connection turns these into other parts of a step, and scripts may not call them.
             Op::Eval(_) | Op::Control(_) | Op::Local(_) => return Err(Error::SYNTAX.into()),
         }
-        Ok(())
+        // Some replies come from no stored data, such as that of `COMMAND`.
+        tx.context.work.items(0, reply.written_bytes() / 2)
     }
 
     /// Prepares a transaction for this command.
-    pub(crate) fn begin<'t, 'c>(&self, tx: &'t mut Transaction<'c>) -> Result<&'t mut Transaction<'c>, Error> {
+    pub(crate) fn begin<'t, 'c>(&self, tx: &'t mut Transaction<'c>) -> Result<&'t mut Transaction<'c>, Abort> {
+        tx.context.work.items(self.args.len(), self.args.iter().map(|arg| arg.len()).sum())?;
         tx.check_size()?;
         self.check_rights(&tx.context.caller.rights)?;
         tx.counts_lookups = self.spec.is_readonly();

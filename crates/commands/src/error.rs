@@ -41,6 +41,10 @@ pub enum ErrorKind {
     Discarded,
     /// A limit has stopped the whole transaction, which has no effect.
     Stopped,
+    /// The node cannot reserve the transaction's memory now. It has no effect.
+    Overloaded,
+    /// The caller's API key has ended while the transaction ran. It has no effect.
+    NoAuth,
     /// The store is damaged, or the node has a bug. The text is meant for the node's log.
     Fault,
 }
@@ -49,7 +53,8 @@ impl ErrorKind {
     /// The first word of the reply, by which Redis clients classify errors.
     pub fn code(self) -> &'static str {
         match self {
-            Self::Invalid | Self::TooLarge | Self::Probe | Self::Stopped | Self::Fault => "ERR",
+            Self::Invalid | Self::TooLarge | Self::Probe | Self::Stopped | Self::Overloaded | Self::Fault => "ERR",
+            Self::NoAuth => "NOAUTH",
             Self::WrongType => "WRONGTYPE",
             Self::NotPermitted => "NOPERM",
             Self::NoScript => "NOSCRIPT",
@@ -85,6 +90,8 @@ impl Error {
     pub const WALK_TOO_LONG: Self = Self::stopped(
         "reading the members took too long; nothing was done. Work in smaller ranges, or page with HSCAN, SSCAN or ZSCAN",
     );
+    pub const TOO_LONG: Self =
+        Self::stopped("the command or transaction took too long; nothing was done. Split it, or page with SCAN");
     pub const TOO_MANY_DELETES: Self = Self::stopped(
         "too many keys: a transaction or script deletes at most 100000, with 16 MiB of names; nothing was done. \
          DEL and FLUSHDB on their own delete more",
@@ -124,7 +131,7 @@ impl Error {
 
     /// Whether only this command fails inside an `EXEC` or a script, and the others go on.
     pub fn fails_alone(&self) -> bool {
-        !matches!(self.kind, ErrorKind::Stopped | ErrorKind::Fault)
+        !matches!(self.kind, ErrorKind::Stopped | ErrorKind::Overloaded | ErrorKind::NoAuth | ErrorKind::Fault)
     }
 }
 
@@ -165,7 +172,7 @@ pub enum Abort {
     NeedsOwnBatch,
     /// It writes to another store than its batch does.
     OtherStore,
-    /// It deletes many keys or uses many members, and its client does not wait long enough for that.
+    /// It has turned out to be long, and its client does not wait long enough for that.
     NeedsTime,
     /// It would pop an element that a blocked client has waited for.
     Overtakes,

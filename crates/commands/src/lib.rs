@@ -26,7 +26,7 @@ pub use self::{
     step::{Part, Step, Watched},
     transaction::{Answer, Context, Effects, Transaction, WriteBatch},
     views::{Store, Views},
-    work::{BULK_KEYS_MIN, Work, delete_time},
+    work::{Allowance, BULK_KEYS_MIN, Work, delete_time},
 };
 
 mod algebra;

@@ -170,7 +170,6 @@ fn page<'c>(
         bytes += member.name.len() + member.value.len();
         page.push(member);
     }
-    collection.work.expect_matching(options.pattern, bytes)?;
     Ok((next, collection.work.matching(options.pattern, page)?))
 }
 

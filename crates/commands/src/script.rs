@@ -104,9 +104,11 @@ impl Source {
     ///
     /// # Errors
     /// If the script does not compile.
-    pub fn compile(&self, host: &dyn Host, scope: ScopeId, work: &Work) -> Result<(), Error> {
+    pub fn compile(&self, host: &dyn Host, scope: ScopeId, work: &Work<'_>) -> Result<(), Error> {
         let (caches, (code, _)) = (host.caches(), first_line(&self.text)?);
-        caches.interpreters.compile(scope.0.as_u128(), bounds(host, work), self.digest(), code).map_err(refusal)?;
+        let bounds = bounds(host, work);
+        let compile = || caches.interpreters.compile(scope.0.as_u128(), bounds, self.digest(), code);
+        work.in_script(bounds.memory_bytes(), compile)?.map_err(refusal)?;
         caches.scripts.remember(scope, self.digest(), &self.text);
         Ok(())
     }
@@ -163,7 +165,7 @@ pub(crate) fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
     Ok((&text[end..], is_readonly))
 }
 
-pub(crate) fn bounds(host: &dyn Host, work: &Work) -> Bounds {
+pub(crate) fn bounds(host: &dyn Host, work: &Work<'_>) -> Bounds {
     Bounds { deadline: work.deadline, clock: work.clock, value_bytes_max: host.value_bytes_max() }
 }
 

@@ -70,6 +70,16 @@ impl Watched {
         Ok(Self { database: tx.database, seen: tx.see(&key)?, key })
     }
 
+    /// The memory that watching `key` takes.
+    pub fn bytes(key: &[u8]) -> usize {
+        2 * size_of::<Self>() + key.len()
+    }
+
+    /// The key.
+    pub fn key(&self) -> &[u8] {
+        self.key.as_bytes()
+    }
+
     /// Whether both watch the same key.
     pub fn has_key_of(&self, other: &Self) -> bool {
         self.database == other.database && self.key == other.key

@@ -47,8 +47,8 @@ impl Node {
     }
 
     /// The bounds of a transaction that has all the time it needs.
-    pub fn work() -> Work {
-        Work::new(Instant::now, Instant::now() + Duration::from_secs(3_600), true)
+    pub fn work() -> Work<'static> {
+        Work::new(Instant::now, Instant::now() + Duration::from_secs(3_600), Some(Duration::ZERO), &|_| Ok(()))
     }
 
     /// Takes the views that an aborted command needs.

@@ -52,7 +52,7 @@ pub struct Context<'a> {
     /// The caller.
     pub caller: &'a Caller,
     /// The transaction's work.
-    pub work: &'a Work,
+    pub work: &'a Work<'a>,
     /// How far the wall clock of the node that received the commands is ahead of this node's, in milliseconds.
     pub clock_skew_ms: i64,
     /// The position of the connection's last message in the log of the other store, which its next ones must follow.
@@ -63,7 +63,7 @@ pub struct Context<'a> {
 
 impl<'a> Context<'a> {
     /// The context of a command that only reads, on the node that received it.
-    pub fn for_reading(host: &'a dyn Host, views: &'a Views, caller: &'a Caller, work: &'a Work) -> Self {
+    pub fn for_reading(host: &'a dyn Host, views: &'a Views, caller: &'a Caller, work: &'a Work<'a>) -> Self {
         Self { host, views, batch: None, caller, work, clock_skew_ms: 0, published_before: 0, yields_to_waiters: false }
     }
 }
@@ -130,9 +130,9 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    fn permit_read(&self, key: &[u8]) -> Result<(), Error> {
-        self.context.work.key()?;
-        if self.context.caller.rights.may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
+    fn permit_read(&self, key: &[u8]) -> Done {
+        self.context.work.item(key.len())?;
+        if self.context.caller.rights.may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED.into()) }
     }
 
     /// Stops a read that could show an older state than an earlier read did. Without a key, it is a read of the whole scope.
@@ -188,6 +188,7 @@ impl<'a> Transaction<'a> {
             *content = Content::Stored(stored);
         }
         self.count_lookup(entry.is_some());
+        self.context.work.item(entry.as_ref().map_or(0, |entry| entry.value().len()))?;
         Ok(entry)
     }
 
@@ -233,6 +234,7 @@ impl<'a> Transaction<'a> {
         if self.has_passed(expires_at_ms)? {
             return self.delete(&key).map(drop);
         }
+        self.context.work.item(key.as_bytes().len() + value.as_bytes().len())?;
         self.count_added(key.as_bytes().len() + value.as_bytes().len());
         let entry = Some(Entry { content: Content::New(value), expires_at_ms });
         let row = self.rows().entry(key).or_default();
@@ -242,10 +244,10 @@ impl<'a> Transaction<'a> {
     }
 
     /// Publishes a message when the transaction commits.
-    pub(crate) fn publish(&mut self, channel: Key, payload: Value) -> Result<(), Error> {
-        self.context.work.key()?;
+    pub(crate) fn publish(&mut self, channel: Key, payload: Value) -> Done {
+        self.context.work.item(payload.as_bytes().len())?;
         if !self.context.caller.rights.may_write(channel.as_bytes()) {
-            return Err(Error::NOT_PERMITTED);
+            return Err(Error::NOT_PERMITTED.into());
         }
         self.count_added(channel.as_bytes().len() + payload.as_bytes().len());
         self.messages.push(Write::Publish { channel, payload, after: self.context.published_before });

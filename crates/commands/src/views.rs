@@ -21,6 +21,7 @@ use crate::{
     arguments::database_number,
     error::{Abort, Done},
     seen::Seen,
+    work::Work,
 };
 
 /// A page of keys ends early when it has read this many bytes. A key's expiry is stored with its value, so the value is read too.
@@ -205,10 +206,12 @@ impl Views {
 
     /// The keys of a page that have not expired, and the last key that was scanned if there may be more. Unlike `get`,
     /// this hides a key as soon as it has expired by the view's clock, without committing that time to the log.
-    pub(crate) fn keys(&self, store: Keyspace, scope: ScopeId, page: &Page) -> Result<KeyPage, Abort> {
+    pub(crate) fn keys(&self, store: Keyspace, scope: ScopeId, page: &Page, work: &Work<'_>) -> Result<KeyPage, Abort> {
         let View { reader, now_ms } = self.view(store)?;
         let (mut keys, mut count, mut bytes, mut last) = (Vec::new(), 0, 0, None);
+        let mut counted = Ok(());
         reader.visit_entries(scope, page, &mut |key, stored| {
+            counted = work.item(key.len() + stored.value().len());
             count += 1;
             bytes += key.len() + stored.value().len();
             if count == page.limit() || bytes >= PAGE_BYTES_MAX {
@@ -217,9 +220,9 @@ impl Views {
             if !stored.has_expired(*now_ms) {
                 keys.push(key.to_vec());
             }
-            last.is_none()
+            last.is_none() && counted.is_ok()
         })?;
-        Ok((keys, last))
+        counted.map(|()| (keys, last))
     }
 }
 

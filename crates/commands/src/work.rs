@@ -1,5 +1,8 @@
 //! Counts and bounds the work of one transaction. Every key, member and pattern that a command touches is reported here,
 //! and no other module of this crate reads a clock.
+//!
+//! Work is counted in bytes. After each [`BYTES_PER_CHECK`] the transaction reads the clock, where its node can pause it or move
+//! it to another thread, and asks its [`Allowance`] for the memory that so much work may need.
 
 use std::{
     cell::Cell,
@@ -20,18 +23,29 @@ pub const BULK_KEYS_MIN: usize = 1_000;
 const DELETE_TIME_PER_KEY: Duration = Duration::from_micros(50);
 /// A transaction that reads or changes more members than this needs extra time.
 const LIGHT_STEPS_MAX: usize = 4_096;
-/// A page of members whose matching may take more comparisons of bytes than this needs extra time.
-const LIGHT_MATCH_STEPS_MAX: usize = 4 << 20;
 /// A member counts as one more step for each so many bytes.
 const STEP_BYTES: usize = 1_024;
 /// The most members that one transaction changes.
 const CHANGES_MAX: usize = 100_000;
 /// How long a transaction may read members.
 const WALK_TIME_MAX: Duration = Duration::from_secs(2);
-/// The steps between two checks of the time.
+/// The steps between two checks of that time.
 const STEPS_PER_CHECK: usize = 1_024;
-/// Bytes of a pattern that are matched between two checks of the time.
-const MATCHED_BYTES_PER_CHECK: usize = 64 * 1024;
+/// A transaction that has run this long needs extra time.
+const LIGHT_TIME_MAX: Duration = Duration::from_millis(50);
+/// The work of a command, key or member beside its bytes.
+const ITEM_BYTES: usize = 64;
+/// The work between two checks.
+const BYTES_PER_CHECK: usize = 8 * 1024;
+/// So many bytes of a pattern are matched in the time of one byte of other work.
+const MATCHED_PER_BYTE: usize = 8;
+/// The memory that a byte of work may need: it is copied, kept in a row or a reply, and that buffer doubles.
+const MEMORY_PER_BYTE: usize = 6;
+/// More work needs no more memory than this, because replies and rows have bounds.
+const MEMORY_BYTES_MAX: usize = 128 << 20;
+
+/// Grants a running transaction so many bytes of memory in all, or stops it.
+pub type Allowance<'a> = &'a dyn Fn(usize) -> Result<(), Error>;
 
 /// The extra time that a command gets for deleting so many keys atomically.
 pub fn delete_time(keys: usize) -> Duration {
@@ -39,12 +53,20 @@ pub fn delete_time(keys: usize) -> Duration {
 }
 
 /// The work of one transaction so far, and its bounds.
-pub struct Work {
+pub struct Work<'a> {
+    allowance: Allowance<'a>,
     pub(crate) clock: Clock,
     /// When a script is stopped, and a scan replies with what it has.
     pub(crate) deadline: Instant,
-    /// Whether the transaction runs outside the connections' threads, and its client waits longer than usual.
-    has_extra_time: bool,
+    /// How long after the deadline other commands are stopped, if the client waits longer than usual.
+    overtime: Option<Duration>,
+    spent_bytes: Cell<usize>,
+    next_check_bytes: Cell<usize>,
+    ticks: Cell<usize>,
+    /// When the first check was made.
+    began: Cell<Option<Instant>>,
+    /// The memory of the interpreter, once a script has run.
+    script_bytes: Cell<usize>,
     is_in_script: Cell<bool>,
     /// The members that were read or changed, weighted by their size.
     steps: Cell<usize>,
@@ -55,18 +77,33 @@ pub struct Work {
     deleted_bytes: Cell<usize>,
 }
 
-impl Work {
-    /// No work so far. Without extra time, a transaction that turns out to be large ends with [`Abort::NeedsTime`].
-    pub fn new(clock: Clock, deadline: Instant, has_extra_time: bool) -> Self {
-        let (is_in_script, steps, changes, walk_until, deleted_keys, deleted_bytes) = Default::default();
-        Self { clock, deadline, has_extra_time, is_in_script, steps, changes, walk_until, deleted_keys, deleted_bytes }
+impl<'a> Work<'a> {
+    /// No work so far. Without `overtime`, a transaction that turns out to be long ends with [`Abort::NeedsTime`].
+    pub fn new(clock: Clock, deadline: Instant, overtime: Option<Duration>, allowance: Allowance<'a>) -> Self {
+        Self {
+            allowance,
+            clock,
+            deadline,
+            overtime,
+            spent_bytes: 0.into(),
+            next_check_bytes: BYTES_PER_CHECK.into(),
+            began: None.into(),
+            ticks: 0.into(),
+            script_bytes: 0.into(),
+            is_in_script: false.into(),
+            steps: 0.into(),
+            changes: 0.into(),
+            walk_until: None.into(),
+            deleted_keys: 0.into(),
+            deleted_bytes: 0.into(),
+        }
     }
 
     /// The time that the transaction gets beyond the usual budget, for the keys that it has deleted and the members that
     /// it has used. A long walk may have used up the usual budget, and so counts too.
     pub fn extra_time(&self) -> Duration {
         let members = self.changes.get().max(self.steps.get().min(CHANGES_MAX / 5));
-        delete_time(self.deleted_keys.get() + if self.has_extra_time { members } else { 0 })
+        delete_time(self.deleted_keys.get() + if self.overtime.is_some() { members } else { 0 })
     }
 
     /// Whether the deadline has come.
@@ -74,24 +111,68 @@ impl Work {
         (self.clock)() >= self.deadline
     }
 
-    /// Runs a script. The deadline then applies inside its commands too.
-    pub(crate) fn in_script<T>(&self, run: impl FnOnce() -> T) -> T {
+    /// Runs a script whose interpreter may take `memory_bytes`. The deadline then applies inside its commands too.
+    pub(crate) fn in_script<T>(&self, memory_bytes: usize, run: impl FnOnce() -> T) -> Result<T, Error> {
+        self.script_bytes.set(memory_bytes);
         self.is_in_script.set(true);
+        self.reserve()?;
         let result = run();
         self.is_in_script.set(false);
-        result
+        self.reserve().map(|()| result)
     }
 
-    /// Reports the use of one key, channel or page of keys.
-    pub(crate) fn key(&self) -> Result<(), Error> {
-        if self.is_in_script.get() && (self.clock)() >= self.deadline + self.extra_time() {
-            return Err(Error::SCRIPT_TOO_LONG);
+    /// Reports a command, key, value or channel of this size, before it is copied or processed.
+    #[inline]
+    pub(crate) fn item(&self, bytes: usize) -> Done {
+        self.spend(ITEM_BYTES + bytes)
+    }
+
+    /// Reads the clock now and then, in a loop over items that were reported before.
+    #[inline]
+    pub(crate) fn tick(&self) {
+        if add(&self.ticks, 1).is_multiple_of(BYTES_PER_CHECK / ITEM_BYTES) {
+            (self.clock)();
         }
-        Ok(())
+    }
+
+    /// Reports so many items, which have `bytes` together.
+    pub(crate) fn items(&self, count: usize, bytes: usize) -> Done {
+        self.spend(count * ITEM_BYTES + bytes)
+    }
+
+    #[inline]
+    fn spend(&self, bytes: usize) -> Done {
+        if add(&self.spent_bytes, bytes) < self.next_check_bytes.get() { Ok(()) } else { self.check() }
+    }
+
+    #[cold]
+    fn check(&self) -> Done {
+        self.next_check_bytes.set(self.spent_bytes.get() + BYTES_PER_CHECK);
+        let now = (self.clock)();
+        let began = self.began.get().unwrap_or(now);
+        self.began.set(Some(began));
+        self.reserve()?;
+        match (self.is_in_script.get(), self.overtime) {
+            (true, _) if now >= self.deadline + self.extra_time() => Err(Error::SCRIPT_TOO_LONG.into()),
+            // A script has only the usual time, so a transaction with one would gain nothing by running again.
+            (false, None) if now >= began + LIGHT_TIME_MAX && self.script_bytes.get() == 0 => Err(Abort::NeedsTime),
+            (false, overtime)
+                if now >= self.deadline + overtime.unwrap_or_default() && now >= began + LIGHT_TIME_MAX =>
+            {
+                Err(Error::TOO_LONG.into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn reserve(&self) -> Result<(), Error> {
+        let bytes = self.next_check_bytes.get().saturating_mul(MEMORY_PER_BYTE).min(MEMORY_BYTES_MAX);
+        (self.allowance)(bytes + if self.is_in_script.get() { self.script_bytes.get() } else { 0 })
     }
 
     /// Reports the first delete of a key.
     pub(crate) fn delete(&self, key_bytes: usize) -> Done {
+        self.item(key_bytes)?;
         let (keys, bytes) = (add(&self.deleted_keys, 1), add(&self.deleted_bytes, key_bytes));
         if keys > DELETE_KEYS_MAX || bytes > DELETE_KEY_BYTES_MAX {
             return Err(Error::TOO_MANY_DELETES.into());
@@ -105,12 +186,12 @@ impl Work {
 
     /// Reports the reading of one member.
     pub(crate) fn member(&self, bytes: usize) -> Done {
+        self.item(bytes)?;
         let (before, steps) = (self.steps.get(), add(&self.steps, 1 + bytes / STEP_BYTES));
         if steps <= LIGHT_STEPS_MAX || steps / STEPS_PER_CHECK == before / STEPS_PER_CHECK {
             return Ok(());
         }
         self.need_extra_time()?;
-        self.key()?;
         let now = (self.clock)();
         let until = self.walk_until.get().unwrap_or(now + WALK_TIME_MAX);
         self.walk_until.set(Some(until));
@@ -130,19 +211,12 @@ impl Work {
         if total <= CHANGES_MAX as u64 { Ok(()) } else { Err(Error::TOO_MANY_CHANGES) }
     }
 
-    /// Announces that `bytes` of names will be matched against a pattern.
-    pub(crate) fn expect_matching(&self, pattern: &[u8], bytes: usize) -> Done {
-        if pattern.len() * bytes > LIGHT_MATCH_STEPS_MAX { self.need_extra_time() } else { Ok(()) }
-    }
-
-    /// The names that match a pattern. Matching a long name against a long pattern can take minutes, so this obeys a
-    /// script's deadline. Outside a script it has no time limit.
-    pub(crate) fn matching<T: AsRef<[u8]>>(&self, pattern: &[u8], mut names: Vec<T>) -> Result<Vec<T>, Error> {
-        let (mut bytes, mut result) = (0, Ok(()));
+    /// The names that match a pattern. Matching a long name against a long pattern can take minutes.
+    pub(crate) fn matching<T: AsRef<[u8]>>(&self, pattern: &[u8], mut names: Vec<T>) -> Result<Vec<T>, Abort> {
+        let mut result = Ok(());
         let mut may_continue = || {
-            bytes += pattern.len();
-            if bytes > MATCHED_BYTES_PER_CHECK {
-                (bytes, result) = (0, self.key());
+            if result.is_ok() {
+                result = self.spend(1 + pattern.len() / MATCHED_PER_BYTE);
             }
             result.is_ok()
         };
@@ -151,7 +225,7 @@ impl Work {
     }
 
     fn need_extra_time(&self) -> Done {
-        if self.has_extra_time { Ok(()) } else { Err(Abort::NeedsTime) }
+        if self.overtime.is_some() { Ok(()) } else { Err(Abort::NeedsTime) }
     }
 }
 

@@ -41,6 +41,7 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         | Command::Evict(_)
         | Command::Reclaim(_)
         | Command::Flush(_)
+        | Command::FlushLazily(_)
         | Command::Move(_)
         | Command::NoteBackup(_) => false,
     }

@@ -11,8 +11,10 @@
 //! 4. A leader whose disk has stalled transfers leadership to a member whose disk works (`disk_watchdog`).
 //! 5. A leader that its followers cannot reach transfers leadership too (`unreachable_leader`).
 //! 6. A leader transfers leadership before a graceful shutdown (`membership/transfer.rs`).
-//! 7. Each change of leader is logged (`leader_changes`).
+//! 7. After repeated elections, a member waits longer before it campaigns (`backoff`).
+//! 8. Each change of leader is logged (`leader_changes`).
 
+pub(crate) mod backoff;
 pub(crate) mod disk_watchdog;
 pub(crate) mod heartbeat;
 pub(crate) mod leader_changes;

@@ -18,7 +18,7 @@ use std::{
     collections::BTreeMap,
     pin::pin,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -30,14 +30,17 @@ use openraft::{
     async_runtime::watch::WatchReceiver as _,
     errors::{InitializeError, RaftError},
 };
-use state::{apply::Shared, hash::StateHash, query::Reader};
+use state::{apply::Shared, hash::StateHash, ids::ScopeId, query::Reader};
 use storage::Engine;
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use self::fault::FirstFault;
 use crate::{
     Error,
-    apply::{recent_hashes::RecentHashes, state_machine::Machine},
+    apply::{
+        recent_hashes::RecentHashes,
+        state_machine::{Charge, Machine},
+    },
     backpressure::Backpressure,
     checkpoint::{checkpointer::CheckpointStatus, source::CheckpointSource},
     clock::Clock,
@@ -46,6 +49,7 @@ use crate::{
     env::Env,
     group_time::GroupTime,
     log::LocalLog,
+    long_entry::LongEntry,
     propose::{memory_limit::MemoryLimit, queues::ProposalQueues},
     read::{follower::FollowerReads, lease_read::LeaseRead, quiet_period::QuietPeriod},
     transport::{contact::Contact, snapshot_streams::SnapshotStreams, wire::GroupId},
@@ -96,6 +100,8 @@ struct Inner<E: Engine> {
     shared: Shared<E>,
     source: CheckpointSource<E>,
     installs: Arc<AtomicU64>,
+    charge: Arc<OnceLock<Charge>>,
+    long_entry: LongEntry,
     time: Arc<GroupTime>,
     proposals: ProposalQueues,
     follower_reads: FollowerReads,
@@ -245,6 +251,16 @@ impl<E: Engine> Group<E> {
     /// Returns the number of snapshots that this member has installed since startup.
     pub fn installs(&self) -> u64 {
         self.inner.installs.load(Ordering::Relaxed)
+    }
+
+    /// Reports to `charge` the processor time that applying takes for each tenant. Only the first call has an effect.
+    pub fn charge_with(&self, charge: impl Fn(ScopeId, Duration) + Send + Sync + 'static) {
+        self.inner.charge.get_or_init(|| Box::new(charge));
+    }
+
+    /// As [`Shared::real_bytes`].
+    pub fn real_bytes(&self) -> u64 {
+        self.inner.shared.real_bytes()
     }
 
     /// Returns the checkpoint statistics since startup.

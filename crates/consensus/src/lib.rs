@@ -38,6 +38,7 @@ mod group;
 mod group_time;
 mod inbound;
 pub mod log;
+mod long_entry;
 #[cfg(any(test, feature = "testing"))]
 pub mod loopback;
 mod membership;

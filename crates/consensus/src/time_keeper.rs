@@ -90,7 +90,7 @@ impl<E: Engine> Keeper<E> {
 
     /// Asks the leader for the time, as each linearizable read does.
     async fn measure(&self, term: u64) {
-        let Ok(read) = self.reads.enqueue() else { return };
+        let Ok(read) = self.reads.enqueue(None) else { return };
         // A new leader is waiting for this member's measurement, so return as soon as it arrives, without waiting to
         // apply the log.
         let is_awaited = !self.time.has_measured(term);

@@ -5,12 +5,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use commands::{Abort, Context, Host, Step, Transaction, Views, WriteBatch};
-use service::admission::{
-    callers::KnownCaller,
-    in_flight::{Pool, Reservation},
+use commands::{Abort, Allowance, Context, Host, Step, Transaction, Views, WriteBatch, delete_time};
+use service::{
+    admission::callers::KnownCaller,
+    ledger::{Pool, Reservation},
 };
-use state::{api_keys::WhenFull, ids::Keyspace};
+use state::{api_keys::WhenFull, bounds::DELETE_KEYS_MAX, ids::Keyspace};
 use tokio::time::Instant;
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
     reserve_reply,
 };
 
-/// A batch starts no further job after this time, so that the first jobs get their replies and other tenants the thread.
+/// A batch starts no further job after this time, so that the first jobs get their replies.
 const BATCH_TIME_MAX: Duration = Duration::from_millis(5);
 /// A job gets no further step after the batch has taken this long. Its connection then sends the replies that it has.
 const JOB_TIME_MAX: Duration = Duration::from_millis(50);
@@ -33,8 +33,11 @@ const COMMIT_TIME_MIN: Duration = Duration::from_millis(5);
 /// cannot make it fail.
 const YIELDING_TIME_MIN: Duration = Duration::from_millis(400);
 
-/// The host of the commands, and the pool of large replies.
-type Node<'a> = (&'a dyn Host, &'a Arc<Pool>);
+/// The least time for the commit of a step that had extra time.
+const LATE_COMMIT_TIME: Duration = Duration::from_millis(750);
+
+/// The host of the commands, the pool of large replies, and the caller's allowance.
+type Node<'a> = (&'a dyn Host, &'a Arc<Pool>, Allowance<'a>);
 
 /// Jobs that run on one view, and commit together.
 pub(crate) struct Batch {
@@ -72,23 +75,23 @@ impl Ran {
 }
 
 impl Batch {
-    /// Runs the jobs in order, until the batch is full. Large replies are reserved in the pool `replies`.
+    /// Runs the jobs in order, until the batch is full.
     ///
     /// # Errors
     /// If the first step needs another view. The batch then runs again.
-    pub(crate) fn run(&self, host: &dyn Host, replies: &Arc<Pool>) -> Result<Ran, Abort> {
+    pub(crate) fn run(&self, node: Node<'_>) -> Result<Ran, Abort> {
         let began = Instant::now();
         let steps: usize = self.jobs.iter().map(|job| job.request.steps.len()).sum();
         let writes = WriteBatch::new(self.store, self.free_bytes()?, steps.min(self.steps_max));
         let responses = Vec::with_capacity(self.jobs.len());
         let mut ran = Ran { writes, responses, writers: Vec::new(), steps: 0, deadline: began };
         for job in &self.jobs {
-            let now = Instant::now();
+            let now = fair::checkpoint();
             if ran.steps > 0 && now > began + BATCH_TIME_MAX {
                 break;
             }
             let mut response = Response::default();
-            let goes_on = self.run_job((host, replies), job, (began, now), &mut ran, &mut response)?;
+            let goes_on = self.run_job(node, job, (began, now), &mut ran, &mut response)?;
             if !response.ends.is_empty() || response.failure.is_some() {
                 ran.responses.push(response);
             }
@@ -146,7 +149,7 @@ impl Batch {
     ) -> Result<bool, Abort> {
         for step in &*job.request.steps {
             if !response.ends.is_empty() {
-                now = Instant::now();
+                now = fair::checkpoint();
                 if now > began + JOB_TIME_MAX || response.replies.len() >= REPLIES_BYTES_MAX {
                     break;
                 }
@@ -183,14 +186,15 @@ impl Batch {
     /// Runs one step, adds its effects to the writes, and appends its reply to the response.
     fn run_step(
         &self,
-        (host, replies): Node<'_>,
+        (host, replies, allowance): Node<'_>,
         (job, step): (&Job, &Step),
         now: Instant,
         ran: &mut Ran,
         response: &mut Response,
     ) -> Result<(), Abort> {
         let (request, start) = (&job.request, response.replies.len());
-        let work = deadlines::work(job.deadline, request.has_extra_time);
+        let work =
+            deadlines::work(job.deadline, request.has_extra_time.then(|| delete_time(DELETE_KEYS_MAX)), allowance);
         let context = Context {
             batch: Some(&ran.writes),
             clock_skew_ms: job.origin.clock_skew_ms(),
@@ -217,7 +221,7 @@ impl Batch {
         if effects.needs_commit() {
             ran.add_writer(job.deadline);
             if request.has_extra_time {
-                ran.deadline = job.deadline.max(Instant::now()) + work.extra_time();
+                ran.deadline = job.deadline.max(Instant::now()) + work.extra_time().max(LATE_COMMIT_TIME);
             }
         }
         ran.writes.add(effects);

@@ -80,7 +80,7 @@ impl<'a> Blocked<'a> {
     /// If a key is invalid, or the store is not running.
     pub fn new(executor: &'a Executor, store: Keyspace, scope: ScopeId, pop: &BlockingPop<'_>) -> Result<Self, Error> {
         let (Executor { service, wait_queues, .. }, kind, now) = (executor, pop.kind(), Instant::now());
-        let keys = pop.keys.iter().map(|key| Key::new(*key, service.bounds.value_bytes_max));
+        let keys = fair::paced(pop.keys).map(|key| Key::new(*key, service.bounds.value_bytes_max));
         let ticket = wait_queues.ticket(service.now_ms(store)?, service.values().member().node.0);
         Ok(Self {
             executor,
@@ -88,7 +88,7 @@ impl<'a> Blocked<'a> {
             scope,
             kind,
             keys: keys.collect::<Result<_, _>>().map_err(commands::Error::from)?,
-            queues: pop.keys.iter().map(|key| wait_queues.id(QueueName { scope, store, kind, key })).collect(),
+            queues: fair::paced(pop.keys).map(|key| wait_queues.id(QueueName { scope, store, kind, key })).collect(),
             waiter: Waiter { ticket, wait_ms: 0, has_waited: false },
             until: pop.timeout.and_then(|timeout| now.checked_add(timeout)),
             renew_at: now,
@@ -171,7 +171,7 @@ impl<'a> Blocked<'a> {
             }
             let read_at = if found == Found::ForOthers { Instant::now() + GRACE / 4 } else { self.renew_at };
             let cursors = self.following.iter().flat_map(|following| &following.cursors);
-            let changes: Vec<_> = cursors.map(|cursor| Box::pin(cursor.changed())).collect();
+            let changes: Vec<_> = fair::paced(cursors).map(|cursor| Box::pin(cursor.changed())).collect();
             tokio::select! {
                 biased;
                 // An API key or a right may have ended, or the node's lease. An attempt finds out.
@@ -193,8 +193,9 @@ impl<'a> Blocked<'a> {
                 service.has_feed(self.store, feed) && cursors.iter_mut().all(catch_up)
             })
         {
-            let filters: Vec<_> = firsts.iter().map(|at| Filter::Exact(self.keys[*at].as_bytes().into())).collect();
-            let (feed, cursors) = service.follow_locally((self.store, self.scope), filters.into_iter()).await?;
+            let filters: Vec<_> =
+                fair::paced(&firsts).map(|at| Filter::Exact(self.keys[*at].as_bytes().into())).collect();
+            let (feed, cursors) = service.follow_locally((self.store, self.scope), fair::paced(filters)).await?;
             self.following = Some(Following { firsts: firsts.clone(), feed, cursors });
         }
         Ok(())
@@ -203,7 +204,7 @@ impl<'a> Blocked<'a> {
     fn read_lengths(&self) -> Result<Found, Error> {
         let reader = self.executor.service.local_reader(self.store).ok_or(service::Error::NoLeader)?;
         let mut found = Found::Nothing;
-        for (key, queue) in self.keys.iter().zip(&*self.queues) {
+        for (key, queue) in fair::paced(self.keys.iter()).zip(&*self.queues) {
             let summary = reader.get(self.scope, key)?.and_then(|stored| stored.summary());
             let length = summary.filter(|summary| summary.kind == self.kind).map_or(0, |summary| summary.length);
             found = found.max(match self.executor.wait_queues.is_next(*queue, self.waiter(), length) {

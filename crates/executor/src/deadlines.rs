@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use commands::{Load, Work};
+use commands::{Allowance, Load, Work};
 use tokio::time::Instant;
 
 /// The time that scripts and scans leave for the commit.
@@ -12,9 +12,12 @@ const SCRIPT_TIME_MIN: Duration = Duration::from_millis(100);
 /// The time that a script must have left when it starts. After a failover, many scripts are waiting.
 const RUN_TIME_MIN: Duration = Duration::from_millis(20);
 
-/// The bounds of a transaction that must be answered by `deadline`.
-pub fn work(deadline: Instant, has_extra_time: bool) -> Work {
-    Work::new(|| Instant::now().into_std(), (deadline - COMMIT_TIME_MIN).into_std(), has_extra_time)
+/// How long a read may run beyond its deadline.
+pub const READ_OVERTIME: Duration = Duration::from_secs(30);
+
+/// The bounds of a transaction that must be answered by `deadline`, or `overtime` later.
+pub fn work(deadline: Instant, overtime: Option<Duration>, allowance: Allowance<'_>) -> Work<'_> {
+    Work::new(|| fair::checkpoint().into_std(), (deadline - COMMIT_TIME_MIN).into_std(), overtime, allowance)
 }
 
 /// The latest time to ask for a view, so that the command is answered by `deadline`.

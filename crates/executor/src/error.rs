@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use commands::{ErrorKind, Part};
 use resp::reply::{Version, Writer};
-use service::stats::Refusal;
+use service::{ledger::Resource, stats::Refusal};
 use state::{moves::Absence, outcome::Rejection};
 
 /// Why a command failed.
@@ -64,14 +64,19 @@ impl Error {
                 ErrorKind::Invalid | ErrorKind::WrongType | ErrorKind::NoProtocol | ErrorKind::Discarded => {
                     Refusal::Invalid
                 }
+                ErrorKind::Overloaded => Refusal::Overloaded,
                 ErrorKind::Fault => Refusal::Unavailable,
+                ErrorKind::NoAuth => return None,
             },
             // An expired API key is counted where it is checked.
             Self::NoAuth | Self::WrongPass => return None,
             Self::Service(Service::NotPermitted) => Refusal::Forbidden,
             Self::RateLimited => Refusal::RateLimited,
             Self::DeleteUnfinished(cause) => return cause.refusal(),
-            Self::Contended | Self::Service(Service::Overloaded | Service::Fenced) => Refusal::Overloaded,
+            Self::Contended
+            | Self::Service(
+                Service::Overloaded | Service::Exhausted(_) | Service::ConnectionLimit(_) | Service::Fenced,
+            ) => Refusal::Overloaded,
             Self::Service(Service::DiskFull | Service::MemoryFull) => Refusal::NodeFull,
             Self::Service(Service::Refused {
                 rejection: Rejection::QuotaExceeded { .. } | Rejection::TooManyMembers { .. },
@@ -84,8 +89,11 @@ impl Error {
 
     /// Whether nothing was done and an immediate retry may succeed.
     pub fn is_transient(&self) -> bool {
-        use service::Error::{Absent, Fenced, NoLeader, NoQuorum, Overloaded};
-        matches!(self, Self::Service(NoLeader | NoQuorum | Overloaded | Fenced | Absent(Absence::Frozen)))
+        use service::Error::{Absent, Exhausted, Fenced, NoLeader, NoQuorum, Overloaded};
+        matches!(
+            self,
+            Self::Service(NoLeader | NoQuorum | Overloaded | Exhausted(_) | Fenced | Absent(Absence::Frozen))
+        )
     }
 
     /// Writes the reply to a command, which may be an `EXEC` that `is_watching` keys. That `EXEC` has ended the watch,
@@ -97,6 +105,7 @@ impl Error {
                 Self::Skipped
                     | Self::RateLimited
                     | Self::Contended
+                    | Self::Command(commands::Error { kind: ErrorKind::Overloaded, .. })
                     | Self::Service(service::Error::Redirect(_) | service::Error::UpgradeUnfinished(_))
             );
         if is_watching && invites_retry {
@@ -158,12 +167,16 @@ impl Error {
 }
 
 const MASTERDOWN: &str = "MASTERDOWN";
+/// Released versions of `insic bench` recognize this error by its first seven words.
+const OVERLOADED: &str = "the node has too much in hand (it is overloaded); nothing was done, try again shortly";
+/// Clients recognize this text of Redis.
+const TOO_MANY_CLIENTS: &str = "max number of clients reached";
 
 fn describe_command(error: &commands::Error) -> (&'static str, Cow<'static, str>) {
     (error.kind.code(), error.text.clone())
 }
 
-fn describe_service(error: &service::Error) -> (&'static str, Cow<'static, str>) {
+pub(crate) fn describe_service(error: &service::Error) -> (&'static str, Cow<'static, str>) {
     let (code, text) = match error {
         service::Error::NoLeader | service::Error::Redirect(_) => {
             (MASTERDOWN, "no leader is known; nothing was done, try again shortly")
@@ -188,9 +201,13 @@ fn describe_service(error: &service::Error) -> (&'static str, Cow<'static, str>)
         }
         service::Error::RateLimited(_) | service::Error::AddressRateLimited(_) => return Error::RateLimited.describe(),
         service::Error::Unauthorized | service::Error::ApiKeyGone => ("NOAUTH", "Authentication required."),
-        service::Error::Overloaded | service::Error::Fenced => {
-            // Released versions of `insic bench` recognize this error by its first seven words.
-            ("ERR", "the node has too much in hand (it is overloaded); nothing was done, try again shortly")
+        service::Error::Overloaded | service::Error::Fenced => ("ERR", OVERLOADED),
+        service::Error::Exhausted(Resource::Connections) => ("ERR", TOO_MANY_CLIENTS),
+        service::Error::ConnectionLimit(max) => {
+            return ("ERR", format!("{TOO_MANY_CLIENTS}: this API key may have {max} on each node; close one").into());
+        }
+        service::Error::Exhausted(resource) => {
+            return ("ERR", format!("{OVERLOADED}. This API key has used its share of {}", resource.limit()).into());
         }
         service::Error::UpgradeUnfinished(laggard) => {
             return ("ERR", format!("{laggard}; nothing was done, try again when every node runs this release").into());
@@ -234,6 +251,7 @@ impl From<commands::Error> for Error {
     fn from(error: commands::Error) -> Self {
         match error.kind {
             ErrorKind::Fault => Self::Service(service::Error::Internal(error.text.into_owned())),
+            ErrorKind::NoAuth => Self::NoAuth,
             _ => Self::Command(error),
         }
     }

@@ -14,7 +14,7 @@ use std::{
 };
 
 use commands::delete_time;
-use service::admission::{callers::KnownCaller, in_flight::Pool};
+use service::{admission::callers::KnownCaller, ledger::Pool};
 use state::{
     bounds::DELETE_KEYS_MAX,
     ids::{Keyspace, ScopeId},

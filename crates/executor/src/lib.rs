@@ -17,13 +17,14 @@
 //! A request with an idempotency key leaves receipts (`receipts.rs`). A client that waits for an element is [`Blocked`] on its own node.
 //! [`Retry`] is the one rule for trying again.
 
-use std::sync::Arc;
+use std::{cell::RefCell, sync::Arc};
 
-use commands::{Caches, Figures};
+use commands::{Caches, ErrorKind, Figures};
 use host::listen::Threads;
 use service::{
     Service,
-    admission::in_flight::{Pool, Reservation, ScopeInFlight},
+    admission::callers::{KeyExpiry, KnownCaller},
+    ledger::{Held, Pool, Reservation, ScopeInFlight},
 };
 use state::ids::ScopeId;
 
@@ -42,7 +43,6 @@ mod error;
 mod forward;
 mod job;
 mod node;
-mod permits;
 mod queues;
 mod receipts;
 mod request;
@@ -65,7 +65,6 @@ pub struct Executor {
     threads: Threads,
     caches: Caches,
     queues: queues::Queues,
-    permits: permits::Permits,
     wait_queues: wait_queues::WaitQueues,
 }
 
@@ -79,8 +78,30 @@ pub trait Clients: Send + Sync {
 impl Executor {
     /// Creates the executor of a node. It executes the commands that other nodes forward on `threads`.
     pub fn new(service: Arc<Service>, clients: Arc<dyn Clients>, threads: Threads) -> Arc<Self> {
-        let (caches, (queues, permits, wait_queues)) = (Caches::new(service.env.random_u64()), Default::default());
-        Arc::new(Self { service, clients, threads, caches, queues, permits, wait_queues })
+        let (caches, (queues, wait_queues)) = (Caches::new(service.env.random_u64()), Default::default());
+        Arc::new(Self { service, clients, threads, caches, queues, wait_queues })
+    }
+
+    /// The [allowance](commands::Allowance) of a caller's transactions. It keeps their memory reserved in `held`, and stops them
+    /// when the API key ends.
+    pub fn allowance<'a>(
+        &'a self,
+        caller: &'a Arc<KnownCaller>,
+        held: &'a RefCell<Held>,
+    ) -> impl Fn(usize) -> Result<(), commands::Error> {
+        move |bytes| {
+            if let Err(service::Error::Unauthorized) =
+                self.service.callers.renew_with(&mut caller.clone(), KeyExpiry::Checked)
+            {
+                return Err(commands::Error::new(ErrorKind::NoAuth, "Authentication required."));
+            }
+            let reserved =
+                held.borrow_mut().resize(&self.service.in_flight.work_bytes, caller.scope_in_flight(), bytes);
+            reserved.map_err(|error| commands::Error {
+                kind: ErrorKind::Overloaded,
+                text: error::describe_service(&error).1,
+            })
+        }
     }
 
     /// Counts a large reply as in flight, until the reservation is dropped.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use commands::{Load, Step};
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
-use service::{admission::in_flight::Reservation, stats::Refusal};
+use service::{ledger::Reservation, stats::Refusal};
 use state::{command::Once, ids::Keyspace, outcome::Rejection};
 
 use crate::error::Error;
@@ -138,7 +138,7 @@ impl Response {
 pub enum Failure {
     /// The next step writes to the other store.
     OtherStore,
-    /// The next step deletes many keys, or uses many members.
+    /// The next step has turned out to be long.
     NeedsTime,
     /// No leader is known.
     NoLeader,
@@ -163,7 +163,9 @@ impl Failure {
         match error {
             Error::Service(service::Error::NoLeader | service::Error::Redirect(_)) => Some(Self::NoLeader),
             Error::Service(service::Error::NoQuorum) => Some(Self::NoQuorum),
-            Error::Service(service::Error::Overloaded | service::Error::Fenced) => Some(Self::Overloaded),
+            Error::Service(service::Error::Overloaded | service::Error::Exhausted(_) | service::Error::Fenced) => {
+                Some(Self::Overloaded)
+            }
             Error::Service(service::Error::OutcomeUnknown) => Some(Self::OutcomeUnknown),
             Error::Service(service::Error::ApiKeyGone) | Error::NoAuth => Some(Self::NoAuth),
             Error::Contended => Some(Self::Contended),

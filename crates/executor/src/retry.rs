@@ -34,7 +34,10 @@ impl Retry {
     /// The error that the operation ends with. If the time was spent in an outage, that is why the last attempt was too
     /// late or met a conflict, and the outage is reported.
     pub async fn after(&mut self, error: Error, until: Instant) -> Result<(), Error> {
-        let is_crowded = matches!(error, Error::Service(service::Error::Overloaded) | Error::Contended);
+        let is_crowded = matches!(
+            error,
+            Error::Service(service::Error::Overloaded | service::Error::Exhausted(_)) | Error::Contended
+        );
         if !error.is_transient() || Instant::now() + self.pause >= until {
             return Err(self.outage.take().filter(|_| is_crowded).unwrap_or(error));
         }

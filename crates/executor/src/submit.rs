@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use service::admission::{
-    callers::KnownCaller,
-    in_flight::{Pool, Resource},
+use service::{
+    admission::callers::KnownCaller,
+    ledger::{Pool, Resource},
 };
 use tokio::time::Instant;
 

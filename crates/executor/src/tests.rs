@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 use commands::{Abort, Arguments, Load, Part, QueueName, Step, Views, Waiter, testing::Node};
 use futures_util::FutureExt;
 use resp::reply::Version;
-use service::admission::{
-    callers::KnownCaller,
-    in_flight::{Pool, Resource},
+use service::{
+    admission::callers::KnownCaller,
+    ledger::{Pool, Resource},
 };
 use state::{
     collection::Kind,
@@ -55,7 +55,7 @@ fn run(node: &Node, batch: &mut Batch) -> Ran {
     let mut need = Abort::NeedsView(STORE);
     loop {
         node.provide(&mut batch.views, &need);
-        match batch.run(node, &Pool::new(Resource::AnswerBytes, 1 << 20, 0)) {
+        match batch.run((node, &Pool::new(Resource::AnswerBytes, 1 << 20, 0), &|_| Ok(()))) {
             Ok(ran) => return ran,
             Err(next) => need = next,
         }

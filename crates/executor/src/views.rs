@@ -21,13 +21,13 @@ impl Executor {
     ) -> Result<(), Error> {
         match need {
             Abort::Error(error) => Err(error.into()),
-            Abort::NeedsView(store) => self.take(views, store, deadline).await,
+            Abort::NeedsView(store) => self.take(views, store, scope, deadline).await,
             Abort::NeedsAlignment(_) if Instant::now() >= deadline => Err(Error::Contended),
-            Abort::NeedsAlignment(store) => Box::pin(self.align(views, store, deadline)).await,
+            Abort::NeedsAlignment(store) => Box::pin(self.align(views, store, scope, deadline)).await,
             Abort::HasExpired(store, slot) => {
                 // The current time is committed first: see `Service::unless_expired`.
                 Box::pin(self.service.log_time(store, scope, slot, deadline)).await?;
-                let reader = Box::pin(self.reader(store, deadline)).await?;
+                let reader = Box::pin(self.reader(store, scope, deadline)).await?;
                 let now_ms = reader.logged_ms()?;
                 views.insert(store, reader, now_ms);
                 Ok(())
@@ -38,24 +38,24 @@ impl Executor {
         }
     }
 
-    async fn take(&self, views: &mut Views, store: Keyspace, deadline: Instant) -> Result<(), Error> {
-        let reader = self.reader(store, deadline).await?;
+    async fn take(&self, views: &mut Views, store: Keyspace, scope: ScopeId, deadline: Instant) -> Result<(), Error> {
+        let reader = self.reader(store, scope, deadline).await?;
         views.insert(store, reader, self.service.now_ms(store)?);
         Ok(())
     }
 
     /// Takes a view of the other store between two readers of `store`.
-    async fn align(&self, views: &mut Views, store: Keyspace, deadline: Instant) -> Result<(), Error> {
-        let witness = self.reader(store, deadline).await?;
-        self.take(views, Views::other(store), deadline).await?;
-        self.take(views, store, deadline).await?;
+    async fn align(&self, views: &mut Views, store: Keyspace, scope: ScopeId, deadline: Instant) -> Result<(), Error> {
+        let witness = self.reader(store, scope, deadline).await?;
+        self.take(views, Views::other(store), scope, deadline).await?;
+        self.take(views, store, scope, deadline).await?;
         views.align(witness);
         Ok(())
     }
 
-    /// A reader that includes all writes that were acknowledged before.
-    async fn reader(&self, store: Keyspace, deadline: Instant) -> Result<Box<dyn Store>, Error> {
-        Ok(match self.service.reader(store, Consistency::Linearizable, deadline).await? {
+    /// A reader that includes all of the scope's writes that were acknowledged before.
+    async fn reader(&self, store: Keyspace, scope: ScopeId, deadline: Instant) -> Result<Box<dyn Store>, Error> {
+        Ok(match self.service.scope_reader(store, Some(scope), Consistency::Linearizable, deadline).await? {
             AnyReader::Values(reader) => Box::new(reader),
             AnyReader::Cache(reader) => Box::new(reader),
         })

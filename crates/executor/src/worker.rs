@@ -1,12 +1,13 @@
 //! The task that serves one queue: it forwards the jobs, or runs them in batches and commits each batch.
 
-use std::{mem, sync::Arc};
+use std::{cell::RefCell, sync::Arc};
 
-use commands::{Abort, Load, Part, Step, Views};
-use consensus::{WriteHold, env};
+use commands::{Abort, Part, Step, Views};
+use consensus::WriteHold;
 use service::{
     WriteRequest, Written,
     admission::callers::{KeyExpiry, KnownCaller},
+    ledger::Held,
 };
 use state::command::{Atomic, Mode, Write};
 use tokio::{task::yield_now, time::Instant};
@@ -49,7 +50,11 @@ impl Worker {
         Self { executor, id, steps_max: STEPS_MAX, has_ended: false }
     }
 
-    pub(crate) async fn run(mut self) {
+    pub(crate) fn run(self) -> impl Future<Output = ()> {
+        fair::task(self.serve())
+    }
+
+    async fn serve(mut self) {
         loop {
             // Connections of this thread that are ready add their jobs first.
             yield_now().await;
@@ -72,18 +77,22 @@ impl Worker {
 
     fn forward(&self, address: String, jobs: Vec<Job>) {
         let (executor, id) = (self.executor.clone(), self.id);
-        tokio::spawn(async move {
+        tokio::spawn(fair::task(async move {
+            jobs.iter().take(1).for_each(|job| fair::charge_to(&job.caller.meter.share));
             forward::send(&executor, &address, jobs).await;
             if executor.queues.end_message(id) {
                 tokio::spawn(Self::new(executor, id).run());
             }
-        });
+        }));
     }
 
     /// Executes the first of the jobs, and returns the others to the queue.
     async fn run_batch(&mut self, jobs: Vec<Job>) {
         let (scope, store) = self.id;
         let caller = jobs[0].caller.clone();
+        // The worker does not wait in a lane, because a commit's result must reach its jobs in time.
+        fair::charge_to(&caller.meter.share);
+        caller.meter.share.repay().await;
         let mut batch = Batch { store, caller, jobs, views: Views::default(), steps_max: 0, has_conflicted: false };
         let mut hold = None;
         let responses = loop {
@@ -124,7 +133,7 @@ impl Worker {
     /// # Errors
     /// If the batch cannot run. No job had any effect then.
     async fn attempt(&mut self, batch: &mut Batch, hold: Option<&WriteHold>) -> Result<Attempt, Error> {
-        let Ran { writes, mut responses, writers, steps, deadline } = self.run_on_new_view(batch).await?;
+        let (Ran { writes, mut responses, writers, steps, deadline }, _held) = self.run_on_new_view(batch).await?;
         let Some((writes, mode)) = writes.into_commit() else {
             // The view was linearizable, and was taken after the jobs had arrived. So the replies need no log entry.
             self.steps_max = STEPS_MAX.min(2 * self.steps_max);
@@ -179,9 +188,9 @@ impl Worker {
         Ok(Attempt::Done(responses))
     }
 
-    async fn run_on_new_view(&self, batch: &mut Batch) -> Result<Ran, Error> {
+    /// Also returns the reservation for the memory of the writes.
+    async fn run_on_new_view(&self, batch: &mut Batch) -> Result<(Ran, Held), Error> {
         let (service, scope) = (&self.executor.service, self.id.0);
-        let load = batch.jobs.iter().map(|job| job.request.load).max().unwrap_or_default();
         let (deadline, first_load) = (batch.jobs[0].deadline, batch.jobs[0].request.load);
         batch.steps_max = self.steps_max;
         batch.views.clear();
@@ -190,31 +199,16 @@ impl Worker {
             self.executor.provide(&mut batch.views, scope, need, latest_attempt(first_load, deadline)).await?;
             // The caller is checked after the view was taken, so it sees nothing that was written after its key ended.
             service.callers.renew_with(&mut batch.caller, KeyExpiry::Checked)?;
-            let ran = if load == Load::Light {
-                batch.run(&*self.executor, &service.in_flight.answer_bytes)
-            } else {
-                self.run_apart(batch, load).await?
-            };
-            match ran {
-                Ok(ran) => return Ok(ran),
+            let held = RefCell::default();
+            match batch.run((
+                &*self.executor,
+                &service.in_flight.answer_bytes,
+                &self.executor.allowance(&batch.caller, &held),
+            )) {
+                Ok(ran) => return Ok((ran, held.take())),
                 Err(abort) => need = abort,
             }
         }
-    }
-
-    /// Runs a batch that may be slow on a thread of its own.
-    async fn run_apart(&self, batch: &mut Batch, load: Load) -> Result<Result<Ran, Abort>, Error> {
-        let permit = self.executor.permit(load, self.id.0, batch.jobs[0].deadline).await?;
-        let (jobs, views) = (mem::take(&mut batch.jobs), mem::take(&mut batch.views));
-        let (moved, executor) = (Batch { jobs, views, caller: batch.caller.clone(), ..*batch }, self.executor.clone());
-        let work = move || {
-            let ran = moved.run(&*executor, &executor.service.in_flight.answer_bytes);
-            drop(permit);
-            (moved, ran)
-        };
-        let (moved, ran) = env::blocking(&*self.executor.service.env, work).await;
-        *batch = moved;
-        Ok(ran)
     }
 
     /// Waits until the scope's writes that were queued before the hold are applied, by sending an empty command after

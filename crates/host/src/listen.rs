@@ -1,11 +1,12 @@
 //! The accept loop that the HTTP and Redis listeners share.
 //!
-//! 1. A connection beyond the connection limit is *surplus*. Its protocol sends the client an error and closes it.
+//! 1. A connection beyond the connection limit is *surplus*. Its protocol either admits it to a reserve, or sends
+//!    the client an error and closes it.
 //! 2. With TLS, the handshake has a time limit of its own.
 //! 3. The [`Protocol`] serves the connection until it closes.
 //! 4. At shutdown the listener stops accepting, and each protocol finishes its requests in flight.
 
-use std::{collections::VecDeque, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
@@ -13,17 +14,18 @@ use tokio::{
     net::{TcpListener, TcpStream},
     runtime::Handle,
     sync::{Semaphore, watch},
-    task::{AbortHandle, JoinSet},
+    task::JoinSet,
     time::{sleep, timeout},
 };
 use tokio_rustls::server::TlsStream;
 
+pub use self::surplus::Surplus;
+use self::surplus::Surpluses;
 use crate::tls::acceptor::Acceptor;
 
 mod plaintext;
+mod surplus;
 
-/// The most surplus connections at a time. A new one evicts the oldest.
-const SURPLUS_MAX: usize = 64;
 /// How long to keep reading from a closing connection, so that the client receives the last reply (see [`close`]).
 pub const LINGER_TIME_MAX: Duration = Duration::from_secs(2);
 /// At shutdown, how long an idle connection stays open for one more request.
@@ -49,8 +51,8 @@ pub trait Protocol: Send + Sync + 'static {
 pub struct Connection {
     /// The client's address.
     pub peer: SocketAddr,
-    /// Whether the connection exceeds the connection limit. The protocol must then only send an error.
-    pub is_surplus: bool,
+    /// Set if the connection exceeds the connection limit.
+    pub surplus: Option<Surplus>,
     /// The timeouts that the protocol must enforce.
     pub times: Times,
     /// Becomes true when the server shuts down.
@@ -118,7 +120,7 @@ pub async fn serve(
 ) {
     let protocol = Arc::new(protocol);
     let slots = Arc::new(Semaphore::new(options.connections_max));
-    let mut surplus = Surplus::default();
+    let mut surpluses = Surpluses::default();
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -137,8 +139,9 @@ pub async fn serve(
         // Detach the socket from this runtime, so that it can register with the runtime that serves it.
         let Ok(socket) = socket.into_std() else { continue };
         let slot = slots.clone().try_acquire_owned().ok();
-        let is_surplus = slot.is_none();
-        let connection = Connection { peer, is_surplus, times: options.times, shutdown: shutdown.clone() };
+        let surplus = slot.is_none().then(Surplus::default);
+        let connection =
+            Connection { peer, surplus: surplus.clone(), times: options.times, shutdown: shutdown.clone() };
         let (thread, guard) = threads.least_loaded();
         let (protocol, options) = (protocol.clone(), options.clone());
         let served = async move {
@@ -147,9 +150,9 @@ pub async fn serve(
             }
             drop((slot, guard));
         };
-        let task = connections.spawn_on(served, thread);
-        if is_surplus {
-            surplus.push(task);
+        let task = connections.spawn_on(fair::task(served), thread);
+        if let Some(surplus) = surplus {
+            surpluses.push(surplus, task);
         }
     }
     drop(listener);
@@ -163,23 +166,6 @@ pub async fn serve(
 pub async fn told_to_stop(shutdown: &mut watch::Receiver<bool>) {
     // A closed channel means that the server is gone, which counts as a shutdown.
     drop(shutdown.wait_for(|stop| *stop).await);
-}
-
-/// The surplus connections, oldest first. Normally each gets its error within moments. If they pile up, the oldest is
-/// evicted, because the newest is the most likely to have a client waiting.
-#[derive(Default)]
-struct Surplus(VecDeque<AbortHandle>);
-
-impl Surplus {
-    fn push(&mut self, connection: AbortHandle) {
-        self.0.retain(|connection| !connection.is_finished());
-        if self.0.len() == SURPLUS_MAX
-            && let Some(oldest) = self.0.pop_front()
-        {
-            oldest.abort();
-        }
-        self.0.push_back(connection);
-    }
 }
 
 async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection, options: &Options) {

@@ -12,7 +12,6 @@ use crate::{
     cors::Origins,
     error::Error,
     listener::Listener,
-    long_texts::LongTexts,
     request::{body::BodyBounds, id::RequestIds},
     settings::Settings,
 };
@@ -25,8 +24,6 @@ pub struct App {
     pub body_bounds: BodyBounds,
     /// The limits of a new API key.
     pub new_api_key_limits: Limits,
-    /// The threads that parse long bodies and encode long values.
-    pub long_texts: LongTexts,
     /// The most open watches of one API key.
     pub watches_max: usize,
     /// The origins whose web pages may call the public listener.

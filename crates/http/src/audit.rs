@@ -75,6 +75,9 @@ impl Audit {
             }
             Admin::DeleteKey(key) | Admin::DeleteAlias { alias: key, .. } => (id_of(key), None),
             Admin::SetLimits(key, patch) => (id_of(key), Some(format!("{patch:?}"))),
+            Admin::SetConnections(key, patch, when_full, connections) => {
+                (id_of(key), Some(format!("{patch:?}, {when_full:?}, connections: {connections}")))
+            }
             Admin::SetCachePolicy(key, patch, when_full) => (id_of(key), Some(format!("{patch:?}, {when_full:?}"))),
             // Prefixes are parts of stored keys, which no log holds.
             Admin::CreateAlias { id, .. } | Admin::GrantAlias { id, .. } => (Some(id.to_string()), None),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, Uri};
 use serde::de::DeserializeOwned;
 use service::{
-    admission::{callers::KnownCaller, in_flight::ScopeInFlight},
+    admission::callers::KnownCaller,
+    ledger::{Held, ScopeInFlight},
     permit,
 };
 use state::{
@@ -18,7 +19,12 @@ use super::app::App;
 use crate::{
     audit::Audit,
     error::Error,
-    request::{body::Payload, json, query::Query},
+    long_texts,
+    request::{
+        body::{BodyBounds, Payload},
+        json,
+        query::Query,
+    },
 };
 
 /// An admitted request, as passed to its handler.
@@ -49,24 +55,31 @@ impl<'a> Call<'a> {
     /// # Errors
     /// See [`Payload::read`].
     pub(crate) async fn text(&mut self) -> Result<String, Error> {
-        self.payload.read(self.app.body_bounds).await
+        self.text_within(self.app.body_bounds).await
+    }
+
+    /// As [`Call::text`], for a route with bounds of its own.
+    pub(crate) async fn text_within(&mut self, bounds: BodyBounds) -> Result<String, Error> {
+        let text = self.payload.read(bounds).await?;
+        self.payload.reserve_parsed(&self.app.service.in_flight.work_bytes, &text)?;
+        Ok(text)
     }
 
     /// The body as JSON.
     ///
     /// # Errors
     /// See [`Payload::read`] and [`json::parse`].
-    pub(crate) async fn json<T: DeserializeOwned + Send + 'static>(&mut self) -> Result<T, Error> {
+    pub(crate) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Error> {
         let text = self.text().await?;
-        self.parse(text).await
+        self.parse(text)
     }
 
     /// The body's text as JSON.
     ///
     /// # Errors
     /// See [`json::parse`].
-    pub(crate) async fn parse<T: DeserializeOwned + Send + 'static>(&mut self, text: String) -> Result<T, Error> {
-        let (body, ignored) = self.app.long_texts.work(text.len(), move || json::parse(&text)).await?;
+    pub(crate) fn parse<T: DeserializeOwned>(&mut self, text: String) -> Result<T, Error> {
+        let (body, ignored) = long_texts::work(text.len(), || json::parse(&text))?;
         if !ignored.is_empty() {
             self.payload.note_ignored(ignored);
         }
@@ -77,8 +90,9 @@ impl<'a> Call<'a> {
     ///
     /// # Errors
     /// As [`Call::json`].
-    pub(crate) async fn json_nested<T: DeserializeOwned + Send + 'static>(&mut self) -> Result<T, Error> {
-        let (body, ignored) = json::parse_nested(&self.text().await?)?;
+    pub(crate) async fn json_nested<T: DeserializeOwned>(&mut self) -> Result<T, Error> {
+        let text = self.text().await?;
+        let (body, ignored) = long_texts::work(text.len(), || json::parse_nested(&text))?;
         self.payload.note_ignored(ignored);
         Ok(body)
     }
@@ -87,9 +101,9 @@ impl<'a> Call<'a> {
     ///
     /// # Errors
     /// As [`Call::json`].
-    pub(crate) async fn json_or_default<T: DeserializeOwned + Default + Send + 'static>(&mut self) -> Result<T, Error> {
+    pub(crate) async fn json_or_default<T: DeserializeOwned + Default>(&mut self) -> Result<T, Error> {
         let text = self.text().await?;
-        if text.is_empty() { Ok(T::default()) } else { self.parse(text).await }
+        if text.is_empty() { Ok(T::default()) } else { self.parse(text) }
     }
 
     /// The deadline for the store operation, counted from now. Call this after the whole request has arrived.
@@ -126,6 +140,20 @@ impl KnownCall<'_> {
     /// The tenant's in-flight usage, which this request is charged to. `None` for the root key and for operators.
     pub(crate) fn scope_in_flight(&self) -> Option<Arc<ScopeInFlight>> {
         self.known.scope_in_flight().cloned()
+    }
+
+    /// Reserves the memory that the request needs to compute.
+    ///
+    /// # Errors
+    /// 503.
+    pub(crate) fn hold(&self, held: &mut Held, bytes: usize) -> Result<(), Error> {
+        Ok(held.resize(&self.call.app.service.in_flight.work_bytes, self.known.scope_in_flight(), bytes)?)
+    }
+
+    /// Whether the caller may read the figures of its whole tenant. An alias with fewer rights may not.
+    pub(crate) fn sees_figures(&self) -> bool {
+        let caller = &self.known.caller;
+        caller.rights.may_read(b"") || caller.rights == caller.entity.rights
     }
 
     /// Refuses a key, or a prefix of keys, that the caller may not read.

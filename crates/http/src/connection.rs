@@ -1,7 +1,7 @@
 //! Serves one HTTP connection.
 //!
-//! 1. A connection over `connections_max` is surplus. Its first request gets 503, unless it is a health check or a
-//!    metrics scrape, and the connection is closed.
+//! 1. A connection over `connections_max` is surplus. Its first request gets 503, unless its tenant gets a place in the
+//!    reserve, or it is a health check or a metrics scrape. Without such a place, the connection is then closed.
 //! 2. hyper reads requests from a [`stream::Watched`], which enforces the timeouts for headers, idle connections and
 //!    slow readers.
 //! 3. hyper rejects a request head that is too large, malformed or too slow without an explanation. [`unread`] sends a
@@ -12,7 +12,7 @@
 //!    `Connection: close`, or is closed after [`FAREWELL_TIME_MAX`] of silence.
 //! 6. hyper sends only the head of a response that may never end. The connection then [sends the body](endless).
 
-use std::{convert::Infallible, mem, net::IpAddr, pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, mem, pin, sync::Arc};
 
 use axum::{
     body::Body,
@@ -24,7 +24,7 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::stream::pending;
-use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Protocol, Stream, Times, close, told_to_stop};
+use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Protocol, Stream, close, told_to_stop};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::{
@@ -33,7 +33,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{dispatch::Router, error::ConnectionRefusal};
+use crate::{dispatch::Router, error::ConnectionRefusal, origin::Origin};
 
 mod endless;
 mod other_protocol;
@@ -47,24 +47,21 @@ use stream::{Activity, Ended, Watched};
 const HEAD_BYTES_MAX: usize = 128 * 1024;
 /// The most bytes that hyper buffers of a connection's input or output.
 const BUFFER_BYTES_MAX: usize = 256 * 1024;
-/// The header and idle timeouts of a surplus connection.
-const SURPLUS_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl Protocol for Router {
     async fn serve(&self, stream: impl Stream, connection: Connection) {
-        let Connection { peer, is_surplus, times, mut shutdown } = connection;
+        let Connection { peer, surplus, times, mut shutdown } = connection;
         let activity = Arc::new(Activity::default());
-        let times = if is_surplus { surplus_times(times) } else { times };
         let stream = Watched::new(stream, times, activity.clone());
         let stopping = shutdown.clone();
-        let answers = Answers { router: self, peer: peer.ip(), is_surplus, activity: activity.clone(), stopping };
+        let answers =
+            Answers { router: self, origin: Origin::new(peer.ip(), surplus), activity: activity.clone(), stopping };
         let service = service_fn(|request: Request<Incoming>| answers.answer(request));
         let mut builder = http1::Builder::new();
         let mut was_silent = false;
         // A client that shuts down its sending side after the request still gets the response.
         builder
             .half_close(true)
-            .keep_alive(!is_surplus)
             .header_read_timeout(None)
             .max_header_size(HEAD_BYTES_MAX)
             .max_buf_size(BUFFER_BYTES_MAX);
@@ -131,17 +128,10 @@ async fn send_endless(body: EndlessBody, mut stream: Watched<impl Stream>, mut s
     }
 }
 
-/// Shortens the timeouts of a surplus connection.
-fn surplus_times(times: Times) -> Times {
-    let [head_max, idle_max] = [times.head_max, times.idle_max].map(|time| time.min(SURPLUS_TIME_MAX));
-    Times { head_max, idle_max, ..times }
-}
-
 /// Answers the requests of one connection.
 struct Answers<'a> {
     router: &'a Router,
-    peer: IpAddr,
-    is_surplus: bool,
+    origin: Origin,
     activity: Arc<Activity>,
     stopping: watch::Receiver<bool>,
 }
@@ -152,17 +142,19 @@ impl Answers<'_> {
         let is_chunked = request.version() >= Version::HTTP_11;
         let request = request.map(Body::new);
         let mut answer = match self.refusal(&request) {
-            None => self.router.serve(self.peer, request).await,
+            None => self.router.answer(Ok(&self.origin), request).await,
             Some(reason) => self.router.refuse(reason, request).await,
         };
         let is_endless = answer.extensions().get::<crate::response::Endless>().is_some();
-        if is_endless || *self.stopping.borrow() {
+        if is_endless || self.origin.must_close() || *self.stopping.borrow() {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         if is_endless {
             let body = mem::replace(answer.body_mut(), Body::from_stream(pending::<Result<Bytes, Infallible>>()));
             self.activity.leave_endless(EndlessBody { body, is_chunked });
         } else {
+            // Behind a proxy, the next request may be another tenant's.
+            fair::exempt();
             self.activity.request_ended();
         }
         Ok(answer)
@@ -175,6 +167,7 @@ impl Answers<'_> {
         if hosts > 1 || hosts == 0 && request.version() >= Version::HTTP_11 {
             return Some(ConnectionRefusal::Host);
         }
-        (self.is_surplus && !self.router.is_probe(request)).then_some(ConnectionRefusal::TooManyConnections)
+        (self.origin.must_close() && !self.router.serves_surplus(request))
+            .then_some(ConnectionRefusal::TooManyConnections)
     }
 }

@@ -2,13 +2,14 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use axum::{body::Body, extract::Request, response::Response};
+use axum::{body::Body, extract::Request, http::header::AUTHORIZATION, response::Response};
 use rustc_hash::FxHashMap;
 
 use crate::{
     App,
     error::ConnectionRefusal,
     layers::{self, Admission},
+    origin::Origin,
     path::Path,
     routes::{Listener, console_rows, rows},
 };
@@ -36,7 +37,7 @@ impl Router {
 
     /// Serves a request that has come from `peer`.
     pub async fn serve(&self, peer: IpAddr, request: Request<Body>) -> Response {
-        self.answer(Ok(peer), request).await
+        self.answer(Ok(&Origin::new(peer, None)), request).await
     }
 
     /// Builds the error response for a request that the connection has refused.
@@ -44,14 +45,16 @@ impl Router {
         self.answer(Err(reason), request).await
     }
 
-    async fn answer(&self, admission: Admission, request: Request<Body>) -> Response {
+    pub(crate) async fn answer(&self, admission: Admission<'_>, request: Request<Body>) -> Response {
         // Boxed, so that an idle connection does not hold the memory of a request's future.
         Box::pin(layers::answer(&self.app, self.listener, self.path(&request), admission, request)).await
     }
 
-    /// Whether the request is a health check or a metrics scrape. These are served even when the node is overloaded.
-    pub(crate) fn is_probe<B>(&self, request: &Request<B>) -> bool {
+    /// Whether a request may go on although its connection is beyond the limit: it is a health check or a metrics scrape, or
+    /// its tenant may get a place in the reserve.
+    pub(crate) fn serves_surplus<B>(&self, request: &Request<B>) -> bool {
         self.path(request).is_some_and(Path::is_probe)
+            || (self.listener == Listener::Public && request.headers().contains_key(AUTHORIZATION))
     }
 
     fn path<B>(&self, request: &Request<B>) -> Option<&Path> {

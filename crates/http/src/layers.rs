@@ -5,8 +5,9 @@
 //! 2. The client's address must be permitted (403) and within its rate limit (429). Health checks on the public
 //!    listener skip this step. A browser's preflight is answered here, and takes no token.
 //! 3. The routing table must have the path (404) and the method (405, or 501 for a method that HTTP does not define).
-//! 4. The API key must be valid and authorized (401, 403). Its tenant must be within its share of the slots (503) and,
-//!    on a data route, its rate limit (429). Up to here, the body is not read and no Raft group is contacted.
+//! 4. The API key must be valid and authorized (401, 403). Its tenant must be within its share of the slots and
+//!    connections (503), waits for its share of the processors, and on a data route must be within its rate limit (429).
+//!    Up to here, the body is not read and no Raft group is contacted.
 //! 5. The names of the URL parameters are checked (400), and the handler runs. A panic in it becomes a 500.
 //! 6. A small unread rest of the body is drained, the common headers are added, and the request is logged and counted.
 //!
@@ -15,7 +16,7 @@
 
 mod request_log;
 
-use std::{future::ready, net::IpAddr, panic::AssertUnwindSafe, time::Instant};
+use std::{future::ready, panic::AssertUnwindSafe, time::Instant};
 
 use api::header;
 use axum::{
@@ -33,7 +34,8 @@ use futures_util::{FutureExt, future::Either};
 use hyper::body::Body as _;
 use service::{
     Class,
-    admission::{addresses::Client, callers::Kind, in_flight::Reservation},
+    admission::{addresses::Client, callers::Kind},
+    ledger::Reservation,
 };
 use state::{api_keys::Role, moves::Absence};
 
@@ -45,6 +47,7 @@ use crate::{
     error::{ConnectionRefusal, Error, Form},
     handlers::monitoring,
     layers::request_log::RequestEvent,
+    origin::Origin,
     path::Path,
     request::{authorization::presented, body::Payload, id::RequestId, parameters},
     routes::{Listener, standard_method, unknown},
@@ -55,15 +58,15 @@ static CACHE_GENERATION: HeaderName = HeaderName::from_static(header::CACHE_GENE
 
 static IGNORED_FIELDS: HeaderName = HeaderName::from_static(header::IGNORED_FIELDS);
 
-/// The peer address of a request's connection, or the reason why the connection refuses the request.
-pub(crate) type Admission = Result<IpAddr, ConnectionRefusal>;
+/// A request's connection, or the reason why the connection refuses the request.
+pub(crate) type Admission<'a> = Result<&'a Origin, ConnectionRefusal>;
 
 /// Handles one request, from admission to its log event.
 pub(crate) async fn answer(
     app: &App,
     listener: Listener,
     path: Option<&Path>,
-    admission: Admission,
+    admission: Admission<'_>,
     request: Request<Body>,
 ) -> Response {
     let start = Instant::now();
@@ -74,7 +77,9 @@ pub(crate) async fn answer(
     let mut event = RequestEvent::begin(app, &id, path, &parts, start);
 
     let answered = match admission {
-        Ok(peer) => catch_panic(admit_and_operate(app, listener, path, peer, &parts, &mut payload, &mut event)).await,
+        Ok(origin) => {
+            catch_panic(admit_and_operate(app, listener, path, origin, &parts, &mut payload, &mut event)).await
+        }
         Err(refusal) => Err(Error::Connection(refusal)),
     };
     let answered = outlast_freeze(app, answered, &parts).await;
@@ -104,7 +109,7 @@ async fn admit_and_operate(
     app: &App,
     listener: Listener,
     path: Option<&Path>,
-    peer: IpAddr,
+    origin: &Origin,
     parts: &Parts,
     payload: &mut Payload,
     event: &mut RequestEvent<'_>,
@@ -128,7 +133,7 @@ async fn admit_and_operate(
     let client = {
         let networks = app.service.addresses.networks();
         let client =
-            networks.client(peer, || parts.headers.get_all("x-forwarded-for").iter().map(HeaderValue::as_bytes));
+            networks.client(origin.peer, || parts.headers.get_all("x-forwarded-for").iter().map(HeaderValue::as_bytes));
         networks.admit(client)?;
         client
     };
@@ -156,6 +161,10 @@ async fn admit_and_operate(
     if let (Some(slot), Some(scope_in_flight)) = (&mut slot, known.scope_in_flight()) {
         slot.charge_to(scope_in_flight.clone())?;
         payload.charge_to(scope_in_flight.clone())?;
+    }
+    if listener == Listener::Public {
+        origin.seat(&app.service.in_flight, &known)?;
+        fair::work_for(&known.meter.share).await;
     }
     if let Some(query) = parts.uri.query() {
         parameters::check(query, &route.query_names, route.unknown_parameters, payload)?;
@@ -277,7 +286,9 @@ mod tests {
 
     use super::*;
 
-    fn future_bytes<'a, F: Future>(_: fn(&'a App, Listener, Option<&'a Path>, Admission, Request<Body>) -> F) -> usize {
+    fn future_bytes<'a, F: Future>(
+        _: fn(&'a App, Listener, Option<&'a Path>, Admission<'a>, Request<Body>) -> F,
+    ) -> usize {
         size_of::<F>()
     }
 

@@ -9,7 +9,7 @@
 //!    `response`.
 //! 5. `error` writes all error responses.
 //!
-//! [`long_texts`] parses and encodes large JSON on other threads, so that it does not delay other connections. [`cors`]
+//! `long_texts` keeps large JSON from delaying other connections. [`cors`]
 //! lets web pages call the public listener. `console` has the files of the web console.
 
 mod app;
@@ -24,10 +24,11 @@ pub(crate) mod error;
 pub(crate) mod handlers;
 pub mod layers;
 mod listener;
-pub mod long_texts;
+mod long_texts;
 #[cfg(test)]
 mod openapi;
-pub(crate) mod path;
+pub(crate) mod origin;
+mod path;
 mod reports;
 pub mod request;
 pub(crate) mod response;

@@ -44,7 +44,7 @@ pub(crate) struct Health {
 /// The sum of the nodes' statistics, and the number of nodes that it includes.
 pub(crate) async fn stats(app: &App, selection: Selection) -> Result<(Report, usize), service::Error> {
     let question = Question::Stats(selection.clone());
-    let (sum, others) = tokio::join!(own_stats(app, selection), ask_others(app, &question));
+    let (sum, others) = tokio::join!(own_stats(app, selection), ask_with(app, &question, Report::decode));
     let (mut sum, nodes) = (sum?, 1 + others.len());
     others.into_iter().for_each(|report| sum.merge(report));
     Ok((sum, nodes))
@@ -72,9 +72,13 @@ fn own_listeners(app: &App) -> (NodeId, Listeners) {
 
 /// The answers of the other nodes. Nodes of an earlier release give none.
 async fn ask_others<T: DeserializeOwned>(app: &App, question: &Question) -> Vec<T> {
+    ask_with(app, question, |bytes| postcard::from_bytes(bytes).ok()).await
+}
+
+async fn ask_with<T>(app: &App, question: &Question, decode: fn(&[u8]) -> Option<T>) -> Vec<T> {
     let ask = Ask::Report(Opaque(encode(question)));
     let answers = app.service.peer_service().ask_others(&ask, WAIT_MAX).await;
-    let decode = |told| if let Told::Report(Opaque(bytes)) = told { postcard::from_bytes(&bytes).ok() } else { None };
+    let decode = |told| if let Told::Report(Opaque(bytes)) = told { decode(&bytes) } else { None };
     answers.into_iter().filter_map(decode).collect()
 }
 
@@ -102,7 +106,7 @@ impl Reporter for App {
     fn report(self: Arc<Self>, question: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>> {
         async move {
             Some(match postcard::from_bytes(&question).ok()? {
-                Question::Stats(selection) => encode(&own_stats(&self, selection).await.ok()?),
+                Question::Stats(selection) => own_stats(&self, selection).await.ok()?.encode(),
                 Question::Health => encode(&own_health(&self)),
                 Question::Listeners => encode(&own_listeners(&self)),
             })

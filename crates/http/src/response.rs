@@ -4,6 +4,7 @@ pub(crate) mod entries;
 pub(crate) mod events;
 pub(crate) mod json;
 pub(crate) mod key_page;
+pub(crate) mod long_json;
 pub(crate) mod value;
 
 /// The response extension that marks a body which may never end.

@@ -3,7 +3,13 @@
 use mlua::{Result, Table, Value};
 use resp::reply::{Version, Writer};
 
-use super::{Digest, host::c_string, limits::Limits, location::SCRIPT_CHUNK, numbers};
+use super::{
+    Digest,
+    host::c_string,
+    limits::{ITEMS_PER_CHECK, Limits},
+    location::SCRIPT_CHUNK,
+    numbers,
+};
 
 /// The maximum nesting depth of a reply. Client libraries reject replies that are nested much deeper.
 const DEPTH_MAX: usize = 30;
@@ -86,9 +92,10 @@ impl Replier<'_> {
     fn write_table(&mut self, table: &Table, depth: usize) -> Result<()> {
         // Most tables are arrays. One pass over their keys is faster than looking each field up.
         let (mut has_fields, field) = (false, |name: &str| table.raw_get::<Value>(name));
+        let mut keys = 0;
         table.for_each(|key: Value, _: Value| {
-            has_fields |= key.is_string();
-            Ok(())
+            (has_fields, keys) = (has_fields || key.is_string(), keys + 1);
+            if keys % ITEMS_PER_CHECK == 0 { self.limits.check() } else { Ok(()) }
         })?;
         if !has_fields {
             self.write_array(table, depth)?;
@@ -143,7 +150,13 @@ impl Replier<'_> {
 
     /// Writes a table as an array, up to its first nil element.
     fn write_array(&mut self, table: &Table, depth: usize) -> Result<()> {
-        let length = table.sequence_values::<Value>().count();
+        let mut length = 0;
+        for _ in table.sequence_values::<Value>() {
+            length += 1;
+            if length % ITEMS_PER_CHECK == 0 {
+                self.limits.check()?;
+            }
+        }
         self.writer().array(length);
         table.sequence_values().try_for_each(|value| self.write(&value?, depth + 1))
     }

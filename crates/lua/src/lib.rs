@@ -73,7 +73,7 @@ pub struct Script<'a> {
     pub reply_bytes_max: usize,
 }
 
-/// Reads the monotonic time. The simulator passes its own clock.
+/// Reads the monotonic time. A running script calls it every few microseconds, so the caller can pause it there.
 pub type Clock = fn() -> Instant;
 
 /// The bounds of one script execution.

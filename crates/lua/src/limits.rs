@@ -20,6 +20,8 @@ const INSTRUCTIONS_MAX: u64 = 50_000_000;
 /// The hook reads the clock after this many instructions. The number is small, because one instruction can copy or compare
 /// megabytes.
 pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 32;
+/// A loop in Rust over short items checks the time after this many.
+pub(super) const ITEMS_PER_CHECK: usize = 256;
 /// A script's memory limit is `MEMORY_BYTES_MIN` plus `MEMORY_VALUES` times the maximum value size.
 const MEMORY_BYTES_MIN: usize = 16 << 20;
 const MEMORY_VALUES: usize = 4;
@@ -47,10 +49,21 @@ struct Budget {
     stop: Option<Error>,
 }
 
+impl Bounds {
+    /// The most memory of a run: its heap, which may briefly take twice its limit, and one buffer outside it.
+    pub fn memory_bytes(&self) -> usize {
+        3 * self.heap_bytes()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        MEMORY_BYTES_MIN + MEMORY_VALUES * self.value_bytes_max
+    }
+}
+
 impl Limits {
     /// The limits of a run that begins now.
     pub(super) fn new(bounds: Bounds) -> Self {
-        let memory_bytes_max = MEMORY_BYTES_MIN + MEMORY_VALUES * bounds.value_bytes_max;
+        let memory_bytes_max = bounds.heap_bytes();
         Self { memory_bytes_max, budget: Mutex::new(Budget::new(bounds)) }
     }
 

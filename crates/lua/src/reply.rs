@@ -5,7 +5,10 @@ use std::{ops::Range, slice};
 use mlua::{Error, Lua, Result, Value};
 use resp::reply::{Sink, Version};
 
-use super::{host::table, limits::Limits};
+use super::{
+    host::table,
+    limits::{ITEMS_PER_CHECK, Limits},
+};
 
 /// A reply up to this size, in bytes, is converted without the allocator's limit: see [`Limits::unlimited`].
 const SMALL_REPLY_BYTES: usize = 4_096;
@@ -44,12 +47,15 @@ impl Reply {
 
     /// The reply as a script sees it.
     pub(super) fn to_lua(&self, lua: &Lua, limits: &Limits) -> Result<Value> {
-        let convert = || self.convert(lua, &mut self.elements.iter());
+        let convert = || self.convert(lua, limits, &mut self.elements.iter());
         let allocates = !matches!(self.elements[..], [Element::Integer(_) | Element::Null]);
         if allocates && self.written_bytes() <= SMALL_REPLY_BYTES { limits.unlimited(lua, convert) } else { convert() }
     }
 
-    fn convert(&self, lua: &Lua, elements: &mut slice::Iter<'_, Element>) -> Result<Value> {
+    fn convert(&self, lua: &Lua, limits: &Limits, elements: &mut slice::Iter<'_, Element>) -> Result<Value> {
+        if elements.len().is_multiple_of(ITEMS_PER_CHECK) {
+            limits.check()?;
+        }
         let text = |range: &Range<usize>| lua.create_string(&self.texts[range.clone()]);
         match elements.next().ok_or_else(|| Error::runtime("a command has given an incomplete reply"))? {
             Element::Simple(range) => table(lua, "ok", text(range)?),
@@ -66,18 +72,19 @@ impl Reply {
             Element::Null => Ok(Value::Nil),
             Element::Array(length) => {
                 let items = lua.create_table()?;
-                (1..=*length).try_for_each(|index| items.raw_set(index, self.convert(lua, elements)?))?;
+                (1..=*length).try_for_each(|index| items.raw_set(index, self.convert(lua, limits, elements)?))?;
                 Ok(Value::Table(items))
             }
             Element::Map(length) => {
                 let items = lua.create_table()?;
-                (0..*length)
-                    .try_for_each(|_| items.raw_set(self.convert(lua, elements)?, self.convert(lua, elements)?))?;
+                (0..*length).try_for_each(|_| {
+                    items.raw_set(self.convert(lua, limits, elements)?, self.convert(lua, limits, elements)?)
+                })?;
                 table(lua, "map", items)
             }
             Element::Set(length) => {
                 let items = lua.create_table()?;
-                (0..*length).try_for_each(|_| items.raw_set(self.convert(lua, elements)?, true))?;
+                (0..*length).try_for_each(|_| items.raw_set(self.convert(lua, limits, elements)?, true))?;
                 table(lua, "set", items)
             }
         }

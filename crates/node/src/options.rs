@@ -50,4 +50,6 @@ pub struct Options {
     pub cache_reset_after: Duration,
     /// The most bytes of keys and values that the cache may hold while this node leads the cache group.
     pub cache_bytes_max: u64,
+    /// How much more than that the Cache's rows may really take.
+    pub cache_overhead_bytes_max: Option<u64>,
 }

@@ -1,6 +1,6 @@
-//! Removes the rows of collections that have ended, in bounded steps.
+//! Removes the rows of collections and flushed keys that have ended, in bounded steps.
 //!
-//! The state lists those collections, so the work continues after a restart or a change of leader.
+//! The state lists them, so the work continues after a restart or a change of leader.
 
 use std::{sync::Arc, time::Duration};
 

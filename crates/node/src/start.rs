@@ -137,6 +137,7 @@ async fn start_values(
         quiet: Duration::ZERO,
         spool: Some(data_dir.spool()),
         state_bytes_max: u64::MAX,
+        overhead_bytes_max: None,
         time_file: Some(TimeFile::new(options.disk.clone(), data_dir.time())),
     };
     let (group_log, env) = (log.clone(), options.env.clone());

@@ -131,6 +131,7 @@ impl Tasks {
             suspicion_exchange: suspicion_exchange.clone(),
             reset_after: options.cache_reset_after,
             bytes_max: options.cache_bytes_max,
+            overhead_bytes_max: options.cache_overhead_bytes_max,
             shutdown: self.shutdown.clone(),
             incarnation: None,
             own_suspicion: OwnSuspicion::default(),

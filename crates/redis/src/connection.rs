@@ -18,7 +18,10 @@ use executor::{Error, PAUSE};
 use futures_util::FutureExt;
 use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Stream, Times, close, told_to_stop};
 use resp::request::{Bounds, Next, Parser};
-use service::admission::in_flight::Reservation;
+use service::{
+    admission::seat::Seat,
+    ledger::{Held, Resource},
+};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -38,10 +41,12 @@ const SYNTAX_BYTES_MAX: usize = 64 * 1024;
 /// The most bytes and arguments of a delete or a script call. They suffice for all keys of the largest reply to `KEYS`.
 const MANY_KEYS_BYTES_MAX: usize = 32 << 20;
 const ARGS_MAX: usize = 1 << 21;
+/// The memory of an argument beside its bytes: its position in the parser, and its slice.
+const ARG_OVERHEAD_BYTES: usize = 32;
 
 /// Serves a connection until it is closed.
 pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connection: Connection) {
-    let Connection { peer, is_surplus, times, shutdown } = connection;
+    let Connection { peer, surplus, times, shutdown } = connection;
     let session = Session::new(redis.next_id(), peer);
     let mut client = Serving {
         redis,
@@ -50,13 +55,12 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
         parser: Parser::default(),
         input: Vec::new(),
         read_bytes: READ_BYTES_MIN,
-        reserved: None,
+        reserved: Held::default(),
         pipeline: Pipeline::new(redis, Link::Socket { stream, write_stall_max: times.write_stall_max }, session),
     };
-    let refusal =
-        if is_surplus { Some(invalid("max number of clients reached")) } else { client.pipeline.check_address().err() };
+    client.pipeline.seat = Seat::new(surplus);
     redis.service.metrics.redis_connections().inc();
-    let ended = match refusal {
+    let ended = match client.pipeline.check_address().err() {
         Some(refusal) => {
             client.pipeline.refuse(&refusal);
             client.pipeline.send().await
@@ -94,8 +98,8 @@ struct Serving<'a> {
     input: Vec<u8>,
     /// How much to read next.
     read_bytes: usize,
-    /// A large command's reservation of `body_bytes_in_flight_max`, and its size in bytes.
-    reserved: Option<(Reservation, usize)>,
+    /// A large command's reservation of `body_bytes_in_flight_max`.
+    reserved: Held,
     pipeline: Pipeline<'a>,
 }
 
@@ -103,13 +107,20 @@ impl Serving<'_> {
     async fn run(&mut self) -> io::Result<()> {
         let mut has_read_ahead = false;
         loop {
-            let silent_since = Instant::now();
+            if let Some(known) = &self.pipeline.session.caller {
+                fair::work_for(&known.meter.share).await;
+            }
+            let silent_since = fair::checkpoint();
             let is_open = match self.pipeline.session.subscriptions {
                 _ if has_read_ahead => true,
                 None => self.receive().await?,
                 Some(_) => Box::pin(self.deliver_and_receive()).await?,
             };
             if !is_open {
+                if self.pipeline.seat.is_surplus() {
+                    self.pipeline.refuse(&service::Error::Exhausted(Resource::Connections).into());
+                    return self.pipeline.send().await;
+                }
                 return Ok(());
             }
             if self.pipeline.commands == 0 && other_protocol::is_tls(&self.input) {
@@ -265,7 +276,9 @@ impl Serving<'_> {
 
     /// Whether `silence` is within the timeout that applies: for a partial command, or for an unauthenticated client.
     fn may_be_silent(&self, silence: Duration) -> bool {
-        if !self.input.is_empty() {
+        if self.pipeline.seat.is_surplus() {
+            false
+        } else if !self.input.is_empty() {
             silence < self.times.head_max
         } else {
             self.pipeline.session.caller.is_some() || silence < self.times.idle_max
@@ -289,26 +302,25 @@ impl Serving<'_> {
     /// Reserves memory for the rest of a large command, from a pool that all connections share. If the pool is
     /// exhausted, it waits, and finally closes the connection with an error.
     async fn reserve_input(&mut self, missing_bytes: usize) -> io::Result<()> {
-        let bytes = self.input.len() + missing_bytes;
-        if bytes <= READ_BYTES_MAX {
-            self.reserved = None;
+        if self.input.len() + missing_bytes <= READ_BYTES_MAX {
+            if std::mem::take(&mut self.reserved).bytes() > 0 {
+                self.input.shrink_to(READ_BYTES_MAX);
+                self.read_bytes = self.read_bytes.min(READ_BYTES_MAX);
+                self.parser.rest();
+            }
             return Ok(());
         }
-        let (mut reserved, before) = self.reserved.take().unwrap_or_else(|| {
-            let caller = self.pipeline.session.caller.as_ref();
-            let scope_in_flight = caller.and_then(|known| known.scope_in_flight().cloned());
-            (Reservation::new(&self.redis.service.in_flight.body_bytes, scope_in_flight), 0)
-        });
-        let until = Instant::now() + self.times.head_max;
-        while reserved.add(bytes.saturating_sub(before)).is_err() {
+        let (pool, until) = (&self.redis.service.in_flight.body_bytes, Instant::now() + self.times.head_max);
+        let bytes = self.input.len() + missing_bytes + ARG_OVERHEAD_BYTES * self.parser.pending_args();
+        let bytes = bytes.min(pool.share_max()).max(self.reserved.bytes());
+        while let Err(error) = self.reserved.resize(pool, self.pipeline.session.scope_in_flight(), bytes) {
             if Instant::now() > until {
-                self.pipeline.refuse(&service::Error::Overloaded.into());
+                self.pipeline.refuse(&error.into());
                 self.pipeline.is_over = true;
                 return self.pipeline.send().await;
             }
             sleep(PAUSE).await;
         }
-        self.reserved = Some((reserved, bytes.max(before)));
         self.read_bytes = missing_bytes.clamp(READ_BYTES_MIN, 16 * READ_BYTES_MAX);
         Ok(())
     }

@@ -3,20 +3,23 @@
 use std::{future::pending, io, time::Duration};
 
 use host::listen::Stream;
+use service::ledger::{Reservation, SMALL_ANSWER_BYTES};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
 };
 
 /// The most bytes of all replies to one HTTP request.
-const COLLECTED_BYTES_MAX: usize = 64 << 20;
+pub(super) const COLLECTED_BYTES_MAX: usize = 64 << 20;
+/// The most bytes of one write to a socket, between two checkpoints.
+const WRITE_BYTES_MAX: usize = 256 * 1024;
 
 /// The way to a pipeline's client.
 pub(super) enum Link {
     /// A Redis connection, whose client may go without reading any byte of a reply for `write_stall_max`.
     Socket { stream: Box<dyn Stream>, write_stall_max: Duration },
-    /// The replies so far to the commands of an HTTP request.
-    Collected(Vec<u8>),
+    /// The replies so far to the commands of an HTTP request, and their reservation.
+    Collected(Vec<u8>, Reservation),
 }
 
 impl Link {
@@ -24,7 +27,7 @@ impl Link {
     pub(super) async fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         match self {
             Self::Socket { stream, .. } => stream.read_buf(buffer).await,
-            Self::Collected(_) => pending().await,
+            Self::Collected(..) => pending().await,
         }
     }
 
@@ -34,16 +37,26 @@ impl Link {
             Self::Socket { .. } if bytes.is_empty() => Ok(()),
             Self::Socket { stream, write_stall_max } => {
                 while !bytes.is_empty() {
-                    match timeout(*write_stall_max, stream.write(bytes)).await?? {
+                    match timeout(*write_stall_max, stream.write(&bytes[..bytes.len().min(WRITE_BYTES_MAX)])).await?? {
                         0 => return Err(io::ErrorKind::WriteZero.into()),
                         count => bytes = &bytes[count..],
+                    }
+                    if !bytes.is_empty() {
+                        fair::checkpoint();
                     }
                 }
                 timeout(*write_stall_max, stream.flush()).await?
             }
-            Self::Collected(replies) => {
+            Self::Collected(replies, reserved) => {
                 let free_bytes = COLLECTED_BYTES_MAX - replies.len();
-                replies.extend_from_slice(&bytes[..bytes.len().min(free_bytes)]);
+                let taken = &bytes[..bytes.len().min(free_bytes)];
+                if replies.len() + taken.len() > SMALL_ANSWER_BYTES {
+                    reserved.add(taken.len()).map_err(|_| io::ErrorKind::OutOfMemory)?;
+                }
+                for piece in taken.chunks(WRITE_BYTES_MAX) {
+                    replies.extend_from_slice(piece);
+                    fair::checkpoint();
+                }
                 if bytes.len() <= free_bytes { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
             }
         }

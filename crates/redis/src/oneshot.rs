@@ -10,13 +10,20 @@ use executor::Error;
 use futures_util::future::BoxFuture;
 use node::rate_limit::Limited;
 use resp::answer::{Answer, Parser};
-use service::{CommandExecutor, Commands, Replies, Reply, stats::Refusal};
+use service::{CommandExecutor, Commands, Replies, Reply, ledger::Reservation, stats::Refusal};
 use state::applied::FEATURE_LEVEL_RECEIPTS;
 use tokio::time::Instant;
 
-use crate::{Redis, link::Link, pipeline::Pipeline, session::Session};
+use crate::{
+    Redis,
+    link::{COLLECTED_BYTES_MAX, Link},
+    pipeline::Pipeline,
+    session::Session,
+};
 
 const CUT_OFF: &str = "ERR the replies are over 64 MiB, and this command may have been executed: send fewer at once";
+const NO_MEMORY: &str = "ERR this API key has used its share of answer_bytes_in_flight_max, and this command may have been \
+                         executed: ask for less at a time";
 const TOO_DEEP: &str = "ERR the command was executed, but its reply is nested too deeply for HTTP";
 
 /// A command, or why it is refused.
@@ -37,7 +44,8 @@ impl Redis {
         session.meter.received_at = Some(Instant::now());
         session.meter.pending.input_bytes = commands.iter().flatten().flatten().map(|arg| arg.len() as u64).sum();
         (session.caller, session.database) = (Some(caller), database);
-        let mut pipeline = Pipeline::new(self, Link::Collected(Vec::new()), session);
+        let reserved = Reservation::new(&self.service.in_flight.answer_bytes, session.scope_in_flight().cloned());
+        let mut pipeline = Pipeline::new(self, Link::Collected(Vec::new(), reserved), session);
         pipeline.client = client;
 
         let args: Vec<_> = commands
@@ -69,16 +77,22 @@ impl Redis {
         }
         pipeline.settle().await;
         // Sending fails only if the replies are cut off.
-        drop(pipeline.send().await);
+        let lacks_memory = pipeline.send().await.is_err_and(|error| error.kind() == std::io::ErrorKind::OutOfMemory);
         let refusal = match pipeline.last_refusal {
-            _ if pipeline.has_unknown_outcome => Some(service::Error::OutcomeUnknown),
+            _ if pipeline.has_unknown_outcome || lacks_memory => Some(service::Error::OutcomeUnknown),
             Some(Refusal::RateLimited) => Some(service::Error::RateLimited(limited)),
             Some(Refusal::Forbidden) => Some(service::Error::NotPermitted),
             Some(_) | None => None,
         };
-        let Link::Collected(encoded) = pipeline.link else { unreachable!("it was made above") };
+        let Link::Collected(encoded, reserved) = pipeline.link else { unreachable!("it was made above") };
         let count = if is_atomic { 1 } else { commands.len() };
-        Ok(Replies { bytes: encoded.len(), each: Box::new(decode(encoded, count)), refusal })
+        // Each element of a reply ends with a line break. Counting those in strings too only reserves more.
+        let elements = encoded
+            .chunks(1 << 16)
+            .inspect(|_| _ = fair::checkpoint())
+            .map(|piece| memchr::memchr_iter(b'\r', piece).count())
+            .sum();
+        Ok(Replies { bytes: encoded.len(), elements, each: Box::new(decode(encoded, reserved, count)), refusal })
     }
 }
 
@@ -88,8 +102,8 @@ impl Pipeline<'_> {
             self.execute_given(command).await;
             if self.has_replies_due() {
                 self.settle().await;
-                if self.send().await.is_err() {
-                    return;
+                if let Err(error) = self.send().await {
+                    return self.lose_link(error);
                 }
             }
         }
@@ -140,12 +154,13 @@ fn parse(args: Args<'_>, is_readonly: bool) -> Given<'_> {
 }
 
 /// Decodes `count` replies, one at a time.
-fn decode(encoded: Vec<u8>, count: usize) -> impl Iterator<Item = Reply> {
+fn decode(encoded: Vec<u8>, reserved: Reservation, count: usize) -> impl Iterator<Item = Reply> {
     let (mut parser, mut parsed) = (Parser::default(), 0);
     (0..count).map(move |_| {
-        let mut rest = &encoded[parsed..];
+        let (mut rest, _kept) = (&encoded[parsed..], &reserved);
         let reply = match parser.next(&mut rest) {
             Ok(Some(answer)) => typed(answer),
+            Ok(None) if encoded.len() < COLLECTED_BYTES_MAX => Reply::Error(NO_MEMORY.to_owned()),
             Ok(None) => Reply::Error(CUT_OFF.to_owned()),
             Err(_) => Reply::Error(TOO_DEEP.to_owned()),
         };

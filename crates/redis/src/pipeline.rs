@@ -15,7 +15,8 @@ use executor::{Error, PAUSE};
 use resp::reply::Writer;
 use service::{
     Class,
-    admission::{addresses::Client, callers::KnownCaller, in_flight::Reservation},
+    admission::{addresses::Client, callers::KnownCaller, seat::Seat},
+    ledger::{Held, Reservation},
     stats::Refusal,
 };
 use state::ids::Keyspace;
@@ -47,6 +48,7 @@ pub(super) struct Pipeline<'a> {
     /// Why replies could not be sent while commands were being executed.
     send_error: Option<io::Error>,
     pub(super) session: Session,
+    pub(super) seat: Seat,
     /// The commands since `MULTI`, while a transaction is open.
     queue: Option<multi::Queue>,
     pub(super) client: Client,
@@ -79,6 +81,7 @@ impl<'a> Pipeline<'a> {
             link,
             send_error: None,
             session,
+            seat: Seat::default(),
             queue: None,
             client,
             early_input: Vec::new(),
@@ -211,7 +214,7 @@ impl<'a> Pipeline<'a> {
             Route::Read => self.gathered.push_read(command, self.out.len()),
             Route::Write => self.gathered.push_write(command, service.bounds.value_bytes_max, self.out.len())?,
             Route::Executor => {
-                let step = Step::Single(self.part(command).await?);
+                let step = Step::Single(self.part(command)?);
                 self.gathered.push(step, command.load(), self.out.len());
             }
         }
@@ -222,6 +225,11 @@ impl<'a> Pipeline<'a> {
     /// The authenticated caller.
     fn caller(&self) -> Result<&Arc<KnownCaller>, Error> {
         self.session.caller.as_ref().ok_or(Error::NoAuth)
+    }
+
+    /// Reserves memory for what the client has sent.
+    fn hold(&self, held: &mut Held, bytes: usize) -> Result<(), Error> {
+        Ok(held.resize(&self.redis.service.in_flight.body_bytes, self.session.scope_in_flight(), bytes)?)
     }
 
     /// A writer of the next reply.
@@ -304,7 +312,7 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Ends the connection with `error`, without a further command or reply.
-    fn lose_link(&mut self, error: io::Error) {
+    pub(super) fn lose_link(&mut self, error: io::Error) {
         self.send_error = Some(error);
         self.is_over = true;
         self.budget.skip_rest();

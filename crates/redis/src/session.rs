@@ -4,7 +4,10 @@ use std::{net::SocketAddr, sync::Arc};
 
 use commands::{Watched, channels::Kind, database_number};
 use resp::reply::Version;
-use service::admission::callers::KnownCaller;
+use service::{
+    admission::callers::KnownCaller,
+    ledger::{Held, ScopeInFlight},
+};
 use state::ids::Keyspace;
 use tokio::time::Instant;
 
@@ -24,12 +27,19 @@ pub(super) struct Session {
     pub(super) lacks_database: bool,
     pub(super) name: String,
     pub(super) library: Library,
-    pub(super) watched: Vec<Watched>,
+    pub(super) watched: Watch,
     /// `None` while the connection has no subscription.
     pub(super) subscriptions: Option<Box<Subscriptions>>,
     /// The position of the connection's last message in the log of each database, or 0.
     pub(super) published: [u64; 2],
     pub(super) meter: Meter,
+}
+
+/// The keys under `WATCH`, and their memory.
+#[derive(Default)]
+pub(super) struct Watch {
+    pub(super) keys: Vec<Watched>,
+    pub(super) held: Held,
 }
 
 /// The client library's name and version, from `CLIENT SETINFO`.
@@ -51,7 +61,8 @@ impl Session {
             lacks_database: false,
             name: String::new(),
             library: Library::default(),
-            watched: Vec::new(),
+
+            watched: Watch::default(),
             subscriptions: None,
             published: [0; 2],
             meter: Meter::default(),
@@ -63,6 +74,11 @@ impl Session {
     pub(super) fn reset(&mut self) {
         let library = std::mem::take(&mut self.library);
         *self = Self { began: self.began, library, published: self.published, ..Self::new(self.id, self.peer) };
+    }
+
+    /// The tenant that is charged for the connection's memory.
+    pub(super) fn scope_in_flight(&self) -> Option<&Arc<ScopeInFlight>> {
+        self.caller.as_ref()?.scope_in_flight()
     }
 
     /// The number by which `HELLO` names the protocol.
@@ -85,7 +101,7 @@ impl Session {
             database_number(self.database),
             count(Kind::Channel),
             count(Kind::Pattern),
-            self.watched.len(),
+            self.watched.keys.len(),
             library.name,
             library.version,
             self.protocol(),

@@ -16,7 +16,7 @@ use state::{
     ids::{Keyspace, ScopeId},
     query::Usage,
 };
-use tokio::{task::block_in_place, time::Instant};
+use tokio::time::Instant;
 
 /// Above this number of scopes, the totals of scopes without a connection are dropped.
 const SCOPES_KEPT: usize = 16_384;
@@ -115,7 +115,7 @@ impl Statistics {
             // Other connections reuse the last count while this one is under way.
             *reuse_until = Some(began + COUNT_TIME_MAX);
         }
-        let counted = block_in_place(|| count_expiring(reader, scope, SAMPLE_STEP, Some(began + COUNT_TIME_MAX)))?;
+        let counted = fair::apart(|| count_expiring(reader, scope, SAMPLE_STEP, Some(began + COUNT_TIME_MAX)))?;
         lock(&totals).expiring[database] = (counted, Some(began + began.elapsed() * COUNT_REUSE_FACTOR));
         Ok(counted)
     }

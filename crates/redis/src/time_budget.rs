@@ -46,9 +46,9 @@ impl TimeBudget {
         self.since = Instant::now();
     }
 
-    /// Whether the buffered replies are so old that they must be sent now.
+    /// Whether the buffered replies are so old that they must be sent now. This is the checkpoint between two commands.
     pub(super) fn is_reply_old(&self) -> bool {
-        self.since.elapsed() > REPLY_AGE_MAX
+        fair::checkpoint() > self.since + REPLY_AGE_MAX
     }
 
     /// When the store must have answered.

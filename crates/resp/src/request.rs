@@ -160,6 +160,11 @@ impl Parser {
         }
     }
 
+    /// How many arguments of an incomplete request have arrived.
+    pub fn pending_args(&self) -> usize {
+        if self.array.has_begun() { self.args.len() } else { 0 }
+    }
+
     /// Takes an inline command off `received`, if it has arrived in full.
     fn read_inline(&mut self, received: &mut &[u8]) -> Result<bool, Error> {
         let end = self.line.find(received, b'\n').map_err(|TooLong| Error::InlineTooLong)?;

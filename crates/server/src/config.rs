@@ -35,6 +35,11 @@ macro_rules! settings {
         }
 
         impl Config {
+    /// The settings of a new node. They differ from the defaults where those keep existing configurations working.
+    pub(crate) fn recommended() -> Self {
+        Self { resp_strict_select: true, cache_overhead_bytes_max: Bytes(1 << 30), ..Self::default() }
+    }
+
             /// Every setting's name.
             pub(crate) const NAMES: &[&str] = &[$(stringify!($name),)*];
 
@@ -127,6 +132,9 @@ settings! {
     /// The maximum bytes of keys and values in the Cache. At the limit, keys are evicted from tenants that allow
     /// eviction. If that frees too little, the Cache refuses new data (503 memory_full).
     cache_bytes_max: Bytes<u64> = Bytes(1 << 30);
+    /// How much memory the Cache may take beyond cache_bytes_max, for the overhead of its rows and indexes. Near that
+    /// bound, the largest tenants lose keys or are refused first. 0: no bound. `insid init` and `insid dev` set 1 GiB.
+    cache_overhead_bytes_max: Bytes<u64> = Bytes(0);
     /// The maximum bytes of Value Store writes that wait in memory for a checkpoint. Above it, writes slow down.
     values_dirty_bytes_max: Bytes<u64> = Bytes(256 << 20);
     /// The size of the read cache for the Value Store's files.
@@ -150,9 +158,11 @@ settings! {
     body_bytes_in_flight_max: Bytes<usize> = Bytes(256 << 20);
     /// The maximum bytes of responses that clients have not read yet. Above it, requests with a large response get 503.
     answer_bytes_in_flight_max: Bytes<usize> = Bytes(256 << 20);
-    /// The maximum connections on each listener. Further connections get an error and are closed.
+    /// The maximum bytes that running requests need to compute: members that they read, scripts, parsed JSON.
+    work_bytes_in_flight_max: Bytes<usize> = Bytes(2 << 30);
+    /// The maximum connections on each listener. A reserve of an eighth more is kept for tenants that have few.
     connections_max: usize = 8_192;
-    /// The maximum concurrent key scans. A further iterate request waits for up to a second.
+    /// The maximum pages of keys that are sent at once. A further iterate request waits for up to a second.
     scans_max: usize = 64;
     /// The maximum open watches of one API key on this node. Each also counts against connections_max.
     watches_max: usize = 1_000;

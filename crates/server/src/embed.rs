@@ -23,7 +23,7 @@ use node::{
 use peer::Network;
 use prometheus_client::metrics::counter::Counter;
 use redis::Redis;
-use service::{admission::callers, metrics::Metrics};
+use service::{Service, admission::callers, ledger::InFlight, metrics::Metrics};
 use state::{
     hash::StateHash,
     ids::{NodeId, Position, ScopeId},
@@ -53,6 +53,7 @@ pub struct Embedded {
     public: Router,
     private: Router,
     redis: Arc<Redis>,
+    service: Arc<Service>,
     /// The timeouts of Redis connections.
     times: Times,
     /// The task that proposes the Cache's access counts, which eviction uses.
@@ -137,14 +138,15 @@ impl Embedded {
         options.log_segment_bytes = config.log_segment_bytes.0;
         let node = Node::start(options).await?;
         let reloader = Arc::new(Reloader::new(&config, None, Certificates::default(), None));
-        let app = server::options::app(&config, &node, &secret, env, metrics, reloader);
+        let app = server::options::app(&config, &node, &secret, env, metrics, reloader, 0);
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
         let redis = Redis::new(app.service.clone(), Threads::new([Handle::current()]), config.resp_strict_select);
         let times = server::options::listen_options(&config, 0, None).times;
+        let service = app.service.clone();
         let periodic = async move { tokio::join!(app.service.report_accesses(), app.service.signal_streams()) };
         let telling = Task(tokio::spawn(periodic).abort_handle());
-        Ok(Self { node, public, private, redis, times, _telling: telling })
+        Ok(Self { node, public, private, redis, service, times, _telling: telling })
     }
 
     /// Handles a request as the private or the public listener would.
@@ -153,12 +155,17 @@ impl Embedded {
         router.serve(IpAddr::V4(Ipv4Addr::LOCALHOST), request).await
     }
 
+    /// What connections and requests have reserved.
+    pub fn ledger(&self) -> &InFlight {
+        &self.service.in_flight
+    }
+
     /// Serves a connection as the Redis listener would, until either side closes it.
     pub async fn serve_redis(&self, stream: impl Stream) {
         // The connection borrows the node, so it ends before any shutdown.
         let (_stop, shutdown) = watch::channel(false);
         let peer = (Ipv4Addr::LOCALHOST, 0).into();
-        self.redis.listener().serve(stream, Connection { peer, is_surplus: false, times: self.times, shutdown }).await;
+        self.redis.listener().serve(stream, Connection { peer, surplus: None, times: self.times, shutdown }).await;
     }
 
     /// The generation of the cache group that the node is a member of, if any.

@@ -209,7 +209,7 @@ async fn serve(
         node = Node::start(options) => node.map_err(attention)?,
         () = signals.next() => return stopped_while_starting(),
     };
-    let app = app(&config, &node, &secret, env.clone(), metrics, reloader);
+    let app = app(&config, &node, &secret, env.clone(), metrics, reloader, connections_max.reserve);
 
     let (stop, stopping) = watch::channel(false);
     let public = tokio::spawn(listen::serve(

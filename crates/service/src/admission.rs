@@ -2,8 +2,10 @@
 //!
 //! 1. [`addresses`] checks the client's address and its rate limit.
 //! 2. [`callers`] checks the API key and takes a token from the tenant's rate limit.
-//! 3. [`in_flight`] bounds the requests and bytes in flight, so that no tenant takes all of them.
+//! 3. [`seat`] counts the connection for its tenant.
+//!
+//! The request then reserves what it needs in the [ledger](crate::ledger).
 
 pub mod addresses;
 pub mod callers;
-pub mod in_flight;
+pub mod seat;

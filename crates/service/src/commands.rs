@@ -35,6 +35,8 @@ pub struct Replies {
     pub each: Box<dyn Iterator<Item = Reply> + Send>,
     /// About the size of all replies.
     pub bytes: usize,
+    /// At least the number of their strings, numbers and arrays.
+    pub elements: usize,
     /// Set if a command has an unknown outcome, or if the last error was a refusal for the rate limit or for rights. An
     /// error inside a transaction or a script is no such refusal.
     pub refusal: Option<Error>,

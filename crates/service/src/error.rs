@@ -7,6 +7,8 @@ use state::{
     outcome::{Fault, Rejection},
 };
 
+use crate::resource::Resource;
+
 /// Why a request failed.
 #[derive(Debug)]
 pub enum Error {
@@ -51,6 +53,10 @@ pub enum Error {
     NoQuorum,
     /// Nothing was done: the node is overloaded.
     Overloaded,
+    /// Nothing was done: the node, or the tenant's share of it, has no more of this resource.
+    Exhausted(Resource),
+    /// Nothing was done: the API key has as many connections to this node as its limit, which this holds.
+    ConnectionLimit(u64),
     /// Nothing was done: the disk is full.
     DiskFull,
     /// Nothing was done: the Cache has reached the memory limit of its leader.

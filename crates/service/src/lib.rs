@@ -25,7 +25,8 @@ use storage::disk::DiskEngine;
 use tokio::time::Instant;
 
 use self::{
-    admission::{addresses::AddressRules, callers::Callers, in_flight::InFlight},
+    admission::{addresses::AddressRules, callers::Callers},
+    ledger::InFlight,
     metrics::Metrics,
     stats::Stats,
 };
@@ -39,11 +40,13 @@ mod clear;
 mod commands;
 mod error;
 mod leader;
+pub mod ledger;
 mod messages;
 pub mod metrics;
 mod moves;
 mod read;
 mod reclaim;
+mod resource;
 pub mod stats;
 mod streams;
 mod touch;
@@ -94,6 +97,8 @@ pub struct Options {
     pub bounds: Bounds,
     /// The node's metrics.
     pub metrics: Metrics,
+    /// How many processors the tenants share.
+    pub processors: usize,
     /// Whether a follower forwards a tenant's write or redirects the client.
     pub on_follower: OnFollower,
 }
@@ -130,8 +135,9 @@ pub struct Service {
 impl Service {
     /// The service of a running node.
     pub fn new(node: &Node, options: Options) -> Self {
-        let Options { env, root_keys, addresses, in_flight, bounds, metrics, on_follower } = options;
-        let stats = Arc::new(Stats::new(env.boottime(), env.unix_ms()));
+        let Options { env, root_keys, addresses, in_flight, bounds, metrics, processors, on_follower } = options;
+        let stats = Arc::new(Stats::new(env.boottime(), env.unix_ms()).with_processors(processors));
+        stats.charge_applying(node.values());
         Self {
             callers: Callers::new(env.clone(), &root_keys, node, stats.clone()),
             stats,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fair::Pace;
 use state::{
     api_keys::Entity,
     collection::RowSource,
@@ -86,8 +87,13 @@ impl AnyReader {
         &self,
         scope: ScopeId,
         page: &Page,
-        visit: impl FnMut(&[u8], Stored) -> Result<bool, E>,
+        mut visit: impl FnMut(&[u8], Stored) -> Result<bool, E>,
     ) -> Result<(), E> {
+        let mut pace = Pace::default();
+        let visit = |key: &[u8], stored: Stored| {
+            pace.count(key.len() + stored.value().len());
+            visit(key, stored)
+        };
         match self {
             Self::Values(reader) => reader.visit_entries(scope, page, visit),
             Self::Cache(reader) => reader.visit_entries(scope, page, visit),
@@ -101,8 +107,11 @@ fn visit_keys<V: View>(
     page: &Page,
     mut visit: impl FnMut(&[u8]) -> bool,
 ) -> Result<(), Error> {
+    let mut pace = Pace::default();
     for key in reader.keys(scope, page) {
-        if !visit(key?.as_bytes()) {
+        let key = key?;
+        pace.count(key.as_bytes().len());
+        if !visit(key.as_bytes()) {
             break;
         }
     }
@@ -118,11 +127,24 @@ impl Service {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<AnyReader, Error> {
+        self.scope_reader(keyspace, None, consistency, deadline).await
+    }
+
+    /// As [`Service::reader`]. With a scope, the view is valid only for that scope, and waits for no long write of another.
+    pub async fn scope_reader(
+        &self,
+        keyspace: Keyspace,
+        scope: Option<ScopeId>,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<AnyReader, Error> {
         if consistency == Consistency::Linearizable {
             self.check_may_wait(keyspace)?;
         }
         match (keyspace, consistency) {
-            (Keyspace::Values, Consistency::Linearizable) => Ok(AnyReader::Values(self.values().read(deadline).await?)),
+            (Keyspace::Values, Consistency::Linearizable) => {
+                Ok(AnyReader::Values(self.values().read_scope(scope, deadline).await?))
+            }
             (Keyspace::Values, Consistency::Stale) => {
                 self.callers.check_lease()?;
                 Ok(AnyReader::Values(self.values().local()))
@@ -130,7 +152,7 @@ impl Service {
             (Keyspace::Cache, consistency) => {
                 let cache = self.cache().ok_or(Error::NoLeader)?;
                 let reader = match consistency {
-                    Consistency::Linearizable => cache.group.read(deadline).await?,
+                    Consistency::Linearizable => cache.group.read_scope(scope, deadline).await?,
                     Consistency::Stale => {
                         self.callers.check_lease()?;
                         cache.group.local()

@@ -1,12 +1,13 @@
 //! Frees memory for a write that the Cache has refused because the node is full (`cache_bytes_max`), or because its
 //! scope has too many members ([`reclaim_members`]). On a full node:
 //!
-//! 1. Only scopes that allow eviction lose keys, the largest first.
+//! 1. Only scopes that allow eviction lose keys, the largest first. If it is real memory that is missing, sizes include
+//!    the overhead of the rows.
 //! 2. Another scope loses keys only while it holds more than the writer's. So a new tenant gets memory on a full node, and no
 //!    tenant pushes out a smaller one.
 //! 3. Then the writer's own scope loses keys, if it allows eviction. Below feature level 6 it is the only one that does.
 //! 4. Nothing is evicted for a write that would not fit even then.
-//! 5. An evicted collection frees its memory only when it is reaped. A write waits for that instead of evicting more.
+//! 5. An evicted collection or a flushed key frees its memory only when it is reaped. A write waits for that instead of evicting more.
 
 use std::{
     cmp::Reverse,
@@ -50,9 +51,10 @@ struct EvictingScopes {
     scopes: Vec<ScopeId>,
 }
 
-/// A scope, and the most bytes that it may lose for a write.
+/// A scope, its size, and the most bytes that it may lose for a write.
 struct Victim {
     scope: ScopeId,
+    size: u64,
     bytes_max: u64,
 }
 
@@ -70,6 +72,8 @@ impl Service {
     ) -> Result<bool, Error> {
         let Reclaimer { turn, steps } = &self.reclaimer;
         let steps_before = steps.load(Ordering::Relaxed);
+        // Other tenants wait for the lock too.
+        fair::exempt();
         let mut evicting = timeout_at(deadline, turn.lock()).await.map_err(|_| Error::Overloaded)?;
         let need = cache.group.memory_need(command)?;
         if need.missing_bytes == 0 && steps.load(Ordering::Relaxed) != steps_before {
@@ -90,7 +94,7 @@ impl Service {
         // The index is read before the scopes, so that the fence of any later change refuses the eviction.
         let control_index = self.control_index();
         let others = if has_level { evicting.current(self)? } else { &[] };
-        let victims = victims(cache, caller, others, has_level)?;
+        let victims = victims(cache, caller, others, has_level, need.lacks_real_memory)?;
         if victims.iter().map(|victim| victim.bytes_max).sum::<u64>() < missing_bytes {
             return Ok(false);
         }
@@ -99,7 +103,7 @@ impl Service {
         let needed_bytes = if missing_bytes > 0 { missing_bytes } else { need.growth_bytes.max(1) };
         let headroom_bytes = if has_level { cache.group.local().totals()?.bytes / HEADROOM_DIVISOR } else { 0 };
         let mut freed_bytes = 0;
-        for Victim { scope, mut bytes_max } in victims {
+        for Victim { scope, mut bytes_max, .. } in victims {
             while bytes_max > 0 && freed_bytes < needed_bytes {
                 let spared = writes.iter().filter(|_| scope == caller.entity.scope).flat_map(Write::keys).cloned();
                 let bytes = bytes_max.min(needed_bytes - freed_bytes + headroom_bytes);
@@ -165,20 +169,30 @@ impl EvictingScopes {
 }
 
 /// The scopes that may lose keys for a write of `caller`, in eviction order.
-fn victims(cache: &Cache, caller: &Caller, evicting: &[ScopeId], has_level: bool) -> Result<Vec<Victim>, Error> {
+fn victims(
+    cache: &Cache,
+    caller: &Caller,
+    evicting: &[ScopeId],
+    has_level: bool,
+    by_real_size: bool,
+) -> Result<Vec<Victim>, Error> {
     let (state, own) = (cache.group.local(), caller.entity.scope);
+    let size = |scope, bytes| if by_real_size { state.real_bytes(scope) } else { Ok(bytes) };
     let own_bytes = state.usage(own)?.bytes;
+    let own_size = size(own, own_bytes)?;
     let mut victims = Vec::new();
     for &scope in evicting {
-        let bytes_max = state.usage(scope)?.bytes.saturating_sub(own_bytes);
-        if bytes_max > 0 {
-            victims.push(Victim { scope, bytes_max });
+        let bytes = state.usage(scope)?.bytes;
+        let size = size(scope, bytes)?;
+        if size > own_size {
+            let bytes_max = (u128::from(bytes) * u128::from(size - own_size) / u128::from(size)) as u64;
+            victims.push(Victim { scope, size, bytes_max });
         }
     }
-    victims.sort_by_key(|victim| Reverse(victim.bytes_max));
+    victims.sort_by_key(|victim| Reverse(victim.size));
     let evicts = if has_level { evicting.contains(&own) } else { caller.entity.cache_when_full == WhenFull::Evict };
     if evicts {
-        victims.push(Victim { scope: own, bytes_max: own_bytes });
+        victims.push(Victim { scope: own, size: own_size, bytes_max: own_bytes });
     }
     Ok(victims)
 }

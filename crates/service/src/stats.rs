@@ -10,20 +10,23 @@
 use std::{
     cmp::Reverse,
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
 use api::stats::{MINUTES_MAX, TENANTS_MAX};
+use consensus::Group;
+use fair::Processors;
 use serde::{Deserialize, Serialize};
 use state::{
     Fault,
     ids::{ApiKeyId, ScopeId},
     query::Reader,
 };
-use storage::View;
+use storage::{Engine, View};
 
-pub use self::counts::{Counts, Meter, Refusal};
+use self::counts::Times;
+pub use self::counts::{Counts, Holdings, Meter, Refusal};
 use crate::{Error, Service};
 
 mod counts;
@@ -46,12 +49,41 @@ pub struct Report {
     pub seconds: u64,
     /// The counts of each scope: one for each minute, oldest first, or only their sum.
     pub scopes: HashMap<ScopeId, Vec<Counts>>,
+    /// What those scopes hold now.
+    #[serde(skip)]
+    pub holdings: HashMap<ScopeId, Holdings>,
 }
 
+/// What follows a [`Report`] in a message. Releases up to feature level 6 omit and ignore it.
+type Trailer = Vec<(ScopeId, Holdings, Vec<Times>)>;
+
 impl Report {
+    /// The message to another node.
+    pub fn encode(&self) -> Vec<u8> {
+        let times = |scope| self.scopes[scope].iter().map(|counts| counts.1).collect();
+        let trailer: Trailer =
+            self.holdings.iter().map(|(scope, holdings)| (*scope, *holdings, times(scope))).collect();
+        postcard::to_stdvec(&(self, trailer)).expect("numbers always serialize")
+    }
+
+    /// Reads the message of another node.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut report, trailer) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        for (scope, holdings, times) in postcard::from_bytes::<Trailer>(trailer).unwrap_or_default() {
+            report.scopes.get_mut(&scope)?.iter_mut().zip(times).for_each(|(counts, times)| counts.1 = times);
+            report.holdings.insert(scope, holdings);
+        }
+        Some(report)
+    }
+
     /// Adds the report of another node.
     pub fn merge(&mut self, other: Self) {
         self.seconds = self.seconds.max(other.seconds);
+        for (scope, holdings) in other.holdings {
+            let sum = self.holdings.entry(scope).or_default();
+            sum.memory_bytes += holdings.memory_bytes;
+            sum.connections += holdings.connections;
+        }
         for (scope, periods) in other.scopes {
             let sums = self.scopes.entry(scope).or_insert_with(|| vec![Counts::default(); periods.len()]);
             sums.iter_mut().zip(&periods).for_each(|(sum, counts)| sum.merge(counts));
@@ -66,6 +98,9 @@ pub struct Stats {
     /// How far the wall clock was into its minute at the start.
     phase: Duration,
     history: Mutex<History>,
+    /// Finds a meter without waiting for a report that holds the lock on the history.
+    meters: papaya::HashMap<ScopeId, Weak<Meter>, rustc_hash::FxBuildHasher>,
+    processors: Arc<Processors>,
 }
 
 #[derive(Default)]
@@ -76,7 +111,6 @@ struct History {
     evicted: Option<Evicted>,
 }
 
-#[derive(Default)]
 struct Scope {
     meter: Arc<Meter>,
     /// The meter's encoded counts at the start of each minute before which they had changed, oldest first.
@@ -93,12 +127,36 @@ struct Evicted {
 impl Stats {
     /// Starts counting. All times are readings of the boot clock.
     pub fn new(now: Duration, unix_ms: u64) -> Self {
-        Self { began: now, phase: Duration::from_millis(unix_ms % 60_000), history: Mutex::default() }
+        let (phase, (history, meters)) = (Duration::from_millis(unix_ms % 60_000), Default::default());
+        Self { began: now, phase, history, meters, processors: Processors::new(1) }
+    }
+
+    /// Sets the number of processors that the scopes share.
+    pub(crate) fn with_processors(self, count: usize) -> Self {
+        Self { processors: Processors::new(count), ..self }
+    }
+
+    /// Charges each scope for the time that a group takes to apply its commands.
+    pub(crate) fn charge_applying<E: Engine>(self: &Arc<Self>, group: &Group<E>) {
+        let stats = self.clone();
+        group.charge_with(move |scope, time| {
+            let known = stats.meters.pin().get(&scope).and_then(Weak::upgrade);
+            known.unwrap_or_else(|| stats.meter(scope)).share.charge(time);
+        });
     }
 
     /// The meter of a scope.
     pub fn meter(&self, scope: ScopeId) -> Arc<Meter> {
-        self.lock().scopes.entry(scope).or_default().meter.clone()
+        self.meter_in(&mut self.lock(), scope)
+    }
+
+    fn meter_in(&self, history: &mut History, scope: ScopeId) -> Arc<Meter> {
+        let new = || {
+            let meter = Arc::new(Meter::new(self.processors.share()));
+            self.meters.pin().insert(scope, Arc::downgrade(&meter));
+            Scope { meter, copies: VecDeque::new() }
+        };
+        history.scopes.entry(scope).or_insert_with(new).meter.clone()
     }
 
     /// Ends the running minute if its time is over.
@@ -109,6 +167,7 @@ impl Stats {
             let (next, oldest) = (history.minute + 1, (minute + 1).saturating_sub(MINUTES_MAX));
             history.scopes.retain(|_, scope| scope.end_minute(next, oldest));
             history.minute = minute;
+            self.meters.pin().retain(|_, meter| meter.strong_count() > 0);
         }
     }
 
@@ -117,7 +176,7 @@ impl Stats {
         self.tick(now);
         let (history, minutes) = (self.lock(), selection.minutes.clamp(1, MINUTES_MAX));
         let first = i64::from(history.minute) + 1 - i64::from(minutes);
-        let scopes = match &selection.scopes {
+        let scopes: HashMap<_, _> = match &selection.scopes {
             Some(scopes) => {
                 let known = scopes.iter().filter_map(|id| Some((*id, history.scopes.get(id)?)));
                 known.map(|(id, scope)| (id, scope.minutes(first, minutes))).collect()
@@ -125,7 +184,8 @@ impl Stats {
             None => history.busiest(first, TENANTS_MAX).into_iter().map(|(id, total)| (id, vec![total])).collect(),
         };
         let start = Duration::from_secs(60 * first.max(0).unsigned_abs()).max(self.phase);
-        Report { seconds: self.elapsed(now).saturating_sub(start).as_secs().max(1), scopes }
+        let holdings = scopes.keys().map(|id| (*id, history.scopes[id].meter.holdings())).collect();
+        Report { seconds: self.elapsed(now).saturating_sub(start).as_secs().max(1), scopes, holdings }
     }
 
     /// The `limit` busiest scopes of the last hour. Each has all that its meter has counted, and the counts of the last
@@ -153,7 +213,7 @@ impl Stats {
             for (scope, keys) in &scopes {
                 let before = last.scopes.get(scope).filter(|_| last.generation == generation).unwrap_or(&0);
                 if keys > before {
-                    history.scopes.entry(*scope).or_default().meter.count_evictions(keys - before);
+                    self.meter_in(&mut history, *scope).count_evictions(keys - before);
                 }
             }
         }
@@ -175,7 +235,9 @@ impl History {
     /// The `limit` scopes with the most requests since the minute `first` began, and their counts since then.
     fn busiest(&self, first: i64, limit: usize) -> Vec<(ScopeId, Counts)> {
         let totals = self.scopes.iter().map(|(id, scope)| (*id, scope.meter.counts().since(&scope.at_start(first))));
-        let mut totals: Vec<_> = totals.filter(|(_, total)| *total != Counts::default()).collect();
+        let mut totals: Vec<_> = totals
+            .filter(|(id, total)| *total != Counts::default() || self.scopes[id].meter.holdings().connections > 0)
+            .collect();
         totals.sort_by_cached_key(|(id, total)| (Reverse(total.requests()), *id));
         totals.truncate(limit);
         totals
@@ -190,10 +252,10 @@ impl Scope {
             self.copies.pop_front();
         }
         // A meter that nobody else holds cannot change after this check.
-        let is_held = Arc::strong_count(&self.meter) > 1;
+        let is_held = Arc::strong_count(&self.meter) > 1 || Arc::strong_count(&self.meter.in_flight) > 1;
         let counts = self.meter.end_minute();
         if counts != self.at_start(next.into()) {
-            let copy = postcard::to_stdvec(&counts).expect("numbers always serialize");
+            let copy = postcard::to_stdvec(&(&counts, counts.1)).expect("numbers always serialize");
             self.copies.push_back((next, copy.as_slice().into()));
         }
         is_held || self.copies.back().is_some_and(|(minute, _)| *minute > oldest)
@@ -203,7 +265,10 @@ impl Scope {
     fn at_start(&self, minute: i64) -> Counts {
         let later = self.copies.partition_point(|(saved, _)| i64::from(*saved) <= minute);
         let copy = later.checked_sub(1).map(|at| &self.copies[at].1);
-        copy.map_or_else(Counts::default, |copy| postcard::from_bytes(copy).expect("it was encoded here"))
+        let (mut counts, times): (Counts, _) =
+            copy.map(|copy| postcard::from_bytes(copy).expect("it was encoded here")).unwrap_or_default();
+        counts.1 = times;
+        counts
     }
 
     /// The counts of `count` minutes from `first` on. The last of them is the running one.
@@ -232,6 +297,7 @@ impl Service {
     pub fn sample_stats(&self) -> Result<(), Error> {
         // A member that does not vote yet may still receive a snapshot with all earlier evictions.
         if let Some(cache) = self.cache().filter(|_| self.check_cache_vote().is_ok()) {
+            self.stats.charge_applying(&cache.group);
             self.stats.count_evictions(cache.generation, &cache.group.local())?;
         }
         self.stats.tick(self.env.boottime());

@@ -10,9 +10,11 @@ use std::{iter, slice, sync::Arc, time::Duration};
 use consensus::{OnFollower, WriteHold};
 use state::{
     api_keys::{Caller, WhenFull},
-    applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST},
+    applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_RECEIPTS},
+    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Command, Eviction, Flush, Mode, Write, Writes},
     ids::Keyspace,
+    kv::{Page, PageStart},
     moves::Absence,
     outcome::{Accepted, Done, Outcome, Rejection, WriteOutcome, WritesOutcome},
 };
@@ -27,6 +29,10 @@ use super::{
 
 /// The longest time that one step of eviction is expected to take.
 const STEP_TIME_MAX: Duration = Duration::from_millis(50);
+
+/// A flush of up to this many keys and bytes removes their rows at once.
+const SMALL_FLUSH_KEYS: u64 = 256;
+const SMALL_FLUSH_BYTES: u64 = 1 << 20;
 
 /// The caller, the store and the deadline of a write.
 pub struct WriteRequest<'a> {
@@ -107,17 +113,39 @@ impl Service {
     /// # Errors
     /// Nothing was deleted, unless the error is [`Error::OutcomeUnknown`].
     pub async fn flush(&self, request: WriteRequest<'_>) -> Result<bool, Error> {
-        let admitted = self.admit(request)?;
+        let (keyspace, admitted) = (request.keyspace, self.admit(request)?);
         let Admitted { caller, control_index, deadline, .. } = admitted;
         permit(caller.rights.may_write(b""))?;
         self.await_level(FEATURE_LEVEL_COLLECTIONS, deadline).await?;
         let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index };
-        match admitted.submit(Command::Flush(flush)).await? {
+        let Some(command) = self.choose_flush(keyspace, flush)? else { return Ok(false) };
+        match admitted.submit(command).await? {
             Outcome::Done(Done::Accepted) => Ok(true),
             Outcome::Refused(Rejection::NotReady) => Ok(false),
             Outcome::Refused(rejection) => Err(admitted.refused(rejection, 0)),
             other => Err(Error::Internal(format!("a flush was answered with {other:?}"))),
         }
+    }
+
+    /// The command for a flush, or `None` if the names of the keys are too long to announce in one step.
+    fn choose_flush(&self, keyspace: Keyspace, flush: Flush) -> Result<Option<Command>, Error> {
+        let reader = self.local_reader(keyspace).ok_or(Error::NoLeader)?;
+        let (usage, mut key_bytes) = (reader.usage(flush.scope)?, 0);
+        let is_small = usage.keys <= SMALL_FLUSH_KEYS && usage.bytes <= SMALL_FLUSH_BYTES;
+        if is_small || !self.peer_service().has_level(FEATURE_LEVEL_RECEIPTS) {
+            return Ok(Some(Command::Flush(flush)));
+        }
+        if usage.bytes > DELETE_KEY_BYTES_MAX as u64 {
+            reader.visit_keys(
+                flush.scope,
+                &Page::unbounded([], PageStart::Offset(0), DELETE_KEYS_MAX as u32),
+                |key| {
+                    key_bytes += key.len();
+                    key_bytes <= DELETE_KEY_BYTES_MAX
+                },
+            )?;
+        }
+        Ok((key_bytes <= DELETE_KEY_BYTES_MAX).then_some(Command::FlushLazily(flush)))
     }
 
     /// Binds the request to its store's Raft group, reads the control index, and checks the caller again. The order

@@ -74,6 +74,8 @@ pub struct Entity {
     pub limits: Limits,
     /// The policy for writes that would exceed its quota in the Cache.
     pub cache_when_full: WhenFull,
+    /// The most connections on each node, those of aliases included.
+    pub connections_max: Option<u64>,
     /// When the API key expires, in milliseconds since the Unix epoch.
     pub expires_at_unix_ms: Option<u64>,
     /// When the API key was created, in milliseconds of the group's time. That time starts at the Unix time of the
@@ -129,6 +131,7 @@ impl Caller {
                 name: "root".to_owned(),
                 limits: Limits::default(), // unused: the root key has no limits
                 cache_when_full: WhenFull::default(),
+                connections_max: None,
                 expires_at_unix_ms: None,
                 created_at_unix_ms: 0,
                 aliases: Vec::new(),

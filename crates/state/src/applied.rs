@@ -21,7 +21,8 @@ pub const FEATURE_LEVEL_ACCESS: u32 = 5;
 /// Adds atomic deletes of many keys, eviction by age, changes of an API key's expiry, commands that followers forward
 /// to the leader, published messages, collections, keys that are not UTF-8, and moves of tenants.
 pub const FEATURE_LEVEL_COLLECTIONS: u32 = 6;
-/// Adds receipts for Redis commands over HTTP, and the events of changed collections.
+/// Adds receipts for Redis commands over HTTP, the events of changed collections, lazy flushes, and limits on
+/// connections.
 pub const FEATURE_LEVEL_RECEIPTS: u32 = 7;
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_RECEIPTS;
@@ -67,7 +68,7 @@ fn at_once<S: Serializer>(bytes: &storage::Bytes, serializer: S) -> Result<S::Ok
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
     /// The sum of the sizes of the stored keys and values, in bytes. Expired keys count until they are removed. In the
-    /// Cache, so do the members of removed collections.
+    /// Cache, so do flushed keys and the members of removed collections.
     pub bytes: u64,
     /// The number of stored keys, including expired ones that are not removed yet.
     pub keys: u64,

@@ -12,6 +12,7 @@ mod admin;
 mod admin_once;
 mod cleanup;
 mod data;
+mod derived;
 mod edit;
 mod evict;
 mod expire;
@@ -30,21 +31,18 @@ mod requests;
 mod writer;
 mod writes;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use storage::{Engine, KeyRange, Prefetched, Read};
 
-use self::data::OpenScope;
+use self::{data::OpenScope, derived::Derived};
 use crate::{
     applied::{Applied, Membership},
     changes::{IsWatched, Recorded},
     command::{Batch, Command, Writes},
     hash::StateHash,
     ids::{Keyspace, Position},
-    layout::{self, damaged},
+    layout::{self, Flushed, damaged},
     moves::{Chunk, Move},
     outcome::{Done, Fault, Outcome, Rejection},
     query::Reader,
@@ -68,7 +66,7 @@ pub struct Installed(Applied);
 pub struct Shared<E: Engine> {
     engine: Arc<E>,
     keyspace: Keyspace,
-    control_version: Arc<AtomicU64>,
+    derived: Arc<Derived>,
 }
 
 impl<E: Engine> StateMachine<E> {
@@ -84,7 +82,9 @@ impl<E: Engine> StateMachine<E> {
             }
             None => Applied::new(keyspace),
         };
-        let shared = Shared { engine, keyspace, control_version: Arc::default() };
+        let shared = Shared { engine, keyspace, derived: Arc::default() };
+        shared.derived.set_may_have_flushed(true);
+        shared.derived.measure(&view, keyspace)?;
         Ok(Self { shared, applied, first_revision: 0 })
     }
 
@@ -113,13 +113,13 @@ impl<E: Engine> StateMachine<E> {
 
     /// Begins one engine transaction for any number of entries.
     pub fn begin(&mut self) -> Applying<'_, E> {
-        Applying::new(self.shared.engine.begin(), self.first_revision, &self.shared.control_version, &mut self.applied)
+        Applying::new(self.shared.engine.begin(), self.first_revision, &self.shared.derived, &mut self.applied)
     }
 
     /// As [`StateMachine::begin`], with the rows that [`Shared::prefetch_durable`] has prefetched.
     pub fn begin_with(&mut self, ahead: Prefetched<E::View>) -> Applying<'_, E> {
         let transaction = self.shared.engine.begin_with(ahead);
-        Applying::new(transaction, self.first_revision, &self.shared.control_version, &mut self.applied)
+        Applying::new(transaction, self.first_revision, &self.shared.derived, &mut self.applied)
     }
 
     /// Replaces the whole state by a snapshot's, whose bytes come in pieces of any size. After an error the state is
@@ -133,7 +133,7 @@ impl<E: Engine> StateMachine<E> {
     /// Continues from the snapshot that [`Shared::install`] has put into the engine. Nothing may be applied in between.
     pub fn adopt(&mut self, installed: Installed) {
         self.applied = installed.0;
-        self.shared.control_version.fetch_add(1, Ordering::Release);
+        self.shared.derived.control_version.fetch_add(1, Ordering::Release);
     }
 
     /// A reader of the newest commit.
@@ -143,7 +143,7 @@ impl<E: Engine> StateMachine<E> {
 
     /// A reader of the last checkpoint, which is the state that a restart would find.
     pub fn checkpointed(&self) -> Reader<E::View> {
-        Reader::new(self.shared.engine.checkpointed(), self.shared.keyspace)
+        self.shared.reader_of(self.shared.engine.checkpointed())
     }
 
     /// The engine, for its checkpoints.
@@ -160,12 +160,13 @@ impl<E: Engine> StateMachine<E> {
 impl<E: Engine> Shared<E> {
     /// A reader of the newest commit. Takes no lock.
     pub fn reader(&self) -> Reader<E::View> {
-        self.reader_of(self.engine.view())
+        let (view, may_have_flushed) = self.derived.view(|| self.engine.view());
+        Reader::new(view, self.keyspace, may_have_flushed)
     }
 
     /// A reader of a view of this state's engine.
     pub fn reader_of(&self, view: E::View) -> Reader<E::View> {
-        Reader::new(view, self.keyspace)
+        Reader::new(view, self.keyspace, true)
     }
 
     /// Prefetches up to `bytes_max` of the rows that `batches` write, from the last checkpoint. It can run on another
@@ -184,25 +185,29 @@ impl<E: Engine> Shared<E> {
         &self,
         pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
     ) -> Result<Installed, snapshot::Error> {
-        snapshot::install(self.engine.as_ref(), self.keyspace, pieces).map(Installed)
+        self.derived.set_may_have_flushed(true);
+        let applied = snapshot::install(self.engine.as_ref(), self.keyspace, pieces)?;
+        self.derived.measure(&self.engine.view(), self.keyspace)?;
+        Ok(Installed(applied))
+    }
+
+    /// The memory of all rows of the Cache, with their indexes and overhead. It has no meaning in the Value Store.
+    pub fn real_bytes(&self) -> u64 {
+        self.derived.real_bytes.load(Ordering::Relaxed)
     }
 
     /// A counter for caches of API keys, aliases and limits. It is raised before the commit of a change to them
     /// returns, and when a snapshot is adopted. Read the counter before the state, so that a cached entry is never
     /// older than its version.
     pub fn control_version(&self) -> u64 {
-        self.control_version.load(Ordering::Acquire)
+        self.derived.control_version.load(Ordering::Acquire)
     }
 }
 
 // A derived `Clone` would require `E: Clone`.
 impl<E: Engine> Clone for Shared<E> {
     fn clone(&self) -> Self {
-        Self {
-            engine: Arc::clone(&self.engine),
-            keyspace: self.keyspace,
-            control_version: Arc::clone(&self.control_version),
-        }
+        Self { engine: Arc::clone(&self.engine), keyspace: self.keyspace, derived: Arc::clone(&self.derived) }
     }
 }
 
@@ -223,7 +228,7 @@ pub struct Applying<'a, E: Engine> {
     next: Applied,
     first_revision: u64,
     control_changed: bool,
-    control_version: &'a AtomicU64,
+    derived: &'a Derived,
     applied: &'a mut Applied,
 }
 
@@ -231,22 +236,22 @@ impl<'a, E: Engine> Applying<'a, E> {
     fn new(
         transaction: E::Transaction<'a>,
         first_revision: u64,
-        control_version: &'a AtomicU64,
+        derived: &'a Derived,
         applied: &'a mut Applied,
     ) -> Self {
-        Self {
-            first_revision,
-            rows: Rows::new(transaction, applied.state_hash, applied.totals),
-            next: applied.clone(),
-            control_changed: false,
-            control_version,
-            applied,
-        }
+        let mut rows = Rows::new(transaction, applied.state_hash, applied.totals);
+        rows.may_have_flushed = derived.may_have_flushed();
+        Self { first_revision, rows, next: applied.clone(), control_changed: false, derived, applied }
     }
 
     /// Records the changes of the watched scopes, for [`Applying::commit`] to return.
     pub fn record(&mut self, is_watched: Option<IsWatched>) {
         self.rows.recorder.is_watched = is_watched;
+    }
+
+    /// Has `pace` called after every few hundred rows, so that the caller notices a long transaction while it runs.
+    pub fn pace(&mut self, pace: fn()) {
+        self.rows.pace = pace;
     }
 
     /// Prefetches up to `bytes_max` of the rows that `batches` write.
@@ -314,7 +319,8 @@ impl<'a, E: Engine> Applying<'a, E> {
             Command::Accessed(accessed) => evict::count_accesses(rows, keyspace, accessed),
             Command::Evict(evict) => evict::apply(rows, keyspace, self.next.time_unix_ms, evict),
             Command::Reclaim(reclaim) => evict::reclaim(rows, keyspace, self.next.time_unix_ms, reclaim),
-            Command::Flush(flush) => flush::apply(rows, keyspace, self.next.time_unix_ms, *flush),
+            Command::Flush(flush) => flush::at_once(rows, keyspace, self.next.time_unix_ms, *flush),
+            Command::FlushLazily(flush) => flush::lazily(rows, keyspace, self.next.time_unix_ms, *flush),
             Command::Fence(fence) => fence::apply(rows, keyspace, *fence),
             Command::Admin(admin) => {
                 let done = admin::apply(rows, keyspace, admin, self.next.time_unix_ms);
@@ -349,10 +355,16 @@ impl<'a, E: Engine> Applying<'a, E> {
     pub fn commit(mut self) -> Result<Recorded, Fault> {
         self.next.state_hash = self.rows.hash();
         self.next.totals = self.rows.totals();
+        let Rows { may_have_flushed, real_growth, .. } = self.rows;
+        let has_flushed = may_have_flushed && !Flushed::all(self.rows.read())?.is_empty();
+        self.derived.set_may_have_flushed(may_have_flushed);
         let recorded = self.rows.commit(&layout::encode(&self.next))?;
+        self.derived.set_may_have_flushed(has_flushed);
+        // The sum wraps, so a negative growth subtracts.
+        self.derived.real_bytes.fetch_add(real_growth.cast_unsigned(), Ordering::Relaxed);
         *self.applied = self.next;
         if self.control_changed {
-            self.control_version.fetch_add(1, Ordering::Release);
+            self.derived.control_version.fetch_add(1, Ordering::Release);
         }
         Ok(recorded)
     }

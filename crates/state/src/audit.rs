@@ -8,7 +8,7 @@ use crate::{
     applied::Totals,
     hash::StateHash,
     ids::{Keyspace, ScopeId, Slot},
-    layout::{self, Deadline, RequestList},
+    layout::{self, Deadline, Flushed, RequestList},
     outcome::{Fault, RequestRecord},
     query::Reader,
     usage::{Account, Usage},
@@ -34,7 +34,9 @@ impl<V: View> Reader<V> {
     /// [`Fault::Unbalanced`] if a scope's account or indexes disagree with its rows.
     pub fn recount(&self) -> Result<Recount, Fault> {
         let usage = self.recount_usage()?;
-        let unreaped_bytes = Some(self.check_collections()?).filter(|_| self.keyspace() == Keyspace::Cache);
+        let flushed_bytes: u64 = Flushed::all(self.view())?.iter().map(|(_, flushed)| flushed.bytes).sum();
+        let unreaped_bytes =
+            Some(self.check_collections()? + flushed_bytes).filter(|_| self.keyspace() == Keyspace::Cache);
         let totals = Totals {
             bytes: usage.values().map(|usage| usage.bytes).chain(unreaped_bytes).sum(),
             keys: usage.values().map(|usage| usage.keys).sum(),
@@ -59,16 +61,25 @@ impl<V: View> Reader<V> {
     /// Sums the usage of each scope from its rows, and checks their deadlines. The revision is the highest one found.
     fn recount_usage(&self) -> Result<BTreeMap<ScopeId, Usage>, Fault> {
         let mut usage: BTreeMap<ScopeId, Usage> = BTreeMap::new();
+        let mut flushed: BTreeMap<_, _> = Flushed::all(self.view())?.into_iter().collect();
         let deadlines = self.view().scan(KeyRange::prefix(&layout::DEADLINE_PREFIX)).map(|row| Ok(row?.0));
         let mut deadlines = deadlines.collect::<Result<BTreeSet<Bytes>, Fault>>()?;
         for row in self.view().scan(KeyRange::prefix(&layout::values_prefix(self.keyspace()))) {
             let (key, row) = row?;
             let stored = layout::decode_value(&row)?;
             let (scope, key) = (ScopeId(layout::row_id(&key)?), layout::client_key(&key)?);
-            let sum = usage.entry(scope).or_default();
-            sum.bytes += stored.size_bytes(key);
-            sum.keys += 1;
-            sum.revision = sum.revision.max(stored.revision);
+            match flushed.get_mut(&scope).filter(|flushed| flushed.horizon().hides(&row)) {
+                Some(flushed) if key <= &flushed.cursor[..] => return Err(Fault::Unbalanced { scope }),
+                Some(Flushed { keys, bytes, .. }) => {
+                    (*keys, *bytes) = (keys.wrapping_sub(1), bytes.wrapping_sub(stored.size_bytes(key)))
+                }
+                None => {
+                    let sum = usage.entry(scope).or_default();
+                    sum.bytes += stored.size_bytes(key);
+                    sum.keys += 1;
+                    sum.revision = sum.revision.max(stored.revision);
+                }
+            }
             if let Some(at_ms) = stored.indexed_at_ms() {
                 let has_deadline = deadlines.remove(&*layout::deadline_key(Deadline { scope, at_ms, key }));
                 let has_slot = layout::contains(self.view(), &layout::slot_key(Slot::of(at_ms), scope))?;
@@ -76,6 +87,9 @@ impl<V: View> Reader<V> {
                     return Err(Fault::Unbalanced { scope });
                 }
             }
+        }
+        if let Some((scope, _)) = flushed.into_iter().find(|(_, left)| (left.keys, left.bytes) != (0, 0)) {
+            return Err(Fault::Unbalanced { scope });
         }
         match deadlines.first() {
             Some(row_key) => Err(Fault::Unbalanced { scope: layout::deadline_of(row_key)?.scope }),

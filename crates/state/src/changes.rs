@@ -155,7 +155,7 @@ impl Recorder {
         }
     }
 
-    fn watches(&mut self, scope: ScopeId) -> bool {
+    pub(crate) fn watches(&mut self, scope: ScopeId) -> bool {
         match self.last {
             Some((last, is_watched)) if last == scope => is_watched,
             _ => self.last.insert((scope, self.is_watched.as_ref().is_some_and(|is_watched| is_watched(scope)))).1,

@@ -39,6 +39,9 @@ pub enum Command {
     Writes(Writes),
     /// Deletes all keys of a scope.
     Flush(Flush),
+    /// Ends all keys of a scope, and leaves their rows to [`Cleanup::Reap`]. Needs feature level 7. The proposer bounds the
+    /// bytes of the keys.
+    FlushLazily(Flush),
     /// Changes API keys, aliases or limits (`values` group only).
     Admin(Admin),
     /// A change that issues a secret, deduplicated by its idempotency key (`values` group only).
@@ -172,8 +175,8 @@ pub enum Cleanup {
     },
     /// Removes the record of the scope, once it is empty in both stores (`values` group).
     Finish(ScopeId),
-    /// Removes up to `rows_max` rows of the collections that have ended in a scope, which need not be deleted. Needs
-    /// feature level 6, like collections.
+    /// Removes up to `rows_max` rows of the collections and flushed keys that have ended in a scope, which need not be
+    /// deleted. Needs feature level 6, like collections.
     Reap {
         /// The scope.
         scope: ScopeId,
@@ -228,12 +231,32 @@ pub enum Registry {
 impl Command {
     /// The scope of a tenant's command; `None` for the commands of operators and of the groups themselves.
     pub fn scope(&self) -> Option<ScopeId> {
-        if let Self::Flush(flush) = self { Some(flush.scope) } else { self.writes().map(|writes| writes.scope) }
+        if let Self::Flush(flush) | Self::FlushLazily(flush) = self {
+            Some(flush.scope)
+        } else {
+            self.writes().map(|writes| writes.scope)
+        }
     }
 
     /// The tenant's writes, if this is [`Command::Writes`].
     pub fn writes(&self) -> Option<&Writes> {
         if let Self::Writes(writes) = self { Some(writes) } else { None }
+    }
+
+    /// Estimates the work of logging and applying the command, as the bytes of a value that would take as long.
+    pub fn cost_bytes(&self) -> usize {
+        const ROW_BYTES: usize = 256;
+        /// Members are not counted, because that means decoding them. Short ones cost the most for their size.
+        const MEMBER_BYTES: usize = 16;
+        let rows = |write: &Write| {
+            if let Write::Edit { edit, .. } = write { 1 + edit.weight_bytes() / MEMBER_BYTES } else { 1 }
+        };
+        let rows = match self {
+            Self::Cleanup(Cleanup::Purge { rows_max, .. } | Cleanup::Reap { rows_max, .. })
+            | Self::Expire(Expire { keys_max: rows_max, .. }) => *rows_max as usize,
+            other => other.writes().map_or(0, |writes| writes.writes.iter().map(rows).sum()),
+        };
+        self.weight_bytes() + ROW_BYTES * rows
     }
 
     /// The approximate size of the command in memory and in the log, in bytes. Queues and batches are bounded by it.
@@ -252,6 +275,7 @@ impl Command {
             Self::Move(step) => OVERHEAD_BYTES + step.weight_bytes(),
             Self::NoteBackup(_)
             | Self::Flush(_)
+            | Self::FlushLazily(_)
             | Self::Cleanup(_)
             | Self::Registry(_)
             | Self::Fence(_)

@@ -68,6 +68,7 @@ enum CommandForm<'a> {
     Flush(Flush),
     Move(Cow<'a, Box<Move>>),
     Receipted(Data<'a>, u64, Option<Once>, Eviction, Cow<'a, Option<Box<Listing>>>, Cow<'a, [Receipt]>),
+    FlushLazily(Flush),
 }
 
 /// The fields that all forms of [`Writes`] begin with.
@@ -211,6 +212,7 @@ impl Serialize for Command {
         let form = match self {
             Self::Writes(writes) => CommandForm::of(writes),
             Self::Flush(flush) => CommandForm::Flush(*flush),
+            Self::FlushLazily(flush) => CommandForm::FlushLazily(*flush),
             Self::Admin(admin) => CommandForm::Admin(Borrowed(admin)),
             Self::AdminOnce(once) => CommandForm::AdminOnce(Borrowed(once)),
             Self::Cleanup(cleanup) => CommandForm::Cleanup(Borrowed(cleanup)),
@@ -272,6 +274,7 @@ impl<'de> Deserialize<'de> for Command {
             }
             CommandForm::Pipeline(data, index, eviction) => writes(data, index, Mode::Independent(eviction)),
             CommandForm::Flush(flush) => Self::Flush(flush),
+            CommandForm::FlushLazily(flush) => Self::FlushLazily(flush),
             CommandForm::Admin(admin) => Self::Admin(admin.into_owned()),
             CommandForm::AdminOnce(once) => Self::AdminOnce(once.into_owned()),
             CommandForm::Cleanup(cleanup) => Self::Cleanup(cleanup.into_owned()),

@@ -15,6 +15,7 @@
 //! | `08` | scope, time (8 bytes, big-endian), client's key | empty; the key expires at that time, or later if its value says so |
 //! | `09` | [`Slot`] (8 bytes, big-endian), scope | empty; a key or idempotency record of the scope may expire then |
 //! | `0a` | | [`CacheStart`] |
+//! | `0a` | scope | [`Flushed`]; it sorts before the values, so that a reader of a snapshot can skip the flushed ones |
 //! | `0b` | scope | [`ExpiryCursor`] |
 //! | `0c` | scope, client's key | the key's access count, for eviction (1 byte) |
 //! | `0d` | scope | [`EvictionCursor`] |
@@ -37,6 +38,7 @@
 //! | `26` | entity key's id, log index (8 bytes, big-endian) | empty; this cluster has taken the tenant over by that move |
 //! | `27` | scope, log index (8 bytes, big-endian), request's id (16 bytes) | the replies of a [`Receipt`](crate::command::Receipt) |
 //! | `28` | scope | [`KeptReplies`] |
+//! | `29` | entity key's id | [`ConnectionLimit`], if it has one |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value`] describes the encoding of a client's value.
@@ -44,6 +46,7 @@
 use storage::{Bytes, KeyRange, Read};
 
 pub(crate) use self::{
+    flushed::{Flushed, Horizon},
     head::{Head, MemberRows},
     records::*,
 };
@@ -54,6 +57,7 @@ use crate::{
     outcome::Fault,
 };
 
+mod flushed;
 mod head;
 pub(crate) mod members;
 mod records;
@@ -89,6 +93,7 @@ const TAG_RESIDENCE: u8 = 0x25;
 const TAG_TAKEOVER: u8 = 0x26;
 const TAG_REPLIES: u8 = 0x27;
 const TAG_KEPT_REPLIES: u8 = 0x28;
+const TAG_CONNECTION_LIMIT: u8 = 0x29;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -368,6 +373,11 @@ pub(crate) fn request_cursor_key(scope: ScopeId) -> IdKey {
 /// The key of an entity's [`CachePolicy`].
 pub(crate) fn cache_policy_key(id: ApiKeyId) -> IdKey {
     id_key(TAG_CACHE_POLICY, id.0.as_bytes())
+}
+
+/// The key of an entity's [`ConnectionLimit`].
+pub(crate) fn connection_limit_key(id: ApiKeyId) -> IdKey {
+    id_key(TAG_CONNECTION_LIMIT, id.0.as_bytes())
 }
 
 /// The key of an entity's or an alias's rights.

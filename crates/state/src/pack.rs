@@ -48,7 +48,8 @@ impl<V: View> Reader<V> {
         let (view, scope, revision) = (self.view(), entity.scope, self.usage(entity.scope)?.revision);
         progress.chunks = progress.chunks.saturating_add(1);
         progress.revision.get_or_insert(revision);
-        let mut packer = Packer { view, scope, now_ms, progress, items: Vec::new(), bytes_left: bytes_max };
+        let horizon = self.horizon(scope)?;
+        let mut packer = Packer { view, scope, horizon, now_ms, progress, items: Vec::new(), bytes_left: bytes_max };
         packer.pack_changes(changes.iter().take_while(|change| change.revision <= revision))?;
         packer.bytes_left = bytes_max;
         packer.pack_backlog()?;
@@ -83,6 +84,7 @@ impl<V: View> Reader<V> {
 struct Packer<'a, V> {
     view: &'a V,
     scope: ScopeId,
+    horizon: layout::Horizon,
     now_ms: u64,
     progress: Progress,
     items: Vec<Item>,
@@ -195,7 +197,7 @@ impl<V: View> Packer<'_, V> {
 
     fn pack_keys(&mut self) -> Result<(), Fault> {
         let view = self.view;
-        for row in view.scan(keys_from(self.scope, &self.progress.place.key)) {
+        for row in self.horizon.scan(view, keys_from(self.scope, &self.progress.place.key)) {
             let (row_key, row) = row?;
             let key = layout::client_key(&row_key)?;
             if self.bytes_left == 0 {
@@ -230,7 +232,7 @@ impl<V: View> Packer<'_, V> {
     }
 
     fn row(&self, key: &[u8]) -> Result<Option<storage::Bytes>, Fault> {
-        Ok(self.view.get(&layout::value_key(Keyspace::Values, self.scope, key))?)
+        Ok(self.view.get(&layout::value_key(Keyspace::Values, self.scope, key))?.filter(|row| !self.horizon.hides(row)))
     }
 
     fn large<'r>(&self, stored: StoredValue<'r>) -> Result<Option<Large<'r>>, Fault> {

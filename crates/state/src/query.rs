@@ -3,7 +3,7 @@
 //! A reader is immutable and never waits for the writer. The caller must make sure that the view is fresh enough. It
 //! also has the clock, so it must check whether an API key or a data key has expired.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use storage::{Bytes, KeyRange, View};
 
@@ -15,7 +15,7 @@ use crate::{
     ids::{Keyspace, ScopeId, Slot},
     kv::{Key, Page, PageStart},
     layout::{
-        self, CacheStart, EvictedKeys, StoredValue,
+        self, CacheStart, EvictedKeys, Flushed, Horizon, StoredValue,
         members::{self, MemberCounts},
     },
     member::Summary,
@@ -125,11 +125,18 @@ impl StoredKey {
 pub struct Reader<V: View> {
     view: V,
     keyspace: Keyspace,
+    /// False if no scope has [flushed](Flushed) rows, which saves a lookup for each read.
+    may_have_flushed: bool,
 }
 
 impl<V: View> Reader<V> {
-    pub(crate) fn new(view: V, keyspace: Keyspace) -> Self {
-        Self { view, keyspace }
+    pub(crate) fn new(view: V, keyspace: Keyspace, may_have_flushed: bool) -> Self {
+        Self { view, keyspace, may_have_flushed }
+    }
+
+    #[inline]
+    pub(crate) fn horizon(&self, scope: ScopeId) -> Result<Horizon, Fault> {
+        if self.may_have_flushed { Horizon::of(&self.view, scope) } else { Ok(Horizon::default()) }
     }
 
     pub(crate) fn view(&self) -> &V {
@@ -146,7 +153,7 @@ impl<V: View> Reader<V> {
         let Some(row) = self.view.get(&layout::value_key(self.keyspace, scope, key.as_bytes()))? else {
             return Ok(None);
         };
-        Stored::of(row).map(Some)
+        if self.horizon(scope)?.hides(&row) { Ok(None) } else { Stored::of(row).map(Some) }
     }
 
     /// Whether another read would raise the key's access count, which saturates. See `apply/evict.rs`.
@@ -166,15 +173,15 @@ impl<V: View> Reader<V> {
         page: &Page,
         mut visit: impl FnMut(&[u8], Stored) -> Result<bool, E>,
     ) -> Result<(), E> {
-        let (mut range, skip) = self.range_of(scope, page);
+        let ((mut range, skip), horizon) = (self.range_of(scope, page), self.horizon(scope)?);
         if skip > 0 {
             // Skipping keys is faster than skipping whole rows.
-            match self.view.keys(range.clone(), skip).next() {
+            match horizon.keys(&self.view, range.clone(), skip).next() {
                 Some(first) => range.start = first.map_err(Fault::from)?,
                 None => return Ok(()),
             }
         }
-        for row in self.view.scan(range).take(page.limit() as usize) {
+        for row in horizon.scan(&self.view, range).take(page.limit() as usize) {
             let (row_key, row) = row.map_err(Fault::from)?;
             if !visit(layout::client_key(&row_key)?, Stored::of(row)?)? {
                 break;
@@ -236,13 +243,21 @@ impl<V: View> Reader<V> {
         scope: ScopeId,
         step: u64,
     ) -> Result<impl Iterator<Item = Result<Option<u64>, Fault>>, Fault> {
+        let row_of = move |row_key: &[u8]| -> Result<_, Fault> {
+            Ok(self.view.get(&layout::value_key(self.keyspace, scope, layout::deadline_of(row_key)?.key))?)
+        };
+        let horizon = self.horizon(scope)?;
+        let is_flushed = move |row_key: &Bytes| {
+            horizon.hides_any() && matches!(row_of(row_key), Ok(Some(row)) if horizon.hides(&row))
+        };
         let row_keys = self.view.keys(layout::deadlines_left(&self.view, scope)?, 0);
+        let row_keys = row_keys.filter(move |row_key| !row_key.as_ref().is_ok_and(is_flushed));
         Ok((0_u64..).zip(row_keys).map(move |(number, row_key)| {
             let row_key = row_key?;
             if !number.is_multiple_of(step) {
                 return Ok(None);
             }
-            let row = self.view.get(&layout::value_key(self.keyspace, scope, layout::deadline_of(&row_key)?.key))?;
+            let row = row_of(&row_key)?;
             Ok(row.as_deref().map(layout::decode_value).transpose()?.and_then(|stored| stored.expires_at_ms))
         }))
     }
@@ -252,7 +267,7 @@ impl<V: View> Reader<V> {
     /// after an error.
     pub fn keys(&self, scope: ScopeId, page: &Page) -> Keys<V> {
         let (range, skip) = self.range_of(scope, page);
-        Keys { view: self.view.clone(), range, skip, left: page.limit() as usize, read: VecDeque::new() }
+        Keys { reader: self.clone(), scope, range, skip, left: page.limit() as usize, read: VecDeque::new() }
     }
 
     /// Returns a scope's usage, which is zero if the scope does not exist.
@@ -280,10 +295,23 @@ impl<V: View> Reader<V> {
         Ok(self.load::<EvictedKeys>(&layout::EVICTED_TOTAL_KEY)?.unwrap_or_default().0)
     }
 
-    /// The scopes that have rows of removed collections, each with the bytes that those members had.
+    /// The scopes that have rows of removed collections or of flushed keys, each with the bytes that those had.
     pub fn unreaped(&self) -> Result<Vec<(ScopeId, u64)>, Fault> {
-        let scopes = self.member_counts()?.into_iter().map(|(scope, counts)| (scope, counts.unreaped_bytes));
-        Ok(scopes.filter(|(_, bytes)| *bytes > 0).collect())
+        let members = self.member_counts()?.into_iter().map(|(scope, counts)| (scope, counts.unreaped_bytes));
+        let mut scopes: BTreeMap<_, _> = members.filter(|(_, bytes)| *bytes > 0).collect();
+        for (scope, flushed) in Flushed::all(&self.view)? {
+            *scopes.entry(scope).or_default() += flushed.bytes;
+        }
+        Ok(scopes.into_iter().collect())
+    }
+
+    /// Estimates a scope's part of the Cache's [real memory](crate::apply::Shared::real_bytes).
+    pub fn real_bytes(&self, scope: ScopeId) -> Result<u64, Fault> {
+        /// The mean overhead of a key or a member, each of which has one to three rows.
+        const OVERHEAD_BYTES: u64 = 96;
+        let Usage { bytes, keys, .. } = self.usage(scope)?;
+        let MemberCounts { members, unreaped_bytes } = self.load(&members::counts_key(scope))?.unwrap_or_default();
+        Ok(bytes + unreaped_bytes + (keys + members) * OVERHEAD_BYTES)
     }
 
     pub(crate) fn member_counts(&self) -> Result<Vec<(ScopeId, MemberCounts)>, Fault> {
@@ -345,7 +373,8 @@ const READ_AHEAD_BYTES: usize = 262_144;
 
 /// The keys of one page; see [`Reader::keys`].
 pub struct Keys<V: View> {
-    view: V,
+    reader: Reader<V>,
+    scope: ScopeId,
     range: KeyRange,
     skip: u64,
     /// The number of keys still to yield, including those that were read ahead.
@@ -356,7 +385,7 @@ pub struct Keys<V: View> {
 impl<V: View> Keys<V> {
     fn read_ahead(&mut self) -> Result<(), Fault> {
         let mut read_bytes = 0;
-        for row_key in self.view.keys(self.range.clone(), self.skip) {
+        for row_key in self.reader.horizon(self.scope)?.keys(&self.reader.view, self.range.clone(), self.skip) {
             let row_key = row_key?;
             read_bytes += row_key.len();
             let key_start = row_key.len() - layout::client_key(&row_key)?.len();

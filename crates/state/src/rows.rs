@@ -10,10 +10,20 @@ use crate::{
     changes::{Mark, Recorded, Recorder},
     hash::StateHash,
     ids::ScopeId,
-    layout::{self, Record},
+    layout::{self, Horizon, Record},
     outcome::{Fault, Rejection},
     usage::Usage,
 };
+
+/// The memory of a row beside its key and value: little, because a leaf stores the common prefix of its keys once.
+const ROW_OVERHEAD_BYTES: usize = 4;
+/// [`Rows::pace`] is called after each so many bytes of changed rows.
+const BYTES_PER_PACE: u64 = 16 * 1024;
+
+/// The memory that a row of the Cache takes.
+pub(crate) fn real_bytes(key: &[u8], value: &[u8]) -> u64 {
+    (ROW_OVERHEAD_BYTES + key.len() + value.len()) as u64
+}
 
 /// The reason why a command was aborted.
 pub(crate) enum Abort {
@@ -58,6 +68,13 @@ pub(crate) struct Rows<T: Transaction> {
     totals: Totals,
     deadlines: Deadlines,
     pub(crate) recorder: Recorder,
+    /// False if no scope has [flushed](layout::Flushed) rows, which saves a lookup for each write.
+    pub(crate) may_have_flushed: bool,
+    /// The change of the [`real_bytes`] of all rows.
+    pub(crate) real_growth: i64,
+    /// See [`Applying::pace`](crate::apply::Applying::pace).
+    pub(crate) pace: fn(),
+    unpaced_bytes: u64,
 }
 
 /// A state of the transaction that [`Rows::rollback`] can restore.
@@ -67,11 +84,28 @@ pub(crate) struct Savepoint<T: Transaction> {
     totals: Totals,
     deadlines: Queue,
     recorded: Mark,
+    real_growth: i64,
 }
 
 impl<T: Transaction> Rows<T> {
     pub(crate) fn new(transaction: T, hash: StateHash, totals: Totals) -> Self {
-        Self { transaction, hash, totals, deadlines: Deadlines::default(), recorder: Recorder::default() }
+        let (deadlines, recorder, real_growth, unpaced_bytes) = Default::default();
+        Self {
+            transaction,
+            hash,
+            totals,
+            deadlines,
+            recorder,
+            may_have_flushed: true,
+            real_growth,
+            pace: || (),
+            unpaced_bytes,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn horizon(&self, scope: ScopeId) -> Result<Horizon, Fault> {
+        if self.may_have_flushed { Horizon::of(&self.transaction, scope) } else { Ok(Horizon::default()) }
     }
 
     pub(crate) fn hash(&self) -> StateHash {
@@ -111,22 +145,46 @@ impl<T: Transaction> Rows<T> {
     /// Sets a row. `old` must be its current value, which the hash needs.
     pub(crate) fn replace(&mut self, key: &[u8], old: Option<&[u8]>, new: &[u8]) {
         if let Some(old) = old {
-            self.hash.remove(key, old);
+            self.count_removed(key, old);
         }
-        self.hash.insert(key, new);
+        self.count_inserted(key, new);
         self.transaction.put(key, new);
     }
 
     /// Removes a row. `old` must be its current value, which the hash needs.
     pub(crate) fn remove(&mut self, key: &[u8], old: &[u8]) {
-        self.hash.remove(key, old);
+        self.count_removed(key, old);
         self.transaction.delete(key);
     }
 
     /// Removes the rows at the ascending `keys`. `old` must yield their current values.
     pub(crate) fn remove_sorted<'a, K: AsRef<[u8]>>(&mut self, keys: &[K], old: impl Iterator<Item = &'a [u8]>) {
-        keys.iter().zip(old).for_each(|(key, old)| self.hash.remove(key.as_ref(), old));
+        keys.iter().zip(old).for_each(|(key, old)| self.count_removed(key.as_ref(), old));
         self.transaction.delete_sorted(keys);
+    }
+
+    #[inline]
+    fn count_inserted(&mut self, key: &[u8], value: &[u8]) {
+        self.hash.insert(key, value);
+        self.real_growth += self.count_work(key, value);
+    }
+
+    #[inline]
+    fn count_removed(&mut self, key: &[u8], value: &[u8]) {
+        self.hash.remove(key, value);
+        self.real_growth -= self.count_work(key, value);
+    }
+
+    /// Counts the work on a row, and returns its [`real_bytes`].
+    #[inline]
+    fn count_work(&mut self, key: &[u8], value: &[u8]) -> i64 {
+        let bytes = real_bytes(key, value);
+        self.unpaced_bytes += bytes;
+        if self.unpaced_bytes >= BYTES_PER_PACE {
+            self.unpaced_bytes = 0;
+            (self.pace)();
+        }
+        bytes.cast_signed()
     }
 
     /// Inserts or overwrites a record.
@@ -174,13 +232,15 @@ impl<T: Transaction> Rows<T> {
 
     pub(crate) fn savepoint(&self) -> Savepoint<T> {
         let (transaction, deadlines) = (self.transaction.savepoint(), self.deadlines.savepoint());
-        Savepoint { transaction, hash: self.hash, totals: self.totals, deadlines, recorded: self.recorder.mark() }
+        let Self { hash, totals, real_growth, .. } = *self;
+        Savepoint { transaction, hash, totals, deadlines, recorded: self.recorder.mark(), real_growth }
     }
 
     pub(crate) fn rollback(&mut self, savepoint: Savepoint<T>) {
         self.transaction.rollback(savepoint.transaction);
         self.hash = savepoint.hash;
         self.totals = savepoint.totals;
+        self.real_growth = savepoint.real_growth;
         self.deadlines.rollback(savepoint.deadlines);
         self.recorder.rollback(savepoint.recorded);
     }

@@ -22,6 +22,7 @@ use crate::{
 };
 
 mod again;
+mod careless;
 mod expiries;
 mod freeze;
 pub(crate) mod queues;
@@ -132,6 +133,8 @@ enum Pending {
     Redis(redis::Sent),
     /// A request to the collections.
     Queue(queues::Sent),
+    /// A request of the careless tenant.
+    Careless(careless::Act),
     /// Pushes over HTTP, with an idempotency key.
     Pushes(queues::once::Pushes),
 }
@@ -153,6 +156,7 @@ pub(crate) struct Clients {
     twins: Random,
     pub(crate) redis: redis::Clients,
     pub(crate) queues: queues::Queues,
+    pub(crate) careless: careless::Careless,
     trace: Trace,
     root_key: String,
     pub(crate) tenants: Vec<Tenant>,
@@ -221,6 +225,7 @@ impl Clients {
             twins: random.fork("twins"),
             redis: redis::Clients::new(random.fork("redis")),
             queues: queues::Queues::new(random.fork("queues")),
+            careless: careless::Careless::new(random.fork("careless")),
             random,
             trace,
             root_key: root_key.to_owned(),
@@ -297,6 +302,7 @@ impl Clients {
         if asks {
             self.send_pipelines(now);
             self.use_queues(now);
+            self.be_careless(now);
         }
     }
 
@@ -439,6 +445,7 @@ impl Clients {
                     self.check_twins(tenant, &found);
                 }
             }
+            Pending::Careless(act) => self.check_careless(now, act, answer),
             Pending::Freeze(step) => self.continue_freeze(now, step, answer),
             Pending::Rotation(step) => self.continue_rotation(now, step, answer),
             Pending::Redis(sent) => self.finish_pipeline(now, sent, answer),

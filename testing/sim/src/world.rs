@@ -222,7 +222,7 @@ impl World {
         for _ in 0..3 {
             self.make_tenant()?;
         }
-        self.make_queues_tenant()?;
+        self.make_further_tenants()?;
         let until = self.now_ns + u64::try_from(options.duration.as_nanos()).expect("not for centuries");
         let mut nemesis = Nemesis::new(self.random.fork("nemesis"), &options.faults, self.now_ns, until);
         let (root_key, random) = (server::embed::root_key(SECRET), self.random.fork("streams"));

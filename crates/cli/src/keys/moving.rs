@@ -282,6 +282,7 @@ impl Mover {
     async fn finish(&self, id: String, out: &mut Output) -> Result<Exit, Failure> {
         let finish = |step: &mut Move| (step.move_id, step.urls) = (Some(id), self.urls.clone());
         let MoveStatus { keys, .. } = self.source.step(MoveStep::Finish, finish).await?;
+        self.copy_connection_limit().await?;
         let (key_uuid, pause_ms) = (&self.source.id, self.frozen_at.map(|at| at.elapsed().as_millis()));
         if out.json {
             out.json(&Report { status: "moved", key_uuid, keys: Some(keys), pause_ms })?;
@@ -293,6 +294,18 @@ impl Mover {
             "Once no client has the source's URLs, run this against the source: insic keys delete --if-moved {key_uuid}"
         ))?;
         Ok(Exit::Done)
+    }
+
+    /// The chunks of a move do not carry this limit, because earlier releases must be able to read them.
+    async fn copy_connection_limit(&self) -> Result<(), StepError> {
+        let key = || ApiKey::Uuid(self.source.id.clone());
+        let limits = self.source.admin.all_limits(key()).await.map_err(|error| StepError(self.source.role, error))?;
+        let Some(max) = limits.max_limits.connections else { return Ok(()) };
+        self.target
+            .admin
+            .set_connections(key(), max.cast_signed())
+            .await
+            .map_err(|error| StepError(self.target.role, error))
     }
 
     async fn abort(&self, here: MoveStatus, there: MoveStatus, out: &mut Output) -> Result<Exit, Failure> {

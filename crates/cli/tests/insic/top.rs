@@ -17,7 +17,7 @@ fn top_prints_each_tenant_with_its_refusals() {
     let insic = Insic::of(&server);
     let printed = insic.run(&["top", "--minutes", "1"]).says("2 of 3 nodes").stdout.clone();
     let row = printed.lines().nth(1).unwrap().split_whitespace().skip(1).collect::<Vec<_>>().join(" ");
-    assert_eq!(row, "150 2.5 2.00 KiB 10 B 75 % 0 0.5 ms 8.2 ms 70 rate_limited, 1 forbidden");
+    assert_eq!(row, "150 2.5 2.00 KiB 10 B 75 % 0 0.5 ms 8.2 ms 0.0 s 0.0 s 0 B 0 70 rate_limited, 1 forbidden");
     assert!(!printed.contains('\u{1b}'), "{printed}");
     insic.run(&["top", "--minutes", "61"]).is(2, "");
 }

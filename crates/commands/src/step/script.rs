@@ -18,6 +18,7 @@ pub(super) fn run(invocation: &Invocation, tx: &mut Transaction<'_>, version: Ve
     tx.check_size()?;
     let (code, is_readonly) = first_line(&invocation.source.text)?;
     let args = invocation.args.split();
+    tx.context.work.items(args.len(), invocation.args.bytes())?;
     let (keys, args) = args.split_at_checked(invocation.keys).ok_or(Error::SYNTAX)?;
     let (host, work, scope, database) = (tx.context.host, tx.context.work, tx.scope(), tx.database);
     let script = Script {
@@ -30,8 +31,9 @@ pub(super) fn run(invocation: &Invocation, tx: &mut Transaction<'_>, version: Ve
         reply_bytes_max: tx.reply_bytes_max(),
     };
     let mut calls = Calls { tx, is_readonly: is_readonly || invocation.is_readonly, abort: None };
-    let interpreters = &host.caches().interpreters;
-    let reply = work.in_script(|| interpreters.run(scope.0.as_u128(), bounds(host, work), &script, &mut calls));
+    let (interpreters, bounds) = (&host.caches().interpreters, bounds(host, work));
+    let reply =
+        work.in_script(bounds.memory_bytes(), || interpreters.run(scope.0.as_u128(), bounds, &script, &mut calls))?;
     // The script may have selected another database.
     calls.tx.database = database;
     reply.map_err(|error| match (error, calls.abort) {

@@ -45,6 +45,7 @@ impl Transaction<'_> {
         let renames = effects.writes.iter().map(|write| write.weight_bytes() + WRITE_OVERHEAD_BYTES);
         let (mut keys, mut bytes) = (effects.writes.len(), renames.sum::<usize>());
         for (key, row) in rows {
+            self.context.work.tick();
             // Deletes have bounds of their own.
             let is_counted = !(row.was_deleted && row.entry.is_none());
             if row.change != Change::None {

@@ -19,6 +19,7 @@ impl Transaction<'_> {
     }
 
     pub(crate) fn key(&self, bytes: &[u8]) -> Result<Key, Error> {
+        self.context.work.tick();
         Ok(Key::new(bytes, self.value_bytes_max())?)
     }
 

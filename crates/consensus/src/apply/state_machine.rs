@@ -3,7 +3,7 @@
 use std::{
     io,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -19,12 +19,12 @@ use state::{
     Fault,
     applied::Applied,
     apply::{Applying, Payload, Shared, StateMachine},
-    command::Batch,
+    command::{Batch, Command},
+    ids::ScopeId,
     outcome::Outcome,
     query::Reader,
 };
 use storage::{Engine, Prefetched, View};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{
     decode_applied, encode_membership,
@@ -36,6 +36,7 @@ use crate::{
     env::{self, Env},
     group_time::GroupTime,
     log::{LocalLog, entry_size::entry_bytes, noted, pins::LogPins},
+    long_entry::{LONG_COST_BYTES, LongEntry, scope_if_long},
     types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, position},
 };
 
@@ -48,6 +49,9 @@ pub(super) const PREFETCH_BYTES_MAX: usize = 8 << 20;
 /// A transaction that takes longer than this is probably reading from the disk, and the next one may be slow too. It
 /// must not delay heartbeats, which are due every 50 ms.
 const SLOW: Duration = Duration::from_millis(5);
+
+/// Is told the processor time that applying has taken for a tenant.
+pub(crate) type Charge = Box<dyn Fn(ScopeId, Duration) + Send + Sync>;
 
 /// The state machine, as openraft sees it.
 pub(crate) struct Machine<E: Engine> {
@@ -62,6 +66,8 @@ pub(crate) struct Machine<E: Engine> {
     feed: Arc<Feed>,
     /// Whether the last transaction was slow.
     is_slow: bool,
+    pub(crate) charge: Arc<OnceLock<Charge>>,
+    pub(crate) long_entry: LongEntry,
 }
 
 impl<E: Engine> Machine<E> {
@@ -83,6 +89,8 @@ impl<E: Engine> Machine<E> {
             recent_hashes: Arc::default(),
             installs: Arc::default(),
             is_slow: false,
+            charge: Arc::default(),
+            long_entry: LongEntry::default(),
         };
         machine.note_time();
         machine
@@ -132,18 +140,24 @@ impl<E: Engine> Machine<E> {
         self.apply_chunk(entries.into_iter().map(|entry| (entry, None)).collect(), Some(ahead))
     }
 
-    /// Like [`Machine::apply_chunk`], but does not block the group's other tasks on a slow disk. They share this task's
-    /// thread, so after a slow transaction they are handed to another thread.
+    /// Like [`Machine::apply_chunk`], and charges the tenants. Heartbeats and elections share this task's thread, so they move
+    /// to another when the transaction turns out to be long. Reading ahead has no checkpoints, so they move beforehand if it may be
+    /// slow.
     fn apply_beside_others(&mut self, chunk: Vec<EntryResponder<TypeConfig>>) -> Result<(), Fault> {
-        let began = self.env.monotonic();
-        // `block_in_place` needs a multi-threaded runtime. Tests and simulations use a single thread.
-        let may_hand_over = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-        let applied = if self.is_slow && may_hand_over {
-            tokio::task::block_in_place(|| self.apply_chunk(chunk, None))
-        } else {
-            self.apply_chunk(chunk, None)
-        };
+        let batches = chunk.iter().filter_map(|(entry, _)| batch(entry));
+        let runs = batches.flat_map(|batch| batch.commands.chunk_by(|one, next| one.scope() == next.scope()));
+        let costs: Vec<(_, usize)> =
+            runs.map(|run| (run[0].scope(), run.iter().map(Command::cost_bytes).sum())).collect();
+        let (began, cost_bytes) = (self.env.monotonic(), costs.iter().map(|(_, bytes)| bytes).sum::<usize>());
+        let may_be_slow = self.is_slow || cost_bytes >= LONG_COST_BYTES;
+        let apply = || self.apply_chunk(chunk, None);
+        let (applied, time) = fair::measure(|| if may_be_slow { fair::apart(apply) } else { apply() });
         self.is_slow = self.env.monotonic().saturating_sub(began) > SLOW;
+        for (scope, bytes) in costs {
+            if let (Some(charge), Some(scope)) = (self.charge.get(), scope) {
+                charge(scope, time.mul_f64(bytes as f64 / cost_bytes as f64));
+            }
+        }
         applied
     }
 
@@ -163,6 +177,7 @@ impl<E: Engine> Machine<E> {
             }
         };
         transaction.record(applying.is_watched());
+        transaction.pace(|| _ = fair::checkpoint());
         let mut answers = Vec::with_capacity(chunk.len());
         let mut applied = Vec::with_capacity(chunk.len());
         let mut bytes = 0;
@@ -247,9 +262,16 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         loop {
-            let chunk = next_chunk(&mut entries).await?;
+            let mut chunk = next_chunk(&mut entries).await?;
             if chunk.is_empty() {
                 return Ok(());
+            }
+            // Reads can pass a long entry once the entries before it are committed.
+            if let Some(at @ 1..) = chunk.iter().position(|(entry, _)| batch(entry).and_then(scope_if_long).is_some()) {
+                self.apply_beside_others(chunk.drain(..at).collect()).map_err(fault)?;
+            }
+            if let Some(first) = batch(&chunk[0].0) {
+                self.long_entry.announce(position(&chunk[0].0.log_id), first, self.inner.applied().time_unix_ms);
             }
             self.apply_beside_others(chunk).map_err(fault)?;
         }

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::{
     apply::state_machine::Machine,
-    election::vote_hold::VoteHold,
+    election::{backoff::Backoff, vote_hold::VoteHold},
     log::LocalLog,
     types::{MemberId, TypeConfig},
 };
@@ -41,6 +41,7 @@ pub(crate) struct DiskWatchdog<E: Engine> {
     raft: Raft<TypeConfig, Machine<E>>,
     log: Arc<dyn LocalLog>,
     vote_hold: VoteHold,
+    backoff: Backoff,
     group: &'static str,
     campaigns: bool,
     stall: Option<Stall>,
@@ -60,11 +61,12 @@ impl<E: Engine> DiskWatchdog<E> {
         raft: Raft<TypeConfig, Machine<E>>,
         log: Arc<dyn LocalLog>,
         vote_hold: VoteHold,
+        backoff: Backoff,
         group: &'static str,
     ) -> Self {
         let campaigns = vote_hold.until().is_none();
         raft.runtime_config().elect(campaigns);
-        Self { raft, log, vote_hold, group, campaigns, stall: None }
+        Self { raft, log, vote_hold, backoff, group, campaigns, stall: None }
     }
 
     /// Runs until the task is aborted.
@@ -98,7 +100,10 @@ impl<E: Engine> DiskWatchdog<E> {
     }
 
     fn allow_campaigns(&mut self) {
-        let campaigns = self.stall.is_none() && self.vote_hold.until().is_none_or(|until| Instant::now() >= until);
+        let (term, now) = (self.raft.metrics().borrow_watched().current_term, Instant::now());
+        let campaigns = self.backoff.allows(term, now)
+            && self.stall.is_none()
+            && self.vote_hold.until().is_none_or(|until| now >= until);
         if std::mem::replace(&mut self.campaigns, campaigns) != campaigns {
             self.raft.runtime_config().elect(campaigns);
         }

@@ -6,7 +6,7 @@ use openraft::{
     Instant as _, LinearizerOption, Raft, RaftMetrics, ReadPolicy,
     errors::{LinearizableReadError, RaftError},
 };
-use state::query::Reader;
+use state::{ids::ScopeId, query::Reader};
 use storage::Engine;
 use tokio::time::{Instant, timeout_at};
 
@@ -32,9 +32,17 @@ impl<E: Engine> Group<E> {
     /// If this member cannot establish that by the deadline. [`Error::DiskFull`] is returned long before the deadline
     /// if the member has no disk space for the entries that it lacks.
     pub async fn read(&self, deadline: Instant) -> Result<Reader<E::View>, Error> {
+        self.read_scope(None, deadline).await
+    }
+
+    /// As [`Group::read`]. With a scope, the reader is valid only for that scope, and does not wait for another's long entry.
+    ///
+    /// # Errors
+    /// As [`Group::read`].
+    pub async fn read_scope(&self, scope: Option<ScopeId>, deadline: Instant) -> Result<Reader<E::View>, Error> {
         if !self.may_read_at_once() {
             // Few reads take this path. Boxing it keeps its large future out of every other read.
-            Box::pin(self.await_linearizable(deadline)).await?;
+            Box::pin(self.await_linearizable(scope, deadline)).await?;
         }
         Ok(self.local())
     }
@@ -57,11 +65,11 @@ impl<E: Engine> Group<E> {
     }
 
     /// Waits until this member's applied state is fresh enough for a linearizable read.
-    async fn await_linearizable(&self, deadline: Instant) -> Result<(), Error> {
+    async fn await_linearizable(&self, scope: Option<ScopeId>, deadline: Instant) -> Result<(), Error> {
         let leaderless_until = deadline.min(Instant::now() + LEADER_WAIT_MAX);
         let mut outage = None;
         loop {
-            match self.await_linearizable_once(deadline).await {
+            match self.await_linearizable_once(scope, deadline).await {
                 // The time was spent without a leader, so the last try says nothing about this member's load.
                 Err(Error::Overloaded) => return Err(outage.unwrap_or(Error::Overloaded)),
                 Err(error @ (Error::NoLeader | Error::NoQuorum)) if Instant::now() < leaderless_until => {
@@ -73,13 +81,17 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    async fn await_linearizable_once(&self, deadline: Instant) -> Result<(), Error> {
+    async fn await_linearizable_once(&self, scope: Option<ScopeId>, deadline: Instant) -> Result<(), Error> {
         if self.status().leader == Some(self.member()) {
             let index = timeout_at(deadline, self.read_index()).await.map_err(|_| Error::NoLeader)??;
             let applied = await_applied(self.raft(), index, || self.is_disk_full().then_some(Error::DiskFull));
-            return timeout_at(deadline, applied).await.unwrap_or(Err(Error::Overloaded));
+            return tokio::select! {
+                biased;
+                applied = timeout_at(deadline, applied) => applied.unwrap_or(Err(Error::Overloaded)),
+                true = async { self.inner.long_entry.at(index).await(scope) } => Ok(()),
+            };
         }
-        let done = self.follower_reads().enqueue()?;
+        let done = self.follower_reads().enqueue(scope)?;
         match timeout_at(deadline, done).await {
             Ok(done) => done.unwrap_or(Err(Error::Stopped)),
             Err(_) if self.quorum_age().is_some_and(|age| age < QUORUM_AGE_MAX) => Err(Error::Overloaded),

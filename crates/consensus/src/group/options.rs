@@ -30,6 +30,8 @@ pub struct Options {
     /// The most bytes of keys and values in the state. Beyond that, the leader refuses writes that need more memory.
     /// `u64::MAX` means no limit.
     pub state_bytes_max: u64,
+    /// How much more than that the state's rows may really take.
+    pub overhead_bytes_max: Option<u64>,
     /// The file that keeps the group's time across restarts. `None` for a member that does not survive a restart.
     pub time_file: Option<TimeFile>,
 }
@@ -53,6 +55,7 @@ impl Options {
             quiet: Duration::ZERO,
             spool: None,
             state_bytes_max: u64::MAX,
+            overhead_bytes_max: None,
             time_file: None,
         }
     }

@@ -31,6 +31,7 @@ use crate::{
     },
     clock::Clock,
     election::{
+        backoff::Backoff,
         disk_watchdog::DiskWatchdog,
         heartbeat, leader_changes,
         leader_silence::{self, LeaderSilence},
@@ -116,7 +117,7 @@ impl<E: Engine> Group<E> {
         replay(&mut machine, &mut log, &env)
             .await
             .map_err(|error| format!("the {} group cannot start: {error}", options.name()))?;
-        let feed = machine.feed();
+        let (feed, charge, long_entry) = (machine.feed(), machine.charge.clone(), machine.long_entry.clone());
         let (recent_hashes, installs, time) = (machine.recent_hashes(), machine.installs(), machine.time());
         if let Some(file) = &options.time_file {
             time.load(file, vote.as_ref().map_or(0, |vote| vote.leader_id.term));
@@ -151,7 +152,13 @@ impl<E: Engine> Group<E> {
         let vote_hold = VoteHold::new(is_held.then_some(options.lease() + LEASE_MARGIN));
         tokio::spawn(heartbeat::keep_pace(raft.clone(), options.heartbeat));
         tokio::spawn(leader_changes::log_changes(raft.clone(), options.name()));
-        let watchdog = DiskWatchdog::new(raft.clone(), local_log, vote_hold, options.name());
+        let watchdog = DiskWatchdog::new(
+            raft.clone(),
+            local_log,
+            vote_hold,
+            Backoff::new(options.election_timeout),
+            options.name(),
+        );
         let watchdog = tokio::spawn(watchdog.run()).abort_handle();
 
         let status = CheckpointStatus { at: Instant::now(), took: Duration::ZERO, count: 0 };
@@ -170,8 +177,14 @@ impl<E: Engine> Group<E> {
         });
         let forwarder = Forwarder::new(peers.clone(), raft.server_metrics());
         let proposals = ProposalQueues::start(raft.clone(), forwarder, backpressure.clone(), time.clone());
-        let follower_reads =
-            FollowerReads::start(raft.clone(), peers.clone(), backpressure.clone(), time.clone(), contact.clone());
+        let follower_reads = FollowerReads::start(
+            raft.clone(),
+            peers.clone(),
+            backpressure.clone(),
+            time.clone(),
+            contact.clone(),
+            long_entry.clone(),
+        );
         let last_requests = Arc::<LastRequests>::default();
         let (requests, group) = (last_requests.clone(), options.name());
         let reachability =
@@ -187,7 +200,7 @@ impl<E: Engine> Group<E> {
         ];
         let (id, lease) = (options.group, options.lease());
         let quiet_period = QuietPeriod::new(Instant::now() + options.quiet);
-        let memory_limit = MemoryLimit::new(options.state_bytes_max);
+        let memory_limit = MemoryLimit::new(options.state_bytes_max, options.overhead_bytes_max);
         Ok(Self {
             inner: Arc::new(Inner {
                 id,
@@ -205,6 +218,8 @@ impl<E: Engine> Group<E> {
                 shared,
                 source,
                 installs,
+                charge,
+                long_entry,
                 time,
                 proposals,
                 follower_reads,

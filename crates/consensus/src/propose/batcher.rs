@@ -5,6 +5,7 @@
 //!    single command immediately.
 //! 2. The entry is stamped with the group's time (`group_time.rs`). A new leader first waits until it knows the time.
 //! 3. When the entry is applied, each proposer gets the outcome of its own command.
+//!    No entry follows a long one before that (`long_entry.rs`).
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use crate::{
     backpressure::{Backpressure, EngineCapacity},
     disk_space::is_vital,
     group_time::GroupTime,
+    long_entry::scope_if_long,
     types::{Callback, CommittedLeaderId, Proposal, TypeConfig},
 };
 
@@ -43,12 +45,12 @@ impl<E: Engine> Batcher<E> {
             let permit = self.in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
             let capacity = self.backpressure.await_capacity().await;
             let term = self.stamping_term().await;
-            let mut entry = self.queue.take();
+            let (mut entry, heavy) = self.queue.take();
             if capacity == EngineCapacity::DiskFull {
                 entry = refuse_unless_vital(entry);
             }
             match term {
-                Some(term) => self.propose(term, entry, permit).await,
+                Some(term) => self.propose(term, entry, [Some(permit), heavy]).await,
                 // The send fails only if the caller has stopped waiting.
                 None => entry.into_iter().for_each(|it| drop(it.answer.send(Err(not_appended(&it.command))))),
             }
@@ -65,7 +67,7 @@ impl<E: Engine> Batcher<E> {
         self.time.await_stamping(term).await.then_some(term)
     }
 
-    async fn propose(&mut self, term: u64, entry: Vec<PendingCommand>, permit: OwnedSemaphorePermit) {
+    async fn propose(&mut self, term: u64, entry: Vec<PendingCommand>, permits: [Option<OwnedSemaphorePermit>; 2]) {
         let mut commands = Vec::with_capacity(entry.len());
         let mut answers = Vec::with_capacity(entry.len());
         for pending in entry {
@@ -79,14 +81,23 @@ impl<E: Engine> Batcher<E> {
             return;
         }
         let batch = Arc::new(Batch { time_unix_ms: self.time.now_ms(), commands });
-        let proposed = batch.clone();
+        let (proposed, leader, is_long) =
+            (batch.clone(), CommittedLeaderId::new(term), scope_if_long(&batch).is_some());
+        if is_long {
+            let time = Batch { time_unix_ms: batch.time_unix_ms, commands: Vec::new() };
+            drop(self.raft.write(Proposal(Arc::new(time))).with_leader(leader).await);
+        }
+        let (ending, ended) = is_long.then(oneshot::channel::<()>).unzip();
         let callback = Callback::new(move |result| {
-            drop(permit);
+            drop((permits, ending));
             distribute(answers, &proposed, result);
         });
         // A stopped group drops the callback and its reply channels. Callers treat a closed channel as an unknown
         // outcome.
-        drop(self.raft.write(Proposal(batch)).with_leader(CommittedLeaderId::new(term)).responder(callback).await);
+        drop(self.raft.write(Proposal(batch)).with_leader(leader).responder(callback).await);
+        if let Some(ended) = ended {
+            drop(ended.await);
+        }
     }
 }
 

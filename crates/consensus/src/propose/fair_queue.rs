@@ -5,22 +5,40 @@
 //! deficit round robin (Shreedhar and Varghese, 1995). In each round a scope gets [`QUANTUM_BYTES`] of credit, and
 //! sends the commands that its credit covers. Commands of one scope keep their order. Commands without a scope, such as
 //! admin changes and internal commands, share one more queue.
+//!
+//! A command also waits for the entries that are in flight before it. So while several tenants write, a scope gets only
+//! [`HEAVY_BYTES`] of an entry. A command of that cost is *heavy*. It gets an entry to itself, and only one is in flight.
 
-use std::collections::{HashMap, VecDeque};
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use state::{
     bounds::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX},
     ids::ScopeId,
 };
-use tokio::sync::mpsc;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    time::Instant,
+};
 
 use super::pending_command::PendingCommand;
+use crate::Error;
 
 /// The credit that a scope gets per round, in bytes. It covers a few dozen small writes.
 const QUANTUM_BYTES: usize = 16 * 1024;
 /// The maximum number of commands in all per-scope queues together. Further commands wait in the channel, in order of
 /// arrival.
 const SORTED_COMMANDS_MAX: usize = 16_384;
+
+/// The cost that takes about a millisecond to apply.
+const HEAVY_BYTES: usize = 128 * 1024;
+/// A heavy command with less time left is refused, because its outcome would probably be unknown.
+const HEAVY_TIME_MIN: Duration = Duration::from_millis(50);
+/// A tenant is alone once no other has written for this long.
+const ALONE_AFTER: Duration = Duration::from_secs(10);
 
 /// How many empty queues are kept for reuse. Without them, an active tenant would allocate a new queue for each entry.
 const SPARE_QUEUES_MAX: usize = 16;
@@ -31,7 +49,19 @@ const SPARE_COMMANDS_MAX: usize = 128;
 struct ScopeQueue {
     commands: VecDeque<PendingCommand>,
     credit_bytes: usize,
+    /// The cost of its commands in the batch that is being taken.
+    taken_bytes: usize,
 }
+
+impl ScopeQueue {
+    /// Whether its next command is heavy. The commands of operators and of the group never are.
+    fn is_heavy(&self, is_shared: bool) -> bool {
+        is_shared && self.commands[0].bytes >= HEAVY_BYTES && self.commands[0].command.scope().is_some()
+    }
+}
+
+/// Commands that go together. The caller keeps the permit of a heavy command while that is in flight.
+pub(crate) type Taken = (Vec<PendingCommand>, Option<OwnedSemaphorePermit>);
 
 /// The receiving end of a [`CommandQueue`](super::pending_command::CommandQueue).
 pub(crate) struct FairQueue {
@@ -43,68 +73,105 @@ pub(crate) struct FairQueue {
     sorted: usize,
     /// Empty queues, kept to reuse their allocations.
     spare: Vec<VecDeque<PendingCommand>>,
+    /// The tenant that has written last, and when.
+    last: Option<(ScopeId, Instant)>,
+    /// Until when several tenants count as writing.
+    shared_until: Option<Instant>,
+    heavy: Arc<Semaphore>,
 }
 
 impl FairQueue {
     pub(crate) fn new(arriving: mpsc::Receiver<PendingCommand>) -> Self {
-        Self { arriving, scopes: HashMap::new(), round: VecDeque::new(), sorted: 0, spare: Vec::new() }
+        let (scopes, round, sorted, spare, last, shared_until) = Default::default();
+        Self { arriving, scopes, round, sorted, spare, last, shared_until, heavy: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Waits for a command. Returns false if none is queued and all senders have been dropped.
+    /// Waits for a command that may be taken. Returns false if none is queued and all senders have been dropped.
     pub(crate) async fn wait(&mut self) -> bool {
-        if self.sorted == 0 {
-            match self.arriving.recv().await {
-                Some(pending) => self.sort(pending),
-                None => return false,
-            }
+        while !self.has_next(false) {
+            let arrived = if self.sorted == 0 {
+                self.arriving.recv().await
+            } else {
+                tokio::select! {
+                    biased;
+                    _ = self.heavy.acquire() => break,
+                    Some(pending) = self.arriving.recv() => Some(pending),
+                }
+            };
+            let Some(pending) = arrived else { return false };
+            self.sort(pending, Instant::now());
         }
         true
     }
 
-    /// Takes the next batch from the waiting commands, up to the command and byte limits of one entry. If any command
-    /// is waiting, the batch holds at least one.
-    pub(crate) fn take(&mut self) -> Vec<PendingCommand> {
+    /// Takes the next batch from the waiting commands, up to the command and byte limits of one entry. It may be empty.
+    pub(crate) fn take(&mut self) -> Taken {
+        let now = Instant::now();
         while self.sorted < SORTED_COMMANDS_MAX
             && let Ok(pending) = self.arriving.try_recv()
         {
-            self.sort(pending);
+            self.sort(pending, now);
         }
-        let mut together = Vec::with_capacity(self.sorted.min(BATCH_COMMANDS_MAX));
-        let mut bytes = 0;
-        while together.len() < BATCH_COMMANDS_MAX
-            && let Some(next_bytes) = self.turn()
-            && (together.is_empty() || bytes + next_bytes <= BATCH_BYTES_MAX)
+        self.shared_until.take_if(|until| now >= *until);
+        if self.has_next(true)
+            && let Ok(permit) = self.heavy.clone().try_acquire_owned()
         {
-            bytes += next_bytes;
-            together.extend(self.pop());
+            let mut heavy = self.take_up_to(1, true);
+            if let Some(late) = heavy.pop_if(|pending| pending.deadline < now + HEAVY_TIME_MIN) {
+                // The send fails only if the caller has stopped waiting.
+                drop(late.answer.send(Err(Error::Overloaded.into())));
+            }
+            return (heavy, Some(permit));
         }
+        (self.take_up_to(BATCH_COMMANDS_MAX, false), None)
+    }
+
+    /// Whether the next command of any scope is heavy, or is light.
+    fn has_next(&self, heavy: bool) -> bool {
+        self.scopes.values().any(|queue| queue.is_heavy(self.shared_until.is_some()) == heavy)
+    }
+
+    /// Takes only heavy or only light commands, in the order of the round robin.
+    fn take_up_to(&mut self, count: usize, heavy: bool) -> Vec<PendingCommand> {
+        let (mut together, mut bytes, mut skipped) = (Vec::with_capacity(self.sorted.min(count)), 0, Vec::new());
+        let is_shared = self.shared_until.is_some();
+        while together.len() < count
+            && let Some(queue) = self.round.front().and_then(|scope| self.scopes.get_mut(scope))
+        {
+            let next_bytes = queue.commands[0].bytes;
+            if queue.is_heavy(is_shared) != heavy || (is_shared && queue.taken_bytes >= HEAVY_BYTES) {
+                skipped.extend(self.round.pop_front());
+            } else if next_bytes > queue.credit_bytes {
+                queue.credit_bytes += QUANTUM_BYTES;
+                self.round.rotate_left(1);
+            } else if together.is_empty() || bytes + next_bytes <= BATCH_BYTES_MAX {
+                (bytes, queue.taken_bytes) = (bytes + next_bytes, queue.taken_bytes + next_bytes);
+                together.extend(self.pop());
+            } else {
+                break;
+            }
+        }
+        self.round.extend(skipped);
+        self.scopes.values_mut().for_each(|queue| queue.taken_bytes = 0);
         together
     }
 
     /// Puts a command into the queue of its scope.
-    fn sort(&mut self, pending: PendingCommand) {
+    fn sort(&mut self, pending: PendingCommand, now: Instant) {
         let scope = pending.command.scope();
-        let new = || ScopeQueue { commands: self.spare.pop().unwrap_or_default(), credit_bytes: 0 };
+        if let Some(scope) = scope
+            && let Some((other, at)) = self.last.replace((scope, now))
+            && other != scope
+        {
+            self.shared_until = Some(at + ALONE_AFTER);
+        }
+        let new = || ScopeQueue { commands: self.spare.pop().unwrap_or_default(), credit_bytes: 0, taken_bytes: 0 };
         let queue = self.scopes.entry(scope).or_insert_with(new);
         if queue.commands.is_empty() {
             self.round.push_back(scope);
         }
         queue.commands.push_back(pending);
         self.sorted += 1;
-    }
-
-    /// Advances the round robin until a scope has enough credit for its first command, and returns that command's size
-    /// in bytes. Returns `None` if all queues are empty.
-    fn turn(&mut self) -> Option<usize> {
-        loop {
-            let queue = self.scopes.get_mut(self.round.front()?)?;
-            let bytes = queue.commands.front()?.bytes;
-            if bytes <= queue.credit_bytes {
-                return Some(bytes);
-            }
-            queue.credit_bytes += QUANTUM_BYTES;
-            self.round.rotate_left(1);
-        }
     }
 
     /// Takes the first command of the scope whose turn it is.
@@ -164,21 +231,18 @@ mod tests {
     /// The scope and size of each command in the next batch.
     fn take(fair: &mut FairQueue) -> Vec<(u128, usize)> {
         let scope = |pending: &PendingCommand| pending.command.scope().unwrap().0.as_u128();
-        fair.take().iter().map(|pending| (scope(pending), pending.bytes)).collect()
+        fair.take().0.iter().map(|pending| (scope(pending), pending.bytes)).collect()
     }
 
     #[test]
     fn small_commands_do_not_wait_behind_anothers_large_ones() {
         let large = (0..50).map(|_| pending(1, 1 << 20));
         let (_queue, mut fair) = queue_of(large.chain((0..300).map(|_| pending(2, 300))));
-        let mut before = 0;
-        let mut small = 0;
-        while small < 300 {
-            let entry = take(&mut fair);
-            small += entry.iter().filter(|(scope, _)| *scope == 2).count();
-            before += entry.iter().filter(|(scope, _)| *scope == 1).count();
-        }
-        assert!(before <= 1, "{before} large ones went before");
+        let (first, in_flight) = fair.take();
+        assert_eq!(first.len(), 1);
+        assert_eq!(take(&mut fair), [(2, 300); 300]);
+        assert!(futures_util::FutureExt::now_or_never(fair.wait()).is_none(), "a second large one may go");
+        drop(in_flight);
         assert_eq!(take(&mut fair), [(1, 1 << 20)]);
     }
 
@@ -249,7 +313,7 @@ mod tests {
         let (queue, mut fair) = queue_of([PendingCommand { command: own, ..pending(1, 10) }]);
         drop(queue);
         assert!(fair.wait().await);
-        assert_eq!(fair.take().len(), 1);
+        assert_eq!(fair.take().0.len(), 1);
         assert!(!fair.wait().await);
     }
 }

@@ -113,11 +113,11 @@ impl Sender {
         let in_flight = Arc::new(Semaphore::new(in_flight_max));
         while queue.wait().await {
             let permit = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
-            let together = queue.take();
+            let (together, heavy) = queue.take();
             let sender = self.clone();
             tokio::spawn(async move {
                 sender.send_together(together).await;
-                drop(permit);
+                drop((permit, heavy));
             });
         }
     }

@@ -3,6 +3,9 @@
 //! The leader checks the limit before it proposes a command. The limit is not checked when an entry is applied, because
 //! applying must be deterministic and replicas may have different limits. Also, only the leader knows all writes of the
 //! group that are in flight.
+//!
+//! A second limit covers the real memory of the rows, which for short members is many times their bytes. Its last part is a
+//! reserve for small scopes: there, a scope may grow only while it holds less than remains free.
 
 use std::{
     collections::BTreeMap,
@@ -21,6 +24,8 @@ use crate::Error;
 
 /// The length of the longest counter, `i64::MIN`.
 const COUNTER_BYTES_MAX: u64 = 20;
+/// The reserve is this part of the allowed overhead.
+const RESERVE_DIVISOR: u64 = 4;
 
 /// The memory that a command needs, estimated from one member's state and limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +35,8 @@ pub struct MemoryNeed {
     pub growth_bytes: u64,
     /// The bytes that must be freed before the command fits. Other commands in flight are not counted.
     pub missing_bytes: u64,
+    /// Whether it is real memory that is missing.
+    pub lacks_real_memory: bool,
 }
 
 /// The memory limit of a group's state, and the bytes reserved for writes in flight.
@@ -37,20 +44,42 @@ pub struct MemoryNeed {
 pub(crate) struct MemoryLimit {
     /// The limit on the total size of keys and values, in bytes.
     bytes_max: u64,
+    /// How much more than that the rows may really take.
+    overhead_bytes_max: Option<u64>,
     /// An upper bound on the bytes that the writes in flight will add.
     reserved_bytes: AtomicU64,
 }
 
 impl MemoryLimit {
-    pub(crate) fn new(bytes_max: u64) -> Self {
-        Self { bytes_max, reserved_bytes: AtomicU64::new(0) }
+    pub(crate) fn new(bytes_max: u64, overhead_bytes_max: Option<u64>) -> Self {
+        Self { bytes_max, overhead_bytes_max, reserved_bytes: AtomicU64::new(0) }
     }
 
-    /// Estimates the memory that a command needs on top of `state`.
-    pub(crate) fn need<V: View>(&self, command: &Writes, state: &Reader<V>) -> Result<MemoryNeed, Fault> {
-        let growth_bytes = growth_bytes(command, state)?;
-        let excess_bytes = (state.totals()?.bytes + growth_bytes).saturating_sub(self.bytes_max);
-        Ok(MemoryNeed { growth_bytes, missing_bytes: if growth_bytes == 0 { 0 } else { excess_bytes } })
+    /// Estimates the memory that a command needs on top of `state`, whose rows take `real_bytes`.
+    pub(crate) fn need<V: View>(
+        &self,
+        command: &Writes,
+        state: &Reader<V>,
+        real_bytes: u64,
+    ) -> Result<MemoryNeed, Fault> {
+        let (growth_bytes, held_bytes) = (growth_bytes(command, state)?, state.totals()?.bytes);
+        let real_excess_bytes = self.real_excess_bytes(command, state, real_bytes + growth_bytes)?;
+        // Eviction counts the bytes of keys and values, and frees their overhead with them.
+        let to_evict = (real_excess_bytes as f64 * held_bytes.max(1) as f64 / real_bytes.max(1) as f64).ceil() as u64;
+        let excess_bytes = (held_bytes + growth_bytes).saturating_sub(self.bytes_max).max(to_evict);
+        let missing_bytes = if growth_bytes == 0 { 0 } else { excess_bytes };
+        Ok(MemoryNeed { growth_bytes, missing_bytes, lacks_real_memory: real_excess_bytes > 0 })
+    }
+
+    /// The real memory that must be freed before the command's scope may grow.
+    fn real_excess_bytes<V: View>(&self, command: &Writes, state: &Reader<V>, real_bytes: u64) -> Result<u64, Fault> {
+        let Some(overhead_bytes) = self.overhead_bytes_max else { return Ok(0) };
+        let real_bytes_max = self.bytes_max.saturating_add(overhead_bytes);
+        let excess = |needed_free_bytes: u64| (real_bytes + needed_free_bytes).saturating_sub(real_bytes_max);
+        match excess(overhead_bytes / RESERVE_DIVISOR) {
+            0 => Ok(0),
+            in_reserve => Ok(in_reserve.min(excess(state.real_bytes(command.scope)?))),
+        }
     }
 
     /// Reserves memory for a command. The caller drops the reservation when the command has its outcome.
@@ -64,7 +93,7 @@ impl MemoryLimit {
     pub(crate) fn reserve<V: View>(
         &self,
         command: &Command,
-        state: impl FnOnce() -> Reader<V>,
+        state: impl FnOnce() -> (Reader<V>, u64),
     ) -> Result<Reservation<'_>, Error> {
         let nothing = Reservation { limit: self, bytes: 0 };
         let Some(command) = command.writes() else { return Ok(nothing) };
@@ -74,9 +103,11 @@ impl MemoryLimit {
         }
         let reserved_bytes = self.reserved_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
         let reservation = Reservation { limit: self, bytes };
-        let state = state();
+        let (state, real_bytes) = state();
         let held_bytes = state.totals().map_err(|_| Error::Stopped)?.bytes;
         let excess_bytes = held_bytes.saturating_add(reserved_bytes).saturating_sub(self.bytes_max);
+        let real_excess_bytes = self.real_excess_bytes(command, &state, real_bytes + reserved_bytes);
+        let excess_bytes = excess_bytes.max(real_excess_bytes.map_err(|_| Error::Stopped)?);
         if excess_bytes == 0 {
             return Ok(reservation);
         }

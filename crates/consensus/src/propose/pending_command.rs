@@ -14,6 +14,7 @@ const LARGE_BYTES: usize = 64 * 1024;
 /// A command that waits to be proposed here, or to be forwarded to the leader.
 pub(crate) struct PendingCommand {
     pub(crate) command: Command,
+    /// Its [cost](Command::cost_bytes), which is at least its size.
     pub(crate) bytes: usize,
     /// The time at which the caller stops waiting for the result.
     pub(crate) deadline: Instant,
@@ -40,7 +41,7 @@ impl From<Error> for Failed {
     }
 }
 
-/// Large commands are forwarded separately from small ones, and count against their scope's share of the queue.
+/// Large commands are forwarded separately from small ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandSize {
     Small,

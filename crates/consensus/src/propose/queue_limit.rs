@@ -7,10 +7,10 @@ use std::{
 
 use state::ids::ScopeId;
 
-use super::pending_command::CommandSize;
-
 /// Bytes of commands that may wait to be proposed.
 const QUEUED_BYTES_MAX: usize = 128 * 1_048_576;
+/// A command of this size is large. Smaller ones are bounded well enough by the number of requests in flight.
+const LARGE_BYTES: usize = 4_096;
 
 /// Counts the queued bytes, and refuses commands that would exceed the limit.
 #[derive(Default)]
@@ -34,10 +34,10 @@ pub(crate) struct QueueSlot<'a> {
 impl QueueLimit {
     /// Reserves `bytes` in the queue. Returns `None` if the queue is full, or if the scope's large commands would
     /// occupy more than remains free. So the large commands of one tenant take at most half of the queue, and leave
-    /// space for another tenant. Small commands count only against the total. `service::admission::in_flight` applies
+    /// space for another tenant. Small commands count only against the total. `service::ledger` applies
     /// the same rule per node; this queue also receives the commands that other nodes forward.
     pub(crate) fn take(&self, scope: Option<ScopeId>, bytes: usize) -> Option<QueueSlot<'_>> {
-        let scope = scope.filter(|_| CommandSize::of(bytes) == CommandSize::Large);
+        let scope = scope.filter(|_| bytes >= LARGE_BYTES);
         let mut queued = self.lock();
         let left = QUEUED_BYTES_MAX.checked_sub(queued.all + bytes)?;
         if let Some(scope) = scope {

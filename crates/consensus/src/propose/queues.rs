@@ -78,13 +78,13 @@ impl ProposalQueues {
 
     /// The queue that forwards this command to `leader`. It depends on the command's size.
     pub(crate) fn to_leader(&self, leader: MemberId, peer: &Peer, command: &Command) -> CommandQueue {
-        self.forwarder.queue(leader, peer, CommandSize::of(command.weight_bytes()))
+        self.forwarder.queue(leader, peer, CommandSize::of(command.cost_bytes()))
     }
 
     /// Queues `command` and waits for its outcome. If the future is dropped, the command may or may not be applied.
     pub(crate) async fn enqueue(&self, queue: &CommandQueue, command: Command, deadline: Instant) -> CommandResult {
-        let bytes = command.weight_bytes();
-        let _place = self.limit.take(command.scope(), bytes).ok_or(Error::Overloaded)?;
+        let bytes = command.cost_bytes();
+        let _place = self.limit.take(command.scope(), command.weight_bytes()).ok_or(Error::Overloaded)?;
         let (answer, outcome) = oneshot::channel();
         match queue.try_send(PendingCommand { command, bytes, deadline, answer }) {
             Ok(()) => outcome.await.unwrap_or(Err(Error::OutcomeUnknown.into())),

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use openraft::{Raft, async_runtime::watch::WatchReceiver as _, metrics::WaitError};
-use state::ids::Position;
+use state::ids::{Position, ScopeId};
 use storage::Engine;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
@@ -15,6 +15,7 @@ use crate::{
     apply::state_machine::Machine,
     backpressure::Backpressure,
     group_time::GroupTime,
+    long_entry::LongEntry,
     transport::{
         contact::Contact,
         message::{self, Answer, Question},
@@ -38,8 +39,8 @@ const ANSWERS_MAX: usize = 16;
 /// The entry that a member must have applied to serve a read, or `None` if nothing was ever committed.
 pub(crate) type ReadIndex = Result<Option<Position>, Error>;
 
-/// A read that waits for its member to apply the read index.
-type PendingRead = oneshot::Sender<Result<(), Error>>;
+/// A read that waits for its member to apply the read index, and its scope if it reads only one.
+type PendingRead = (oneshot::Sender<Result<(), Error>>, Option<ScopeId>);
 
 /// The queue of reads that wait for the leader.
 #[derive(Clone)]
@@ -53,9 +54,12 @@ impl FollowerReads {
         backpressure: Arc<Backpressure>,
         time: Arc<GroupTime>,
         contact: Arc<Contact>,
+        long_entry: LongEntry,
     ) -> Self {
         let (reads, arriving) = mpsc::unbounded_channel();
-        tokio::spawn(Follower { raft, peers, backpressure, time, contact, of_earlier_release: None }.run(arriving));
+        tokio::spawn(
+            Follower { raft, peers, backpressure, time, contact, long_entry, of_earlier_release: None }.run(arriving),
+        );
         Self(reads)
     }
 
@@ -63,9 +67,9 @@ impl FollowerReads {
     ///
     /// # Errors
     /// [`Error::Stopped`].
-    pub(crate) fn enqueue(&self) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
+    pub(crate) fn enqueue(&self, scope: Option<ScopeId>) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
         let (read, done) = oneshot::channel();
-        self.0.send(read).map_err(|_| Error::Stopped)?;
+        self.0.send((read, scope)).map_err(|_| Error::Stopped)?;
         Ok(done)
     }
 }
@@ -80,6 +84,7 @@ struct Follower<E: Engine> {
     backpressure: Arc<Backpressure>,
     time: Arc<GroupTime>,
     contact: Arc<Contact>,
+    long_entry: LongEntry,
     /// A leader that runs an earlier release, and does not support [`Question::ReadIndexAndTime`].
     of_earlier_release: Option<MemberId>,
 }
@@ -98,7 +103,8 @@ impl<E: Engine> Follower<E> {
             match self.ask().await {
                 Ok(index) => {
                     self.contact.answered(index.map(log_id));
-                    drop(tokio::spawn(tell(self.raft.clone(), self.backpressure.clone(), index, reads, permit)));
+                    let (backpressure, long_entry) = (self.backpressure.clone(), self.long_entry.clone());
+                    drop(tokio::spawn(tell(self.raft.clone(), backpressure, long_entry, index, reads, permit)));
                 }
                 Err(error) => tell_all(reads, Err(error)),
             }
@@ -150,24 +156,34 @@ impl<E: Engine> Follower<E> {
 async fn tell<E: Engine>(
     raft: Raft<TypeConfig, Machine<E>>,
     backpressure: Arc<Backpressure>,
+    long_entry: LongEntry,
     index: Option<Position>,
     reads: Vec<PendingRead>,
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) {
-    let cannot = || {
-        let is_needless = reads.iter().all(PendingRead::is_closed);
+    let cannot = |reads: &[PendingRead]| {
+        let is_needless = reads.iter().all(|(read, _)| read.is_closed());
         if backpressure.disk_space().is_full() {
             Some(Error::DiskFull)
         } else {
             is_needless.then_some(Error::Overloaded)
         }
     };
-    let done = await_applied(&raft, index, cannot).await;
+    let passes = tokio::select! {
+        biased;
+        done = await_applied(&raft, index, || cannot(&reads)) => return tell_all(reads, done),
+        passes = long_entry.at(index) => passes,
+    };
+    let (passing, reads): (Vec<_>, Vec<_>) = reads.into_iter().partition(|(_, scope)| passes(*scope));
+    tell_all(passing, Ok(()));
+    // The other reads must not keep later ones from passing.
+    drop(permit);
+    let done = await_applied(&raft, index, || cannot(&reads)).await;
     tell_all(reads, done);
 }
 
 fn tell_all(reads: Vec<PendingRead>, done: Result<(), Error>) {
-    for read in reads {
+    for (read, _) in reads {
         // A receiver that is gone gave up waiting.
         let _ = read.send(done);
     }

@@ -30,6 +30,7 @@ impl EndlessBody {
                 error = closed(stream) => return Err(error),
             };
             let Some(frame) = frame else { break };
+            fair::checkpoint();
             let data = frame.map_err(io::Error::other)?.into_data().unwrap_or_default();
             let (size, end) =
                 if self.is_chunked { (format!("{:x}\r\n", data.len()), "\r\n") } else { Default::default() };

@@ -1,6 +1,7 @@
 //! The stable code and the one-line message of each error.
 
 use api::code::{Code, Reason};
+use service::ledger::Resource;
 use state::{ids::Keyspace, kv, moves::Absence, outcome::Rejection};
 
 use super::{ConnectionRefusal, Described, Error};
@@ -62,9 +63,7 @@ fn describe_connection(refusal: ConnectionRefusal) -> Described {
         ),
         ConnectionRefusal::HeadersTooLarge => Described::new(Code::HeadersTooLarge, "The headers are too large"),
         ConnectionRefusal::HeadTooSlow => Described::new(Code::HeadTimeout, "The request did not arrive in time"),
-        ConnectionRefusal::TooManyConnections => {
-            Described::new(Code::Overloaded, "The node has too many connections; try again shortly")
-        }
+        ConnectionRefusal::TooManyConnections => too_many_connections(),
     }
 }
 
@@ -104,6 +103,15 @@ fn describe_service(error: &service::Error) -> Described {
             Described::new(Code::NoQuorum, "The leader cannot reach a majority; nothing was done, try again shortly")
         }
         service::Error::Overloaded => overloaded(),
+        service::Error::Exhausted(Resource::Connections) => too_many_connections(),
+        service::Error::Exhausted(resource) => Described::new(
+            Code::Overloaded,
+            format!("{OVERLOADED}. The node, or this API key's share of it, has reached {}", resource.limit()),
+        ),
+        service::Error::ConnectionLimit(max) => Described::new(
+            Code::Overloaded,
+            format!("This API key may have {max} connections on each node; close one, or have its limit raised"),
+        ),
         service::Error::Fenced => Described::new(
             Code::Overloaded,
             "The API key or its limits are being changed; nothing was done, try again shortly",
@@ -198,8 +206,14 @@ fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
     }
 }
 
+const OVERLOADED: &str = "The node is overloaded; nothing was done, try again shortly";
+
 fn overloaded() -> Described {
-    Described::new(Code::Overloaded, "The node is overloaded; nothing was done, try again shortly")
+    Described::new(Code::Overloaded, OVERLOADED)
+}
+
+fn too_many_connections() -> Described {
+    Described::new(Code::Overloaded, "The node has too many connections; try again shortly")
 }
 
 fn internal() -> Described {

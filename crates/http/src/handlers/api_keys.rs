@@ -124,11 +124,17 @@ pub(crate) async fn admin_limits_set(mut call: KnownCall<'_>) -> Result<Response
         Subject::Root => return Err(Error::Forbidden("The root key has no limits")),
         Subject::Key(which) => which,
     };
-    let admin = match limits.cache_when_full {
-        None => Admin::SetLimits(which, patch),
-        Some(CacheWhenFull::Refuse) => Admin::SetCachePolicy(which, patch, WhenFull::Refuse),
-        Some(CacheWhenFull::Evict) => Admin::SetCachePolicy(which, patch, WhenFull::Evict),
+    let when_full = match limits.cache_when_full {
+        None => None,
+        Some(CacheWhenFull::Refuse) => Some(WhenFull::Refuse),
+        Some(CacheWhenFull::Evict) => Some(WhenFull::Evict),
         Some(_) => return Err(Error::invalid("Field `limits.cache_when_full` must be refuse or evict")),
+    };
+    // The oldest command that has all given limits also works during an upgrade.
+    let admin = match (when_full, limit("connections", limits.connections)?) {
+        (None, None) => Admin::SetLimits(which, patch),
+        (Some(when_full), None) => Admin::SetCachePolicy(which, patch, when_full),
+        (_, Some(connections)) => Admin::SetConnections(which, patch, when_full, connections),
     };
     call.administer(admin).await?;
     Ok(Response::new(Body::empty()))
@@ -255,7 +261,9 @@ pub(crate) fn max_limits(entity: &Entity) -> MaxLimits {
         WhenFull::Refuse => CacheWhenFull::Refuse,
         WhenFull::Evict => CacheWhenFull::Evict,
     };
-    MaxLimits::new(numbers, when_full)
+    let mut max_limits = MaxLimits::new(numbers, when_full);
+    max_limits.connections = entity.connections_max;
+    max_limits
 }
 
 fn limit(name: &str, value: Option<i64>) -> Result<Option<u64>, Error> {

@@ -2,8 +2,7 @@
 
 use api::{many::Cleared, write::Clear};
 use axum::response::Response;
-use consensus::env;
-use service::{Consistency, permit};
+use service::{Consistency, ledger::Held, permit};
 use state::ids::Keyspace;
 
 use super::{
@@ -33,9 +32,10 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     let scope = call.known.scope();
     let now = reader.revision(scope)?;
     let revision = up_to_revision.map_or(now, |revision| revision.min(now));
-    let permit = app.service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
-    let step = env::blocking(&*app.service.env, move || reader.clear_step(scope, prefix, revision)).await?;
-    drop(permit);
+    let step = reader.clear_step(scope, prefix, revision)?;
+    drop(reader);
+    let mut held = Held::default();
+    call.hold(&mut held, step.writes.iter().map(|write| size_of_val(write) + write.weight_bytes()).sum())?;
     if step.writes.is_empty() {
         return Ok(json(&Cleared::new(0, true, revision)));
     }

@@ -8,10 +8,7 @@ use axum::{http::HeaderMap, response::Response};
 use base64::Engine as _;
 use percent_encoding::percent_decode_str;
 use serde_json::{from_str, value::RawValue};
-use service::{
-    Commands, Replies,
-    admission::{addresses::Client, in_flight::count_answer},
-};
+use service::{Commands, Replies, admission::addresses::Client, ledger::Held};
 use sha2::{Digest, Sha256};
 use state::{
     command::Once,
@@ -22,10 +19,13 @@ use crate::{
     KnownCall,
     error::Error,
     handlers::CommandsForm,
+    long_texts::{self, VALUE_BYTES},
     request::{bytes::BASE64, idempotency},
-    response::json::written,
+    response::long_json::LongJson,
 };
 
+/// Replies are decoded one at a time, and the 16 MiB of one hold no more elements than this.
+const ELEMENTS_MAX: usize = 4 << 20;
 const SEVERAL: &str = r#"[["SET","a",1],["GET","a"]]"#;
 const NOT_TEXT: &str = "ERR the command was executed, but its reply is not UTF-8: send Upstash-Encoding: base64";
 
@@ -36,7 +36,7 @@ pub(crate) async fn execute(
     database: Keyspace,
     form: CommandsForm,
 ) -> Result<Response, Error> {
-    let (app, headers, in_base64) = (call.call.app, call.call.headers, wants_base64(call.call.headers)?);
+    let (headers, in_base64) = (call.call.headers, wants_base64(call.call.headers)?);
     let key = idempotency::key(headers)?;
     let text = call.call.text().await?;
     let request = key.map(|key| RequestId(digest([call.known.caller.id.0.as_bytes(), &[database as u8], key])));
@@ -44,7 +44,7 @@ pub(crate) async fn execute(
         let once = request.map(|request| Once { request, fingerprint: digest([&[form as u8], text.as_bytes()]) });
         parse(text, form).map(|commands| (commands, once))
     };
-    let (commands, once) = app.long_texts.work(text.len(), move || read(&text)).await?;
+    let (commands, once) = long_texts::work(text.len(), move || read(&text))?;
     let (caller, is_atomic) = (call.known.clone(), form == CommandsForm::Transaction);
     let commands = Commands { caller, client, database, commands, is_atomic, is_readonly: false, once };
     respond(call, commands, form, in_base64).await
@@ -75,10 +75,11 @@ async fn respond(
         }
         error => error.into(),
     })?;
-    let json = app.long_texts.work(replies.bytes, move || encode(replies, form, in_base64)).await?;
-    // The commands have run, so this must not fail as an overload, which says that nothing was done.
-    let json = count_answer(&app.service.in_flight.answer_bytes, call.scope_in_flight(), json);
-    Ok(written(json.map_err(|_| service::Error::OutcomeUnknown)?))
+    long_texts::work(replies.bytes, || encode(&call, replies, form, in_base64)).map_err(|error| match error {
+        // The commands have run, so this must not fail as an overload, which says that nothing was done.
+        Error::Service(service::Error::Exhausted(_)) => service::Error::OutcomeUnknown.into(),
+        error => error,
+    })
 }
 
 /// Hashes parts, of which only the last may vary in length. The name of a request includes its API key, so that an alias with fewer
@@ -145,24 +146,26 @@ fn bytes(argument: Argument) -> Result<Vec<u8>, &'static str> {
     Ok(text.into_bytes())
 }
 
-/// The response's JSON.
-fn encode(Replies { mut each, refusal, .. }: Replies, form: CommandsForm, in_base64: bool) -> Result<Vec<u8>, Error> {
+fn encode(call: &KnownCall<'_>, replies: Replies, form: CommandsForm, in_base64: bool) -> Result<Response, Error> {
+    let (Replies { mut each, bytes, elements, refusal }, mut held) = (replies, Held::default());
+    call.hold(&mut held, 2 * bytes + VALUE_BYTES * elements.min(ELEMENTS_MAX))?;
     let executed = |reply| executed(reply, in_base64);
     let json = match (form, refusal) {
-        (CommandsForm::Pipeline, _) => serde_json::to_vec(&each.map(executed).collect::<Vec<_>>()),
+        (CommandsForm::Pipeline, _) => return LongJson::array(call, each.map(executed)).respond(),
         // These have the status that they have on other routes. Clients take a 400 to mean that nothing was done.
         (_, Some(refusal)) => return Err(refusal.into()),
         (CommandsForm::Single | CommandsForm::Transaction, None) => match each.next().expect("a command has a reply") {
             service::Reply::Array(replies) if form == CommandsForm::Transaction => {
-                serde_json::to_vec(&replies.into_iter().map(executed).collect::<Vec<_>>())
+                LongJson::array(call, replies.into_iter().map(executed))
             }
             reply => match executed(reply) {
                 Executed::Error(error) => return Err(Error::Command(error)),
-                result => serde_json::to_vec(&result),
+                result => LongJson::of(call, result),
             },
         },
     };
-    Ok(json.expect("text and numbers always serialize"))
+    drop(each);
+    json.respond()
 }
 
 fn executed(reply: service::Reply, in_base64: bool) -> Executed {

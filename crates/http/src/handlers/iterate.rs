@@ -61,17 +61,20 @@ async fn respond_page(
         return Err(Error::invalid("With `delimiter`, page by `after` instead of `offset`"));
     }
     let staleness = staleness(&call, keyspace, consistency)?;
-    let reader = call.call.app.service.reader(keyspace, consistency, call.call.deadline()).await?;
+    let reader = call
+        .call
+        .app
+        .service
+        .scope_reader(keyspace, Some(call.known.scope()), consistency, call.call.deadline())
+        .await?;
     call.renew_caller()?;
     call.permit_read(page.prefix())?;
     if let Some(shape) = shape {
-        let mut response = entries::respond(call, reader, keyspace, page, shape).await?;
+        let mut response = entries::respond(call, reader, keyspace, page, shape)?;
         add_staleness(&mut response, staleness);
         return Ok(response);
     }
-    let request =
-        key_page::Request { reader, scope: call.known.scope(), scope_in_flight: call.scope_in_flight(), page, form };
-    let mut response = key_page::respond(call.call.app, request, call.call.deadline()).await?;
+    let mut response = key_page::respond(call, reader, page, form).await?;
     add_staleness(&mut response, staleness);
     Ok(response)
 }

@@ -13,7 +13,7 @@ use axum::{
 };
 use service::{
     Consistency, Location,
-    admission::in_flight::{ScopeInFlight, count_answer},
+    ledger::{ScopeInFlight, count_answer},
 };
 use state::{api_keys::WhenFull, ids::Keyspace, kv::Key, outcome::Rejection, query::Stored};
 
@@ -52,7 +52,7 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> 
     let consistency = consistency(&call.call.query()?)?;
     let text = call.call.text().await?;
     let has_body = !text.is_empty();
-    let body: KeyOrKeys = if has_body { call.call.parse(text).await? } else { KeyOrKeys::default() };
+    let body: KeyOrKeys = if has_body { call.call.parse(text)? } else { KeyOrKeys::default() };
     let (in_query, in_body) = (call.call.query()?.bytes("key")?, bytes("key", body.key, body.key_base64)?);
     let has_all_types = call.call.query()?.has_all_types(body.types.as_deref())?;
     let keys = match (body.keys, body.keys_base64) {
@@ -136,7 +136,12 @@ async fn find(
     key: &Key,
 ) -> Result<Found, Error> {
     let staleness = staleness(call, keyspace, consistency)?;
-    let reader = call.call.app.service.reader(keyspace, consistency, call.call.deadline()).await?;
+    let reader = call
+        .call
+        .app
+        .service
+        .scope_reader(keyspace, Some(call.known.scope()), consistency, call.call.deadline())
+        .await?;
     // The caller is checked after the view was taken, so it cannot see anything that was written after its API key was deleted.
     call.renew_caller()?;
     call.permit_read(key.as_bytes())?;
@@ -180,7 +185,7 @@ fn if_not_modified(call: &KnownCall<'_>, found: &Found) -> Result<Option<Respons
 async fn respond(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, found: Found) -> Result<Response, Error> {
     let Found { stored, ttl_ms, staleness } = found;
     let revision = stored.revision();
-    let mut response = value::found(app, scope_in_flight, stored).await?;
+    let mut response = value::found(app, scope_in_flight, stored)?;
     add_revision(&mut response, revision);
     if let Some(ttl_ms) = ttl_ms {
         response.headers_mut().insert(TTL_MS.clone(), ttl_ms.into());

@@ -7,8 +7,7 @@ use api::{
     write::{Batch, BatchWrite, KEYS_MAX, Op},
 };
 use axum::response::Response;
-use consensus::env;
-use service::{Consistency, admission::in_flight::count_answer};
+use service::{Consistency, ledger::Held};
 use state::{
     api_keys::WhenFull,
     command::Write,
@@ -25,10 +24,12 @@ use super::{
 use crate::{
     Call, KnownCall,
     error::Error,
+    long_texts,
     request::body::BodyBounds,
     response::{
-        entries::{ANSWER_BYTES_MAX, add_left_out, entry},
-        json::{json, written},
+        entries::{ANSWER_BYTES_MAX, add_left_out, entry, memory_bytes},
+        json::json,
+        long_json::LongJson,
     },
 };
 
@@ -39,8 +40,8 @@ const SYNTAX_BYTES_MAX: usize = 512;
 pub(crate) async fn batch(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
     let bounds = call.call.app.body_bounds;
     let bytes_max = bounds.bytes_max + KEYS_MAX * SYNTAX_BYTES_MAX;
-    let text = call.call.payload.read(BodyBounds { bytes_max, ..bounds }).await?;
-    let body: Batch = call.call.parse(text).await?;
+    let text = call.call.text_within(BodyBounds { bytes_max, ..bounds }).await?;
+    let body: Batch = call.call.parse(text)?;
     let given = required("writes", body.writes)?;
     if !(1..=KEYS_MAX).contains(&given.len()) {
         return Err(Error::invalid(format!("Field `writes` must hold 1 to {KEYS_MAX} writes")));
@@ -117,20 +118,17 @@ pub(super) async fn get(
     }
     let hits = found.stored.iter().flatten().filter(|stored| !stored.has_expired(now_ms)).count();
     call.known.meter.count_lookups(hits as u64, (keys.len() - hits) as u64);
-    let bytes = found.bytes;
-    let write = move || {
-        let mut left_out = 0;
+    let mut left_out = 0;
+    let write = || {
         let entries = keys.iter().zip(found.stored).map(|(key, stored)| {
             let stored = stored.filter(|stored| !stored.has_expired(now_ms))?;
             let is_shown = has_all_types || stored.is_plain(key.as_bytes());
             left_out += u64::from(!is_shown);
             is_shown.then(|| entry(key.as_bytes(), &stored, now_ms, true))
         });
-        let json = serde_json::to_vec(&Entries::new(entries.collect()));
-        (json.expect("a struct of text and numbers always serializes"), left_out)
+        LongJson::of(&call, Entries::new(entries.collect())).respond()
     };
-    let (json, left_out) = app.long_texts.work(bytes, write).await;
-    let mut response = written(count_answer(&app.service.in_flight.answer_bytes, call.scope_in_flight(), json)?);
+    let mut response = long_texts::work(found.bytes, write)?;
     add_staleness(&mut response, staleness);
     add_left_out(&mut response, left_out);
     Ok(response)
@@ -140,6 +138,7 @@ pub(super) async fn get(
 struct Found {
     stored: Vec<Option<Stored>>,
     bytes: usize,
+    _held: Held,
     /// The view's time.
     time_ms: u64,
 }
@@ -159,20 +158,21 @@ async fn look_up(
     keys: &Arc<[Key]>,
 ) -> Result<Found, Error> {
     let app = call.call.app;
-    let reader = app.service.reader(keyspace, consistency, call.call.deadline()).await?;
+    let reader =
+        app.service.scope_reader(keyspace, Some(call.known.scope()), consistency, call.call.deadline()).await?;
     call.renew_caller()?;
     keys.iter().try_for_each(|key| call.permit_read(key.as_bytes()))?;
-    let (keys, scope) = (keys.clone(), call.known.scope());
-    // Runs on a blocking thread, because each key may need a disk read.
-    let read = move || {
-        let mut bytes = 0;
-        let stored = keys.iter().map(|key| {
-            let stored = reader.get(scope, key)?;
-            bytes += key.as_bytes().len() + stored.as_ref().map_or(0, |stored| stored.value().len());
-            if bytes > ANSWER_BYTES_MAX { Err(Error::AnswerTooLarge) } else { Ok(stored) }
-        });
-        let stored = stored.collect::<Result<Vec<_>, _>>()?;
-        Ok(Found { stored, bytes, time_ms: reader.time_ms()? })
-    };
-    env::blocking(&*app.service.env, read).await
+    let (mut all, mut bytes, mut held) = (Vec::with_capacity(keys.len()), 0, Held::default());
+    for key in keys.iter() {
+        // Each key may need a read of the disk.
+        fair::checkpoint();
+        let stored = reader.get(call.known.scope(), key)?;
+        bytes += key.as_bytes().len() + stored.as_ref().map_or(0, |stored| stored.value().len());
+        if bytes > ANSWER_BYTES_MAX {
+            return Err(Error::AnswerTooLarge);
+        }
+        all.push(stored);
+        call.hold(&mut held, memory_bytes(all.len(), bytes))?;
+    }
+    Ok(Found { stored: all, bytes, _held: held, time_ms: reader.time_ms()? })
 }

@@ -28,8 +28,8 @@ const CHUNK_BYTES_EXTRA: usize = 4 << 20;
 pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let (app, service) = (call.call.app, &*call.call.app.service);
     let bounds = BodyBounds { bytes_max: app.body_bounds.bytes_max + CHUNK_BYTES_EXTRA, ..app.body_bounds };
-    let text = call.call.payload.read(bounds).await?;
-    let mut request: Request = call.call.parse(text).await?;
+    let text = call.call.text_within(bounds).await?;
+    let mut request: Request = call.call.parse(text)?;
     let deadline = call.call.deadline();
     let key = match subject(app, deadline, request.key.take(), request.key_uuid.take(), KEY_NAMES).await? {
         Subject::Root => return Err(Error::Forbidden("The root key cannot be moved")),

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::HashMap};
 use api::stats::{Coverage, DETAILED_TENANTS_MAX, MINUTES_MAX, OwnStats, Stats, TENANTS_MAX, TenantStats};
 use axum::response::Response;
 use consensus::env;
-use service::stats::{Counts, Report, Selection};
+use service::stats::{Counts, Holdings, Report, Selection};
 use state::{
     command::KeyRef,
     ids::{ApiKeyId, ScopeId},
@@ -23,7 +23,7 @@ type Names = HashMap<ScopeId, (ApiKeyId, String)>;
 pub(crate) async fn own(call: KnownCall<'_>) -> Result<Response, Error> {
     let (entity, minutes) = (&call.known.caller.entity, minutes(&call.call.query()?)?);
     let names = Names::from([(entity.scope, (entity.id, entity.name.clone()))]);
-    let Stats { mut tenants, coverage, .. } = detailed(call.call.app, names, minutes).await?;
+    let Stats { mut tenants, coverage, .. } = detailed(call.call.app, names, minutes, call.sees_figures()).await?;
     Ok(json(&OwnStats::new(tenants.remove(0), coverage)))
 }
 
@@ -32,33 +32,41 @@ pub(crate) async fn admin(call: KnownCall<'_>) -> Result<Response, Error> {
     let (app, query) = (call.call.app, call.call.query()?);
     let (minutes, limit) = (minutes(&query)?, bounded(&query, "limit", TENANTS_DEFAULT, TENANTS_MAX as u64)?);
     if let Some(ids) = query.text("key_uuid")? {
-        return Ok(json(&detailed(app, names_of(app, ids)?, minutes).await?));
+        return Ok(json(&detailed(app, names_of(app, ids)?, minutes, true).await?));
     }
     let (report, coverage) = collect(app, Selection { minutes, scopes: None }).await?;
     let service = app.service.clone();
     let busiest = move || {
         let mut names = service.tenant_names()?;
-        let describe = |(scope, periods): (ScopeId, Vec<Counts>)| {
+        let total = |(scope, periods): (ScopeId, Vec<Counts>)| {
             let (id, name) = names.remove(&scope)?;
-            Some(TenantStats::new(name, id.to_string(), Counts::sum(&periods).describe(), Vec::new()))
+            Some(describe((id, name), &periods, report.holdings.get(&scope)))
         };
-        let mut tenants = busiest_first(report.scopes.into_iter().filter_map(describe));
+        let mut tenants = busiest_first(report.scopes.into_iter().filter_map(total));
         tenants.truncate(limit as usize);
         Ok(json(&Stats::new(tenants, coverage)))
     };
     env::blocking(&*app.service.env, busiest).await
 }
 
-/// The statistics of the named tenants, with each minute.
-async fn detailed(app: &App, names: Names, minutes: u32) -> Result<Stats, Error> {
-    let selection = Selection { minutes, scopes: Some(names.keys().copied().collect()) };
+/// The statistics of the named tenants, with each minute. They are all zero unless `is_shown`.
+async fn detailed(app: &App, names: Names, minutes: u32, is_shown: bool) -> Result<Stats, Error> {
+    let selection = Selection { minutes, scopes: Some(names.keys().copied().filter(|_| is_shown).collect()) };
     let (mut report, coverage) = collect(app, selection).await?;
     let tenants = names.into_iter().map(|(scope, (id, name))| {
         let periods = report.scopes.remove(&scope).unwrap_or_else(|| vec![Counts::default(); minutes as usize]);
-        let total = Counts::sum(&periods).describe();
-        TenantStats::new(name, id.to_string(), total, periods.iter().map(Counts::describe).collect())
+        let mut tenant = describe((id, name), &periods, report.holdings.get(&scope));
+        tenant.minutes = periods.iter().map(Counts::describe).collect();
+        tenant
     });
     Ok(Stats::new(busiest_first(tenants), coverage))
+}
+
+fn describe((id, name): (ApiKeyId, String), periods: &[Counts], holdings: Option<&Holdings>) -> TenantStats {
+    let mut tenant = TenantStats::new(name, id.to_string(), Counts::sum(periods).describe(), Vec::new());
+    Holdings { memory_bytes: tenant.memory_bytes, connections: tenant.connections } =
+        holdings.copied().unwrap_or_default();
+    tenant
 }
 
 async fn collect(app: &App, selection: Selection) -> Result<(Report, Coverage), Error> {

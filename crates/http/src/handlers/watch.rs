@@ -28,7 +28,6 @@ pub(crate) async fn watch(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Res
     };
     let encoder = Encoder {
         service: app.service.clone(),
-        long_texts: app.long_texts.clone(),
         scope_in_flight: call.scope_in_flight(),
         has_values: query.truth("values")?.unwrap_or(true),
         has_all_types,

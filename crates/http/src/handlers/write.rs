@@ -84,7 +84,7 @@ pub(crate) async fn delete(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resul
     let text = call.call.text().await?;
     let has_body = !text.is_empty();
     // The body is optional if the URL has the key. A body that is present must still be valid.
-    let body = if has_body { call.call.parse::<Delete>(text).await? } else { Delete::default() };
+    let body = if has_body { call.call.parse::<Delete>(text)? } else { Delete::default() };
     let mut fields = BatchWrite::from(body);
     let precondition = read_url(&mut call.call, &mut fields)?;
     if fields.key.is_none() && fields.key_base64.is_none() {

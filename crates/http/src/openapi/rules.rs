@@ -129,7 +129,9 @@ fn range(body: &str, field: &str) -> Value {
         (_, "node") => json!({"pattern": "^[0-9a-f]{16}$"}),
         (_, "key" | "delimiter") | ("Clear", "prefix") => json!({"minLength": 1}),
         ("Bump", "value") => json!({"pattern": "^[+-]?[0-9]+$"}),
-        ("LimitsPatch", "bytes_on_disk" | "bytes_in_memory" | "rate_per_second_data_limit") => json!({"minimum": 0}),
+        ("LimitsPatch", "bytes_on_disk" | "bytes_in_memory" | "rate_per_second_data_limit" | "connections") => {
+            json!({"minimum": 0})
+        }
         _ if field.ends_with("_base64") => json!({"contentEncoding": "base64", "pattern": BASE64}),
         _ => Value::Null,
     }

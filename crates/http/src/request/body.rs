@@ -21,12 +21,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
-use service::admission::in_flight::{Pool, Reservation, ScopeInFlight};
+use service::ledger::{Held, Pool, Reservation, ScopeInFlight};
 use state::kv;
 use tokio::time::{Instant, timeout_at};
 
 use super::ignored::Ignored;
-use crate::error::Error;
+use crate::{error::Error, long_texts};
 
 /// An unread body up to this size is read to its end, so that the connection can be kept.
 const DRAIN_BYTES_MAX: u64 = 64 * 1024;
@@ -65,6 +65,8 @@ pub(crate) struct Payload {
     expects_continue: bool,
     progress: Progress,
     reservation: Reservation,
+    /// The overhead of the parsed body.
+    parsed: Held,
     bytes_read: u64,
     ignored: Option<Box<Ignored>>,
 }
@@ -96,6 +98,7 @@ impl Payload {
             expects_continue: has_body && headers.contains_key(EXPECT),
             progress: Progress::Untouched,
             reservation: Reservation::new(pool, None),
+            parsed: Held::default(),
             bytes_read: 0,
             ignored: None,
         }
@@ -104,6 +107,17 @@ impl Payload {
     /// Counts the body against a tenant's share of the pool. Call this before reading.
     pub(crate) fn charge_to(&mut self, scope_in_flight: Arc<ScopeInFlight>) -> Result<(), Error> {
         Ok(self.reservation.charge_to(scope_in_flight)?)
+    }
+
+    /// Reserves the memory that parsing the body's JSON takes. A long array of short values takes many times its text.
+    pub(crate) fn reserve_parsed(&mut self, pool: &Arc<Pool>, json: &str) -> Result<(), Error> {
+        /// Shorter bodies count as part of the connection's fixed overhead.
+        const SHORT_BYTES: usize = 1_024;
+        if json.len() <= SHORT_BYTES {
+            return Ok(());
+        }
+        let bytes = long_texts::work(json.len(), || long_texts::overhead_bytes(json));
+        Ok(self.parsed.resize(pool, self.reservation.scope(), bytes)?)
     }
 
     /// The names that the route has ignored, if any.
@@ -160,6 +174,7 @@ impl Payload {
         while let Some(frame) = self.frame(bounds.stall_max, deadline).await? {
             self.charge(frame.len(), bounds.bytes_max)?;
             bytes.extend_from_slice(&frame);
+            fair::checkpoint();
         }
         Ok(bytes)
     }
@@ -232,7 +247,7 @@ impl Payload {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use service::admission::in_flight::Resource;
+    use service::ledger::Resource;
 
     fn payload(body: Body, pool: &Arc<Pool>) -> Payload {
         Payload::new(&HeaderMap::new(), body, pool)
@@ -251,7 +266,7 @@ mod tests {
         let mut first = payload(Body::from("0123456789"), &pool);
         assert_eq!(first.read(BOUNDS).await.unwrap(), "0123456789");
         let mut second = payload(Body::from("012345"), &pool);
-        assert!(matches!(second.read(BOUNDS).await, Err(Error::Service(service::Error::Overloaded))));
+        assert!(matches!(second.read(BOUNDS).await, Err(Error::Service(service::Error::Exhausted(_)))));
         drop(first);
         let mut third = payload(Body::from("0123456"), &pool);
         assert_eq!(third.read(BOUNDS).await.unwrap(), "0123456");

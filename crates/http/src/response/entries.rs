@@ -6,20 +6,24 @@ use api::{
 };
 use axum::response::Response;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use consensus::env;
-use service::{AnyReader, admission::in_flight::count_answer};
+use service::{AnyReader, ledger::Held};
 use state::{
     collection::Summary,
-    ids::{Keyspace, ScopeId},
+    ids::Keyspace,
     kv::{self, PageStart},
     query::Stored,
 };
 
-use super::json::written;
-use crate::{KnownCall, error::Error};
+use super::long_json::LongJson;
+use crate::{KnownCall, error::Error, long_texts};
 
 /// The most bytes of keys and values that one answer has.
 pub(crate) const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+/// The memory of entries whose keys and values have `bytes`: as they were read, and as text or base64.
+pub(crate) fn memory_bytes(entries: usize, bytes: usize) -> usize {
+    2 * entries * size_of::<Entry>() + 3 * bytes
+}
 
 /// Returns bytes as text if they are UTF-8, and otherwise in base64.
 fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
@@ -71,23 +75,18 @@ impl Shape {
 }
 
 /// Responds with a page of entries. The page ends early at [`ANSWER_BYTES_MAX`], but holds at least one item.
-pub(crate) async fn respond(
+pub(crate) fn respond(
     call: KnownCall<'_>,
     reader: AnyReader,
     keyspace: Keyspace,
     page: kv::Page,
     shape: Shape,
 ) -> Result<Response, Error> {
-    let (service, scope) = (&call.call.app.service, call.known.scope());
-    let permit = service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
-    let now_ms = service.now_ms(keyspace)?;
-    let read = move || {
-        let (page, left_out) = read_page(&reader, scope, &page, &shape, now_ms)?;
-        Ok::<_, Error>((serde_json::to_vec(&page).expect("a struct of text and numbers always serializes"), left_out))
-    };
-    let (json, left_out) = env::blocking(&*service.env, read).await?;
-    drop(permit);
-    let mut response = written(count_answer(&service.in_flight.answer_bytes, call.scope_in_flight(), json)?);
+    let (now_ms, mut held) = (call.call.app.service.now_ms(keyspace)?, Held::default());
+    let mut read = || read_page(&reader, (&call, &mut held), &page, &shape, now_ms);
+    // The store skips an offset without checkpoints.
+    let (page, left_out) = if matches!(page.start(), PageStart::Offset(1..)) { fair::apart(read) } else { read() }?;
+    let mut response = long_texts::work(held.bytes() / 3, || LongJson::of(&call, page).respond())?;
     add_left_out(&mut response, left_out);
     Ok(response)
 }
@@ -96,7 +95,7 @@ pub(crate) async fn respond(
 /// folder.
 fn read_page(
     reader: &AnyReader,
-    scope: ScopeId,
+    (call, held): (&KnownCall<'_>, &mut Held),
     page: &kv::Page,
     shape: &Shape,
     now_ms: u64,
@@ -109,32 +108,37 @@ fn read_page(
     let after_folder = if let PageStart::After(after) = page.start() { past_folder(after) } else { None };
     let mut next_start = after_folder.or_else(|| Some(page.start().clone()));
     while let Some(start) = next_start.take() {
-        reader.visit_entries(scope, &kv::Page::unbounded(page.prefix(), start, u32::MAX), |key, stored| {
-            if stored.has_expired(logged_ms) {
-                return Ok::<_, Error>(true);
-            }
-            if !shape.has_all_types && !stored.is_plain(key) {
-                left_out += 1;
-                return Ok(true);
-            }
-            // Values count even if they are not returned, because they are read.
-            bytes += key.len() + stored.value().len();
-            has_more = items >= page.limit() || (bytes > ANSWER_BYTES_MAX && items > 0);
-            if has_more {
-                return Ok(false);
-            }
-            let folder = shape.folder(page.prefix(), key);
-            match folder.map(text_or_base64) {
-                Some((text, base64)) => {
-                    found.folders.extend(text);
-                    found.folders_base64.extend(base64);
+        reader.visit_entries(
+            call.known.scope(),
+            &kv::Page::unbounded(page.prefix(), start, u32::MAX),
+            |key, stored| {
+                if stored.has_expired(logged_ms) {
+                    return Ok::<_, Error>(true);
                 }
-                None => found.entries.push(entry(key, &stored, now_ms.max(logged_ms), shape.has_values)),
-            }
-            folder.unwrap_or(key).clone_into(&mut last);
-            (items, left_out_before_last, next_start) = (items + 1, left_out, past_folder(key));
-            Ok(next_start.is_none())
-        })?;
+                if !shape.has_all_types && !stored.is_plain(key) {
+                    left_out += 1;
+                    return Ok(true);
+                }
+                // Values count even if they are not returned, because they are read.
+                bytes += key.len() + stored.value().len();
+                has_more = items >= page.limit() || (bytes > ANSWER_BYTES_MAX && items > 0);
+                if has_more {
+                    return Ok(false);
+                }
+                call.hold(held, memory_bytes(items as usize + 1, bytes))?;
+                let folder = shape.folder(page.prefix(), key);
+                match folder.map(text_or_base64) {
+                    Some((text, base64)) => {
+                        found.folders.extend(text);
+                        found.folders_base64.extend(base64);
+                    }
+                    None => found.entries.push(entry(key, &stored, now_ms.max(logged_ms), shape.has_values)),
+                }
+                folder.unwrap_or(key).clone_into(&mut last);
+                (items, left_out_before_last, next_start) = (items + 1, left_out, past_folder(key));
+                Ok(next_start.is_none())
+            },
+        )?;
     }
     if has_more {
         // The cursor is a key, not an offset, so keys that expire between two pages do not shift the next page.

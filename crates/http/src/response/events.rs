@@ -17,7 +17,7 @@ use futures_util::stream;
 use serde::Serialize;
 use service::{
     Service,
-    admission::in_flight::{AnswerReservation, SMALL_ANSWER_BYTES, ScopeInFlight, reserve_answer},
+    ledger::{AnswerReservation, SMALL_ANSWER_BYTES, ScopeInFlight, reserve_answer},
     watch::{Watch, WatchEvent},
 };
 use state::{
@@ -27,7 +27,7 @@ use state::{
 use tokio::time::{Instant, sleep};
 
 use super::Endless;
-use crate::long_texts::{LongTexts, json_bytes};
+use crate::long_texts::{self, json_bytes};
 
 /// The most bytes of an event, apart from its key and value.
 const FRAMING_BYTES_MAX: usize = 224;
@@ -52,7 +52,6 @@ pub(crate) fn respond(watch: Watch, encoder: Encoder) -> Response {
 /// Encodes the events of one stream.
 pub(crate) struct Encoder {
     pub(crate) service: Arc<Service>,
-    pub(crate) long_texts: LongTexts,
     /// The tenant that is charged for unread chunks.
     pub(crate) scope_in_flight: Option<Arc<ScopeInFlight>>,
     /// Whether events carry their values.
@@ -67,16 +66,16 @@ impl Encoder {
     async fn encode(&self, events: Vec<WatchEvent>) -> Option<Bytes> {
         let chunk = Chunk { events, has_values: self.has_values, has_all_types: self.has_all_types };
         let raw_bytes = chunk.bytes_by(<[u8]>::len);
-        if !LongTexts::is_long(raw_bytes)
+        if !long_texts::is_long(raw_bytes)
             && let bytes @ ..=SMALL_ANSWER_BYTES = chunk.bytes_by(encoded_bytes)
         {
             return Some(chunk.written(bytes).into());
         }
         // Boxed, so that an idle stream does not hold the memory of this future.
         Box::pin(async move {
-            let (bytes, chunk) = self.long_texts.work(raw_bytes, || (chunk.bytes_by(encoded_bytes), chunk)).await;
+            let bytes = long_texts::work(raw_bytes, || chunk.bytes_by(encoded_bytes));
             let reservation = self.reserve(bytes).await?;
-            Some(self.long_texts.work(bytes, move || reservation.hold(chunk.written(bytes))).await)
+            Some(long_texts::work(bytes, || reservation.hold(chunk.written(bytes))))
         })
         .await
     }

@@ -1,8 +1,7 @@
 //! Streams a page of keys while it is read, since a valid page can hold 1 GiB.
 //!
-//! 1. A blocking thread reads the keys of one view and writes them as JSON, in pieces.
-//! 2. The pieces go through a short channel, so a slow client blocks the thread instead of filling memory. `scans_max`
-//!    limits the threads, and `answer_bytes_in_flight_max` the bytes that clients have not read yet.
+//! 1. The keys of one view are written as JSON, in pieces. The next piece is read when the client has taken the last.
+//! 2. `scans_max` limits the views that slow clients keep, and `answer_bytes_in_flight_max` their unread bytes.
 //! 3. The legacy routes allow more than 1,000 keys in a page. Such a page is limited to the bytes of the largest normal
 //!    page.
 //! 4. A page that fits into one piece is sent with `Content-Length`. A longer one is streamed. If reading fails midway,
@@ -16,30 +15,27 @@ use axum::{
     response::Response,
 };
 use bytes::Bytes;
-use consensus::env::{Env, block_on};
 use futures_util::stream;
 use service::{
-    AnyReader,
-    admission::in_flight::{Pool, ScopeInFlight, count_answer},
+    AnyReader, Service,
+    admission::callers::KnownCaller,
+    ledger::{Reservation, count_answer},
 };
 use state::{
     bounds,
-    ids::ScopeId,
     kv::{Page, PageStart},
 };
-use tokio::{
-    sync::mpsc,
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, sleep};
 
-use crate::{App, error::Error};
+use crate::{KnownCall, error::Error, long_texts};
 
 /// A piece is sent once it holds this many bytes.
 const PIECE_BYTES: usize = 64 * 1024;
-/// How long a request waits for a free scan thread before it gets 503.
-const THREAD_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The capacity of the channel between the scan thread and the connection.
-const PIECES_WAITING_MAX: usize = 2;
+/// How long a request waits for a slot before it gets 503, and how often it tries.
+const SLOT_WAIT_MAX: Duration = Duration::from_secs(1);
+const SLOT_POLL: Duration = Duration::from_millis(10);
+/// The deadline and the API key are checked after so many skipped keys.
+const KEYS_PER_CHECK: u64 = 4_096;
 
 /// The variants of iterate, which differ in their parameters and the shape of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,18 +50,21 @@ pub(crate) enum IterateForm {
     LegacyData,
 }
 
-/// The parameters of one scan.
-pub(crate) struct Request {
-    /// One view of the store.
-    pub(crate) reader: AnyReader,
-    /// The tenant's scope.
-    pub scope: ScopeId,
-    /// The tenant's share of the response memory. The root key has none.
-    pub(crate) scope_in_flight: Option<Arc<ScopeInFlight>>,
-    /// The prefix, start and limit.
-    pub(crate) page: Page,
-    /// The JSON shape of the response.
-    pub(crate) form: IterateForm,
+/// A page that is being read.
+struct Scan {
+    service: Arc<Service>,
+    caller: Arc<KnownCaller>,
+    reader: AnyReader,
+    page: Page,
+    /// Where the next piece begins. `None` after the last.
+    next: Option<PageStart>,
+    /// The keys that the offset still skips, and the deadline for that.
+    skipped: u64,
+    deadline: Instant,
+    length: Length,
+    /// The JSON before and after the keys.
+    brackets: (&'static [u8], &'static [u8]),
+    _slot: Reservation,
 }
 
 /// Enforces the size limit of a page.
@@ -89,122 +88,93 @@ impl Length {
     }
 }
 
-enum Piece {
-    More(Bytes),
-    Last(Bytes),
-}
-
-type Pieces = mpsc::Receiver<Result<Piece, Error>>;
-
-/// Starts the scan, and responds once the first piece is ready.
+/// Responds once the first piece is ready.
 ///
 /// # Errors
-/// 503 if no thread is free in time, or the response memory is exhausted. 500 if the first piece cannot be read.
-pub(crate) async fn respond(app: &App, request: Request, deadline: Instant) -> Result<Response, Error> {
-    let thread_until = deadline.min(Instant::now() + THREAD_WAIT_MAX);
-    let permit = timeout_at(thread_until, app.service.in_flight.scans.clone().acquire_owned())
-        .await
-        .map_err(|_| service::Error::Overloaded)?
-        .expect("the semaphore is never closed");
-    let (sender, mut pieces) = mpsc::channel(PIECES_WAITING_MAX);
-    let (env, pool, length) = (
-        app.service.env.clone(),
-        app.service.in_flight.answer_bytes.clone(),
-        Length::new(app.service.bounds.value_bytes_max),
-    );
-    app.service.env.run_blocking(Box::new(move || {
-        write(&*env, &pool, &request, length, &sender);
-        drop(permit);
-    }));
-    let first = timeout_at(deadline, pieces.recv()).await.map_err(|_| service::Error::Overloaded)?;
-    let body = match first.ok_or_else(broken_off)?? {
-        Piece::Last(bytes) => Body::from(bytes),
-        Piece::More(bytes) => Body::from_stream(remaining(bytes, pieces)),
+/// 503 if no slot is free in time, or the response memory is exhausted. 500 if the first piece cannot be read.
+pub(crate) async fn respond(
+    call: KnownCall<'_>,
+    reader: AnyReader,
+    page: Page,
+    form: IterateForm,
+) -> Result<Response, Error> {
+    let (service, caller, deadline) = (call.call.app.service.clone(), call.known.clone(), call.call.deadline());
+    let mut slot = Reservation::new(&service.in_flight.scans, call.scope_in_flight());
+    let slot_until = deadline.min(Instant::now() + SLOT_WAIT_MAX);
+    while let Err(error) = slot.add(1) {
+        if Instant::now() >= slot_until {
+            return Err(error.into());
+        }
+        sleep(SLOT_POLL).await;
+    }
+    let brackets: (&[u8], &[u8]) = match form {
+        IterateForm::Plain | IterateForm::LegacyArray => (b"[", b"]"),
+        IterateForm::LegacyData => (b"{\"data\":[", b"]}"),
+    };
+    // Keys that are not UTF-8 count neither for the offset nor for the limit.
+    let (next, skipped) = match page.start() {
+        PageStart::Offset(offset) => (Some(PageStart::Offset(0)), *offset),
+        start => (Some(start.clone()), 0),
+    };
+    let length = Length::new(service.bounds.value_bytes_max);
+    let mut scan = Scan { service, caller, reader, page, next, skipped, deadline, length, brackets, _slot: slot };
+    let first = scan.next().expect("a page has a piece")?;
+    let body = if scan.next.is_none() {
+        Body::from(first)
+    } else {
+        let broken_off = |error| {
+            tracing::error!(reason = ?error, "a page of keys broke off");
+            io::Error::other("the page broke off")
+        };
+        Body::from_stream(stream::iter([Ok(first)].into_iter().chain(scan.map(move |piece| piece.map_err(broken_off)))))
     };
     let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(response)
 }
 
-/// Streams `first` and all following pieces.
-fn remaining(first: Bytes, pieces: Pieces) -> impl stream::Stream<Item = io::Result<Bytes>> {
-    stream::unfold((Some(first), Some(pieces)), |(first, pieces)| async {
-        if let Some(first) = first {
-            return Some((Ok(first), (None, pieces)));
-        }
-        let mut pieces = pieces?;
-        match pieces.recv().await.ok_or_else(broken_off).flatten() {
-            Ok(Piece::More(bytes)) => Some((Ok(bytes), (None, Some(pieces)))),
-            Ok(Piece::Last(bytes)) => Some((Ok(bytes), (None, None))),
-            Err(error) => {
-                tracing::error!(reason = ?error, "a page of keys broke off");
-                Some((Err(io::Error::other("the page broke off")), (None, None)))
-            }
-        }
-    })
+impl Iterator for Scan {
+    type Item = Result<Bytes, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let start = self.next.take()?;
+        Some(self.piece(start).inspect_err(|_| self.next = None))
+    }
 }
 
-fn broken_off() -> Error {
-    service::Error::Internal("the thread that read a page of keys is gone".to_owned()).into()
-}
-
-/// Reads the page and sends its pieces. Stops when the client has disconnected, or the response memory is exhausted.
-fn write(
-    env: &dyn Env,
-    pool: &Arc<Pool>,
-    request: &Request,
-    mut length: Length,
-    sender: &mpsc::Sender<Result<Piece, Error>>,
-) {
-    let count = |json| count_answer(pool, request.scope_in_flight.clone(), json);
-    let (open, close): (&[u8], &[u8]) = match request.form {
-        IterateForm::Plain | IterateForm::LegacyArray => (b"[", b"]"),
-        IterateForm::LegacyData => (b"{\"data\":[", b"]}"),
-    };
-    let mut json = open.to_vec();
-    let mut first = true;
-    let mut refused = None;
-    // Keys that are not UTF-8 count neither for the offset nor for the limit.
-    let (start, mut skipped) = match request.page.start() {
-        PageStart::Offset(offset) => (PageStart::Offset(0), *offset),
-        start => (start.clone(), 0),
-    };
-    let all = Page::unbounded(request.page.prefix(), start, u32::MAX);
-    let read = request.reader.visit_keys(request.scope, &all, |key| {
-        if length.keys >= request.page.limit() as usize {
-            return false;
-        }
-        let Ok(key) = str::from_utf8(key) else { return true };
-        if skipped > 0 {
-            skipped -= 1;
-            return true;
-        }
-        if !length.takes(key.as_bytes()) {
-            refused = Some(Error::invalid("The keys are too long for one page: give a smaller `limit`"));
-            return false;
-        }
-        if !std::mem::take(&mut first) {
-            json.push(b',');
-        }
-        serde_json::to_writer(&mut json, key).expect("text always serializes, and memory takes every write");
-        json.len() < PIECE_BYTES || {
-            match count(std::mem::take(&mut json)) {
-                Ok(piece) => block_on(env, sender.send(Ok(Piece::More(piece)))).is_ok(),
-                Err(overloaded) => {
-                    refused = Some(Error::from(overloaded));
-                    false
+impl Scan {
+    fn piece(&mut self, start: PageStart) -> Result<Bytes, Error> {
+        let (mut json, scope) = (std::mem::take(&mut self.brackets.0).to_vec(), self.caller.scope());
+        let mut add = |key: &[u8]| -> Result<bool, Error> {
+            let Ok(text) = str::from_utf8(key) else { return Ok(true) };
+            if self.skipped > 0 {
+                self.skipped -= 1;
+                if self.skipped.is_multiple_of(KEYS_PER_CHECK) {
+                    self.service.callers.renew(&mut self.caller)?;
+                    (Instant::now() < self.deadline).then_some(()).ok_or(service::Error::Overloaded)?;
                 }
+                return Ok(true);
             }
+            if !self.length.takes(key) {
+                return Err(Error::invalid("The keys are too long for one page: give a smaller `limit`"));
+            }
+            if self.length.keys > 1 {
+                json.push(b',');
+            }
+            long_texts::work(key.len(), || serde_json::to_writer(&mut json, text)).expect("text always serializes");
+            let has_more = self.length.keys < self.page.limit() as usize;
+            self.next = (has_more && json.len() >= PIECE_BYTES).then(|| PageStart::After(key.to_vec()));
+            Ok(has_more && self.next.is_none())
+        };
+        let mut goes_on = Ok(true);
+        self.reader.visit_keys(scope, &Page::unbounded(self.page.prefix(), start, u32::MAX), |key| {
+            goes_on = add(key);
+            matches!(goes_on, Ok(true))
+        })?;
+        goes_on?;
+        if self.next.is_none() {
+            json.extend_from_slice(self.brackets.1);
         }
-    });
-    let last = match (read, refused) {
-        (Ok(()), None) => {
-            json.extend_from_slice(close);
-            count(json).map(Piece::Last).map_err(Error::from)
-        }
-        (Ok(()), Some(error)) => Err(error),
-        (Err(error), _) => Err(error.into()),
-    };
-    // Sending fails only if the client has disconnected.
-    drop(block_on(env, sender.send(last)));
+        Ok(count_answer(&self.service.in_flight.answer_bytes, self.caller.scope_in_flight().cloned(), json)?)
+    }
 }

@@ -8,13 +8,13 @@ use axum::{
     response::Response,
 };
 use bytes::Bytes;
-use service::admission::in_flight::{self, ScopeInFlight};
+use service::ledger::{self, ScopeInFlight};
 use state::query::Stored;
 
 use crate::{
     App,
     error::Error,
-    long_texts::{LongTexts, json_bytes},
+    long_texts::{self, json_bytes},
 };
 
 fn text(stored: &[u8]) -> Result<&str, Error> {
@@ -25,36 +25,26 @@ fn text(stored: &[u8]) -> Result<&str, Error> {
 const DATA: (&[u8], &[u8]) = (b"{\"data\":", b"}");
 
 /// Responds with a stored value as `{"data":…}`.
-pub(crate) async fn found(
-    app: &App,
-    scope_in_flight: Option<Arc<ScopeInFlight>>,
-    stored: Stored,
-) -> Result<Response, Error> {
+pub(crate) fn found(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, stored: Stored) -> Result<Response, Error> {
     let value_bytes = stored.value().len();
-    if !LongTexts::is_long(value_bytes) {
+    if !long_texts::is_long(value_bytes) {
         return data(app, scope_in_flight, text(stored.value())?);
     }
-    // Boxed, so that this rare path does not enlarge the future of every get.
-    Box::pin(found_long(app, scope_in_flight, stored)).await
-}
-
-async fn found_long(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, stored: Stored) -> Result<Response, Error> {
-    let value_bytes = stored.value().len();
     // Reserve memory first, so that an overloaded node does not spend time encoding the value.
-    let mut reservation = in_flight::reserve_answer(&app.service.in_flight.answer_bytes, scope_in_flight, value_bytes)?;
+    let mut reservation = ledger::reserve_answer(&app.service.in_flight.answer_bytes, scope_in_flight, value_bytes)?;
     let write = move || {
         let text = text(stored.value())?;
         let bytes = DATA.0.len() + json_bytes(text) + DATA.1.len();
         reservation.grow_to(bytes)?;
         Ok(reservation.hold(written(text, bytes)))
     };
-    app.long_texts.work(value_bytes, write).await.map(as_json)
+    fair::apart(write).map(as_json)
 }
 
 /// Responds with `text` as `{"data":…}`, encoded on the current thread.
 pub(crate) fn data(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, text: &str) -> Result<Response, Error> {
     let json = written(text, text.len() + 16);
-    Ok(as_json(in_flight::count_answer(&app.service.in_flight.answer_bytes, scope_in_flight, json)?))
+    Ok(as_json(ledger::count_answer(&app.service.in_flight.answer_bytes, scope_in_flight, json)?))
 }
 
 fn written(text: &str, capacity: usize) -> Vec<u8> {

@@ -43,6 +43,8 @@ pub(super) struct Start {
 pub(super) struct Limits {
     /// The most bytes of keys and values, while the member leads.
     pub(super) bytes_max: u64,
+    /// How much more than that the rows may really take.
+    pub(super) overhead_bytes_max: Option<u64>,
     /// The revision at which each scope starts in this generation.
     pub(super) first_revision: u64,
 }
@@ -71,6 +73,7 @@ pub(super) async fn start<W: Wire>(
         quiet: if start.former_may_serve { timing::RAFT_LEASE_AND_MARGIN } else { Duration::ZERO },
         spool: None,
         state_bytes_max: limits.bytes_max,
+        overhead_bytes_max: limits.overhead_bytes_max,
         time_file: None,
     };
     let group = Group::start_in_memory(options, MemoryLog::new(LOG_TAIL_BYTES), wire, machine, env)

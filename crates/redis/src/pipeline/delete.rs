@@ -8,14 +8,14 @@ use std::{sync::Arc, time::Duration};
 
 use commands::{Args, BULK_KEYS_MIN, delete_time, deletes};
 use executor::{Error, Retry};
-use service::{AnyReader, Consistency};
+use service::{AnyReader, Consistency, ledger::Held};
 use state::{
     applied::FEATURE_LEVEL_COLLECTIONS,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Atomic, Mode, Write},
     kv::{Page, PageStart},
 };
-use tokio::{task::block_in_place, time::Instant};
+use tokio::time::Instant;
 
 use super::Pipeline;
 
@@ -23,6 +23,10 @@ use super::Pipeline;
 const GATHERED_KEY_BYTES_MAX: usize = 1 << 20;
 /// The most keys of one step.
 const STEP_KEYS_MAX: usize = 5_000;
+/// The most keys of one step while other tenants use the node, whose writes wait for it.
+const SHARED_STEP_KEYS_MAX: usize = 400;
+/// The memory of a delete and its result, besides the key.
+const WRITE_BYTES: usize = 256;
 /// Bytes of keys after which a step takes no further key.
 const STEP_BYTES_MAX: usize = 512 * 1024;
 /// How long one step may take. That is enough for an election, so a long delete outlasts a change of leader between steps.
@@ -44,12 +48,14 @@ impl Pipeline<'_> {
         self.await_earlier().await?;
         let mut writes = deletes(names, self.redis.service.bounds.value_bytes_max);
         let count = if fits_one_entry(names) {
-            self.delete_at_once(writes.collect::<Result<_, _>>()?).await?
+            let (mut held, pool) = (Held::default(), &self.redis.service.in_flight.work_bytes);
+            held.resize(pool, self.session.scope_in_flight(), names.len() * WRITE_BYTES + bytes_of(names))?;
+            self.delete_at_once(fair::apart(|| writes.collect::<Result<_, _>>())?).await?
         } else {
             // A command with an invalid key deletes none.
-            block_in_place(|| writes.clone().try_for_each(|write| write.map(drop)))?;
+            fair::apart(|| writes.clone().try_for_each(|write| write.map(drop)))?;
             let (mut count, mut has_begun) = (0, false);
-            while let Some(step) = next_step(&mut writes)? {
+            while let Some(step) = next_step(&mut writes, self.step_keys()?)? {
                 count += self.delete_step(step, has_begun).await?;
                 has_begun = true;
             }
@@ -97,7 +103,7 @@ impl Pipeline<'_> {
         let reader = service.reader(self.session.database, Consistency::Linearizable, deadline).await?;
         let (mut start, mut has_begun) = (PageStart::Offset(0), false);
         loop {
-            let step = self.list_step(&reader, start).await.map_err(|error| unfinished(error, has_begun))?;
+            let step = self.list_step(&reader, start).map_err(|error| unfinished(error, has_begun))?;
             let Some(step) = step else { return Ok(()) };
             start = PageStart::After(step[step.len() - 1].key().as_bytes().to_vec());
             self.delete_step(step, has_begun).await?;
@@ -106,18 +112,19 @@ impl Pipeline<'_> {
     }
 
     /// The deletes of the step that begins at `start`.
-    async fn list_step(&mut self, reader: &AnyReader, start: PageStart) -> Result<Option<Arc<[Write]>>, Error> {
+    fn list_step(&self, reader: &AnyReader, start: PageStart) -> Result<Option<Arc<[Write]>>, Error> {
         let (scope, page) = (self.caller()?.scope(), Page::unbounded(Vec::new(), start, u32::MAX));
-        let _permit = self.redis.service.in_flight.scans.acquire().await.expect("the semaphore is never closed");
-        let (mut writes, mut bytes) = (Vec::new(), 0);
-        block_in_place(|| {
-            reader.visit_keys(scope, &page, |key| {
-                bytes += key.len();
-                writes.extend(deletes(&[key], usize::MAX));
-                !is_full(writes.len(), bytes)
-            })
+        let (mut writes, mut bytes, keys_max) = (Vec::new(), 0, self.step_keys()?);
+        reader.visit_keys(scope, &page, |key| {
+            bytes += key.len();
+            writes.extend(deletes(&[key], usize::MAX));
+            writes.len() < keys_max && bytes < STEP_BYTES_MAX
         })?;
-        next_step(&mut writes.into_iter())
+        next_step(&mut writes.into_iter(), keys_max)
+    }
+
+    fn step_keys(&self) -> Result<usize, Error> {
+        Ok(if self.caller()?.meter.share.is_alone() { STEP_KEYS_MAX } else { SHARED_STEP_KEYS_MAX })
     }
 
     async fn delete_step(&mut self, writes: Arc<[Write]>, has_begun: bool) -> Result<i64, Error> {
@@ -135,19 +142,19 @@ fn bytes_of(names: Args<'_>) -> usize {
 }
 
 /// Takes the deletes of one step; none if no key is left.
-fn next_step(writes: &mut impl Iterator<Item = Result<Write, commands::Error>>) -> Result<Option<Arc<[Write]>>, Error> {
+fn next_step(
+    writes: &mut impl Iterator<Item = Result<Write, commands::Error>>,
+    keys_max: usize,
+) -> Result<Option<Arc<[Write]>>, Error> {
     let (mut step, mut bytes) = (Vec::new(), 0);
-    while !is_full(step.len(), bytes)
+    while step.len() < keys_max
+        && bytes < STEP_BYTES_MAX
         && let Some(write) = writes.next().transpose()?
     {
         bytes += write.key().as_bytes().len();
         step.push(write);
     }
     Ok((!step.is_empty()).then(|| step.into()))
-}
-
-fn is_full(keys: usize, bytes: usize) -> bool {
-    keys >= STEP_KEYS_MAX || bytes >= STEP_BYTES_MAX
 }
 
 /// Once a step is done, no error may say that nothing was done.

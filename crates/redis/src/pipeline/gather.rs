@@ -171,7 +171,7 @@ impl Pipeline<'_> {
             self.prepare_next(order).await?;
             let (mode, deadline) = (Mode::Independent(Eviction::Off), self.budget.deadline());
             // Writes that are submitted too late would have an unknown outcome.
-            if order.answered > 0 && Instant::now() + PAUSE >= deadline {
+            if Instant::now() + PAUSE >= deadline {
                 return Err(service::Error::Overloaded.into());
             }
             // The results may cover only the first writes: see `service::Written::results`.

@@ -8,6 +8,7 @@ use resp::REDIS_VERSION;
 use service::{
     Class,
     admission::callers::{Kind, KnownCaller},
+    stats::Refusal,
 };
 use state::moves::Absence;
 
@@ -35,6 +36,15 @@ impl Pipeline<'_> {
             let text = "this API key has another scope than the subscriptions: unsubscribe first";
             return Err(commands::Error::text(text).into());
         }
+        if let Err(error) = self.seat.take(&self.redis.service.in_flight, &caller) {
+            caller.count_refusal(Refusal::Overloaded);
+            self.is_over = true;
+            return Err(error.into());
+        }
+        // Commands that came with the handshake wait for their share too.
+        fair::work_for(&caller.meter.share).await;
+        // A view is valid only for the scope that has asked for it.
+        self.views.clear();
         self.session.meter.attach(&self.redis.clients.statistics, &caller);
         self.session.caller = Some(caller);
         Ok(())

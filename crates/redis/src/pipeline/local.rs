@@ -1,7 +1,7 @@
 //! The commands on the connection's own state, and on its node's scripts and subscribers.
 
 use commands::{
-    Host,
+    ErrorKind, Host,
     connection::Local,
     script::{Digest, Named},
 };
@@ -9,9 +9,16 @@ use executor::Error;
 use resp::reply::{Sink, Writer};
 
 use super::Pipeline;
+use crate::session::Watch;
 
 impl Pipeline<'_> {
     pub(super) async fn local(&mut self, local: Local<'_>) -> Result<(), Error> {
+        let caller = &self.caller()?.caller;
+        // All aliases of an API key share its scripts.
+        if matches!(local, Local::FlushScripts) && caller.rights != caller.entity.rights {
+            let text = "an alias with fewer rights than its API key cannot flush the scripts";
+            return Err(commands::Error::new(ErrorKind::NotPermitted, text).into());
+        }
         let (scope, caches, session) = (self.caller()?.scope(), self.redis.executor.caches(), &mut self.session);
         let reply: &mut dyn Sink = &mut Writer::new(&mut self.out, session.version);
         match local {
@@ -23,12 +30,12 @@ impl Pipeline<'_> {
             Local::SetLibraryVersion(version) => set(&mut session.library.version, version, reply),
             // After `MULTI` this has no effect, because `EXEC` has taken the watched keys.
             Local::Unwatch => {
-                session.watched.clear();
+                session.watched = Watch::default();
                 reply.ok();
             }
             Local::ScriptsExist(digests) => {
                 reply.array(digests.len());
-                for text in digests {
+                for text in fair::paced(digests) {
                     reply.count(Digest::parse(text).is_some_and(|digest| caches.script(scope, digest).is_some()));
                 }
             }
@@ -38,7 +45,7 @@ impl Pipeline<'_> {
             }
             Local::LoadScript(text) => {
                 self.await_earlier().await?;
-                let digest = self.source(Named::Text(text)).await?.digest();
+                let digest = self.source(Named::Text(text))?.digest();
                 self.reply().bytes(digest.to_string().as_bytes());
             }
             Local::Census(topic, args) => {

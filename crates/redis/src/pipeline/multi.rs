@@ -4,21 +4,17 @@ use std::mem;
 
 use commands::{Args, Arguments, Command, ErrorKind, Load, Op, Part, Step, Watched};
 use executor::Error;
-use service::{
-    Service,
-    admission::{callers::KnownCaller, in_flight::Reservation},
-};
+use service::{Service, admission::callers::KnownCaller, ledger::Held};
 use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
 
 use super::Pipeline;
+use crate::session::Watch;
 
 /// The maximum number of commands, other than deletes, in one transaction. It also bounds the number of watched keys.
 const QUEUED_MAX: usize = 10_000;
-/// The memory of a queued key besides its name, in bytes. The estimate assumes one command per key.
-const QUEUED_KEY_OVERHEAD_BYTES: usize = 128;
-/// Queued deletes up to this size, in bytes, need no reservation. They count as part of the connection's fixed
-/// overhead.
-const SMALL_DELETES_BYTES: usize = 64 * 1024;
+/// The memory of a queued command and of each argument, besides their bytes.
+const COMMAND_OVERHEAD_BYTES: usize = 128;
+const ARG_OVERHEAD_BYTES: usize = 4;
 
 /// The commands queued between `MULTI` and `EXEC`.
 #[derive(Default)]
@@ -32,8 +28,9 @@ pub(super) struct Queue {
     others: Size,
     /// The size of the `DEL` and `UNLINK` commands, which have larger bounds. It counts their keys.
     deletes: Size,
-    /// The memory reserved for the queued deletes. It counts as request bodies in flight.
-    reserved: Option<Reservation>,
+    /// The memory of all commands, and its reservation.
+    memory_bytes: usize,
+    held: Held,
     /// Whether a command failed to queue. `EXEC` then discards the whole transaction.
     is_spoilt: bool,
 }
@@ -51,20 +48,26 @@ impl Pipeline<'_> {
         }
         self.admit().await?;
         self.await_earlier().await?;
-        if self.session.watched.len() + keys.len() >= QUEUED_MAX {
+        if self.session.watched.keys.len() + keys.len() >= QUEUED_MAX {
             let text = format!("too many keys: a connection watches fewer than {QUEUED_MAX}");
             return Err(commands::Error::invalid(text).into());
         }
+        let all = self.session.watched.keys.iter().map(Watched::key).chain(keys.iter().copied());
+        let (bytes, scope) = (all.map(Watched::bytes).sum(), self.session.scope_in_flight().cloned());
+        self.session.watched.held.resize(&self.redis.service.in_flight.body_bytes, scope.as_ref(), bytes)?;
         let mut watched = Vec::new();
-        self.read_with(Load::Light, &mut |transaction, reply| {
+        self.read_with(&mut |transaction, reply| {
             watched = keys.iter().map(|key| Watched::new(key, transaction)).collect::<Result<_, _>>()?;
             reply.ok();
             Ok(())
         })
         .await?;
         // Watching a key again keeps the version that the first `WATCH` saw.
-        watched.retain(|new| !self.session.watched.iter().any(|old| old.has_key_of(new)));
-        self.session.watched.append(&mut watched);
+        watched.retain(|new| {
+            fair::checkpoint();
+            !self.session.watched.keys.iter().any(|old| old.has_key_of(new))
+        });
+        self.session.watched.keys.append(&mut watched);
         Ok(())
     }
 
@@ -97,7 +100,7 @@ impl Pipeline<'_> {
     /// Discards the queued commands and ends the watch.
     pub(super) fn end_transaction(&mut self) {
         self.queue = None;
-        self.session.watched.clear();
+        self.session.watched = Watch::default();
     }
 
     /// Makes `EXEC` fail, because a command could not be queued.
@@ -109,7 +112,7 @@ impl Pipeline<'_> {
 
     pub(super) async fn exec(&mut self) -> Result<(), Error> {
         let mut queue = self.queue.take().ok_or(commands::Error::text("EXEC without MULTI"))?;
-        let watched = mem::take(&mut self.session.watched);
+        let Watch { keys: watched, held: _held } = mem::take(&mut self.session.watched);
         if queue.is_spoilt {
             let text = "Transaction discarded because of previous errors.";
             return Err(commands::Error::new(ErrorKind::Discarded, text).into());
@@ -124,9 +127,8 @@ impl Pipeline<'_> {
 
     async fn gather_exec(&mut self, queue: &mut Queue, watched: Vec<Watched>) -> Result<(), Error> {
         self.admit().await?;
-        let commands = mem::take(&mut queue.commands);
         if !queue.concerns_connection {
-            let parts = self.parts(commands).await?;
+            let parts = self.parts(queue).await?;
             self.gathered.push(Step::Exec { parts, watched }, queue.load, self.out.len());
             self.settle_if_full().await;
             return Ok(());
@@ -134,7 +136,7 @@ impl Pipeline<'_> {
         // The connection's next commands may depend on this transaction, so it is executed now, and alone.
         self.settle_earlier().await;
         let (name, library) = (self.session.name.clone(), self.session.library.clone());
-        let parts = self.parts(commands).await;
+        let parts = self.parts(queue).await;
         // The reply must be the first in the buffer, which may be sent once more before the reply arrives.
         if parts.is_ok() && !self.budget.skips_rest() && (name != self.session.name || library != self.session.library)
         {
@@ -150,55 +152,61 @@ impl Pipeline<'_> {
         gathered
     }
 
-    async fn parts(&mut self, commands: Vec<Arguments>) -> Result<Vec<Part>, Error> {
-        let mut parts = Vec::with_capacity(commands.len());
-        for args in commands {
-            parts.push(match self.part_or_reply(&Command::parse(&args.split())?).await {
+    async fn parts(&mut self, queue: &mut Queue) -> Result<Vec<Part>, Error> {
+        let commands = mem::take(&mut queue.commands);
+        let (mut parts, mut answered_bytes) = (Vec::with_capacity(commands.len()), 0);
+        for args in fair::paced(commands) {
+            let part = match self.part_or_reply(&Command::parse(&args.split())?).await {
                 Err(error) if error.fails_alone() => error.to_part(),
                 part => part?,
-            });
+            };
+            if let Part::Answered(reply) = &part {
+                answered_bytes += reply.len();
+                self.hold(&mut queue.held, queue.memory_bytes + answered_bytes)?;
+            }
+            parts.push(part);
         }
         Ok(parts)
     }
 }
 
 impl Queue {
-    /// Counts a command against the bounds of a transaction.
+    /// Counts a command against the bounds of a transaction, and reserves its memory.
     pub(super) fn count(
         &mut self,
         command: &Command<'_>,
         service: &Service,
         caller: Option<&KnownCaller>,
     ) -> Result<(), Error> {
-        let scope_in_flight = || caller.and_then(|known| known.scope_in_flight().cloned());
         match command.op {
-            Op::Delete(keys) => {
-                self.count_delete(keys, || Reservation::new(&service.in_flight.body_bytes, scope_in_flight()))
-            }
-            _ => self.count_other(command.args, 3 * service.bounds.value_bytes_max),
+            Op::Delete(keys) => self.count_delete(keys)?,
+            _ => self.count_other(command.args, 3 * service.bounds.value_bytes_max)?,
         }
+        self.memory_bytes +=
+            COMMAND_OVERHEAD_BYTES + command.args.iter().map(|arg| ARG_OVERHEAD_BYTES + arg.len()).sum::<usize>();
+        Ok(self.held.resize(
+            &service.in_flight.body_bytes,
+            caller.and_then(KnownCaller::scope_in_flight),
+            self.memory_bytes,
+        )?)
     }
 
     fn count_other(&mut self, args: Args<'_>, bytes_max: usize) -> Result<(), Error> {
         let size = &mut self.others;
         size.count += 1;
-        size.bytes += args.iter().map(|arg| arg.len()).sum::<usize>();
+        size.bytes += args.iter().map(|arg| arg.len().max(1)).sum::<usize>();
         if size.count > QUEUED_MAX || size.bytes > bytes_max {
             return Err(commands::Error::TOO_MUCH_AT_ONCE.into());
         }
         Ok(())
     }
 
-    /// `reserve` is called once the queued deletes are large.
-    fn count_delete(&mut self, keys: Args<'_>, reserve: impl FnOnce() -> Reservation) -> Result<(), Error> {
+    fn count_delete(&mut self, keys: Args<'_>) -> Result<(), Error> {
         let (size, bytes) = (&mut self.deletes, keys.iter().map(|key| key.len()).sum::<usize>());
         size.count += keys.len();
         size.bytes += bytes;
         if size.count > DELETE_KEYS_MAX || size.bytes > DELETE_KEY_BYTES_MAX {
             return Err(commands::Error::TOO_MANY_DELETES.into());
-        }
-        if size.bytes + size.count * QUEUED_KEY_OVERHEAD_BYTES > SMALL_DELETES_BYTES {
-            self.reserved.get_or_insert_with(reserve).add(bytes + keys.len() * QUEUED_KEY_OVERHEAD_BYTES)?;
         }
         Ok(())
     }

@@ -1,21 +1,20 @@
 //! Prepares a command so that any node can run it.
 
-use std::sync::Arc;
+use std::cell::RefCell;
 
 use commands::{
-    Arguments, Command, Load, Op, Part,
+    Arguments, Command, Op, Part,
     script::{Found, Named, Source},
 };
-use consensus::env;
 use executor::{Error, deadlines};
 
 use super::Pipeline;
 
 impl Pipeline<'_> {
     /// A script gets its source, and a `PUBLISH` the number of its receivers on this node.
-    pub(super) async fn part(&mut self, command: &Command<'_>) -> Result<Part, Error> {
+    pub(super) fn part(&self, command: &Command<'_>) -> Result<Part, Error> {
         Ok(match &command.op {
-            Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script).await?)),
+            Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script)?)),
             Op::Publish(publish) => {
                 let receivers = self.redis.clients.hubs.receivers(self.caller()?.scope(), publish.channel);
                 Part::Publish(Arguments::new(command.args), receivers)
@@ -31,24 +30,22 @@ impl Pipeline<'_> {
             Op::Invalid(error) => return Err(error.clone().into()),
             Op::Local(local) => Box::pin(self.local(*local)).await?,
             Op::Info(_) => Box::pin(self.read_alone(command)).await?,
-            _ => return self.part(command).await,
+            _ => return self.part(command),
         }
         Ok(Part::Answered(self.out.split_off(start)))
     }
 
     /// Finds a script in this node's cache, or compiles it and adds it there.
-    pub(super) async fn source(&mut self, script: Named<'_>) -> Result<Source, Error> {
+    pub(super) fn source(&self, script: Named<'_>) -> Result<Source, Error> {
         let scope = self.caller()?.scope();
         let source = match Source::find(script, &*self.redis.executor, scope)? {
             Found::Cached(source) => return Ok(source),
             Found::New(source) => source,
         };
-        let (executor, deadline) = (Arc::clone(&self.redis.executor), self.budget.deadline());
-        let permit = Box::pin(executor.permit(Load::Script, scope, deadline)).await?;
-        let compile = move || {
-            let _permit = permit;
-            source.compile(&*executor, scope, &deadlines::work(deadline, false)).map(|()| source)
-        };
-        Ok(env::blocking(&*self.redis.service.env, compile).await?)
+        let (executor, held) = (&*self.redis.executor, RefCell::default());
+        let allowance = executor.allowance(self.caller()?, &held);
+        // The compiler has no checkpoints.
+        fair::apart(|| source.compile(executor, scope, &deadlines::work(self.budget.deadline(), None, &allowance)))?;
+        Ok(source)
     }
 }

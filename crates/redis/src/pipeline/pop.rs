@@ -8,7 +8,10 @@ use std::{future::pending, io, pin::pin, sync::Arc, time::Duration};
 use commands::{Args, Arguments, BlockingPop, Load, Part, Step};
 use executor::{Blocked, Error, Failure, Progress, Request, Response, Retry};
 use futures_util::FutureExt;
-use service::{OUTAGE_TIME_MAX, admission::in_flight::Reservation};
+use service::{
+    OUTAGE_TIME_MAX,
+    ledger::{Held, Reservation},
+};
 use tokio::{task::coop::unconstrained, time::Instant};
 
 use super::Pipeline;
@@ -31,6 +34,9 @@ impl From<Error> for Ended {
     }
 }
 
+/// The memory that a blocked client takes for each key, besides its name.
+const WAITER_BYTES: usize = 256;
+
 /// Whether an attempt has found no element.
 pub(super) fn is_empty_reply(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
@@ -38,6 +44,8 @@ pub(super) fn is_empty_reply(reply: &[u8]) -> bool {
 
 impl Pipeline<'_> {
     pub(super) async fn pop(&mut self, pop: &BlockingPop<'_>, args: Args<'_>) -> Result<(), Error> {
+        let mut held = Held::default();
+        self.hold(&mut held, args.iter().map(|key| WAITER_BYTES + key.len()).sum())?;
         let mut blocked = Blocked::new(&self.redis.executor, self.session.database, self.caller()?.scope(), pop)?;
         match self.pop_until_answered(&mut blocked, &Arguments::new(args)).await {
             Ok(()) => Ok(()),

@@ -57,7 +57,7 @@ impl Pipeline<'_> {
             }
         };
         let verb = if kind == Kind::Channel { "subscribe" } else { "psubscribe" };
-        names.iter().zip(counts).for_each(|(name, count)| self.confirm(verb, Some(name), count));
+        fair::paced(names).zip(counts).for_each(|(name, count)| self.confirm(verb, Some(name), count));
         Ok(())
     }
 
@@ -92,7 +92,7 @@ impl Pipeline<'_> {
         if names.is_empty() && all.is_empty() {
             self.confirm(verb, None, count(self));
         }
-        for name in names.iter().copied().chain(all.iter().map(|name| &**name)) {
+        for name in fair::paced(names.iter().copied().chain(all.iter().map(|name| &**name))) {
             if let Some(subscriptions) = &mut self.session.subscriptions {
                 subscriptions.remove(kind, name);
             }

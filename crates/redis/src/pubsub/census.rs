@@ -40,7 +40,7 @@ impl Question {
             Topic::NumSub => args.iter().all(|channel| rights.may_read(channel)),
             Topic::Channels | Topic::NumPat => rights.may_read(args.first().map_or(b"", |it| glob::literal_prefix(it))),
         };
-        let args = args.iter().map(|arg| ByteBuf::from(*arg)).collect();
+        let args = fair::paced(args).map(|arg| ByteBuf::from(*arg)).collect();
         if is_permitted { Ok(Self { scope, topic, args }) } else { Err(commands::Error::NOT_PERMITTED) }
     }
 
@@ -70,7 +70,7 @@ impl Question {
             }
             Topic::NumSub => {
                 reply.array(2 * self.args.len());
-                for channel in &self.args {
+                for channel in fair::paced(&self.args) {
                     reply.bytes(channel);
                     reply.integer(counts.get(channel).map_or(0, |count| count.cast_signed()));
                 }

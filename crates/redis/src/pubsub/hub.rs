@@ -9,23 +9,19 @@ use std::{
 use executor::Error;
 use service::{
     Service,
-    admission::{
-        callers::KnownCaller,
-        in_flight::{Pool, Reservation, Resource, ScopeInFlight},
-    },
+    admission::callers::KnownCaller,
+    ledger::{Pool, Reservation, ScopeInFlight},
 };
 use state::ids::ScopeId;
 use tokio::sync::mpsc;
 
 use super::{
-    Closed, Kind, Name, lock,
+    Closed, Kind, Name, STEPS_PER_YIELD, lock,
     mailbox::Mailbox,
     matches,
     relay::{CatchUp, Relay},
 };
 
-/// The most memory of all subscriptions on a node. One scope gets at most half of it.
-const SUBSCRIPTIONS_BYTES_MAX: usize = 128 << 20;
 /// The memory of a subscription beside its name.
 const SUBSCRIPTION_OVERHEAD_BYTES: usize = 512;
 /// The most steps that `PUBLISH` takes to count the patterns that match.
@@ -35,9 +31,9 @@ const COUNT_STEPS_MAX: usize = 1 << 18;
 pub(super) type Mailboxes = BTreeMap<u64, Arc<Mailbox>>;
 
 /// The hubs of all scopes that have subscribers on this node.
+#[derive(Default)]
 pub(crate) struct Hubs {
     by_scope: Mutex<HashMap<ScopeId, Weak<Hub>>>,
-    memory: Arc<Pool>,
 }
 
 /// The subscribers of one scope. They own it, so the hub and its relay end when the last of them leaves.
@@ -62,12 +58,6 @@ pub(super) struct Index {
     has_ended: bool,
 }
 
-impl Default for Hubs {
-    fn default() -> Self {
-        Self { by_scope: Mutex::default(), memory: Pool::new(Resource::BodyBytes, SUBSCRIPTIONS_BYTES_MAX, 0) }
-    }
-}
-
 impl Hubs {
     pub(super) fn find(&self, scope: ScopeId) -> Option<Arc<Hub>> {
         lock(&self.by_scope).get(&scope)?.upgrade()
@@ -87,8 +77,13 @@ impl Hubs {
             return Ok(hub);
         }
         let (messages, (relay, requests)) = (service.messages(scope)?, mpsc::unbounded_channel());
-        let hub =
-            Hub { scope, index: Mutex::default(), relay, memory: self.memory.clone(), memory_used: Arc::default() };
+        let hub = Hub {
+            scope,
+            index: Mutex::default(),
+            relay,
+            memory: service.in_flight.subscription_bytes.clone(),
+            memory_used: caller.meter.in_flight.clone(),
+        };
         let hub = Arc::new(hub);
         hub.admit(id, mailbox);
         // Prune only when the map would have to grow, so that the cost is amortized.
@@ -96,7 +91,8 @@ impl Hubs {
             by_scope.retain(|_, hub| hub.strong_count() > 0);
         }
         by_scope.insert(scope, Arc::downgrade(&hub));
-        tokio::spawn(Relay::new(service.clone(), &hub, caller.scope_in_flight().cloned(), messages).run(requests));
+        let relay = Relay::new(service.clone(), &hub, caller.scope_in_flight().cloned(), messages);
+        tokio::spawn(fair::task(relay.run(caller.meter.share.clone(), requests)));
         Ok(hub)
     }
 
@@ -104,15 +100,21 @@ impl Hubs {
     /// within [`COUNT_STEPS_MAX`].
     pub(crate) fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize {
         let Some(hub) = self.find(scope) else { return 0 };
-        let index = hub.index();
-        let (mut count, mut steps) = (index.channels.get(channel).map_or(0, Mailboxes::len), 0);
-        for (pattern, mailboxes) in &index.patterns {
-            let Some(steps_left) = COUNT_STEPS_MAX.checked_sub(steps) else { break };
-            if matches(pattern, channel, &mut steps, steps_left) == Some(true) {
-                count += mailboxes.len();
+        let (mut count, mut steps, mut last) = (hub.index().channels.get(channel).map_or(0, Mailboxes::len), 0, None);
+        loop {
+            let pause_at = steps + STEPS_PER_YIELD;
+            last = hub.index().after(Kind::Pattern, last).find_map(|(pattern, mailboxes)| {
+                let steps_left = COUNT_STEPS_MAX.saturating_sub(steps);
+                if matches(pattern, channel, &mut steps, steps_left) == Some(true) {
+                    count += mailboxes.len();
+                }
+                (steps >= pause_at).then(|| pattern.clone())
+            });
+            if last.is_none() || steps > COUNT_STEPS_MAX {
+                return count;
             }
+            fair::checkpoint();
         }
-        count
     }
 }
 

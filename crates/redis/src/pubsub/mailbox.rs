@@ -9,7 +9,7 @@ use std::{
 };
 
 use resp::reply::{Version, Writer};
-use service::admission::in_flight::Reservation;
+use service::ledger::Reservation;
 use state::kv::Key;
 use tokio::{sync::Notify, time::Instant};
 

@@ -11,7 +11,7 @@ use executor::Error;
 use feed::{Cursor, Filter, Reset};
 use service::{
     Messages, Service,
-    admission::in_flight::{Reservation, ScopeInFlight},
+    ledger::{Reservation, ScopeInFlight},
 };
 use state::{
     changes::Message,
@@ -26,7 +26,7 @@ use tokio::{
 
 use super::{
     Closed, Kind, MATCH_STEPS_MAX, Name, STEPS_PER_YIELD, STORES,
-    hub::Hub,
+    hub::{Hub, Mailboxes},
     mailbox::{DELIVERY_BYTES, Delivery, Encoded, Mailbox},
     matches,
 };
@@ -95,7 +95,8 @@ impl Relay {
     }
 
     /// Runs until the hub has no members, or until a message may have been missed.
-    pub(super) async fn run(mut self, mut requests: mpsc::UnboundedReceiver<CatchUp>) {
+    pub(super) async fn run(mut self, share: Arc<fair::Share>, mut requests: mpsc::UnboundedReceiver<CatchUp>) {
+        fair::work_for(&share).await;
         let mut signal = self.service.stream_signal();
         loop {
             let changed = async |database: usize| match &self.changes {
@@ -220,17 +221,26 @@ impl Relay {
         last: Option<Name>,
         receivers: &mut Vec<Receiver>,
     ) -> Option<Name> {
+        let mut add = |is_match, pattern: &Name, mailboxes: &Mailboxes| match is_match {
+            Some(true) => receivers.extend(mailboxes.values().map(|to| (to.clone(), Some(pattern.clone())))),
+            Some(false) => {}
+            None => mailboxes.values().for_each(|mailbox| mailbox.close(Closed::CostlyPattern)),
+        };
+        let mut costly = None;
         for (pattern, mailboxes) in hub.index().after(Kind::Pattern, last) {
-            match matches(pattern, channel, &mut self.steps, MATCH_STEPS_MAX) {
-                Some(true) => receivers.extend(mailboxes.values().map(|to| (to.clone(), Some(pattern.clone())))),
-                Some(false) => {}
-                None => mailboxes.values().for_each(|mailbox| mailbox.close(Closed::CostlyPattern)),
-            }
+            let Some(is_match) = matches(pattern, channel, &mut self.steps, STEPS_PER_YIELD) else {
+                costly = Some((pattern.clone(), mailboxes.clone()));
+                break;
+            };
+            add(Some(is_match), pattern, mailboxes);
             if self.steps >= STEPS_PER_YIELD {
                 return Some(pattern.clone());
             }
         }
-        None
+        // A costly pattern keeps neither the index nor the thread.
+        let (pattern, mailboxes) = costly?;
+        add(fair::apart(|| matches(&pattern, channel, &mut self.steps, MATCH_STEPS_MAX)), &pattern, &mailboxes);
+        Some(pattern)
     }
 
     async fn count_steps(&mut self, steps: usize) {

@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
 use executor::Error;
-use service::{
-    AnyReader, Consistency, Service, StreamSignal,
-    admission::{callers::KnownCaller, in_flight::Reservation},
-};
+use service::{AnyReader, Consistency, Service, StreamSignal, admission::callers::KnownCaller, ledger::Reservation};
 use state::{ids::ScopeId, rights::Rights};
 use tokio::{
     sync::oneshot,
@@ -109,7 +106,7 @@ impl Subscriptions {
     /// Subscribes to all of `names`, or to none. Returns the number of subscriptions after each name.
     pub(crate) fn add(&mut self, kind: Kind, names: &[&[u8]]) -> Result<Vec<usize>, Error> {
         let reserve = |name: &&[u8]| (!self.names[kind as usize].contains_key(*name)).then(|| self.hub.reserve(name));
-        let reserved: Vec<_> = names.iter().map(|name| reserve(name).transpose()).collect::<Result<_, _>>()?;
+        let reserved: Vec<_> = fair::paced(names).map(|name| reserve(name).transpose()).collect::<Result<_, _>>()?;
         let add = |(name, reserved): (&&[u8], Option<Reservation>)| {
             let name = Name::from(*name);
             if reserved.is_some_and(|reserved| self.names[kind as usize].insert(name.clone(), reserved).is_none()) {
@@ -118,7 +115,7 @@ impl Subscriptions {
             }
             self.count()
         };
-        Ok(names.iter().zip(reserved).map(add).collect())
+        Ok(fair::paced(names).zip(reserved).map(add).collect())
     }
 
     pub(crate) fn remove(&mut self, kind: Kind, name: &[u8]) {
@@ -193,7 +190,7 @@ fn check_may_wait(service: &Service) -> Result<(), service::Error> {
 impl Drop for Subscriptions {
     fn drop(&mut self) {
         for kind in [Kind::Channel, Kind::Pattern] {
-            self.names(kind).for_each(|name| self.hub.index().remove(kind, name, self.id));
+            fair::paced(self.names(kind)).for_each(|name| self.hub.index().remove(kind, name, self.id));
         }
         let mut index = self.hub.index();
         index.members.remove(&self.id);

@@ -27,7 +27,7 @@ const RESP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6380);
 
 /// Runs the node or cluster until a signal stops it.
 pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), Failure> {
-    let mut config = Config { resp_strict_select: true, ..Config::default() };
+    let mut config = Config::recommended();
     config.apply_environment(environment)?;
     let flags = [("--log-level", "log_level", arguments.log_level.clone())];
     config.apply_flags(&flags)?;

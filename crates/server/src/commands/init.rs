@@ -73,9 +73,8 @@ fn init_node(dir: &Path, arguments: &InitArgs) -> Result<String, Failure> {
         public_address: arguments.public.unwrap_or(PUBLIC),
         private_address: arguments.private.unwrap_or(PRIVATE),
         resp_address: arguments.resp,
-        resp_strict_select: true,
         instance_secret_file: Some(secret::SECRET_FILE.into()),
-        ..Config::default()
+        ..Config::recommended()
     };
     let names = &arguments.certificate_for;
     let listeners = listener_certificate(&mut config, names)?;
@@ -231,7 +230,6 @@ fn config(member: &Member, join: &[String], peer_tls: bool) -> Config {
         public_address: member.public,
         private_address: member.private,
         resp_address: member.resp,
-        resp_strict_select: true,
         public_url: member.host.as_ref().map_or_else(String::new, url),
         peer_address: Some(member.peer),
         peer_advertise: if member.host.is_some() { member.advertised.clone() } else { String::new() },
@@ -240,7 +238,7 @@ fn config(member: &Member, join: &[String], peer_tls: bool) -> Config {
         peer_tls_key: file(PEER_KEY_FILE),
         peer_tls_ca: file(PEER_CA_FILE),
         instance_secret_file: Some(secret::SECRET_FILE.into()),
-        ..Config::default()
+        ..Config::recommended()
     }
 }
 

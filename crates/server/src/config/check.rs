@@ -55,6 +55,7 @@ impl Config {
             ("requests_in_flight_max", self.requests_in_flight_max as u64, 1, 1_000_000),
             ("body_bytes_in_flight_max", self.body_bytes_in_flight_max.0 as u64, body_bytes_max, u64::MAX),
             ("answer_bytes_in_flight_max", self.answer_bytes_in_flight_max.0 as u64, answer_bytes_max, u64::MAX),
+            ("work_bytes_in_flight_max", self.work_bytes_in_flight_max.0 as u64, 256 * MIB, u64::MAX),
             ("connections_max", self.connections_max as u64, 1, 1_000_000),
             ("scans_max", self.scans_max as u64, 1, 256),
             ("metrics_tenants_max", self.metrics_tenants_max as u64, 0, 10_000),

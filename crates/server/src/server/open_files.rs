@@ -15,12 +15,17 @@ const LARGE_STORE_FILES: u64 = 4_096;
 /// The most connections of the private listener when descriptors are short. Tenants need the rest, one for each watch.
 const PRIVATE_CONNECTIONS_WHEN_SHORT: usize = 1_024;
 
+/// The reserve is this part of the tenants' connections.
+const RESERVE_DIVISOR: usize = 8;
+
 /// The connection limits of the listeners.
 pub(crate) struct ConnectionsMax {
     /// For the public listener, and for that of Redis clients.
     pub(crate) tenants: usize,
     /// For the private listener.
     pub(crate) private: usize,
+    /// For tenants that have few connections, when a listener is full.
+    pub(crate) reserve: usize,
 }
 
 /// Raises the soft limit on open files to the hard limit, and returns the limit in force.
@@ -37,12 +42,13 @@ pub(crate) fn connections_max(files: u64, has_peers: bool, listeners: u64, wante
     // With a low limit, assume a small store, and leave most descriptors to connections.
     let with_large_store = (OWN_FILES + peers + LARGE_STORE_FILES).min(files / 4);
     let own = (OWN_FILES + peers).min(files / 4 * 3).max(with_large_store);
-    let each = usize::try_from((files - own) / listeners).unwrap_or(usize::MAX).max(1);
-    if each >= wanted {
-        return ConnectionsMax { tenants: wanted, private: wanted };
-    }
-    let private = each.min(PRIVATE_CONNECTIONS_WHEN_SHORT);
-    let tenants = wanted.min(each + (each - private) / (listeners - 1) as usize);
+    let (all, of_tenants) = (usize::try_from(files - own).unwrap_or(usize::MAX), listeners as usize - 1);
+    let each = (all / (of_tenants + 1)).max(1);
+    let private = if each >= wanted { wanted } else { each.min(PRIVATE_CONNECTIONS_WHEN_SHORT) };
+    let tenants = wanted.min(each.saturating_add((each - private) / of_tenants));
+    // Where no descriptors are spare, the reserve takes up to half of the private listener's.
+    let spare = all.saturating_sub(of_tenants * tenants + private);
+    let reserve = (of_tenants * tenants).div_ceil(RESERVE_DIVISOR).min(spare + private / 2);
     if tenants < wanted {
         tracing::warn!(
             files,
@@ -51,7 +57,7 @@ pub(crate) fn connections_max(files: u64, has_peers: bool, listeners: u64, wante
             "the system's limit of open files leaves fewer connections"
         );
     }
-    ConnectionsMax { tenants, private }
+    ConnectionsMax { tenants, private: private - reserve.saturating_sub(spare), reserve }
 }
 
 #[cfg(test)]
@@ -61,18 +67,18 @@ mod tests {
     #[test]
     fn connections_leave_the_node_its_files() {
         for (files, has_peers, listeners, wanted, expected) in [
-            (u64::MAX, true, 2, 8_192, (8_192, 8_192)),
-            (32_768, true, 3, 8_192, (8_192, 8_192)),
-            (32_768, true, 3, 12_000, (12_000, 1_024)),
-            (20_000, false, 2, 12_000, (12_000, 1_024)),
-            (20_000, false, 3, 8_192, (7_312, 1_024)),
-            (4_096, false, 2, 8_192, (2_048, 1_024)),
-            (1_024, true, 2, 8_192, (128, 128)),
-            (256, false, 2, 8_192, (32, 32)),
-            (1_024, false, 2, 10, (10, 10)),
+            (u64::MAX, true, 2, 8_192, (8_192, 8_192, 1_024)),
+            (32_768, true, 3, 8_192, (8_192, 8_192, 2_048)),
+            (32_768, true, 3, 12_000, (12_000, 512, 2_880)),
+            (20_000, false, 2, 12_000, (12_000, 1_024, 1_500)),
+            (20_000, false, 3, 8_192, (7_312, 512, 512)),
+            (4_096, false, 2, 8_192, (2_048, 768, 256)),
+            (1_024, true, 2, 8_192, (128, 112, 16)),
+            (256, false, 2, 8_192, (32, 28, 4)),
+            (1_024, false, 2, 10, (10, 10, 2)),
         ] {
-            let ConnectionsMax { tenants, private } = connections_max(files, has_peers, listeners, wanted);
-            assert_eq!((tenants, private), expected, "{files} files, {listeners} listeners");
+            let ConnectionsMax { tenants, private, reserve } = connections_max(files, has_peers, listeners, wanted);
+            assert_eq!((tenants, private, reserve), expected, "{files} files, {listeners} listeners");
         }
     }
 }

@@ -9,17 +9,14 @@ use host::{
 };
 use http::{
     App,
-    long_texts::LongTexts,
     request::{body::BodyBounds, id::RequestIds},
 };
 use node::{Node, options::PeerSide};
 use service::{
     Bounds, Service,
-    admission::{
-        addresses::{AddressRates, AddressRules},
-        in_flight::{InFlight, Pool, Resource},
-    },
+    admission::addresses::{AddressRates, AddressRules},
     backups::Backups,
+    ledger::{InFlight, Pool, Resource},
     metrics::Metrics,
 };
 use state::api_keys::Limits;
@@ -31,6 +28,9 @@ use crate::{
     reload::Reloader,
     secret::InstanceSecret,
 };
+
+/// The most memory of all subscriptions on a node.
+const SUBSCRIPTION_BYTES_MAX: usize = 128 << 20;
 
 /// How many processors this process may use.
 pub(crate) fn processors() -> usize {
@@ -60,6 +60,7 @@ pub(crate) fn app(
     env: Arc<dyn Env>,
     metrics: Metrics,
     reloader: Arc<Reloader>,
+    reserve_connections: usize,
 ) -> Arc<App> {
     let rates = AddressRates {
         values: config.address_rate_values,
@@ -88,7 +89,11 @@ pub(crate) fn app(
             config.answer_bytes_in_flight_max.0,
             BodyBounds::answer_bytes_max(config.max_value_size.0),
         ),
-        scans: Arc::new(Semaphore::new(config.scans_max)),
+        work_bytes: Pool::new(Resource::WorkBytes, config.work_bytes_in_flight_max.0, 0),
+        subscription_bytes: Pool::new(Resource::SubscriptionBytes, SUBSCRIPTION_BYTES_MAX, 0),
+        scans: Pool::new(Resource::Scans, config.scans_max, 1),
+        connections: Pool::new(Resource::Connections, usize::MAX, 0),
+        reserve_connections: Pool::new(Resource::Connections, reserve_connections, 1),
     };
     let options = service::Options {
         env: env.clone(),
@@ -100,6 +105,7 @@ pub(crate) fn app(
             request_time_max: Duration::from_millis(config.request_timeout_ms),
         },
         metrics,
+        processors: processors(),
         on_follower: match config.on_follower_write {
             OnFollowerWrite::Forward => OnFollower::Forward,
             OnFollowerWrite::Redirect => OnFollower::Refuse,
@@ -108,8 +114,6 @@ pub(crate) fn app(
     let app = Arc::new(App {
         request_ids: RequestIds::new(&*env),
         service: Arc::new(Service::new(node, options)),
-        // The other half of the processors stays free for short requests.
-        long_texts: LongTexts::new(env, processors() / 2),
         body_bounds: body,
         new_api_key_limits: Limits {
             bytes_on_disk: config.new_key_bytes_on_disk.0,
@@ -156,6 +160,7 @@ pub(crate) fn node_options(
         public_url,
         cache_reset_after: Duration::from_millis(config.cache_reset_after_ms),
         cache_bytes_max: config.cache_bytes_max.0,
+        cache_overhead_bytes_max: Some(config.cache_overhead_bytes_max.0).filter(|bytes| *bytes > 0),
     }
 }
 

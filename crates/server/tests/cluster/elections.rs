@@ -1,7 +1,6 @@
 //! Tests that CPU load causes no election, and that a node without a majority does not busy-loop.
 
 use std::{
-    hint,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -14,6 +13,10 @@ use crate::harness::{cluster::Cluster, history::Traffic, wait_for};
 
 /// How long the machine is kept busy.
 const BUSY: Duration = Duration::from_secs(10);
+/// A processor that stands still this long, as when a host pauses its virtual machine, can end a leader's lease by itself.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+/// How often the test begins again after such a pause.
+const ROUNDS_MAX: usize = 5;
 
 /// The highest term of each group that any node is in.
 fn terms(cluster: &Cluster) -> [u64; 2] {
@@ -24,10 +27,10 @@ fn terms(cluster: &Cluster) -> [u64; 2] {
     })
 }
 
-/// Keeps every core busy until it is dropped.
+/// Keeps every core busy until it ends.
 struct Load {
     stop: Arc<AtomicBool>,
-    threads: Vec<thread::JoinHandle<()>>,
+    threads: Vec<thread::JoinHandle<Duration>>,
 }
 
 impl Load {
@@ -36,21 +39,38 @@ impl Load {
         let cores = thread::available_parallelism().unwrap().get();
         let spin = |stop: Arc<AtomicBool>| {
             move || {
+                let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
                 while !stop.load(Ordering::Relaxed) {
-                    hint::spin_loop();
+                    let now = Instant::now();
+                    (last, longest) = (now, longest.max(now - last));
                 }
+                longest.max(last.elapsed())
             }
         };
         let threads = (0..cores).map(|_| thread::spawn(spin(stop.clone()))).collect();
         Self { stop, threads }
     }
 
-    fn end(self) {
+    /// Returns the longest time for which a busy thread did not run.
+    fn end(self) -> Duration {
         self.stop.store(true, Ordering::Relaxed);
-        for thread in self.threads {
-            thread.join().unwrap();
-        }
+        self.threads.into_iter().map(|thread| thread.join().unwrap()).max().unwrap()
     }
+}
+
+/// Runs `work` on a busy machine. An election fails the test, unless the machine was seen to pause: then it all runs again.
+fn assert_no_election(cluster: &Cluster, traffic: &Traffic, mut work: impl FnMut()) {
+    for _ in 0..ROUNDS_MAX {
+        traffic.await_more(200);
+        let (load, before) = (Load::start(), terms(cluster));
+        work();
+        let (after, pause) = (terms(cluster), load.end());
+        if after == before {
+            return;
+        }
+        assert!(pause >= PAUSE_MIN, "the terms went from {before:?} to {after:?}, and the longest pause was {pause:?}");
+    }
+    panic!("each round had a pause of the machine and an election");
 }
 
 #[test]
@@ -58,23 +78,33 @@ fn a_busy_machine_causes_no_election() {
     let mut cluster = Cluster::start(3);
     let (key, _) = cluster.create_key(0, "tenant");
     let traffic = Traffic::start(&cluster, &key);
-    traffic.await_more(200);
-    let before = terms(&cluster);
-    let load = Load::start();
-    let end = Instant::now() + BUSY;
-    // Poll the terms throughout, to show when an election happened.
-    let mut seen = before;
-    while Instant::now() < end {
-        traffic.await_more(50);
-        let now = terms(&cluster);
-        if now != seen {
-            println!("terms {seen:?} to {now:?}, {:?} before the end", end.saturating_duration_since(Instant::now()));
-            seen = now;
+    assert_no_election(&cluster, &traffic, || {
+        let end = Instant::now() + BUSY;
+        while Instant::now() < end {
+            traffic.await_more(50);
         }
-    }
-    load.end();
+    });
     traffic.end_and_check(&mut cluster);
-    assert_eq!(terms(&cluster), before, "terms of values and cache: there was an election");
+}
+
+/// The reads of the traffic pass the long entries, and must stay linearizable.
+#[test]
+fn the_largest_deletes_of_a_tenant_cause_no_election() {
+    let mut cluster = Cluster::start(3);
+    let [(key, _), (careless, _)] = ["tenant", "careless"].map(|name| cluster.create_key(0, name));
+    let (traffic, mut client) = (Traffic::start(&cluster, &key), cluster.client(0, &careless));
+    let keys: Vec<_> = (0..100_000).map(|number| format!("session:{number}")).collect();
+    let mut send = |args: Vec<&str>| {
+        wait_for("a command to succeed", || (client.post("/redis/0", args.clone().into()).status == 200).then_some(()))
+    };
+    assert_no_election(&cluster, &traffic, || {
+        for some in keys.chunks(2_000) {
+            send(["MSET"].into_iter().chain(some.iter().flat_map(|key| [key, "v"])).collect());
+        }
+        send(["DEL"].into_iter().chain(keys[1_000..].iter().map(String::as_str)).collect());
+        send(vec!["FLUSHDB"]);
+    });
+    traffic.end_and_check(&mut cluster);
 }
 
 #[test]

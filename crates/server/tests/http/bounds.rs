@@ -19,7 +19,9 @@ fn wait_for_overload(client: &mut Client, request: impl Fn(&mut Client) -> Answe
 }
 
 fn assert_overloaded(refused: &Answer) {
-    assert_eq!(refused.text(), "The node is overloaded; nothing was done, try again shortly");
+    let (text, limit) = refused.text().split_once(". The node, or this API key's share of it, has reached ").unwrap();
+    assert_eq!(text, "The node is overloaded; nothing was done, try again shortly");
+    assert!(limit.ends_with("_max"), "{limit}");
     assert_eq!(refused.header("retry-after"), Some("1"));
 }
 

@@ -46,7 +46,16 @@ fn refusals_over_both_protocols_are_counted_and_logged_once() {
     assert_eq!((minutes.len(), minutes.iter().map(|it| it["requests"].as_u64().unwrap()).sum::<u64>()), (60, 82));
 
     let all = server.admin("GET", "/admin/insight/stats", "").json();
-    assert_eq!(all["tenants"][0], json!({"key_name": name, "key_uuid": uuid, "total": total}));
+    let (first, mut total) = (&all["tenants"][0], total.clone());
+    // Asking for the statistics takes time too.
+    for time in ["processor_us", "waiting_us"] {
+        assert!(first["total"][time].as_u64().unwrap() >= total[time].as_u64().unwrap());
+        total[time] = first["total"][time].clone();
+    }
+    assert_eq!(
+        *first,
+        json!({"key_name": name, "key_uuid": uuid, "total": total, "memory_bytes": 0, "connections": 2})
+    );
     assert_eq!(all["tenants"][1]["key_name"], "quiet");
     for query in ["minutes=0", "minutes=61", "limit=0", "key_uuid=quiet"] {
         assert_eq!(server.admin("GET", &format!("/admin/insight/stats?{query}"), "").status, 400, "{query}");

@@ -14,6 +14,7 @@ mod differential;
 mod errors;
 mod eviction;
 mod info;
+mod isolation;
 mod load;
 mod pubsub;
 mod rights;

@@ -12,11 +12,7 @@
 //! aliases, and keeps the bucket when its limits change. The same holds for the scope's in-flight usage
 //! ([`ScopeInFlight`]) and its statistics ([`Meter`]).
 
-use std::{
-    collections,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use consensus::{
     Group,
@@ -42,7 +38,7 @@ use tokio::time::sleep;
 
 use crate::{
     Error,
-    admission::in_flight::ScopeInFlight,
+    ledger::ScopeInFlight,
     stats::{Meter, Refusal, Stats},
 };
 
@@ -100,8 +96,6 @@ pub struct KnownCaller {
     pub meter: Arc<Meter>,
     /// The token bucket of the caller's scope. Only tenants have a rate limit.
     bucket: Option<Arc<Bucket>>,
-    /// The in-flight usage of the caller's scope on this node. `None` for the root key and for operators.
-    scope_in_flight: Option<Arc<ScopeInFlight>>,
     control_version: u64,
 }
 
@@ -109,7 +103,7 @@ impl KnownCaller {
     /// The root key, which has this hash.
     pub fn root(hash: ApiKeyHash, stats: &Stats) -> Self {
         let (caller, meter) = (Caller::root(), stats.meter(ScopeId::ROOT));
-        Self { caller, kind: Kind::Root, hash, meter, bucket: None, scope_in_flight: None, control_version: 0 }
+        Self { caller, kind: Kind::Root, hash, meter, bucket: None, control_version: 0 }
     }
 
     /// Whether this is the root key.
@@ -124,7 +118,7 @@ impl KnownCaller {
 
     /// The in-flight usage of the caller's scope on this node. `None` for the root key and for operators.
     pub fn scope_in_flight(&self) -> Option<&Arc<ScopeInFlight>> {
-        self.scope_in_flight.as_ref()
+        (self.kind == Kind::Tenant).then_some(&self.meter.in_flight)
     }
 
     /// Counts a refused request, and logs the scope's first refusal of this kind in a minute.
@@ -181,8 +175,6 @@ pub struct Callers {
     known: HashMap<ApiKeyHash, Arc<KnownCaller>, FxBuildHasher>,
     /// The token bucket of each scope. Accessed for a request only when its entry in `known` is created.
     rates: Arc<Buckets>,
-    /// The in-flight usage of each scope. Locked for a request only when its entry in `known` is created.
-    in_flight: Mutex<collections::HashMap<ScopeId, Arc<ScopeInFlight>>>,
     stats: Arc<Stats>,
 }
 
@@ -200,7 +192,7 @@ impl Callers {
             values: node.values().clone(),
             lease: node.lease(),
             rates: node.rates(),
-            in_flight: Mutex::default(),
+
             stats,
         }
     }
@@ -327,20 +319,11 @@ impl Callers {
         let state = self.values.local();
         let known = if let Some(caller) = state.caller(&hash)? {
             let bucket = Some(self.rates.bucket(caller.entity.scope));
-            let scope_in_flight = Some(self.in_flight().entry(caller.entity.scope).or_default().clone());
             let meter = self.stats.meter(caller.entity.scope);
-            KnownCaller { caller, kind: Kind::Tenant, hash, meter, bucket, scope_in_flight, control_version }
+            KnownCaller { caller, kind: Kind::Tenant, hash, meter, bucket, control_version }
         } else if let Some(operator) = state.operator(&hash)? {
             let (kind, caller) = (Kind::Operator(operator.role), operator_caller(operator));
-            KnownCaller {
-                caller,
-                kind,
-                hash,
-                meter: Arc::default(),
-                bucket: None,
-                scope_in_flight: None,
-                control_version,
-            }
+            KnownCaller { caller, kind, hash, meter: Arc::default(), bucket: None, control_version }
         } else {
             self.known.pin().remove(&hash);
             return Err(Error::Unauthorized);
@@ -360,19 +343,12 @@ impl Callers {
         if is_valid { Ok(()) } else { Err(Error::NoLeader) }
     }
 
-    /// Drops state that the next request can rebuild: cache entries of an older control version, full token buckets
-    /// that no entry refers to, and unused in-flight counters. Called periodically, so that deleted API keys leak no
-    /// memory.
+    /// Drops state that the next request can rebuild: cache entries of an older control version, and full token buckets
+    /// that no entry refers to. Called periodically, so that deleted API keys leak no memory.
     pub fn sweep(&self) {
         let control_version = self.values.control_version();
         self.known.pin().retain(|_, known| known.control_version == control_version);
         self.rates.sweep(boottime_ns(&*self.env));
-        // Cached callers and running requests each hold a reference to their scope's counters.
-        self.in_flight().retain(|_, scope_in_flight| Arc::strong_count(scope_in_flight) > 1);
-    }
-
-    fn in_flight(&self) -> MutexGuard<'_, collections::HashMap<ScopeId, Arc<ScopeInFlight>>> {
-        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

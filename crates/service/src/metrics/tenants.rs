@@ -33,6 +33,17 @@ pub(super) fn registry(service: &Service, tenants_max: usize) -> Result<Registry
     let refusals = family("refusals", "Refused requests");
     let latency = Family::<Labels, Gauge<f64, AtomicU64>>::default();
     registry.register_with_unit("latency", "In this minute and the one before", Unit::Seconds, latency.clone());
+    let [processor, waiting] =
+        [("processor", "Processor time"), ("waiting", "Time waited for the share of the processors")].map(
+            |(name, help)| {
+                let family = Family::<Labels, Counter<f64, AtomicU64>>::default();
+                registry.register_with_unit(name, help, Unit::Seconds, family.clone());
+                family
+            },
+        );
+    let (memory, connections) = <(Family<Labels, Gauge>, Family<Labels, Gauge>)>::default();
+    registry.register_with_unit("memory", "Reserved by connections and requests", Unit::Bytes, memory.clone());
+    registry.register("connections", "Open connections", connections.clone());
     let names = service.tenant_names()?;
     for (scope, ever, recently) in service.stats.busiest_meters(tenants_max) {
         let Some((id, name)) = names.get(&scope) else { continue };
@@ -41,6 +52,11 @@ pub(super) fn registry(service: &Service, tenants_max: usize) -> Result<Registry
         for (family, value) in families.iter().zip(values) {
             family.get_or_create(&labels).inc_by(value);
         }
+        processor.get_or_create(&labels).inc_by(ever.processor_us as f64 / 1e6);
+        waiting.get_or_create(&labels).inc_by(ever.waiting_us as f64 / 1e6);
+        let holdings = service.stats.meter(scope).holdings();
+        memory.get_or_create(&labels).set(holdings.memory_bytes.cast_signed());
+        connections.get_or_create(&labels).set(holdings.connections.cast_signed());
         let with = |name, value: &str| [&labels[..], &[(name, value.to_owned())]].concat();
         // Reasons at zero are listed too, so that `increase()` sees a first refusal.
         for reason in Refusal::ALL.map(Refusal::name) {

@@ -2,11 +2,16 @@
 
 use std::{
     array,
-    sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
+
+use crate::ledger::{Resource, ScopeInFlight};
 
 /// The positions of the counters. They are part of a message between nodes.
 const BYTES_IN: usize = 0;
@@ -79,12 +84,26 @@ impl Refusal {
 /// The running counters of one scope.
 #[derive(Debug, Default)]
 pub struct Meter {
+    /// The scope's use of the processors.
+    pub share: Arc<fair::Share>,
+    /// What the scope has reserved.
+    pub in_flight: Arc<ScopeInFlight>,
     counters: [AtomicU64; COUNTERS],
     /// One bit for each kind of refusal that has occurred in this minute.
     refused: AtomicU32,
 }
 
 impl Meter {
+    pub(super) fn new(share: fair::Share) -> Self {
+        let (in_flight, counters, refused) = Default::default();
+        Self { share: Arc::new(share), in_flight, counters, refused }
+    }
+
+    pub(crate) fn holdings(&self) -> Holdings {
+        let held = |resource| self.in_flight.held(resource) as u64;
+        Holdings { memory_bytes: Resource::MEMORY.map(held).iter().sum(), connections: held(Resource::Connections) }
+    }
+
     /// Counts requests that each took `latency`, and the bytes of all of them.
     pub fn count_requests(&self, requests: u64, latency: Duration, bytes_in: u64, bytes_out: u64) {
         let us = latency.as_secs().saturating_mul(1_000_000).saturating_add(latency.subsec_micros().into());
@@ -112,7 +131,8 @@ impl Meter {
     }
 
     pub(super) fn counts(&self) -> Counts {
-        Counts(array::from_fn(|at| self.counters[at].load(Relaxed)))
+        let times_us = [self.share.used(), self.share.waited()].map(|time| time.as_micros() as u64);
+        Counts(array::from_fn(|at| self.counters[at].load(Relaxed)), times_us)
     }
 
     pub(super) fn end_minute(&self) -> Counts {
@@ -129,7 +149,19 @@ impl Meter {
 
 /// A reading of a [`Meter`], or the difference between two.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts([u64; COUNTERS]);
+pub struct Counts([u64; COUNTERS], #[serde(skip)] pub(super) Times);
+
+/// The processor time and the waiting time, in microseconds. They are not part of the format of [`Counts`].
+pub(super) type Times = [u64; 2];
+
+/// What a scope holds now. The order of the fields is the peers' format.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Holdings {
+    /// The memory that it has reserved.
+    pub memory_bytes: u64,
+    /// Its connections.
+    pub connections: u64,
+}
 
 impl Counts {
     /// The number of requests.
@@ -139,7 +171,10 @@ impl Counts {
 
     /// The sum of consecutive periods.
     pub fn sum(periods: &[Self]) -> Self {
-        Self(array::from_fn(|at| periods.iter().map(|counts| counts.0[at]).sum()))
+        Self(
+            array::from_fn(|at| periods.iter().map(|counts| counts.0[at]).sum()),
+            array::from_fn(|at| periods.iter().map(|counts| counts.1[at]).sum()),
+        )
     }
 
     /// The counts as the HTTP API reports them.
@@ -149,6 +184,7 @@ impl Counts {
         (described.bytes_in, described.bytes_out) = (self.0[BYTES_IN], self.0[BYTES_OUT]);
         (described.hits, described.misses) = (self.0[HITS], self.0[MISSES]);
         described.evictions = self.0[EVICTIONS];
+        [described.processor_us, described.waiting_us] = self.1;
         let refusals = Refusal::ALL.into_iter().zip(&self.0[REFUSALS..]).filter(|(_, count)| **count > 0);
         described.refusals = refusals.map(|(refusal, count)| (refusal.name().to_owned(), *count)).collect();
         (described.latency_p50_us, described.latency_p99_us) = (self.latency_us(50), self.latency_us(99));
@@ -166,14 +202,17 @@ impl Counts {
     }
 
     pub(super) fn since(&self, earlier: &Self) -> Self {
-        Self(array::from_fn(|at| self.0[at].saturating_sub(earlier.0[at])))
+        Self(
+            array::from_fn(|at| self.0[at].saturating_sub(earlier.0[at])),
+            array::from_fn(|at| self.1[at].saturating_sub(earlier.1[at])),
+        )
     }
 
     /// Adds the counts of another node for the same period.
     pub(super) fn merge(&mut self, other: &Self) {
         // Every replica sees every eviction.
         let evictions = self.0[EVICTIONS].max(other.0[EVICTIONS]);
-        self.0.iter_mut().zip(other.0).for_each(|(sum, count)| *sum += count);
+        *self = Self::sum(&[self.clone(), other.clone()]);
         self.0[EVICTIONS] = evictions;
     }
 }

@@ -49,6 +49,15 @@ pub(super) fn apply<T: Transaction>(
             set_cache_policy(rows, find_entity(rows, key)?.0, *when_full)?;
             set_limits(rows, key, *patch)
         }
+        Admin::SetConnections(key, patch, when_full, connections) => {
+            let (id, _) = find_entity(rows, key)?;
+            when_full.map_or(Ok(()), |when_full| set_cache_policy(rows, id, when_full))?;
+            match connections {
+                0 => rows.discard(&layout::connection_limit_key(id))?,
+                _ => rows.store(&layout::connection_limit_key(id), &layout::ConnectionLimit(*connections))?,
+            }
+            set_limits(rows, key, *patch)
+        }
         Admin::CreateAlias { owner, id, hash } => create_alias(rows, *owner, *id, *hash),
         Admin::DeleteAlias { owner, alias } => delete_alias(rows, *owner, alias),
         Admin::GrantAlias { asked_by, id, hash, rights } => {
@@ -154,6 +163,7 @@ pub(super) fn forget_identity<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) 
     rows.discard(&layout::credential_key(&entity.hash))?;
     rows.discard(&layout::entity_key(id))?;
     rows.discard(&layout::cache_policy_key(id))?;
+    rows.discard(&layout::connection_limit_key(id))?;
     rows.discard(&layout::rights_key(id))?;
     Ok(forget_former_secret(rows, id)?)
 }

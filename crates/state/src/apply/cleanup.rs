@@ -8,12 +8,12 @@
 
 use storage::{Bytes, KeyRange, Transaction};
 
-use super::{accounts::Opened, reap, requests};
+use super::{accounts::Opened, flush, reap, requests};
 use crate::{
     bounds::PURGE_BYTES_MAX,
     command::Cleanup,
     ids::{Keyspace, ScopeId},
-    layout::{self, Deadline, Deletion},
+    layout::{self, Deletion},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
 };
@@ -25,7 +25,10 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, clea
             purge(rows, keyspace, *scope, *rows_max)
         }
         (Cleanup::Reap { scope, rows_max }, Keyspace::Values | Keyspace::Cache) => {
-            let (rows, done) = reap::step(rows, keyspace, *scope, *rows_max)?;
+            let (rows, done) = match flush::reap_step(rows, keyspace, *scope, *rows_max)? {
+                Some(removed) => (removed, false),
+                None => reap::step(rows, keyspace, *scope, *rows_max)?,
+            };
             Ok(Done::Purged { rows, done })
         }
         (Cleanup::Finish(scope), Keyspace::Values) => finish(rows, *scope),
@@ -59,20 +62,18 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
     let Step { taken, done } = next_step(rows, keyspace, scope, &deletion.cursor, rows_max)?;
     let mut done = done && requests::delete_all(rows, scope, rows_max)?;
     let removed = u32::try_from(taken.len()).expect("a step takes at most rows_max rows, which is a u32");
-    let opened = Opened::find(rows, scope)?;
+    let (opened, horizon) = (Opened::find(rows, scope)?, rows.horizon(scope)?);
     match opened {
         Some(mut opened) => {
             for (key, value) in &taken {
                 let client_key = layout::client_key(key)?;
                 let stored = layout::decode_value(value)?;
-                opened.account.usage.replace(scope, Some(stored.size_bytes(client_key)), None, None)?;
-                reap::release(rows, keyspace, scope, stored)?;
-                if let Some(at_ms) = stored.indexed_at_ms() {
-                    rows.remove_deadline(Deadline { scope, at_ms, key: client_key });
+                if horizon.hides(value) {
+                    flush::count_removed(rows, keyspace, scope, 1, stored.size_bytes(client_key))?;
+                } else {
+                    opened.account.usage.replace(scope, Some(stored.size_bytes(client_key)), None, None)?;
                 }
-                if keyspace == Keyspace::Cache {
-                    rows.discard(&layout::access_count_key(scope, client_key))?;
-                }
+                flush::remove_references(rows, keyspace, scope, client_key, stored)?;
                 deletion.cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();
             }
             let (keys, values): (Vec<_>, Vec<_>) = taken.into_iter().unzip();

@@ -20,7 +20,7 @@ use storage::{KeyRange, Row, Transaction};
 
 use super::{
     accounts::Opened,
-    fence,
+    fence, flush,
     writer::{Target, Writer},
 };
 use crate::{
@@ -172,7 +172,7 @@ impl Writer {
             return Ok(Freed::Impossible);
         }
         let (before, mut removed, mut scanned) = (self.usage.bytes, 0, 0);
-        let mut candidates = Candidates::default();
+        let (mut candidates, horizon) = (Candidates::default(), rows.horizon(self.scope)?);
         let cursor_key = layout::eviction_cursor_key(self.scope);
         let mut passed = rows.load::<EvictionCursor>(&cursor_key)?.unwrap_or_default().passed;
         let mut freed = Freed::Enough;
@@ -194,6 +194,10 @@ impl Writer {
                 scanned += 1;
                 let key = layout::client_key(&row_key)?.to_vec();
                 passed.clone_from(&key);
+                if horizon.hides(&row) {
+                    flush::remove(rows, self.keyspace, self.scope, &[(row_key, row)])?;
+                    continue;
+                }
                 let access_count =
                     if spared.contains(&*key) { None } else { Some(self.decrement_access_count(rows, &key)?) };
                 let victim = if self.eviction == Eviction::ByUseAndAge {
@@ -228,9 +232,11 @@ impl Writer {
 
     /// Returns the size of the scope's keys and values, excluding the `spared` keys.
     fn evictable_bytes<T: Transaction>(&self, rows: &Rows<T>, spared: &BTreeSet<&[u8]>) -> Result<u64, Fault> {
-        let mut bytes = self.usage.bytes;
+        let (mut bytes, horizon) = (self.usage.bytes, rows.horizon(self.scope)?);
         for key in spared {
-            if let Some(row) = rows.get(&layout::value_key(self.keyspace, self.scope, key))? {
+            if let Some(row) = rows.get(&layout::value_key(self.keyspace, self.scope, key))?
+                && !horizon.hides(&row)
+            {
                 bytes -= layout::decode_value(&row)?.size_bytes(key);
             }
         }

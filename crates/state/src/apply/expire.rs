@@ -9,6 +9,7 @@ use storage::{Bytes, KeyRange, Transaction};
 
 use super::{
     accounts::Opened,
+    flush,
     requests::{self, IdempotencyRecords},
     writer::{Target, Writer},
 };
@@ -73,7 +74,7 @@ impl Writer {
         let (mut due, mut is_done) = self.overdue(rows, keys_max)?;
         let has_access_counts = !due.is_empty() && self.has_access_counts(rows)?;
         let mut values = Vec::with_capacity(due.len());
-        let (mut handled, mut bytes) = (0, 0);
+        let (mut handled, mut bytes, horizon) = (0, 0, rows.horizon(self.scope)?);
         for row_key in &due {
             if bytes >= EXPIRE_BYTES_MAX {
                 is_done = false;
@@ -90,7 +91,12 @@ impl Writer {
                 bytes += (deadline.key.len() + stored.value.len()) as u64;
                 continue;
             }
-            bytes += self.count_end(rows, &key, stored, Removal::Expired)?;
+            bytes += stored.size_bytes(deadline.key);
+            if horizon.hides_revision(stored.revision) {
+                flush::count_removed(rows, self.keyspace, self.scope, 1, stored.size_bytes(deadline.key))?;
+            } else {
+                self.count_end(rows, &key, stored, Removal::Expired)?;
+            }
             self.release(rows, Some(stored))?;
             if has_access_counts {
                 self.remove_access_count(rows, &key)?;

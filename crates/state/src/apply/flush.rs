@@ -2,81 +2,194 @@
 //!
 //! The proposer cannot do this with a list of deletes: a key that is created or renamed after the list was made would
 //! survive.
+//!
+//! A lazy flush changes no key's row. It empties the account, and stores the revision up to which keys have ended
+//! ([`Flushed`]). Readers skip those rows. A write removes the one that it meets, and the reaper removes the rest.
 
 use storage::{KeyRange, Row, Transaction};
 
 use super::{
     accounts::Opened,
     data::check_caller,
+    reap,
     writer::{Target, Writer},
 };
 use crate::{
-    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
+    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX, PURGE_BYTES_MAX},
     changes::Removal,
     command::Flush,
-    ids::Keyspace,
+    ids::{Keyspace, ScopeId},
     kv::Key,
-    layout,
+    layout::{self, Deadline, Flushed},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
+    usage::Usage,
 };
 
 /// The most bytes of rows that a flush reads into memory at a time.
 const PAGE_BYTES: usize = 256 * 1024;
 
-pub(super) fn apply<T: Transaction>(
+pub(super) fn at_once<T: Transaction>(
     rows: &mut Rows<T>,
     keyspace: Keyspace,
     now_ms: u64,
     flush: Flush,
 ) -> Result<Done, Abort> {
-    let Flush { scope, api_key, control_index } = flush;
-    check_caller(rows.read(), keyspace, scope, api_key, control_index)?;
-    let Some(mut opened) = Opened::find(rows, scope)? else { return Ok(Done::Accepted) };
-    if opened.account.closed {
-        return Err(super::moves::why_closed(rows.read(), scope));
-    }
-    if opened.account.usage.keys > DELETE_KEYS_MAX as u64 {
-        return Err(Rejection::NotReady.into());
-    }
-    let mut writer = Writer::unlimited(keyspace, scope, now_ms, opened.account.usage);
-    let (savepoint, mark) = (rows.savepoint(), rows.recorder.mark());
-    if let Err(abort) = delete_all(rows, &mut writer) {
-        rows.rollback(savepoint);
-        return Err(abort);
-    }
-    rows.recorder.join_since(mark);
+    let Some(mut opened) = open(rows, keyspace, flush)? else { return Ok(Done::Accepted) };
+    let mut writer = Writer::unlimited(keyspace, flush.scope, now_ms, opened.account.usage);
+    let (savepoint, mut key_bytes) = (rows.savepoint(), 0);
+    let deleted = for_each_key(rows, keyspace, flush.scope, |rows, key, (row_key, row)| {
+        key_bytes += key.as_bytes().len();
+        if key_bytes > DELETE_KEY_BYTES_MAX {
+            return Err(Rejection::NotReady.into());
+        }
+        writer.delete(rows, key, Target::found(row_key.to_vec(), row), Removal::Requested)
+    });
+    deleted.inspect_err(|_| rows.rollback(savepoint))?;
     opened.account.usage = writer.usage;
     opened.store_changed(rows)?;
     Ok(Done::Accepted)
 }
 
-fn delete_all<T: Transaction>(rows: &mut Rows<T>, writer: &mut Writer) -> Result<(), Abort> {
-    let prefix = layout::scope_prefix(writer.keyspace, writer.scope);
-    let (mut range, mut key_bytes) = (KeyRange::prefix(&prefix), 0);
-    loop {
-        let page = read_page(rows, range)?;
-        let Some((last, _)) = page.last() else { return Ok(()) };
-        range = KeyRange::prefix_after(&prefix, last);
-        for (row_key, row) in page {
-            let key = Key::new(layout::client_key(&row_key)?, usize::MAX);
-            let key = key.map_err(|error| layout::damaged("a value's key", error))?;
-            key_bytes += key.as_bytes().len();
-            if key_bytes > DELETE_KEY_BYTES_MAX {
-                return Err(Rejection::NotReady.into());
-            }
-            writer.delete(rows, &key, Target::found(row_key.to_vec(), row), Removal::Requested)?;
-        }
+pub(super) fn lazily<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    now_ms: u64,
+    flush: Flush,
+) -> Result<Done, Abort> {
+    let opened = open(rows, keyspace, flush)?.filter(|opened| opened.account.usage.keys > 0);
+    let Some(mut opened) = opened else { return Ok(Done::Accepted) };
+    let (scope, usage) = (flush.scope, opened.account.usage);
+    let earlier: Flushed = rows.load(&Flushed::key(scope))?.unwrap_or_default();
+    // This bounds the rows that a scan must skip.
+    if earlier.keys > DELETE_KEYS_MAX as u64 {
+        return Err(Rejection::EvictionUnfinished.into());
+    }
+    if rows.recorder.watches(scope) {
+        let mut writer = Writer::unlimited(keyspace, scope, now_ms, usage);
+        for_each_key(rows, keyspace, scope, |rows, key, (_, row)| {
+            writer.count_end(rows, key, layout::decode_value(&row)?, Removal::Requested)
+        })?;
+    }
+    let (keys, bytes) = (earlier.keys + usage.keys, earlier.bytes + usage.bytes);
+    rows.store(&Flushed::key(scope), &Flushed { revision: usage.revision, keys, bytes, cursor: Vec::new() })?;
+    rows.may_have_flushed = true;
+    opened.account.usage = Usage { bytes: 0, keys: 0, revision: usage.revision + usage.keys };
+    opened.store(rows)?;
+    if keyspace == Keyspace::Cache {
+        rows.count_unreaped(scope, usage.bytes.cast_signed())?;
+    }
+    Ok(Done::Accepted)
+}
+
+/// Removes the flushed rows among the scope's next `rows_max`. Returns their number, or `None` if it has no flushed row.
+pub(super) fn reap_step<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    scope: ScopeId,
+    rows_max: u32,
+) -> Result<Option<u32>, Fault> {
+    let Some(mut flushed) = rows.load::<Flushed>(&Flushed::key(scope))? else { return Ok(None) };
+    let prefix = layout::scope_prefix(keyspace, scope);
+    let range = KeyRange::prefix_after(&prefix, &layout::value_key(keyspace, scope, &flushed.cursor));
+    let mut page = read_page(rows.scan(range).take(rows_max.max(1) as usize), PURGE_BYTES_MAX)?;
+    flushed.cursor = layout::client_key(&page.last().ok_or(Fault::Unbalanced { scope })?.0)?.to_vec();
+    rows.store(&Flushed::key(scope), &flushed)?;
+    page.retain(|(_, row)| flushed.horizon().hides(row));
+    remove(rows, keyspace, scope, &page)?;
+    Ok(Some(page.len() as u32))
+}
+
+/// Removes flushed rows, which are in order, with their deadlines and access counts.
+pub(super) fn remove<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    scope: ScopeId,
+    flushed: &[Row],
+) -> Result<(), Fault> {
+    let (mut row_keys, mut bytes) = (Vec::with_capacity(flushed.len()), 0);
+    for (row_key, row) in flushed {
+        let (key, stored) = (layout::client_key(row_key)?, layout::decode_value(row)?);
+        remove_references(rows, keyspace, scope, key, stored)?;
+        bytes += stored.size_bytes(key);
+        row_keys.push(&**row_key);
+    }
+    rows.remove_sorted(&row_keys, flushed.iter().map(|(_, row)| &**row));
+    count_removed(rows, keyspace, scope, flushed.len() as u64, bytes)
+}
+
+/// Removes a key's deadline and access count, and leaves its members to the reaper.
+pub(super) fn remove_references<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    scope: ScopeId,
+    key: &[u8],
+    stored: layout::StoredValue<'_>,
+) -> Result<(), Fault> {
+    reap::release(rows, keyspace, scope, stored)?;
+    if let Some(at_ms) = stored.indexed_at_ms() {
+        rows.remove_deadline(Deadline { scope, at_ms, key });
+    }
+    if keyspace == Keyspace::Cache { rows.discard(&layout::access_count_key(scope, key)) } else { Ok(()) }
+}
+
+/// Subtracts removed rows from the scope's [`Flushed`].
+pub(super) fn count_removed<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    scope: ScopeId,
+    keys: u64,
+    bytes: u64,
+) -> Result<(), Fault> {
+    let before: Flushed = rows.load(&Flushed::key(scope))?.unwrap_or_default();
+    match before.keys.checked_sub(keys).zip(before.bytes.checked_sub(bytes)).ok_or(Fault::Unbalanced { scope })? {
+        (0, 0) => rows.discard(&Flushed::key(scope))?,
+        (keys, bytes) => rows.store(&Flushed::key(scope), &Flushed { keys, bytes, ..before })?,
+    }
+    if keyspace == Keyspace::Cache { rows.count_unreaped(scope, -bytes.cast_signed()) } else { Ok(()) }
+}
+
+/// Checks the caller and the number of keys, and returns the scope's account if it has one.
+fn open<T: Transaction>(rows: &Rows<T>, keyspace: Keyspace, flush: Flush) -> Result<Option<Opened>, Abort> {
+    let Flush { scope, api_key, control_index } = flush;
+    check_caller(rows.read(), keyspace, scope, api_key, control_index)?;
+    match Opened::find(rows, scope)? {
+        Some(opened) if opened.account.closed => Err(super::moves::why_closed(rows.read(), scope)),
+        Some(opened) if opened.account.usage.keys > DELETE_KEYS_MAX as u64 => Err(Rejection::NotReady.into()),
+        opened => Ok(opened),
     }
 }
 
-fn read_page<T: Transaction>(rows: &Rows<T>, range: KeyRange) -> Result<Vec<Row>, Fault> {
+/// Visits each key of the scope, and makes one batch of the changes that are recorded meanwhile.
+fn for_each_key<T: Transaction>(
+    rows: &mut Rows<T>,
+    keyspace: Keyspace,
+    scope: ScopeId,
+    mut visit: impl FnMut(&mut Rows<T>, &Key, Row) -> Result<(), Abort>,
+) -> Result<(), Abort> {
+    let (prefix, horizon, mark) = (layout::scope_prefix(keyspace, scope), rows.horizon(scope)?, rows.recorder.mark());
+    let mut range = KeyRange::prefix(&prefix);
+    loop {
+        let page = read_page(rows.scan(range), PAGE_BYTES)?;
+        let Some((last, _)) = page.last() else { break };
+        range = KeyRange::prefix_after(&prefix, last);
+        for row in page.into_iter().filter(|(_, row)| !horizon.hides(row)) {
+            let key = Key::new(layout::client_key(&row.0)?, usize::MAX);
+            visit(rows, &key.map_err(|error| layout::damaged("a value's key", error))?, row)?;
+        }
+        (rows.pace)();
+    }
+    rows.recorder.join_since(mark);
+    Ok(())
+}
+
+fn read_page(rows: impl Iterator<Item = storage::Result<Row>>, bytes_max: usize) -> Result<Vec<Row>, Fault> {
     let (mut page, mut bytes) = (Vec::new(), 0);
-    for row in rows.scan(range) {
+    for row in rows {
         let (row_key, row) = row?;
         bytes += row_key.len() + row.len();
         page.push((row_key, row));
-        if bytes >= PAGE_BYTES {
+        if bytes >= bytes_max {
             break;
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A client that waits for a lock repeats a write whose condition does not hold. Such a refusal changes nothing, so any
 //! node that may serve a read may give it. The command must go through the log if any of its writes could be accepted,
-//! could be refused for another reason, or addresses an expired key.
+//! could be refused for another reason, or addresses an expired or flushed key.
 
 use storage::View;
 
@@ -24,7 +24,7 @@ impl<V: View> Reader<V> {
     /// command changes nothing and need not be logged. `now_ms` is called only for keys that have an expiry.
     pub fn refusal(&self, command: &Writes, now_ms: impl Fn() -> u64) -> Result<Option<WritesOutcome>, Fault> {
         let (read, keyspace) = (self.view(), self.keyspace());
-        if !(command.is_conditional() && is_for_group(command, keyspace)) {
+        if !(command.is_conditional() && is_for_group(command, keyspace)) || self.horizon(command.scope)?.hides_any() {
             return Ok(None);
         }
         let account: Option<Account> = layout::load(read, &layout::account_key(command.scope))?;

@@ -7,7 +7,7 @@ use std::str;
 
 use storage::{Bytes, Read, Transaction};
 
-use super::evict;
+use super::{evict, flush};
 use crate::{
     changes::{Effect, Message, Removal},
     command::{Condition, Counter, Eviction, Expiry, Write},
@@ -116,9 +116,15 @@ impl Writer {
         Ok(None)
     }
 
-    /// Reads the key's row. An expired key is deleted and reported as absent.
+    /// Reads the key's row. An expired or flushed key is removed and reported as absent.
     pub(super) fn target<T: Transaction>(&mut self, rows: &mut Rows<T>, key: &Key) -> Result<Target, Abort> {
         let row = Target::read(rows.read(), self.keyspace, self.scope, key)?;
+        if let Some(stored) = &row.stored
+            && rows.horizon(self.scope)?.hides(stored)
+        {
+            flush::remove(rows, self.keyspace, self.scope, &[(row.key.as_slice().into(), stored.clone())])?;
+            return Ok(Target { stored: None, ..row });
+        }
         if row.expires_at_ms()?.is_none_or(|at_ms| !layout::has_passed(at_ms, self.now_ms)) {
             return Ok(row);
         }
@@ -269,27 +275,28 @@ impl Writer {
         why: Removal,
     ) -> Result<(), Abort> {
         let Some(stored) = row.stored()? else { return Ok(()) };
-        // A flush or an eviction may find an expired key, whose watchers still wait for its expiry.
-        let has_expired = stored.expires_at_ms.is_some_and(|at_ms| layout::has_passed(at_ms, self.now_ms));
-        self.count_end(rows, key, stored, if has_expired { Removal::Expired } else { why })?;
+        self.count_end(rows, key, stored, why)?;
         self.schedule(rows, key, stored.indexed_at_ms(), None)?;
         rows.remove(&row.key, row.stored.as_deref().unwrap_or_default());
         self.remove_access_count(rows, key)
     }
 
-    /// Updates the usage and the revision for a deleted key, and records the change. Returns the key's bytes.
+    /// Updates the usage and the revision for a deleted key, and records the change.
     pub(super) fn count_end<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
         key: &Key,
         stored: StoredValue<'_>,
         why: Removal,
-    ) -> Result<u64, Abort> {
+    ) -> Result<(), Abort> {
+        // A flush or an eviction may find an expired key, whose watchers still wait for its expiry.
+        let has_expired = stored.expires_at_ms.is_some_and(|at_ms| layout::has_passed(at_ms, self.now_ms));
+        let why = if has_expired { Removal::Expired } else { why };
         let old_bytes = stored.size_bytes(key.as_bytes());
         self.usage.replace(self.scope, Some(old_bytes), None, self.quota_bytes)?;
         self.advance()?;
         rows.recorder.change(self.scope, self.usage.revision, (key, !stored.is_collection), || Effect::Delete(why));
-        Ok(old_bytes)
+        Ok(())
     }
 
     /// Removes the access count of a deleted key.

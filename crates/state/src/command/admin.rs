@@ -5,7 +5,10 @@ use serde::{Deserialize, Serialize};
 use super::Once;
 use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Seed, WhenFull},
-    applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE},
+    applied::{
+        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
+        FEATURE_LEVEL_RECEIPTS,
+    },
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     rights::Rights,
 };
@@ -105,6 +108,8 @@ pub enum Admin {
         /// Its name. The command is refused if another alias of the owner has it.
         name: String,
     },
+    /// As [`Admin::SetCachePolicy`], whose policy is optional here, and sets the most connections on each node. 0 means no limit.
+    SetConnections(KeyRef, LimitsPatch, Option<WhenFull>, u64),
 }
 
 /// A change that issues a secret, with the idempotency key of its request. Needs [`FEATURE_LEVEL_COLLECTIONS`].
@@ -134,6 +139,7 @@ impl Admin {
             | Self::CreateOperator(..)
             | Self::DeleteOperator(_) => FEATURE_LEVEL_ACCESS,
             Self::SetExpiry(..) | Self::GrantNamedAlias { .. } => FEATURE_LEVEL_COLLECTIONS,
+            Self::SetConnections(..) => FEATURE_LEVEL_RECEIPTS,
         }
     }
 
@@ -150,6 +156,7 @@ impl Admin {
             | Self::CreateAlias { .. }
             | Self::DeleteAlias { .. }
             | Self::SetCachePolicy(..)
+            | Self::SetConnections(..)
             | Self::RotateKey { .. }
             | Self::SetExpiry(..) => 0,
         }

@@ -214,6 +214,7 @@ fn seeds() -> Vec<Vec<u8>> {
         access,
         vec![guarded, Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) })],
         vec![bulk, execute(b"one", Eviction::Off), Command::Flush(flush)],
+        vec![execute(b"one", Eviction::Off), Command::FlushLazily(flush), execute(b"two", Eviction::Off)],
         vec![in_mode(&published, Mode::Independent(Eviction::ByUse)), Command::Writes(published)],
     ];
     let mut seeds: Vec<_> = batches.into_iter().map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();

@@ -54,6 +54,10 @@ pub(crate) struct AdminRecord {
     pub(crate) seed: Seed,
 }
 
+/// The most connections of an entity key and its aliases on each node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ConnectionLimit(pub(crate) u64);
+
 /// The name of an alias. It has a row of its own, so that [`AliasRow`] keeps its format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AliasName(pub(crate) String);
@@ -241,6 +245,9 @@ impl Record for RequestCursor {
 }
 impl Record for CachePolicy {
     const WHAT: &'static str = "what an API key wants of the Cache";
+}
+impl Record for ConnectionLimit {
+    const WHAT: &'static str = "an API key's limit on connections";
 }
 impl Record for CacheStart {
     const WHAT: &'static str = "the start of the Cache's generation";

@@ -26,7 +26,7 @@ pub(crate) fn digest(
     bytes_max: usize,
 ) -> Result<(StateHash, Option<Place>), Fault> {
     let (mut hash, mut bytes) = (StateHash::default(), 0);
-    for row in read.scan(keys_from(scope, &from.key)) {
+    for row in layout::Horizon::of(read, scope)?.scan(read, keys_from(scope, &from.key)) {
         let (row_key, row) = row?;
         let (key, stored) = (layout::client_key(&row_key)?, layout::decode_value(&row)?);
         if bytes >= bytes_max {

@@ -139,6 +139,18 @@ impl<V: View> Reader<V> {
         let policy: Option<CachePolicy> = self.load(&layout::cache_policy_key(id))?;
         let cache_when_full = policy.map(|policy| policy.when_full).unwrap_or_default();
         let rights = self.rights(id)?;
-        Ok(Entity { id, scope, name, limits, cache_when_full, expires_at_unix_ms, created_at_unix_ms, aliases, rights })
+        let connections_max = self.load(&layout::connection_limit_key(id))?.map(|layout::ConnectionLimit(max)| max);
+        Ok(Entity {
+            id,
+            scope,
+            name,
+            limits,
+            cache_when_full,
+            connections_max,
+            expires_at_unix_ms,
+            created_at_unix_ms,
+            aliases,
+            rights,
+        })
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     bounds::{BULK_LISTING_BYTES_MAX, BULK_LISTING_ROWS_MAX, LISTING_BYTES_MAX, LISTING_ROWS_MAX},
     hash::StateHash,
     ids::{Keyspace, ScopeId},
-    layout,
+    layout::{self, Horizon},
     listing::{Budget, Listed, Listing, Range},
     outcome::Fault,
     usage::Usage,
@@ -68,6 +68,7 @@ fn hash_keys(
     };
     let row_key = |key| layout::value_key(keyspace, scope, key);
     let (mut hash, mut rows, mut bytes) = (StateHash::default(), 0, 0);
+    let horizon = Horizon::of(read, scope)?;
     for range in ranges {
         for row in read.scan(KeyRange::prefix_after(&row_key(&range.prefix), &row_key(&range.after))) {
             let (key, row) = row?;
@@ -78,7 +79,9 @@ fn hash_keys(
             if !range.reaches(layout::client_key(&key)?) {
                 break;
             }
-            if layout::decode_value(&row)?.expires_at_ms.is_none_or(|at_ms| !layout::has_passed(at_ms, now_ms)) {
+            if !horizon.hides(&row)
+                && layout::decode_value(&row)?.expires_at_ms.is_none_or(|at_ms| !layout::has_passed(at_ms, now_ms))
+            {
                 hash.insert(&[], &key);
             }
         }

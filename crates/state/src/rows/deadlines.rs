@@ -80,7 +80,7 @@ impl<T: Transaction> Rows<T> {
     /// Adds a new deadline to the index, and creates its slot's row if needed.
     pub(crate) fn add_deadline(&mut self, deadline: Deadline<'_>) -> Result<(), Fault> {
         let row_key = layout::deadline_key(deadline);
-        self.hash.insert(&row_key, &[]);
+        self.count_inserted(&row_key, &[]);
         self.deadlines.push(Change { row_key, exists: true }, &mut self.transaction);
         self.add_slot(Slot::of(deadline.at_ms), deadline.scope)
     }
@@ -89,7 +89,7 @@ impl<T: Transaction> Rows<T> {
     /// may need it.
     pub(crate) fn remove_deadline(&mut self, deadline: Deadline<'_>) {
         let row_key = layout::deadline_key(deadline);
-        self.hash.remove(&row_key, &[]);
+        self.count_removed(&row_key, &[]);
         self.deadlines.push(Change { row_key, exists: false }, &mut self.transaction);
     }
 

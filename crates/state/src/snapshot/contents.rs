@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeSet, io};
 
-use super::{Error, import::Import, invalid};
+use super::{
+    Error,
+    import::{Import, without_flushed},
+    invalid,
+};
 use crate::{
     applied::Totals,
     hash::StateHash,
@@ -33,7 +37,7 @@ pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Con
     let mut contents = Contents { totals: applied.totals, expiring_keys: 0, data_hash: StateHash::default() };
     // The large collections without a deadline. Their heads come before all members.
     let mut lasting = BTreeSet::new();
-    for row in import {
+    for row in without_flushed(import) {
         let (key, row) = row?;
         if key.starts_with(&layout::values_prefix(Keyspace::Values)) {
             let stored = layout::decode_value(&row)?;

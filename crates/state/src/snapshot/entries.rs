@@ -2,7 +2,11 @@
 
 use std::{collections::HashMap, io, mem};
 
-use super::{Error, import::Import, invalid};
+use super::{
+    Error,
+    import::{Import, without_flushed},
+    invalid,
+};
 use crate::{
     ids::{ApiKeyId, Keyspace, ScopeId},
     layout::{self, EntityRow, Head, members},
@@ -126,7 +130,7 @@ pub fn visit_entries<E: From<Error>>(
     }
     let mut collections = Collections::default();
     // The rows of API keys sort before all values, so the selection is complete at the first value.
-    for row in import {
+    for row in without_flushed(import) {
         let (key, row) = row?;
         if key.starts_with(&layout::ENTITY_PREFIX) {
             let id = ApiKeyId(layout::row_id(&key).map_err(Error::from)?);

@@ -1,6 +1,6 @@
 //! The receiving side of a snapshot. All input is verified before it is used.
 
-use std::io;
+use std::{collections::BTreeMap, io};
 
 use storage::{Bytes, Row};
 
@@ -10,6 +10,7 @@ use super::{
 use crate::{
     applied::Applied,
     hash::StateHash,
+    ids::Keyspace,
     layout::{self, APPLIED_KEY},
 };
 
@@ -157,4 +158,18 @@ impl<I: Iterator<Item = io::Result<Vec<u8>>>> Frames<I> {
         }
         Ok(true)
     }
+}
+
+/// Leaves the flushed keys out of the rows of a snapshot of the Value Store.
+pub(super) fn without_flushed(
+    rows: impl Iterator<Item = Result<Row, Error>>,
+) -> impl Iterator<Item = Result<Row, Error>> {
+    let mut horizons = BTreeMap::new();
+    let mut keep = move |(key, row): Row| -> Result<_, Error> {
+        horizons.extend(layout::Flushed::of_row(&key, &row)?.map(|(scope, flushed)| (scope.0, flushed.horizon())));
+        let is_flushed = key.starts_with(&layout::values_prefix(Keyspace::Values))
+            && horizons.get(&layout::row_id(&key)?).is_some_and(|horizon| horizon.hides(&row));
+        Ok((!is_flushed).then_some((key, row)))
+    };
+    rows.filter_map(move |row| row.and_then(&mut keep).transpose())
 }

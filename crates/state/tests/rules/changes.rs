@@ -6,7 +6,7 @@ use proptest::{collection::vec, prelude::*};
 use state::{
     apply::{Payload, StateMachine},
     changes::{Change, Effect, Message, Recorded, Removal},
-    command::{Batch, Command, Flush, Mode, Write, Writes},
+    command::{Batch, Cleanup, Command, Flush, Mode, Write, Writes},
     ids::{ApiKeyId, Keyspace, ScopeId},
     kv::{Key, Page, PageStart},
     outcome::Outcome,
@@ -33,9 +33,12 @@ fn commands(batch: impl Strategy<Value = Vec<Command>>) -> impl Strategy<Value =
                 let publish = Write::Publish { channel: parse_key("a"), payload: parse_value("news"), after: variant };
                 first.writes = [&[publish], &*first.writes].concat().into();
             }
-            (Some(Command::Writes(Writes { scope, .. })), 4) => {
+            (Some(Command::Writes(Writes { scope, .. })), 4..=6) => {
                 let flush = Flush { scope: *scope, api_key: ApiKeyId::ROOT, control_index: 9 };
-                commands.push(Command::Flush(flush));
+                commands.push(if variant == 4 { Command::Flush(flush) } else { Command::FlushLazily(flush) });
+            }
+            (Some(&mut Command::Writes(Writes { scope, .. })), 7) => {
+                commands.push(Command::Cleanup(Cleanup::Reap { scope, rows_max: 2 }))
             }
             _ => {}
         }
@@ -93,7 +96,7 @@ fn replay((revision, keys): &mut (u64, Keys), change: &Change, command: &Command
         (Effect::Delete(Removal::Expired), Some(_)) => has_expired,
         (Effect::Delete(Removal::Requested), Some(_)) => {
             let deletes = of_key.any(|write| matches!(write, Write::Delete { .. } | Write::DeleteUpTo { .. }));
-            !has_expired && (deletes || matches!(command, Command::Flush(_)))
+            !has_expired && (deletes || matches!(command, Command::Flush(_) | Command::FlushLazily(_)))
         }
         (Effect::Delete(Removal::Evicted), Some(_)) => {
             let evicts = command.writes().is_some_and(|command| command.mode.eviction().evicts());
@@ -109,7 +112,7 @@ fn check_command(index: usize, command: &Command, outcome: &Outcome, recorded: &
     let changes: Vec<_> = recorded.changes.iter().map(|(_, change)| change).collect();
     let is_batch = match command {
         Command::Writes(writes) => !matches!(writes.mode, Mode::Independent(_)),
-        other => matches!(other, Command::Flush(_)),
+        other => matches!(other, Command::Flush(_) | Command::FlushLazily(_)),
     };
     for batch in changes.chunks(if is_batch { usize::MAX } else { 1 }) {
         for (count, change) in (1..).zip(batch) {
@@ -140,11 +143,13 @@ fn follow(keyspace: Keyspace, commands: &[Command]) {
         }
         for (scope, mirror) in &mut mirrors {
             // A deleted scope has no watchers, so its purge is not recorded.
-            if matches!(command, Command::Cleanup(_)) {
+            if matches!(command, Command::Cleanup(Cleanup::Purge { .. })) {
                 *mirror = contents(&machine, *scope);
             }
             assert_eq!(*mirror, contents(&machine, *scope), "after {command:?}");
         }
+        let (recount, applied) = (machine.reader().recount().unwrap(), machine.applied());
+        assert_eq!((recount.totals, recount.state_hash), (applied.totals, applied.state_hash));
         all.changes.extend(recorded.changes);
         all.messages.extend(recorded.messages);
     }
@@ -154,6 +159,10 @@ fn follow(keyspace: Keyspace, commands: &[Command]) {
     all.changes.retain(|(scope, _)| *scope != ScopeId::ROOT);
     assert_eq!((recorded.changes, recorded.messages), (all.changes, all.messages));
     assert_eq!(replica.applied(), machine.applied());
+    if keyspace == Keyspace::Cache {
+        let reopened = StateMachine::open(machine.engine().clone(), keyspace).unwrap();
+        assert_eq!(machine.shared().real_bytes(), reopened.shared().real_bytes());
+    }
 }
 
 proptest! {

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use proptest::{collection::vec, prelude::*, sample::select};
 use state::{
     collection::{Edit, Kind, Members, Order, Score, Source, position},
-    command::{Cleanup, Command, Condition, Expiry, Mode, Write, Writes},
-    ids::{Keyspace, ScopeId},
+    command::{Cleanup, Command, Condition, Expiry, Flush, Mode, Write, Writes},
+    ids::{ApiKeyId, Keyspace, ScopeId},
     kv::Key,
+    snapshot,
 };
 use storage::{Engine, KeyRange, Read};
 
@@ -32,6 +33,7 @@ enum Step {
     Delete(char),
     Expire(char),
     Reap(u32),
+    Flush,
     /// Replaces the state by its own snapshot.
     Install,
 }
@@ -87,6 +89,14 @@ impl<E: Engine> Model<E> {
                 self.keys.remove(&name);
             }
             Step::Reap(rows_max) => drop(self.store.apply(Command::Cleanup(Cleanup::Reap { scope: SCOPE, rows_max }))),
+            Step::Flush => {
+                self.store.apply(Command::FlushLazily(Flush {
+                    scope: SCOPE,
+                    api_key: ApiKeyId::ROOT,
+                    control_index: 0,
+                }));
+                self.keys.clear();
+            }
             Step::Install => {
                 let pieces: Vec<_> = self.store.machine.reader().export().map(|piece| Ok(piece.unwrap())).collect();
                 self.store.machine.install(pieces.into_iter()).unwrap();
@@ -127,6 +137,17 @@ impl<E: Engine> Model<E> {
 
     fn check(&self) {
         let reader = self.store.machine.reader();
+        if reader.keyspace() == Keyspace::Values {
+            // A backup shows the same keys.
+            let (pieces, mut names) =
+                (reader.export().map(|piece| Ok(piece.unwrap())), std::collections::BTreeSet::new());
+            let visit = |entry: snapshot::Entry<'_>| {
+                names.insert(char::from(entry.key[0]));
+                Ok::<_, snapshot::Error>(())
+            };
+            snapshot::visit_entries(pieces, |id, _| id == ApiKeyId::ROOT, visit).unwrap();
+            assert!(names.iter().eq(self.keys.keys()));
+        }
         let mut bytes = 0;
         for name in 'a'..='c' {
             let members = reader.get(SCOPE, &key(name)).unwrap().map(|stored| Members::of(&stored).unwrap());
@@ -203,6 +224,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => key().prop_map(Step::Expire),
         3 => (1..9_u32).prop_map(Step::Reap),
         1 => Just(Step::Install),
+        1 => Just(Step::Flush),
     ];
     vec(step, 0..40)
 }

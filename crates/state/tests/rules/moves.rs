@@ -8,7 +8,9 @@ use state::{
     apply::{Payload, StateMachine},
     changes::Change,
     collection::{Edit, Kind, Members, Order, Score, Source, position},
-    command::{Admin, Atomic, Batch, Cleanup, Command, Condition, Expire, Expiry, KeyRef, Mode, Once, Write, Writes},
+    command::{
+        Admin, Atomic, Batch, Cleanup, Command, Condition, Expire, Expiry, Flush, KeyRef, Mode, Once, Write, Writes,
+    },
     ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, ScopeId, Slot},
     moves::{Chunk, Move, MoveId, Residence},
     outcome::{Done, Outcome, Rejection, WritesOutcome},
@@ -105,6 +107,7 @@ enum Step {
     Rename(char, char),
     Touch(char, Option<u64>),
     Delete(char),
+    Flush,
     /// Time passes, and both sides remove expired keys.
     Wait(u64),
     /// Carries a chunk of this size, which sees so many changes. It arrives twice.
@@ -131,6 +134,10 @@ impl Pair {
     fn step(&mut self, step: &Step) {
         let (key, condition) = (|name: &char| parse_key(&name.to_string()), Condition::Always);
         let write = match step {
+            Step::Flush => {
+                let Entity { id, scope, .. } = self.source.entity();
+                return drop(self.source.apply(Command::FlushLazily(Flush { scope, api_key: id, control_index: 0 })));
+            }
             Step::Set(name, value, ttl_ms) => Write::Put {
                 key: key(name),
                 value: parse_value(&value.to_string()),
@@ -222,6 +229,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => (key(), key()).prop_map(|(from, to)| Step::Rename(from, to)),
         3 => (key(), ttl()).prop_map(|(name, ttl_ms)| Step::Touch(name, ttl_ms)),
         1 => key().prop_map(Step::Delete),
+        1 => Just(Step::Flush),
         2 => (1..20_u64).prop_map(Step::Wait),
         8 => (1..1_500_usize, 0..12_usize).prop_map(|(bytes_max, changes_max)| Step::Carry(bytes_max, changes_max)),
     ];

@@ -165,9 +165,12 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn make_queues_tenant(&mut self) -> Result<(), Violation> {
-        let made = self.insist(0, None, (Method::POST, path::ADMIN_CREATE, Some(json!({"key_name": "queues"}))))?;
-        self.clients.queues.key = made["key"].as_str().map(str::to_owned);
+    pub(super) fn make_further_tenants(&mut self) -> Result<(), Violation> {
+        let mut create = |name| {
+            let made = self.insist(0, None, (Method::POST, path::ADMIN_CREATE, Some(json!({"key_name": name}))))?;
+            Ok(made["key"].as_str().map(str::to_owned))
+        };
+        (self.clients.queues.key, self.clients.careless.key) = (create("queues")?, create("careless")?);
         Ok(())
     }
 

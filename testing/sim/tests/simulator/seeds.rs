@@ -48,6 +48,7 @@ fn seeds_from_1000() {
         ("sets read", 50),
         ("pipelines replayed", 20),
         ("freezes", 1),
+        ("careless deletes", 1),
     ] {
         assert!(count(&said, &format!(" {what}")) >= least, "{said}");
     }

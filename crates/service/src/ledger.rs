@@ -1,4 +1,4 @@
-//! Bounds the requests in flight on a node: their number, the bytes of their bodies, and the bytes of their responses.
+//! The ledger of what connections and requests hold on a node: a pool for each [`Resource`], and each scope's part of it.
 //!
 //! A tenant that stays within its rate limit can still hold resources for a long time, by sending a body byte by byte
 //! or by not reading a response. So a scope may not hold more of a [`Pool`] than remains free, or than one request
@@ -12,12 +12,16 @@ use std::sync::{
 };
 
 use bytes::Bytes;
-use tokio::sync::Semaphore;
 
 use crate::Error;
+pub use crate::resource::Resource;
 
 /// Responses up to this size, in bytes, need no reservation. They count as part of the connection's fixed overhead.
 pub const SMALL_ANSWER_BYTES: usize = 4 * 1024;
+/// A [`Held`] of up to this size needs no reservation either.
+const SMALL_HELD_BYTES: usize = 16 * 1024;
+/// No scope exceeds its fair share at the cost of this last part of a pool.
+const LAST_PART_DIVISOR: usize = 8;
 
 /// The pools that all requests of a node share.
 pub struct InFlight {
@@ -29,37 +33,22 @@ pub struct InFlight {
     pub body_bytes: Arc<Pool>,
     /// The bytes of all responses that their clients have not read yet.
     pub answer_bytes: Arc<Pool>,
-    /// Limits how many key scans run at once, because each scan may occupy a thread.
-    pub scans: Arc<Semaphore>,
+    /// The bytes that requests need while they compute.
+    pub work_bytes: Arc<Pool>,
+    /// The bytes of all subscriptions.
+    pub subscription_bytes: Arc<Pool>,
+    /// Slots for pages of keys that are being sent.
+    pub scans: Arc<Pool>,
+    /// Counts the connections within the listeners' limits.
+    pub connections: Arc<Pool>,
+    /// The connections beyond those limits.
+    pub reserve_connections: Arc<Pool>,
 }
 
 impl InFlight {
     /// The number of requests in flight, operators' included.
     pub fn requests(&self) -> usize {
         self.slots.taken() + self.operator_slots.taken()
-    }
-}
-
-/// The resource that a pool holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Resource {
-    /// Slots for requests in flight.
-    Slots,
-    /// Bytes of request bodies.
-    BodyBytes,
-    /// Bytes of responses that their clients have not read yet.
-    AnswerBytes,
-}
-
-impl Resource {
-    const COUNT: usize = 3;
-
-    fn index(self) -> usize {
-        match self {
-            Self::Slots => 0,
-            Self::BodyBytes => 1,
-            Self::AnswerBytes => 2,
-        }
     }
 }
 
@@ -94,7 +83,7 @@ impl Pool {
     fn take(&self, amount: usize) -> Result<(), Error> {
         let left = |left: usize| left.checked_sub(amount);
         let taken = self.left.fetch_update(Ordering::AcqRel, Ordering::Acquire, left);
-        taken.map(drop).map_err(|_| Error::Overloaded)
+        taken.map(drop).map_err(|_| Error::Exhausted(self.resource))
     }
 
     fn give_back(&self, amount: usize) {
@@ -107,19 +96,26 @@ impl Pool {
 pub struct ScopeInFlight([AtomicUsize; Resource::COUNT]);
 
 impl ScopeInFlight {
+    /// The amount that the scope has reserved.
+    pub fn held(&self, resource: Resource) -> usize {
+        self.0[resource as usize].load(Ordering::Acquire)
+    }
+
     /// Charges the scope for `amount`, which was already taken from `pool`. Fails if the scope would exceed its fair
     /// share.
     fn add(&self, pool: &Pool, amount: usize) -> Result<(), Error> {
-        let held = self.0[pool.resource.index()].fetch_add(amount, Ordering::AcqRel) + amount;
-        if held <= pool.left.load(Ordering::Acquire).max(pool.least) {
+        let held = self.0[pool.resource as usize].fetch_add(amount, Ordering::AcqRel) + amount;
+        let left = pool.left.load(Ordering::Acquire);
+        let last_part = || (pool.total / LAST_PART_DIVISOR).min(pool.total.saturating_sub(pool.least));
+        if held <= left || (held <= pool.least && left >= last_part()) {
             return Ok(());
         }
         self.subtract(pool, amount);
-        Err(Error::Overloaded)
+        Err(Error::Exhausted(pool.resource))
     }
 
     fn subtract(&self, pool: &Pool, amount: usize) {
-        self.0[pool.resource.index()].fetch_sub(amount, Ordering::AcqRel);
+        self.0[pool.resource as usize].fetch_sub(amount, Ordering::AcqRel);
     }
 }
 
@@ -140,7 +136,7 @@ impl Reservation {
     /// Reserves `amount` more.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] if the pool has too little free, or the scope would hold more than remains free.
+    /// [`Error::Exhausted`] if the pool has too little free, or the scope would hold more than remains free.
     pub fn add(&mut self, amount: usize) -> Result<(), Error> {
         self.pool.take(amount)?;
         if let Some(scope_in_flight) = &self.scope_in_flight
@@ -153,10 +149,23 @@ impl Reservation {
         Ok(())
     }
 
+    /// The scope that is charged.
+    pub fn scope(&self) -> Option<&Arc<ScopeInFlight>> {
+        self.scope_in_flight.as_ref()
+    }
+
+    fn release(&mut self, amount: usize) {
+        if let Some(scope_in_flight) = &self.scope_in_flight {
+            scope_in_flight.subtract(&self.pool, amount);
+        }
+        self.pool.give_back(amount);
+        self.amount -= amount;
+    }
+
     /// Charges a scope for the amount that was reserved before the caller was authenticated.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] if the scope would hold more than remains free in the pool.
+    /// [`Error::Exhausted`] if the scope would hold more than remains free in the pool.
     pub fn charge_to(&mut self, scope_in_flight: Arc<ScopeInFlight>) -> Result<(), Error> {
         debug_assert!(self.scope_in_flight.is_none(), "it is on one account at most");
         scope_in_flight.add(&self.pool, self.amount)?;
@@ -167,10 +176,36 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        if let Some(scope_in_flight) = &self.scope_in_flight {
-            scope_in_flight.subtract(&self.pool, self.amount);
+        self.release(self.amount);
+    }
+}
+
+/// The reservation for memory that grows and shrinks, and is usually too small to need one.
+#[derive(Debug, Default)]
+pub struct Held(Option<Reservation>);
+
+impl Held {
+    /// Sets the reserved size. Call it before the memory is allocated, and always with the same pool.
+    ///
+    /// # Errors
+    /// As [`Reservation::add`]. The size is unchanged then.
+    #[inline]
+    pub fn resize(&mut self, pool: &Arc<Pool>, scope: Option<&Arc<ScopeInFlight>>, bytes: usize) -> Result<(), Error> {
+        if bytes <= SMALL_HELD_BYTES {
+            self.0 = None;
+            return Ok(());
         }
-        self.pool.give_back(self.amount);
+        let reservation = self.0.get_or_insert_with(|| Reservation::new(pool, scope.cloned()));
+        if bytes > reservation.amount {
+            return reservation.add(bytes - reservation.amount);
+        }
+        reservation.release(reservation.amount - bytes);
+        Ok(())
+    }
+
+    /// The reserved size.
+    pub fn bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, |reservation| reservation.amount)
     }
 }
 
@@ -191,7 +226,7 @@ impl AsRef<[u8]> for Counted {
 /// counted.
 ///
 /// # Errors
-/// [`Error::Overloaded`] if too many response bytes are in flight.
+/// [`Error::Exhausted`] if too many response bytes are in flight.
 pub fn count_answer(
     pool: &Arc<Pool>,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
@@ -209,7 +244,7 @@ pub struct AnswerReservation(Reservation);
 /// Reserves memory for a response of `bytes` bytes.
 ///
 /// # Errors
-/// [`Error::Overloaded`] if too many response bytes are in flight.
+/// [`Error::Exhausted`] if too many response bytes are in flight.
 pub fn reserve_answer(
     pool: &Arc<Pool>,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
@@ -280,7 +315,18 @@ mod tests {
         root.add(2).unwrap();
         assert_eq!(pool.taken(), 10);
         drop((reservation, root));
-        assert_eq!((pool.taken(), scope_in_flight.0[Resource::BodyBytes.index()].load(Ordering::Acquire)), (0, 0));
+        assert_eq!((pool.taken(), scope_in_flight.0[Resource::BodyBytes as usize].load(Ordering::Acquire)), (0, 0));
+    }
+
+    #[test]
+    fn large_requests_of_many_scopes_leave_room_for_a_small_one() {
+        let pool = Pool::new(Resource::BodyBytes, 1_000, 100);
+        let reserve = |amount| {
+            let mut reservation = Reservation::new(&pool, Some(Arc::default()));
+            reservation.add(amount).map(|()| reservation)
+        };
+        let _held: Vec<_> = (0..20).map(|_| reserve(100)).collect();
+        assert!(reserve(10).is_ok());
     }
 
     #[test]

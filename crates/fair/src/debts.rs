@@ -1,0 +1,71 @@
+//! The processor time that tenants have used and not yet repaid.
+//!
+//! This emulates generalized processor sharing (Parekh and Gallager, 1993): the node's capacity is divided equally among the
+//! tenants that have debt. So a tenant that needs less than an equal part gets all it needs, and the others share the rest.
+
+use crate::MILLISECOND;
+
+/// The debt that a tenant may have without waiting. It covers the longest script, so that a tenant's occasional costly
+/// request runs at full speed.
+pub(crate) const BURST_NS: u64 = 250 * MILLISECOND;
+
+#[derive(Debug)]
+pub(crate) struct Debts {
+    /// The capacity, in percent of one processor.
+    capacity_percent: u64,
+    repaid_at_ns: u64,
+    /// The id and the debt of each tenant that has any.
+    debtors: Vec<(u64, u64)>,
+}
+
+impl Debts {
+    pub(crate) fn new(capacity_percent: u64) -> Self {
+        Self { capacity_percent, repaid_at_ns: 0, debtors: Vec::new() }
+    }
+
+    /// Adds to a tenant's debt, and returns how long the tenant must wait.
+    pub(crate) fn add(&mut self, tenant: u64, used_ns: u64, now_ns: u64) -> u64 {
+        self.repay(now_ns);
+        let at = self.debtors.iter().position(|(id, _)| *id == tenant).unwrap_or_else(|| {
+            self.debtors.push((tenant, 0));
+            self.debtors.len() - 1
+        });
+        self.debtors[at].1 += used_ns;
+        let excess_ns = self.debtors[at].1.saturating_sub(BURST_NS);
+        // Meanwhile every other tenant repays as much, or all that it owes.
+        self.debtors.iter().map(|(_, debt_ns)| excess_ns.min(*debt_ns)).sum::<u64>() * 100 / self.capacity_percent
+    }
+
+    fn repay(&mut self, now_ns: u64) {
+        let mut left_ns = now_ns.saturating_sub(self.repaid_at_ns).saturating_mul(self.capacity_percent) / 100;
+        self.repaid_at_ns = self.repaid_at_ns.max(now_ns);
+        while let Some(each_ns @ 1..) = left_ns.checked_div(self.debtors.len() as u64) {
+            self.debtors.retain_mut(|(_, debt_ns)| {
+                let repaid_ns = each_ns.min(*debt_ns);
+                (*debt_ns, left_ns) = (*debt_ns - repaid_ns, left_ns - repaid_ns);
+                *debt_ns > 0
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_tenants_get_equal_parts_of_what_a_modest_one_leaves() {
+        // The cost of each tenant's requests, and the time between them, in milliseconds.
+        let loads = [(1, 1), (40, 1), (900, 1), (5, 50)];
+        let (mut debts, mut next_ns, mut used_ms) = (Debts::new(160), [0; 4], [0; 4]);
+        while let Some(tenant) = (0..4).filter(|at| next_ns[*at] < 100_000 * MILLISECOND).min_by_key(|at| next_ns[*at])
+        {
+            let (cost_ms, pause_ms) = loads[tenant];
+            let wait_ns = debts.add(tenant as u64, cost_ms * MILLISECOND, next_ns[tenant]);
+            assert!(tenant < 3 || wait_ns == 0, "the modest tenant waits");
+            used_ms[tenant] += cost_ms;
+            next_ns[tenant] += wait_ns.max(pause_ms * MILLISECOND);
+        }
+        assert!(used_ms[..3].iter().all(|ms| (47_500..52_500).contains(ms)), "{used_ms:?}");
+    }
+}

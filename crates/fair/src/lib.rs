@@ -1,0 +1,38 @@
+//! Shares a node's processors among its tenants, by the time that each has used. No cost needs to be known in advance.
+//!
+//! 1. Each poll of a [`task`] is timed, and charged to the [`Share`] of the tenant that the task [works for](work_for).
+//! 2. A tenant's tasks on one thread form a *lane*. A lane that has run for a *slice* lets the thread serve all other ready
+//!    tasks first. So a thousand connections delay a neighbour no longer than one does.
+//! 3. Long computations call [`checkpoint`]. A poll that has outlasted its slice *detaches* there: the runtime moves its other
+//!    tasks to a new thread, and the poll goes on alone.
+//! 4. Time used becomes *debt*, which all tenants repay at the same rate (`debts.rs`). A tenant with too much debt waits, in
+//!    its lanes and at its checkpoints.
+//!
+//! A tenant that is alone on the node has no debt, and its lanes do not yield.
+
+mod debts;
+mod detach;
+mod lane;
+#[cfg(feature = "probe")]
+pub mod probe;
+mod share;
+mod stopwatch;
+mod task;
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    share::{Processors, Share},
+    task::{Pace, apart, charge_to, checkpoint, exempt, measure, paced, task, work_for},
+};
+
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
+/// Times are nanoseconds in this crate, so that they fit atomics.
+fn nanos(time: std::time::Duration) -> u64 {
+    time.as_secs() * 1_000_000_000 + u64::from(time.subsec_nanos())
+}
+
+const MILLISECOND: u64 = 1_000_000;

@@ -1,0 +1,204 @@
+//! The processors of a node, and each tenant's share of them.
+
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use tokio::{
+    runtime::{Handle, Id},
+    sync::Notify,
+    time::{Instant, sleep},
+};
+
+use crate::{MILLISECOND, debts::Debts, lane::Lane, lock, nanos};
+
+/// A tenant is alone once no other has used the node for this long.
+const ALONE_AFTER_NS: u64 = 10_000 * MILLISECOND;
+/// A tenant takes the lock on the debts once it has used this much, or else at this interval.
+const UNSETTLED_NS_MAX: u64 = MILLISECOND / 4;
+const SETTLE_INTERVAL_NS: u64 = 100 * MILLISECOND;
+/// A tenant's lanes stop while it has this many detached polls. Beside other tenants it gets one for each processor.
+const DETACHED_MAX: usize = 8;
+
+/// The processors of a node.
+#[derive(Debug)]
+pub struct Processors {
+    count: usize,
+    began: Instant,
+    next_id: AtomicU64,
+    /// Until when more than one tenant counts as present.
+    shared_until_ns: AtomicU64,
+    books: Mutex<Books>,
+}
+
+#[derive(Debug)]
+struct Books {
+    debts: Debts,
+    /// The tenant that has settled last, and when.
+    last: Option<(u64, u64)>,
+}
+
+impl Processors {
+    /// Busy tenants leave one of `count` processors to Raft and to the other tenants, or a quarter of fewer than four.
+    pub fn new(count: usize) -> Arc<Self> {
+        let percent = 100 * count.max(1) as u64;
+        let books = Mutex::new(Books { debts: Debts::new(percent - (percent / 4).min(100)), last: None });
+        Arc::new(Self { count, began: Instant::now(), next_id: 0.into(), shared_until_ns: 0.into(), books })
+    }
+
+    /// The share of a further tenant.
+    pub fn share(self: &Arc<Self>) -> Share {
+        let (processors, id) = (self.clone(), self.next_id.fetch_add(1, Relaxed));
+        let (used_ns, waited_ns, settled_ns, settle_at_ns, resume_at_ns, detached, attached, lanes) =
+            Default::default();
+        Share { processors, id, used_ns, waited_ns, settled_ns, settle_at_ns, resume_at_ns, detached, attached, lanes }
+    }
+}
+
+/// One tenant's use of the processors.
+#[derive(Debug)]
+pub struct Share {
+    processors: Arc<Processors>,
+    id: u64,
+    used_ns: AtomicU64,
+    waited_ns: AtomicU64,
+    /// The part of `used_ns` that the debts include.
+    settled_ns: AtomicU64,
+    settle_at_ns: AtomicU64,
+    /// When the tenant has repaid enough to run again.
+    resume_at_ns: AtomicU64,
+    /// The number of its detached polls, and the signal that one has ended.
+    detached: AtomicUsize,
+    attached: Notify,
+    lanes: Mutex<Vec<(Id, Arc<Lane>)>>,
+}
+
+impl Default for Share {
+    /// A share that has a processor to itself.
+    fn default() -> Self {
+        Processors::new(1).share()
+    }
+}
+
+impl Share {
+    /// The processor time that the tenant has used.
+    pub fn used(&self) -> Duration {
+        Duration::from_nanos(self.used_ns.load(Relaxed))
+    }
+
+    /// How long the tenant's tasks have waited for their share, all added up.
+    pub fn waited(&self) -> Duration {
+        Duration::from_nanos(self.waited_ns.load(Relaxed))
+    }
+
+    /// Whether no other tenant has used the node lately.
+    pub fn is_alone(&self) -> bool {
+        self.is_alone_at(self.time_ns(Instant::now()))
+    }
+
+    /// Charges processor time that was used outside the tenant's tasks.
+    pub fn charge(&self, time: Duration) {
+        self.charge_at(nanos(time), self.time_ns(Instant::now()));
+    }
+
+    /// Waits until the tenant has repaid enough of its debt to run.
+    pub async fn repay(&self) {
+        if let Some(delay) = self.delay(self.time_ns(Instant::now())) {
+            sleep(delay).await;
+            self.count_wait(delay);
+        }
+    }
+
+    /// The time since the node began.
+    pub(crate) fn time_ns(&self, now: Instant) -> u64 {
+        nanos(now - self.processors.began)
+    }
+
+    pub(crate) fn is_alone_at(&self, now_ns: u64) -> bool {
+        now_ns >= self.processors.shared_until_ns.load(Relaxed)
+    }
+
+    /// How long the tenant must wait for its debt.
+    pub(crate) fn delay(&self, now_ns: u64) -> Option<Duration> {
+        let resume_at_ns = self.resume_at_ns.load(Relaxed);
+        (now_ns < resume_at_ns).then(|| Duration::from_nanos(resume_at_ns - now_ns))
+    }
+
+    pub(crate) fn count_wait(&self, time: Duration) {
+        self.waited_ns.fetch_add(nanos(time), Relaxed);
+    }
+
+    pub(crate) fn charge_at(&self, time_ns: u64, now_ns: u64) {
+        let used_ns = self.used_ns.fetch_add(time_ns, Relaxed) + time_ns;
+        if used_ns >= self.settled_ns.load(Relaxed) + UNSETTLED_NS_MAX || now_ns >= self.settle_at_ns.load(Relaxed) {
+            self.settle(now_ns);
+        }
+    }
+
+    fn settle(&self, now_ns: u64) {
+        let mut books = lock(&self.processors.books);
+        if let Some((other, at_ns)) = books.last.replace((self.id, now_ns))
+            && other != self.id
+        {
+            self.processors.shared_until_ns.fetch_max(at_ns + ALONE_AFTER_NS, Relaxed);
+        }
+        let used_ns = self.used_ns.load(Relaxed);
+        let unsettled_ns = used_ns - self.settled_ns.swap(used_ns, Relaxed);
+        let wait_ns = if self.is_alone_at(now_ns) { 0 } else { books.debts.add(self.id, unsettled_ns, now_ns) };
+        self.resume_at_ns.store(if wait_ns > 0 { now_ns + wait_ns } else { 0 }, Relaxed);
+        self.settle_at_ns.store(now_ns + SETTLE_INTERVAL_NS, Relaxed);
+    }
+
+    /// The tenant's lane on the current runtime.
+    pub(crate) fn lane(&self) -> Arc<Lane> {
+        let (runtime, mut lanes) = (Handle::current().id(), lock(&self.lanes));
+        if let Some((_, lane)) = lanes.iter().find(|(id, _)| *id == runtime) {
+            return lane.clone();
+        }
+        lanes.push_mut((runtime, Arc::default())).1.clone()
+    }
+
+    pub(crate) fn begin_detached(&self) {
+        self.detached.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn end_detached(&self) {
+        self.detached.fetch_sub(1, Relaxed);
+        self.attached.notify_waiters();
+    }
+
+    /// Whether a task must wait before it runs in this lane.
+    pub(crate) fn must_wait(&self, lane: &Lane, now_ns: u64) -> bool {
+        self.lacks_threads(now_ns)
+            || lane.has_waiters()
+            || (!self.is_alone_at(now_ns) && (lane.has_used_slice(now_ns) || self.delay(now_ns).is_some()))
+    }
+
+    /// Waits until a task may run in this lane.
+    pub(crate) async fn await_turn(self: Arc<Self>, lane: Arc<Lane>) {
+        let (began, now_ns) = (Instant::now(), || self.time_ns(Instant::now()));
+        let _first = lane.enter().await;
+        if let Some(delay) = self.delay(now_ns()) {
+            sleep(delay).await;
+        }
+        lane.renew_slice(now_ns()).await;
+        loop {
+            let attached = self.attached.notified();
+            if !self.lacks_threads(now_ns()) {
+                break;
+            }
+            attached.await;
+        }
+        self.count_wait(began.elapsed());
+    }
+
+    /// Any poll may turn out to be long, so none begins unless it could detach.
+    fn lacks_threads(&self, now_ns: u64) -> bool {
+        let detached = self.detached.load(Relaxed);
+        detached >= DETACHED_MAX || (detached >= self.processors.count.max(2) && !self.is_alone_at(now_ns))
+    }
+}

@@ -1,0 +1,247 @@
+//! Times the polls of a task, and makes them wait for their tenant's share.
+//!
+//! The running poll is a thread-local, so that code at any depth can reach a checkpoint. Outside a [`task`], these functions
+//! change nothing.
+
+use std::{
+    cell::RefCell,
+    future::poll_fn,
+    mem,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use pin_project_lite::pin_project;
+use tokio::time::Instant;
+
+use crate::{MILLISECOND, detach::Thread, lane::Lane, nanos, share::Share, stopwatch::processor_ns};
+
+/// How long a poll runs before it detaches. Detaching costs two changes of thread, so a poll that delays no other tenant gets
+/// longer.
+const SLICE_NS: u64 = MILLISECOND / 2;
+const LONE_SLICE_NS: u64 = 4 * MILLISECOND;
+
+thread_local! {
+    static RUNNING: RefCell<Option<Running>> = const { RefCell::new(None) };
+}
+
+/// The tenant that a task works for.
+struct Tenant {
+    share: Arc<Share>,
+    lane: Arc<Lane>,
+    /// Whether the task waits in the lane before each poll.
+    waits: bool,
+}
+
+/// One poll.
+struct Running {
+    tenant: Option<Tenant>,
+    /// The start of the time that is not charged yet.
+    since: Instant,
+    used_ns: u64,
+    thread: Option<OwnThread>,
+}
+
+/// The thread of a long poll, and the share that it counts against.
+struct OwnThread(Thread, Option<Arc<Share>>);
+
+impl Drop for OwnThread {
+    fn drop(&mut self) {
+        self.1.iter().for_each(|share| share.end_detached());
+    }
+}
+
+impl Running {
+    /// Runs `work` as the current poll. Returns the processor time that it has used too.
+    #[inline]
+    fn run<T>(tenant: &mut Option<Tenant>, since: Instant, work: impl FnOnce() -> T) -> (T, u64) {
+        /// Ends the poll if it panics.
+        struct Unwind;
+        impl Drop for Unwind {
+            fn drop(&mut self) {
+                RUNNING.take();
+            }
+        }
+        RUNNING.set(Some(Self { tenant: tenant.take(), since, used_ns: 0, thread: None }));
+        let (unwind, output) = (Unwind, work());
+        mem::forget(unwind);
+        let mut running = RUNNING.take().expect("tasks are not nested");
+        running.charge(Instant::now());
+        *tenant = running.tenant;
+        (output, running.used_ns)
+    }
+
+    fn charge(&mut self, now: Instant) {
+        let elapsed_ns = nanos(now - mem::replace(&mut self.since, now));
+        let used_ns = processor_ns(elapsed_ns);
+        self.used_ns += used_ns;
+        if let Some(Tenant { share, lane, .. }) = &self.tenant {
+            let now_ns = share.time_ns(now);
+            share.charge_at(used_ns, now_ns);
+            if !self.thread.as_ref().is_some_and(|own| own.0.is_detached()) {
+                lane.count(elapsed_ns, now_ns);
+            }
+        }
+    }
+
+    fn share(&self) -> Option<&Arc<Share>> {
+        self.tenant.as_ref().map(|tenant| &tenant.share)
+    }
+
+    fn has_used_slice(&self, now: Instant) -> bool {
+        let elapsed_ns = nanos(now - self.since);
+        elapsed_ns >= LONE_SLICE_NS
+            || (elapsed_ns >= SLICE_NS && self.share().is_some_and(|share| !share.is_alone_at(share.time_ns(now))))
+    }
+
+    fn take_thread(&mut self) -> Option<OwnThread> {
+        let own = self.thread.take();
+        own.or_else(|| Some(OwnThread(Thread::take()?, self.share().cloned().inspect(|share| share.begin_detached()))))
+    }
+
+    #[cold]
+    fn end_slice(&mut self, now: Instant) {
+        self.charge(now);
+        let Some(mut own) = self.take_thread() else { return };
+        own.0.detach();
+        if let Some(share) = self.share()
+            && let Some(delay) = share.delay(share.time_ns(Instant::now()))
+        {
+            #[expect(clippy::disallowed_methods, reason = "the simulator has no detached polls")]
+            own.0.block(|| std::thread::sleep(delay));
+            share.count_wait(delay);
+        }
+        (self.thread, self.since) = (Some(own), Instant::now());
+    }
+
+    fn bind(&mut self, share: &Arc<Share>, waits: bool) -> &Tenant {
+        self.tenant.take_if(|tenant| !Arc::ptr_eq(&tenant.share, share));
+        let tenant = self.tenant.get_or_insert_with(|| Tenant { share: share.clone(), lane: share.lane(), waits });
+        tenant.waits = waits;
+        tenant
+    }
+}
+
+impl Tenant {
+    fn must_wait(&self, now: Instant) -> bool {
+        self.waits && self.share.must_wait(&self.lane, self.share.time_ns(now))
+    }
+}
+
+fn with_running<T>(change: impl FnOnce(&mut Running) -> T) -> Option<T> {
+    RUNNING.with_borrow_mut(|running| running.as_mut().map(change))
+}
+
+pin_project! {
+    struct Task<F> {
+        #[pin]
+        future: F,
+        tenant: Option<Tenant>,
+        turn: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    }
+}
+
+impl<F: Future> Future for Task<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let (task, now) = (self.project(), Instant::now());
+        if let Some(tenant) = task.tenant.as_ref().filter(|tenant| task.turn.is_none() && tenant.must_wait(now)) {
+            *task.turn = Some(Box::pin(tenant.share.clone().await_turn(tenant.lane.clone())));
+        }
+        if let Some(turn) = task.turn {
+            ready!(turn.as_mut().poll(context));
+            *task.turn = None;
+        }
+        #[cfg(feature = "probe")]
+        let _counting = crate::probe::Counting::set(true);
+        Running::run(task.tenant, now, || task.future.poll(context)).0
+    }
+}
+
+/// Wraps the outermost future of a task that works for tenants. Its runtime must have one worker thread.
+pub fn task<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    Task { future, tenant: None, turn: None }
+}
+
+/// Runs work outside a [`task`], so that it can detach at its checkpoints. Returns its processor time too.
+pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let (output, used_ns) = Running::run(&mut None, Instant::now(), work);
+    (output, Duration::from_nanos(used_ns))
+}
+
+/// Charges the current task to a tenant, and makes it wait in the tenant's lane, now and before each later poll.
+pub fn work_for(share: &Arc<Share>) -> impl Future<Output = ()> + use<> {
+    let mut must_wait = with_running(|running| {
+        let has_waited = running.tenant.as_ref().is_some_and(|it| it.waits && Arc::ptr_eq(&it.share, share));
+        let since = running.since;
+        !has_waited && running.bind(share, true).must_wait(since)
+    });
+    poll_fn(move |context| {
+        if must_wait.take() != Some(true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+}
+
+/// Charges the current task to a tenant. It does not wait in a lane, so it must yield and [repay](Share::repay) by itself.
+pub fn charge_to(share: &Arc<Share>) {
+    with_running(|running| _ = running.bind(share, false));
+}
+
+/// Lets the current task bypass its lane until the next [`work_for`], because another tenant may be waiting for it.
+pub fn exempt() {
+    with_running(|running| running.tenant.as_mut().map(|tenant| tenant.waits = false));
+}
+
+/// Detaches a long poll, and pauses it while its tenant has too much debt. Returns the time. The caller must hold no lock that
+/// other tasks need.
+pub fn checkpoint() -> Instant {
+    #[cfg(feature = "probe")]
+    crate::probe::checkpoint();
+    let now = Instant::now();
+    let resumed = with_running(|running| {
+        running.has_used_slice(now).then(|| {
+            running.end_slice(now);
+            running.since
+        })
+    });
+    resumed.flatten().unwrap_or(now)
+}
+
+/// Runs long work that has no checkpoints, while another thread runs the runtime's tasks.
+pub fn apart<T>(work: impl FnOnce() -> T) -> T {
+    #[cfg(feature = "probe")]
+    let _counting = crate::probe::Counting::set(false);
+    let Some(own) = with_running(Running::take_thread).flatten() else { return work() };
+    let output = own.0.block(work);
+    with_running(|running| running.thread = Some(own));
+    output
+}
+
+/// Reaches a [`checkpoint`] now and then, in a loop whose steps are too short for one each.
+#[derive(Debug, Default)]
+pub struct Pace(usize);
+
+impl Pace {
+    /// Counts a step that has handled so many bytes.
+    #[inline]
+    pub fn count(&mut self, bytes: usize) {
+        const STEP_BYTES: usize = 256;
+        self.0 += STEP_BYTES + bytes;
+        if self.0 >= 64 * STEP_BYTES {
+            self.0 = 0;
+            checkpoint();
+        }
+    }
+}
+
+/// The same items, with a [`checkpoint`] now and then.
+pub fn paced<I: IntoIterator>(items: I) -> impl Iterator<Item = I::Item> {
+    let mut pace = Pace::default();
+    items.into_iter().inspect(move |_| pace.count(0))
+}

@@ -1,0 +1,97 @@
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use tokio::{
+    sync::Barrier,
+    task::{JoinSet, yield_now},
+    time::{Instant, sleep},
+};
+
+use crate::{Processors, Share, checkpoint, debts::BURST_NS, task, work_for};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Two tenants that have both used a node of two processors.
+fn neighbours() -> [Arc<Share>; 2] {
+    let processors = Processors::new(2);
+    [(); 2].map(|()| {
+        let share = Arc::new(processors.share());
+        share.charge(Duration::ZERO);
+        share
+    })
+}
+
+async fn time_to_run(share: &Arc<Share>) -> Duration {
+    let began = Instant::now();
+    task(async { work_for(share).await }).await;
+    began.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_waits_for_its_debt_only_while_it_has_a_neighbour() {
+    let [busy, quiet] = neighbours();
+    busy.charge(Duration::from_nanos(BURST_NS) + 3 * SECOND);
+    assert_eq!(time_to_run(&quiet).await, Duration::ZERO);
+    assert_eq!(time_to_run(&busy).await, 2 * SECOND);
+    assert_eq!(busy.waited(), 2 * SECOND);
+    sleep(10 * SECOND).await;
+    busy.charge(60 * SECOND);
+    assert_eq!(time_to_run(&busy).await, Duration::ZERO);
+}
+
+#[tokio::test]
+async fn many_ready_tasks_let_a_neighbour_run() {
+    let ([busy, quiet], done, mut tasks) = (neighbours(), Arc::new(AtomicUsize::new(0)), JoinSet::new());
+    for _ in 0..50 {
+        let (busy, done) = (busy.clone(), done.clone());
+        tasks.spawn(task(async move {
+            work_for(&busy).await;
+            let began = Instant::now();
+            while began.elapsed() < SECOND / 1_000 {}
+            done.fetch_add(1, SeqCst);
+        }));
+    }
+    let last = tokio::spawn(task(async move {
+        work_for(&quiet).await;
+        done.load(SeqCst)
+    }));
+    assert!(last.await.unwrap() < 25);
+    tasks.join_all().await;
+}
+
+/// This depends on how Tokio implements `block_in_place`. If a poll kept its thread, the test would never end.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn endless_polls_leave_their_thread_and_are_bounded() {
+    let (share, begun) = (Arc::<Share>::default(), Arc::new(AtomicUsize::new(0)));
+    let (start, stop, mut tasks) = (Arc::new(Barrier::new(20)), Arc::new(AtomicBool::new(false)), JoinSet::new());
+    for _ in 0..20 {
+        let (share, begun, start, stop) = (share.clone(), begun.clone(), start.clone(), stop.clone());
+        tasks.spawn(task(async move {
+            work_for(&share).await;
+            start.wait().await;
+            begun.fetch_add(1, SeqCst);
+            while !stop.load(SeqCst) {
+                checkpoint();
+            }
+        }));
+    }
+    let neighbour = tokio::spawn(async move {
+        while begun.load(SeqCst) < 8 {
+            yield_now().await;
+        }
+        for _ in 0..100 {
+            yield_now().await;
+        }
+        begun.load(SeqCst)
+    });
+    let begun = neighbour.await.unwrap();
+    stop.store(true, SeqCst);
+    tasks.join_all().await;
+    assert_eq!(begun, 8);
+    assert!(share.used() > Duration::ZERO);
+}

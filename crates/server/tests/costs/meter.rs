@@ -1,0 +1,85 @@
+//! Follows the allocations of one request.
+
+use std::sync::{
+    Arc, Mutex, Once,
+    atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed},
+};
+
+use server::embed::Embedded;
+use tracking_allocator::{AllocationGroupId, AllocationGroupToken, AllocationRegistry, AllocationTracker, Allocator};
+
+#[global_allocator]
+static ALLOCATOR: Allocator<std::alloc::System> = Allocator::system();
+
+/// What a running request may hold beyond its reservations: its connection's buffers, and the copies of one value.
+const UNRESERVED_BYTES_MAX: i64 = 5 << 20;
+/// The most work between two checkpoints. Reading a row takes a few allocations, and each counts as one step, and one more for
+/// each [`STEP_BYTES`].
+const SLICE_STEPS_MAX: u64 = 16_000;
+const STEP_BYTES: usize = 4_096;
+
+/// The node and the allocation group that are measured.
+static NODE: Mutex<Option<Arc<Embedded>>> = Mutex::new(None);
+static GROUP: AtomicUsize = AtomicUsize::new(0);
+static LIVE_BYTES: AtomicI64 = AtomicI64::new(0);
+static ALL_STEPS: AtomicU64 = AtomicU64::new(0);
+/// The maximums so far. That of the reservations counts, because the log and the client keep what a request leaves.
+static RESERVED_BYTES: AtomicI64 = AtomicI64::new(0);
+static UNRESERVED_BYTES: AtomicI64 = AtomicI64::new(0);
+static SLICE_STEPS: AtomicU64 = AtomicU64::new(0);
+
+struct Tracker;
+
+impl AllocationTracker for Tracker {
+    fn allocated(&self, _: usize, bytes: usize, _: usize, group: AllocationGroupId) {
+        if group.as_usize().get() != GROUP.load(Relaxed) {
+            return;
+        }
+        let steps = 1 + (bytes / STEP_BYTES) as u64;
+        ALL_STEPS.fetch_add(steps, Relaxed);
+        SLICE_STEPS.fetch_max(fair::probe::add_work(steps), Relaxed);
+        let live_bytes = LIVE_BYTES.fetch_add(bytes as i64, Relaxed) + bytes as i64;
+        if live_bytes > RESERVED_BYTES.load(Relaxed) {
+            let node = NODE.lock().unwrap();
+            let ledger = node.as_ref().unwrap().ledger();
+            // These are the factors of the formula in docs/operations.md.
+            let reserved = 4 * ledger.body_bytes.taken()
+                + ledger.work_bytes.taken()
+                + 3 * ledger.answer_bytes.taken()
+                + ledger.subscription_bytes.taken();
+            RESERVED_BYTES.fetch_max(reserved as i64, Relaxed);
+            UNRESERVED_BYTES.fetch_max(live_bytes - RESERVED_BYTES.load(Relaxed), Relaxed);
+        }
+    }
+
+    fn deallocated(&self, _: usize, bytes: usize, _: usize, group: AllocationGroupId, _: AllocationGroupId) {
+        if group.as_usize().get() == GROUP.load(Relaxed) {
+            LIVE_BYTES.fetch_sub(bytes as i64, Relaxed);
+        }
+    }
+}
+
+/// Runs a request on this thread. Also returns its steps, and how it has exceeded a bound, if it has.
+pub(crate) fn measure<T>(node: &Arc<Embedded>, request: impl FnOnce() -> T) -> (T, u64, Option<String>) {
+    static START: Once = Once::new();
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    START.call_once(|| {
+        AllocationRegistry::set_global_tracker(Tracker).unwrap();
+        AllocationRegistry::enable_tracking();
+    });
+    let (_alone, mut group) = (ONE_AT_A_TIME.lock().unwrap(), AllocationGroupToken::register().unwrap());
+    *NODE.lock().unwrap() = Some(node.clone());
+    GROUP.store(group.id().as_usize().get(), Relaxed);
+    [&LIVE_BYTES, &RESERVED_BYTES, &UNRESERVED_BYTES].iter().for_each(|bytes| bytes.store(0, Relaxed));
+    let (entered, output) = (group.enter(), request());
+    drop(entered);
+    NODE.lock().unwrap().take();
+    let (bytes, steps) = (UNRESERVED_BYTES.load(Relaxed), SLICE_STEPS.swap(0, Relaxed));
+    assert!(steps > 0, "the request ran outside a task");
+    let exceeds = bytes > UNRESERVED_BYTES_MAX || steps > SLICE_STEPS_MAX;
+    (
+        output,
+        ALL_STEPS.swap(0, Relaxed),
+        exceeds.then(|| format!("{} KiB were not reserved, and a slice had {steps} steps", bytes >> 10)),
+    )
+}

@@ -1,0 +1,38 @@
+//! The resources that the tenants of a node share.
+
+/// What a [pool](crate::ledger::Pool) holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource {
+    /// Slots for requests in flight.
+    Slots,
+    /// Slots for pages of keys that are being sent, each of which keeps a view.
+    Scans,
+    /// Authenticated connections.
+    Connections,
+    /// Bytes that clients have sent: bodies, commands, watched keys.
+    BodyBytes,
+    /// Bytes that requests need while they compute.
+    WorkBytes,
+    /// Bytes of responses that their clients have not read yet.
+    AnswerBytes,
+    /// Bytes of subscriptions.
+    SubscriptionBytes,
+}
+
+impl Resource {
+    pub(crate) const COUNT: usize = Self::SubscriptionBytes as usize + 1;
+    pub(crate) const MEMORY: [Self; 4] = [Self::BodyBytes, Self::WorkBytes, Self::AnswerBytes, Self::SubscriptionBytes];
+
+    /// The name of its limit, for error messages.
+    pub fn limit(self) -> &'static str {
+        match self {
+            Self::Slots => "requests_in_flight_max",
+            Self::Scans => "scans_max",
+            Self::Connections => "connections_max",
+            Self::BodyBytes => "body_bytes_in_flight_max",
+            Self::WorkBytes => "work_bytes_in_flight_max",
+            Self::AnswerBytes => "answer_bytes_in_flight_max",
+            Self::SubscriptionBytes => "the memory for subscriptions",
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! What a replica derives from its state and keeps in memory, so that readers need no lookup. Replicas may differ in it.
+
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use storage::{KeyRange, Read};
+
+use crate::{ids::Keyspace, layout, outcome::Fault, rows::real_bytes};
+
+#[derive(Debug, Default)]
+pub(super) struct Derived {
+    /// See [`Shared::control_version`](super::Shared::control_version).
+    pub(super) control_version: AtomicU64,
+    /// See [`Shared::real_bytes`](super::Shared::real_bytes).
+    pub(super) real_bytes: AtomicU64,
+    /// Odd from before the engine may show a flushed row until after it shows none. It only grows.
+    flush_epoch: AtomicU64,
+}
+
+impl Derived {
+    pub(super) fn set_may_have_flushed(&self, may: bool) {
+        if may != self.may_have_flushed() {
+            self.flush_epoch.fetch_add(1, SeqCst);
+        }
+    }
+
+    pub(super) fn may_have_flushed(&self) -> bool {
+        self.flush_epoch.load(SeqCst) % 2 == 1
+    }
+
+    /// Takes a view, and tells whether it may have flushed rows.
+    #[inline]
+    pub(super) fn view<V>(&self, take: impl FnOnce() -> V) -> (V, bool) {
+        let (epoch, view) = (self.flush_epoch.load(SeqCst), take());
+        (view, epoch % 2 == 1 || self.flush_epoch.load(SeqCst) != epoch)
+    }
+
+    /// Measures a whole state of the Cache.
+    pub(super) fn measure(&self, read: &impl Read, keyspace: Keyspace) -> Result<(), Fault> {
+        if keyspace == Keyspace::Cache {
+            let rows = read.scan(KeyRange::prefix_after(&[], &layout::APPLIED_KEY));
+            let bytes = rows.map(|row| row.map(|(key, value)| real_bytes(&key, &value))).sum::<Result<_, _>>()?;
+            self.real_bytes.store(bytes, SeqCst);
+        }
+        Ok(())
+    }
+}

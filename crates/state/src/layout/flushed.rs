@@ -1,0 +1,90 @@
+//! The record by which the keys of a scope end before their rows are removed.
+
+use serde::{Deserialize, Serialize};
+use storage::{Bytes, KeyRange, Read, Row, View};
+
+use super::{IdKey, Record, TAG_CACHE_START, decode, decode_value, id_key, load, row_id};
+use crate::{ids::ScopeId, outcome::Fault};
+
+/// The rows of a scope's keys that a flush has ended, and that are not reaped yet. They count in no usage.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Flushed {
+    /// Every key that was last written at or before this revision has ended.
+    pub(crate) revision: u64,
+    /// The number of those rows, and the bytes that they counted against the quota.
+    pub(crate) keys: u64,
+    pub(crate) bytes: u64,
+    /// No such row is left up to this key.
+    #[serde(with = "serde_bytes")]
+    pub(crate) cursor: Vec<u8>,
+}
+
+impl Record for Flushed {
+    const WHAT: &'static str = "the flushed keys of a scope";
+}
+
+impl Flushed {
+    pub(crate) fn key(scope: ScopeId) -> IdKey {
+        id_key(TAG_CACHE_START, scope.0.as_bytes())
+    }
+
+    /// Decodes a row if it is such a record.
+    pub(crate) fn of_row(key: &[u8], row: &[u8]) -> Result<Option<(ScopeId, Self)>, Fault> {
+        let [TAG_CACHE_START, _, ..] = key else { return Ok(None) };
+        Ok(Some((ScopeId(row_id(key)?), decode(row)?)))
+    }
+
+    /// The records of all scopes.
+    pub(crate) fn all(read: &impl Read) -> Result<Vec<(ScopeId, Self)>, Fault> {
+        let rows = read.scan(KeyRange::prefix(&[TAG_CACHE_START]));
+        rows.filter_map(|row| row.map_err(Fault::from).and_then(|(key, row)| Self::of_row(&key, &row)).transpose())
+            .collect()
+    }
+
+    pub(crate) fn horizon(&self) -> Horizon {
+        Horizon(Some(self.revision))
+    }
+}
+
+/// Tells a scope's flushed rows from those of its keys. The default is for a scope without flushed rows.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Horizon(Option<u64>);
+
+impl Horizon {
+    pub(crate) fn of(read: &impl Read, scope: ScopeId) -> Result<Self, Fault> {
+        Ok(Self(load::<Flushed>(read, &Flushed::key(scope))?.map(|flushed| flushed.revision)))
+    }
+
+    pub(crate) fn hides_any(self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Whether a value's row is flushed. A damaged row is not hidden, so that its reader reports it.
+    #[inline]
+    pub(crate) fn hides(self, row: &[u8]) -> bool {
+        self.hides_any() && decode_value(row).is_ok_and(|stored| self.hides_revision(stored.revision))
+    }
+
+    pub(crate) fn hides_revision(self, revision: u64) -> bool {
+        Some(revision) <= self.0
+    }
+
+    /// As [`View::keys`] for a range of the scope's values, without the flushed ones.
+    pub(crate) fn keys<'v>(
+        self,
+        view: &'v impl View,
+        range: KeyRange,
+        offset: u64,
+    ) -> Box<dyn Iterator<Item = storage::Result<Bytes>> + 'v> {
+        if !self.hides_any() {
+            return Box::new(view.keys(range, offset));
+        }
+        let rows = (0..).zip(self.scan(view, range)).filter(move |(number, row)| *number >= offset || row.is_err());
+        Box::new(rows.map(|(_, row)| Ok(row?.0)))
+    }
+
+    /// Scans a range of the scope's values, without the flushed ones.
+    pub(crate) fn scan(self, read: &impl Read, range: KeyRange) -> impl Iterator<Item = storage::Result<Row>> {
+        read.scan(range).filter(move |row| !row.as_ref().is_ok_and(|(_, row)| self.hides(row)))
+    }
+}
