@@ -53,6 +53,10 @@ impl Link {
                 if replies.len() + taken.len() > SMALL_ANSWER_BYTES {
                     reserved.add(taken.len()).map_err(|_| io::ErrorKind::OutOfMemory)?;
                 }
+                // Growing may copy all earlier replies.
+                if replies.len() > WRITE_BYTES_MAX && replies.len() + taken.len() > replies.capacity() {
+                    fair::apart(|| replies.reserve(taken.len()));
+                }
                 for piece in taken.chunks(WRITE_BYTES_MAX) {
                     replies.extend_from_slice(piece);
                     fair::checkpoint();
