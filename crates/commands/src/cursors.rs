@@ -5,18 +5,15 @@
 //! each of which returns the same cursor and no keys. If the key has been deleted, the scan restarts: it may return
 //! keys twice, but misses none.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::{Mutex, PoisonError},
-};
-
 use state::ids::{Keyspace, ScopeId};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::fair_cache::FairCache;
+
 /// The width of a cursor. Some clients store cursors in a double, which holds 53 bits exactly.
 const BITS: u32 = 53;
-/// The maximum number of cursors that a node caches.
-const REMEMBERED_MAX: usize = 8_192;
+/// The capacity of the cache.
+const CACHE_BYTES_MAX: usize = 4 << 20;
 /// A cursor is not cached if its key is longer than this, in bytes.
 const KEY_BYTES_MAX: usize = 1_024;
 
@@ -38,56 +35,37 @@ pub(crate) enum Resume {
     Search(Vec<u8>),
 }
 
-/// The node's cache of recent cursors.
-#[derive(Default)]
-pub(crate) struct Cursors(Mutex<Remembered>);
+impl AsRef<[u8]> for Resume {
+    fn as_ref(&self) -> &[u8] {
+        let (Self::Scan(key) | Self::Search(key)) = self;
+        key
+    }
+}
 
-#[derive(Default)]
-struct Remembered {
-    keys: HashMap<CursorId, Resume>,
-    /// The cursors in insertion order. The oldest is evicted first.
-    order: VecDeque<CursorId>,
+/// The node's cache of recent cursors.
+pub(crate) struct Cursors(FairCache<(Keyspace, u64), Resume>);
+
+impl Default for Cursors {
+    fn default() -> Self {
+        Self(FairCache::new(CACHE_BYTES_MAX))
+    }
 }
 
 impl Cursors {
     /// Caches the position of a cursor. Returns false if the key is too long to be cached.
-    pub(crate) fn remember(&self, id: CursorId, resume: Resume) -> bool {
-        let (Resume::Scan(key) | Resume::Search(key)) = &resume;
-        if key.len() > KEY_BYTES_MAX {
-            return false;
-        }
-        let mut remembered = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if remembered.keys.insert(id, resume).is_none() {
-            remembered.order.push_back(id);
-        }
-        if remembered.order.len() > REMEMBERED_MAX
-            && let Some(oldest) = remembered.order.pop_front()
-        {
-            remembered.keys.remove(&oldest);
-        }
-        true
+    pub(crate) fn remember(&self, (scope, store, cursor): CursorId, resume: Resume) -> bool {
+        (resume.as_ref().len() <= KEY_BYTES_MAX).then(|| self.0.remember(scope, (store, cursor), resume)).is_some()
     }
 
     /// Returns the cached position of a cursor.
-    pub(crate) fn find(&self, id: CursorId) -> Option<Resume> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).keys.get(&id).cloned()
+    pub(crate) fn find(&self, (scope, store, cursor): CursorId) -> Option<Resume> {
+        self.0.get(scope, (store, cursor))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_oldest_cursors_are_forgotten() {
-        let cursors = Cursors::default();
-        let id = |cursor| (ScopeId::ROOT, Keyspace::Values, cursor);
-        for cursor in 0..=REMEMBERED_MAX as u64 {
-            cursors.remember(id(cursor), Resume::Scan(b"k".to_vec()));
-        }
-        assert_eq!(cursors.find(id(0)), None);
-        assert_eq!(cursors.find(id(1)), Some(Resume::Scan(b"k".to_vec())));
-    }
 
     #[test]
     fn a_cursor_fits_a_double_and_is_not_zero() {

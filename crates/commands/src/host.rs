@@ -17,7 +17,7 @@ use state::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{cursors::Cursors, error::Error, script_cache::ScriptCache};
+use crate::{cursors::Cursors, error::Error, fair_cache::FairCache};
 
 /// The node on which a command runs.
 pub trait Host: Sync {
@@ -52,7 +52,7 @@ pub trait Host: Sync {
 /// The cursors, scripts and interpreters of a node, and its random numbers.
 pub struct Caches {
     pub(crate) cursors: Cursors,
-    pub(crate) scripts: ScriptCache,
+    pub(crate) scripts: FairCache<Digest, Arc<[u8]>>,
     pub(crate) interpreters: Interpreters,
     /// Starts at a random number, and counts the draws.
     draws: AtomicU64,
@@ -61,7 +61,8 @@ pub struct Caches {
 impl Caches {
     /// Empty caches. All random numbers follow from `seed`.
     pub fn new(seed: u64) -> Self {
-        let (cursors, scripts, interpreters) = Default::default();
+        const SCRIPTS_BYTES_MAX: usize = 32 << 20;
+        let ((cursors, interpreters), scripts) = (Default::default(), FairCache::new(SCRIPTS_BYTES_MAX));
         Self { cursors, scripts, interpreters, draws: seed.into() }
     }
 

@@ -109,7 +109,7 @@ impl Source {
         let bounds = bounds(host, work);
         let compile = || caches.interpreters.compile(scope.0.as_u128(), bounds, self.digest(), code);
         work.in_script(bounds.memory_bytes(), compile)?.map_err(refusal)?;
-        caches.scripts.remember(scope, self.digest(), &self.text);
+        caches.scripts.remember(scope, self.digest(), self.text.clone());
         Ok(())
     }
 

@@ -1,0 +1,113 @@
+//! A cache that the tenants of a node share, for their scripts and for their scans' cursors.
+//!
+//! A full cache evicts from the tenant that holds the most. So an application that builds a new script for each request, or that
+//! abandons its scans, loses only its own entries.
+
+use std::{
+    collections::{BTreeMap, HashMap, VecDeque},
+    hash::Hash,
+    mem,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use state::ids::ScopeId;
+
+/// The estimated memory of an entry besides its value, in bytes.
+const OVERHEAD_BYTES: usize = 128;
+
+/// Values by scope and key. A tenant can find only its own.
+pub(crate) struct FairCache<K, V> {
+    bytes_max: usize,
+    tenants: Mutex<BTreeMap<ScopeId, Entries<K, V>>>,
+}
+
+/// One tenant's entries.
+struct Entries<K, V> {
+    /// Each value, and whether it was used since it entered the queue.
+    values: HashMap<K, (V, bool)>,
+    queue: VecDeque<K>,
+    bytes: usize,
+}
+
+impl<K: Copy + Eq + Hash, V: Clone + AsRef<[u8]>> FairCache<K, V> {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, tenants: Mutex::default() }
+    }
+
+    pub(crate) fn get(&self, scope: ScopeId, key: K) -> Option<V> {
+        let mut tenants = self.lock();
+        let (value, was_used) = tenants.get_mut(&scope)?.values.get_mut(&key)?;
+        *was_used = true;
+        Some(value.clone())
+    }
+
+    pub(crate) fn remember(&self, scope: ScopeId, key: K, value: V) {
+        let mut tenants = self.lock();
+        let own = tenants.entry(scope).or_insert(Entries { values: HashMap::new(), queue: VecDeque::new(), bytes: 0 });
+        own.bytes += entry_bytes(&value);
+        match own.values.insert(key, (value, true)) {
+            Some((old, _)) => own.bytes -= entry_bytes(&old),
+            None => own.queue.push_back(key),
+        }
+        while let Some(excess @ 1..) = tenants.values().map(|it| it.bytes).sum::<usize>().checked_sub(self.bytes_max)
+            && let Some(largest) = tenants.values_mut().max_by_key(|it| it.bytes)
+        {
+            largest.shrink_to(largest.bytes.saturating_sub(excess));
+        }
+    }
+
+    /// Removes all entries of one tenant.
+    pub(crate) fn forget(&self, scope: ScopeId) {
+        let _freed_without_the_lock = self.lock().remove(&scope);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ScopeId, Entries<K, V>>> {
+        self.tenants.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<K: Eq + Hash, V: AsRef<[u8]>> Entries<K, V> {
+    /// Evicts the oldest entries. One that was used gets a second chance.
+    fn shrink_to(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max
+            && let Some(key) = self.queue.pop_front()
+        {
+            let (value, was_used) = self.values.get_mut(&key).expect("each entry is queued once");
+            if mem::take(was_used) {
+                self.queue.push_back(key);
+            } else {
+                self.bytes -= entry_bytes(value);
+                self.values.remove(&key);
+            }
+        }
+        if self.queue.capacity() > 4 * self.queue.len() {
+            self.queue.shrink_to_fit();
+            self.values.shrink_to_fit();
+        }
+    }
+}
+
+fn entry_bytes(value: &impl AsRef<[u8]>) -> usize {
+    OVERHEAD_BYTES + value.as_ref().len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_entries_evicts_only_its_tenants_unused_ones() {
+        let (cache, text) = (FairCache::new(32 << 20), vec![0; 256 * 1024]);
+        let (quiet, careless) = (ScopeId::ROOT, ScopeId(uuid::Uuid::max()));
+        cache.remember(quiet, 0, &text);
+        for number in 0..=u8::MAX {
+            cache.remember(careless, number, &text);
+            assert!(cache.get(careless, number.min(9)).is_some());
+        }
+        let kept = (0..=u8::MAX).filter(|number| cache.get(careless, *number).is_some()).count();
+        assert_eq!(kept, 126);
+        cache.forget(careless);
+        assert!(cache.get(careless, 9).is_none());
+        assert!(cache.get(quiet, 0).is_some() && cache.get(quiet, 9).is_none());
+    }
+}
