@@ -23,7 +23,7 @@ mod tests;
 
 pub use self::{
     share::{Processors, Share},
-    task::{Pace, apart, charge_to, checkpoint, exempt, measure, paced, task, work_for},
+    task::{Pace, apart, charge_to, checkpoint, exempt, grow, measure, paced, task, work_for},
 };
 
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -245,3 +245,12 @@ pub fn paced<I: IntoIterator>(items: I) -> impl Iterator<Item = I::Item> {
     let mut pace = Pace::default();
     items.into_iter().inspect(move |_| pace.count(0))
 }
+
+/// Gives a buffer this capacity. Unlike [`Vec::reserve`], it copies between checkpoints, and not under a lock of the allocator
+/// that other threads need.
+pub fn grow(buffer: &mut Vec<u8>, capacity: usize) {
+    for piece in mem::replace(buffer, Vec::with_capacity(capacity)).chunks(256 * 1024) {
+        buffer.extend_from_slice(piece);
+        checkpoint();
+    }
+}

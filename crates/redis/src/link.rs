@@ -53,9 +53,8 @@ impl Link {
                 if replies.len() + taken.len() > SMALL_ANSWER_BYTES {
                     reserved.add(taken.len()).map_err(|_| io::ErrorKind::OutOfMemory)?;
                 }
-                // Growing may copy all earlier replies.
                 if replies.len() > WRITE_BYTES_MAX && replies.len() + taken.len() > replies.capacity() {
-                    fair::apart(|| replies.reserve(taken.len()));
+                    fair::apart(|| fair::grow(replies, (replies.len() + taken.len()).max(2 * replies.capacity())));
                 }
                 for piece in taken.chunks(WRITE_BYTES_MAX) {
                     replies.extend_from_slice(piece);

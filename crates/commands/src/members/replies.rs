@@ -11,6 +11,8 @@ use crate::{
 
 /// The bytes that a member adds to a reply beside its name and its value, rounded up.
 const FRAMING_BYTES: u64 = 16;
+/// The members of a reply are collected in buffers of about this size.
+const PAGE_BYTES: usize = 30 * 1024;
 
 /// The form in which members are replied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,15 +52,23 @@ pub(crate) fn collect<'m>(
     shape: Shape,
     tx: &Transaction<'_>,
 ) -> Result<Vec<Member<'m>>, Abort> {
-    let (mut collected, mut bytes) = (Vec::new(), 0);
-    for member in members {
+    bounded(kind, members, shape, tx).collect()
+}
+
+fn bounded<'m>(
+    kind: Kind,
+    members: impl Iterator<Item = Result<Member<'m>, Abort>>,
+    shape: Shape,
+    tx: &Transaction<'_>,
+) -> impl Iterator<Item = Result<Member<'m>, Abort>> {
+    let mut bytes = 0;
+    (1..).zip(members).map(move |(count, member)| {
         let member = member?;
         let member = if shape == Shape::Names { Member { value: Default::default(), ..member } } else { member };
         bytes += kind.member_bytes(&member.name, &member.value);
-        collected.push(member);
-        check_size(kind, collected.len() as u64, bytes, tx)?;
-    }
-    Ok(collected)
+        check_size(kind, count, bytes, tx)?;
+        Ok(member)
+    })
 }
 
 /// Replies with all members of a collection.
@@ -75,29 +85,59 @@ pub(crate) fn reply_members<'m>(
     tx: &Transaction<'_>,
     reply: &mut dyn Sink,
 ) -> Done {
-    collect(kind, members, shape, tx).map(|members| write_members(kind, &members, shape, reply))
+    // A million small allocations would keep the allocator locked for other threads when they are freed.
+    let mut pages: Vec<(Vec<u8>, Vec<[u32; 2]>)> = Vec::new();
+    for member in bounded(kind, members, shape, tx) {
+        let Member { name, value } = member?;
+        let (bytes, lengths) = match pages.last_mut() {
+            Some(page) if page.0.len() < PAGE_BYTES => page,
+            _ => pages.push_mut(Default::default()),
+        };
+        bytes.reserve(name.len() + value.len());
+        bytes.extend_from_slice(&name);
+        bytes.extend_from_slice(&value);
+        lengths.push([name.len() as u32, value.len() as u32]);
+    }
+    let shape = begin(pages.iter().map(|(_, lengths)| lengths.len()).sum(), shape, reply);
+    for (bytes, lengths) in pages {
+        let mut rest = &bytes[..];
+        for lengths in lengths {
+            let [name, value] = lengths.map(|length| rest.split_off(..length as usize).unwrap_or_default().into());
+            write_member(kind, &Member { name, value }, shape, reply);
+            tx.context.work.tick();
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn write_members(kind: Kind, members: &[Member<'_>], shape: Shape, reply: &mut dyn Sink) {
+    let shape = begin(members.len(), shape, reply);
+    members.iter().for_each(|member| write_member(kind, member, shape, reply));
+}
+
+/// Begins a reply of `count` members, and returns their shape in its protocol.
+fn begin(count: usize, shape: Shape, reply: &mut dyn Sink) -> Shape {
     let shape = if shape == Shape::Pairs && reply.version() == Version::Resp2 { Shape::Flat } else { shape };
     match shape {
-        Shape::Names | Shape::Values | Shape::Pairs => reply.array(members.len()),
-        Shape::Set => reply.set(members.len()),
-        Shape::Map => reply.map(members.len()),
-        Shape::Flat | Shape::FlatText => reply.array(2 * members.len()),
+        Shape::Names | Shape::Values | Shape::Pairs => reply.array(count),
+        Shape::Set => reply.set(count),
+        Shape::Map => reply.map(count),
+        Shape::Flat | Shape::FlatText => reply.array(2 * count),
     }
-    for member in members {
-        if shape == Shape::Pairs {
-            reply.array(2);
-        }
-        if shape != Shape::Values {
-            reply.bytes(&member.name);
-        }
-        match (shape, kind) {
-            (Shape::Names | Shape::Set, _) => {}
-            (Shape::FlatText, Kind::SortedSet) => reply.double_as_bytes(member.score().number()),
-            (_, Kind::SortedSet) => reply.double(member.score().number()),
-            (_, Kind::Hash | Kind::Set | Kind::List) => reply.bytes(&member.value),
-        }
+    shape
+}
+
+fn write_member(kind: Kind, member: &Member<'_>, shape: Shape, reply: &mut dyn Sink) {
+    if shape == Shape::Pairs {
+        reply.array(2);
+    }
+    if shape != Shape::Values {
+        reply.bytes(&member.name);
+    }
+    match (shape, kind) {
+        (Shape::Names | Shape::Set, _) => {}
+        (Shape::FlatText, Kind::SortedSet) => reply.double_as_bytes(member.score().number()),
+        (_, Kind::SortedSet) => reply.double(member.score().number()),
+        (_, Kind::Hash | Kind::Set | Kind::List) => reply.bytes(&member.value),
     }
 }

@@ -24,6 +24,9 @@ use tokio::{
 use super::endless::EndlessBody;
 use crate::error::ConnectionRefusal;
 
+/// The most bytes of one write to a socket, between two checkpoints.
+const WRITE_BYTES_MAX: usize = 256 * 1024;
+
 /// The most bytes of a request line: the longest URL, of 65,534 bytes, plus a method and a version.
 const FIRST_LINE_BYTES_MAX: usize = 65_534 + 64;
 
@@ -286,7 +289,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
         if self.take_automatic_answer(buf) {
             return Poll::Ready(Ok(buf.len()));
         }
-        self.poll_taken(cx, |stream, cx| stream.poll_write(cx, buf))
+        if buf.len() > WRITE_BYTES_MAX {
+            fair::checkpoint();
+        }
+        self.poll_taken(cx, |stream, cx| stream.poll_write(cx, &buf[..buf.len().min(WRITE_BYTES_MAX)]))
     }
 
     fn poll_write_vectored(
@@ -296,6 +302,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
     ) -> Poll<io::Result<usize>> {
         if bufs.first().is_some_and(|buf| self.take_automatic_answer(buf)) {
             return Poll::Ready(Ok(bufs.iter().map(|buf| buf.len()).sum()));
+        }
+        if bufs.iter().any(|buf| buf.len() > WRITE_BYTES_MAX)
+            && let Some(first) = bufs.iter().find(|buf| !buf.is_empty())
+        {
+            return self.poll_write(cx, first);
         }
         self.poll_taken(cx, |stream, cx| stream.poll_write_vectored(cx, bufs))
     }

@@ -56,7 +56,7 @@ impl io::Write for LongJson<'_> {
                 self.refusal = Some(refusal);
                 return Err(io::ErrorKind::OutOfMemory.into());
             }
-            self.bytes.reserve_exact(capacity - self.bytes.len());
+            fair::grow(&mut self.bytes, capacity);
         }
         self.bytes.write(bytes)
     }
