@@ -74,6 +74,10 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             }
             if let Some(connections) = limits.connections {
                 client.admin().set_connections(key.clone(), connections).await?;
+                // An earlier release accepts the request, and ignores the field.
+                if connections > 0 && client.admin().all_limits(key.clone()).await?.max_limits.connections.is_none() {
+                    return Err(Failure::usage("this server has no limit on connections", "upgrade the cluster first"));
+                }
             }
             if let Some(when_full) = limits.cache_when_full {
                 let when_full = match when_full {

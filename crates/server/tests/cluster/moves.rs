@@ -150,6 +150,7 @@ fn move_with_fault_at_each_step(fault: Fault) {
     let (key, _) = pair.clusters[SOURCE].create_key(0, "shop");
     fill(&mut pair.client(SOURCE, &key), keys);
     let before = filled(&mut pair.client(SOURCE, &key));
+    assert_eq!(pair.run(&["--profile", "source", "limits", "set", "shop", "--connections", "900"], None).0, Some(0));
     pair.succeed("shop", &["--prepare"]);
     let traffic = Traffic::across(&pair.clusters.each_ref(), &key);
     traffic.await_writes(100);
@@ -167,6 +168,7 @@ fn move_with_fault_at_each_step(fault: Fault) {
     assert_eq!(pair.statuses(SOURCE, &key), [421].into());
     let mut client = pair.client(TARGET, &key);
     assert!(before.len() as u64 == keys && before == filled(&mut client));
+    assert_eq!(client.get("/limits").json()["max_limits"]["connections"], 900);
     // The recount at the end knows only the keys of the traffic.
     let mut clear = || Some(client.post("/vs/clear", json!({"prefix": "old/"}))).filter(|answer| answer.status == 200);
     while wait_for("a clear", &mut clear).json()["done"] != true {}
