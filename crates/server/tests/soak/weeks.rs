@@ -195,3 +195,35 @@ fn files_descriptors_disk_and_memory_level_off() {
     let visits = load.http.get("/vs?key=visits").json();
     assert_eq!(visits, json!({"data": (weeks * HOURS_A_WEEK).to_string()}));
 }
+
+/// The formula is in docs/operations.md, "Disk". Short keys and members have the most overhead.
+#[test]
+fn the_smallest_keys_and_members_fit_the_formula_for_the_disk() {
+    const ITEMS: u64 = 20_000;
+    for call in [
+        "'SET', n, ''",
+        "'SET', n, '', 'EX', 9999 + n",
+        "'SADD', 'k', n",
+        "'RPUSH', 'k', ''",
+        "'ZADD', 'k', math.random(), n",
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start_with(dir.path(), &[], &SETTINGS);
+        let key = server.create_key("tenant");
+        let (mut redis, script) =
+            (Redis::login(&server, &key), format!("for n = ARGV[1], ARGV[1] + 499 do redis.call({call}) end"));
+        for first in (0..ITEMS).step_by(500) {
+            wait_for("a script", || {
+                (!redis.ask(&["EVAL", &script, "0", &first.to_string()]).starts_with('-')).then_some(())
+            });
+        }
+        let data_bytes = server.client(&key).get("/limits").json()["usage"]["bytes_on_disk"].as_u64().unwrap();
+        let began = Instant::now();
+        wait_for("a checkpoint of all data", || {
+            redis.ask(&["SET", "scratch", ""]);
+            (metric(server.private, "insidb_checkpoint_age_seconds") <= began.elapsed().as_secs_f64()).then_some(())
+        });
+        let expected = data_bytes..=2 * data_bytes + 64 * ITEMS;
+        wait_for(call, || expected.contains(&Footprint::of(&server).store_bytes).then_some(()));
+    }
+}
