@@ -48,6 +48,11 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     fn boot(&self) -> Option<Boot> {
         None
     }
+    /// The time that a simulator, whose computations take none, lets pass before a long entry is applied.
+    fn long_apply_time(&self) -> Option<Duration> {
+        None
+    }
+
     /// Returns an unpredictable random number.
     fn random_u64(&self) -> u64;
 }

@@ -52,6 +52,7 @@ use crate::{
     long_entry::LongEntry,
     propose::{memory_limit::MemoryLimit, queues::ProposalQueues},
     read::{follower::FollowerReads, lease_read::LeaseRead, quiet_period::QuietPeriod},
+    stall::Stall,
     transport::{contact::Contact, snapshot_streams::SnapshotStreams, wire::GroupId},
     types::{LogId, MemberId, Peer, TypeConfig, Vote},
 };
@@ -102,6 +103,7 @@ struct Inner<E: Engine> {
     installs: Arc<AtomicU64>,
     charge: Arc<OnceLock<Charge>>,
     long_entry: LongEntry,
+    stall: Stall,
     time: Arc<GroupTime>,
     proposals: ProposalQueues,
     follower_reads: FollowerReads,
@@ -192,6 +194,11 @@ impl<E: Engine> Group<E> {
     /// Returns the feed of the changes and messages that this member applies.
     pub fn feed(&self) -> &Arc<Feed> {
         &self.inner.feed
+    }
+
+    /// Moves a deadline past the long entry that this member is applying, or has just applied.
+    pub fn extend(&self, deadline: tokio::time::Instant) -> tokio::time::Instant {
+        self.inner.stall.extend(deadline)
     }
 
     /// Returns the state's hash after the entry at `index`, if this member applied that entry recently.

@@ -46,6 +46,7 @@ mod outbound;
 mod propose;
 mod read;
 pub mod recover;
+pub mod stall;
 mod time_keeper;
 pub mod transport;
 pub mod types;

@@ -5,7 +5,7 @@
 //! outcome is unknown, and it never runs again.
 
 use commands::Step;
-use consensus::transport::wire::WireError;
+use consensus::{stall, transport::wire::WireError};
 use peer::message::{Ask, Opaque, Told};
 use serde::{Deserialize, Serialize};
 use state::ids::ApiKeyHash;
@@ -72,8 +72,12 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
     let progress = jobs.iter().map(|job| job.request.progress).collect();
     let trailer = Trailer { sent_unix_ms: executor.service.env.unix_ms(), progress };
     let message = Opaque(encode(&(PeerMessage::<()>::Execute(message), trailer)));
-    let (ask, wait_max) = (Ask::Execute(message), until.duration_since(now) + 2 * WAY_BACK);
-    let failure = match executor.service.peer_service().peers().ask(address, &ask, wait_max).await {
+    let (ask, until, service) = (Ask::Execute(message), until + 2 * WAY_BACK, &executor.service);
+    let told = service.peer_service().peers().ask(address, &ask, until.duration_since(now) + stall::DELAY_MAX);
+    let Some(told) = stall::within(until, |at| service.extend(first.request.store, at), told).await else {
+        return fail_all(jobs, &service::Error::OutcomeUnknown.into());
+    };
+    let failure = match told {
         Ok(Told::Executed(Opaque(bytes))) => match postcard::from_bytes::<Vec<Response>>(&bytes) {
             Ok(responses) if responses.len() == jobs.len() => {
                 return jobs.into_iter().zip(responses).for_each(|(job, response)| respond(executor, job, response));

@@ -14,6 +14,7 @@ use std::{
 };
 
 use commands::delete_time;
+use consensus::stall;
 use service::{admission::callers::KnownCaller, ledger::Pool};
 use state::{
     bounds::DELETE_KEYS_MAX,
@@ -74,6 +75,7 @@ impl Origin {
 
 /// Waits for the response to a job.
 pub(crate) struct Submitter {
+    store: Keyspace,
     until: Instant,
     state: Arc<AtomicU8>,
     response: oneshot::Receiver<Response>,
@@ -88,7 +90,7 @@ impl Job {
     ) -> (Self, Submitter) {
         let ((sender, receiver), state) = (oneshot::channel(), Arc::new(AtomicU8::new(WAITING)));
         let job = Self { request, caller, deadline, origin, state: state.clone(), response: sender };
-        let submitter = Submitter { until: job.latest_response(), state, response: receiver };
+        let submitter = Submitter { store: job.request.store, until: job.latest_response(), state, response: receiver };
         (job, submitter)
     }
 
@@ -128,15 +130,16 @@ impl Job {
 }
 
 impl Submitter {
-    pub(crate) async fn response(self) -> Response {
-        let Self { until, state, response } = self;
+    /// `extend` moves a deadline past a stall of a store.
+    pub(crate) async fn response(self, extend: impl Fn(Keyspace, Instant) -> Instant) -> Response {
+        let Self { store, until, state, response } = self;
         let mut response = pin!(response);
         let failure =
             |state| if change(state, WAITING, WITHDRAWN) { Failure::Overloaded } else { Failure::OutcomeUnknown };
-        match timeout_at(until + WAY_BACK, &mut response).await {
-            Ok(response) => response.unwrap_or_else(|_| Response::of(failure(&state))),
-            Err(_) if failure(&state) == Failure::Overloaded => Response::of(Failure::Overloaded),
-            Err(_) => match timeout_at(until + 2 * WAY_BACK, response).await {
+        match stall::within(until + WAY_BACK, |at| extend(store, at), &mut response).await {
+            Some(response) => response.unwrap_or_else(|_| Response::of(failure(&state))),
+            None if failure(&state) == Failure::Overloaded => Response::of(Failure::Overloaded),
+            None => match timeout_at(Instant::now() + WAY_BACK, response).await {
                 Ok(Ok(response)) => response,
                 Ok(Err(_)) | Err(_) => Response::of(failure(&state)),
             },

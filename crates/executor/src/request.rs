@@ -98,6 +98,9 @@ pub struct Response {
     /// The memory that large replies take on this node.
     #[serde(skip)]
     pub reserved: Vec<Reservation>,
+    /// The share whose exhaustion on this node has caused [`Failure::Overloaded`].
+    #[serde(skip)]
+    pub exhausted: Option<service::ledger::Resource>,
 }
 
 impl Response {
@@ -124,6 +127,9 @@ impl Response {
     /// Records that the next step has failed. The error becomes its reply, unless it concerns the later steps too.
     pub(crate) fn fail(&mut self, request: &Request, error: &Error) {
         self.failure = Failure::of(error);
+        if let Error::Service(service::Error::Exhausted(resource)) = error {
+            self.exhausted = Some(*resource);
+        }
         if self.failure.is_none() {
             let is_watching = request.steps.get(self.ends.len()).is_some_and(Step::is_watching);
             error.write_for(is_watching, &mut Writer::new(&mut self.replies, request.version));

@@ -31,13 +31,10 @@ impl Retry {
     /// Waits for the next attempt, if the error is transient and that attempt can begin before `until`.
     ///
     /// # Errors
-    /// The error that the operation ends with. If the time was spent in an outage, that is why the last attempt was too
-    /// late or met a conflict, and the outage is reported.
+    /// The error that the operation ends with. If an outage or an exhausted share has used up the time, that is why the
+    /// last attempt was too late or met a conflict, and it is reported instead.
     pub async fn after(&mut self, error: Error, until: Instant) -> Result<(), Error> {
-        let is_crowded = matches!(
-            error,
-            Error::Service(service::Error::Overloaded | service::Error::Exhausted(_)) | Error::Contended
-        );
+        let is_crowded = matches!(error, Error::Service(service::Error::Overloaded) | Error::Contended);
         if !error.is_transient() || Instant::now() + self.pause >= until {
             return Err(self.outage.take().filter(|_| is_crowded).unwrap_or(error));
         }

@@ -31,7 +31,7 @@ impl Executor {
         if let Some(id) = self.queues.push([job]) {
             tokio::spawn(Worker::new(self.clone(), id).run());
         }
-        submitter.response().await
+        submitter.response(|store, at| self.service.extend(store, at)).await
     }
 
     /// Executes the requests of another node.
@@ -62,6 +62,7 @@ impl Executor {
             // A batch may wait for the disk, which must not delay the threads that answer peers.
             self.threads.spawn(Worker::new(self.clone(), id).run());
         }
-        join_all(submitters.into_iter().map(|submitter| submitter.response())).await
+        join_all(submitters.into_iter().map(|submitter| submitter.response(|store, at| self.service.extend(store, at))))
+            .await
     }
 }

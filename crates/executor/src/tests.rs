@@ -190,12 +190,12 @@ async fn only_one_of_two_concurrent_attempts_commits() {
 #[tokio::test(start_paused = true)]
 async fn a_job_is_either_claimed_or_withdrawn() {
     let (job, submitter) = job_of(caller(1), "SET a 1");
-    assert_eq!(submitter.response().await.failure, Some(Failure::Overloaded));
+    assert_eq!(submitter.response(|_, at| at).await.failure, Some(Failure::Overloaded));
     assert!(!job.claim(), "its client was told that nothing was done");
 
     let (job, submitter) = job_of(caller(1), "SET a 1");
     assert!(job.claim());
-    assert_eq!(submitter.response().await.failure, Some(Failure::OutcomeUnknown));
+    assert_eq!(submitter.response(|_, at| at).await.failure, Some(Failure::OutcomeUnknown));
 }
 
 #[tokio::test(start_paused = true)]

@@ -100,6 +100,12 @@ impl Share {
         self.is_alone_at(self.time_ns(Instant::now()))
     }
 
+    /// Whether the tenant has had to repay debt within the last second.
+    pub fn was_slowed(&self) -> bool {
+        let resume_at_ns = self.resume_at_ns.load(Relaxed);
+        resume_at_ns > 0 && self.time_ns(Instant::now()) < resume_at_ns + 1_000 * MILLISECOND
+    }
+
     /// Charges processor time that was used outside the tenant's tasks.
     pub fn charge(&self, time: Duration) {
         self.charge_at(nanos(time), self.time_ns(Instant::now()));
@@ -149,7 +155,8 @@ impl Share {
         let used_ns = self.used_ns.load(Relaxed);
         let unsettled_ns = used_ns - self.settled_ns.swap(used_ns, Relaxed);
         let wait_ns = if self.is_alone_at(now_ns) { 0 } else { books.debts.add(self.id, unsettled_ns, now_ns) };
-        self.resume_at_ns.store(if wait_ns > 0 { now_ns + wait_ns } else { 0 }, Relaxed);
+        let resume_at_ns = if wait_ns > 0 { now_ns + wait_ns } else { self.resume_at_ns.load(Relaxed).min(now_ns) };
+        self.resume_at_ns.store(resume_at_ns, Relaxed);
         self.settle_at_ns.store(now_ns + SETTLE_INTERVAL_NS, Relaxed);
     }
 

@@ -20,7 +20,7 @@ use service::{
     stats::Refusal,
 };
 use state::ids::Keyspace;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{Redis, link::Link, session::Session, time_budget::TimeBudget};
 
@@ -133,6 +133,10 @@ impl<'a> Pipeline<'a> {
         if error.ends_pipeline() {
             self.budget.skip_rest();
         }
+        let is_slowed = matches!(error, Error::Service(service::Error::Overloaded))
+            && self.caller().is_ok_and(|caller| caller.meter.share.was_slowed());
+        let error =
+            if is_slowed { &service::Error::Exhausted(service::ledger::Resource::ProcessorTime).into() } else { error };
         error.write_for(is_watching, &mut self.reply());
     }
 
@@ -220,6 +224,11 @@ impl<'a> Pipeline<'a> {
         }
         self.settle_if_full().await;
         Ok(())
+    }
+
+    /// The deadline of a further attempt, after one that a long entry in the store's log may have delayed.
+    fn retry_deadline(&mut self, store: Keyspace) -> Instant {
+        self.budget.delay(|deadline| self.redis.service.extend(store, deadline))
     }
 
     /// The authenticated caller.

@@ -1,7 +1,8 @@
 //! How long the commands of a pipeline may wait, and for how long they are skipped after a failure.
 //!
 //! Some clients give up after a second and send again. So every reply is sent within a second. A command that waits for a
-//! leader or for the rate limit shares that time with all earlier commands whose replies are unsent. Only deletes of many keys get more time.
+//! leader or for the rate limit shares that time with all earlier commands whose replies are unsent. Only deletes of many
+//! keys get more time, and the commands that wait for such a delete.
 
 use std::time::Duration;
 
@@ -26,13 +27,21 @@ pub(super) struct TimeBudget {
     /// The time budget of the current command, counted from `since`.
     time_max: Duration,
     waited_for_admission: Duration,
+    /// The time that a stall of the store has added.
+    delay: Duration,
     /// When the first command of this pipeline failed in a way that lets the client send it again.
     failed_at: Option<Instant>,
 }
 
 impl TimeBudget {
     pub(super) fn new() -> Self {
-        Self { since: Instant::now(), time_max: STORE_TIME_MAX, waited_for_admission: Duration::ZERO, failed_at: None }
+        Self {
+            since: Instant::now(),
+            time_max: STORE_TIME_MAX,
+            delay: Duration::ZERO,
+            waited_for_admission: Duration::ZERO,
+            failed_at: None,
+        }
     }
 
     /// Starts a new budget when input arrives. `silence` is how long the connection waited for it.
@@ -43,7 +52,7 @@ impl TimeBudget {
 
     /// Restarts the budget after all replies were sent.
     pub(super) fn sent(&mut self) {
-        self.since = Instant::now();
+        (self.since, self.delay) = (Instant::now(), Duration::ZERO);
     }
 
     /// Whether the buffered replies are so old that they must be sent now. This is the checkpoint between two commands.
@@ -53,7 +62,14 @@ impl TimeBudget {
 
     /// When the store must have answered.
     pub(super) fn deadline(&self) -> Instant {
-        self.since + self.time_max
+        self.since + self.time_max + self.delay
+    }
+
+    /// Lets `extend` move the deadline past a stall of the store, and returns the new deadline.
+    pub(super) fn delay(&mut self, extend: impl FnOnce(Instant) -> Instant) -> Instant {
+        let usual = self.since + self.time_max;
+        self.delay = extend(usual) - usual;
+        self.deadline()
     }
 
     /// Gives the current command `extra` time beyond the usual budget. Returns the deadline of its write, which gets at least

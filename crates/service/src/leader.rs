@@ -8,6 +8,7 @@ use state::{
     ids::{Keyspace, ScopeId},
 };
 use storage::Engine;
+use tokio::time::Instant;
 
 use super::Service;
 
@@ -36,6 +37,14 @@ impl Service {
         let (leader, peer) = group.other_leader()?;
         let is_responsive = group.staleness().is_some_and(|silence| silence < SILENCE_MAX);
         is_responsive.then(|| self.peer_service().peers().address_of(leader.node, &peer.address))
+    }
+
+    /// As [`Group::extend`].
+    pub fn extend(&self, keyspace: Keyspace, deadline: Instant) -> Instant {
+        match keyspace {
+            Keyspace::Values => self.values.extend(deadline),
+            Keyspace::Cache => self.cache().map_or(deadline, |cache| cache.group.extend(deadline)),
+        }
     }
 
     /// Holds back the scope's writes to a store, if this node leads that store.

@@ -1,8 +1,10 @@
 //! The resources that the tenants of a node share.
 
-/// What a [pool](crate::ledger::Pool) holds.
+/// A shared resource. All but processor time are held in a [pool](crate::ledger::Pool).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
+    /// Processor time.
+    ProcessorTime,
     /// Slots for requests in flight.
     Slots,
     /// Slots for pages of keys that are being sent, each of which keeps a view.
@@ -26,6 +28,7 @@ impl Resource {
     /// The name of its limit, for error messages.
     pub fn limit(self) -> &'static str {
         match self {
+            Self::ProcessorTime => "the processor time",
             Self::Slots => "requests_in_flight_max",
             Self::Scans => "scans_max",
             Self::Connections => "connections_max",

@@ -275,6 +275,12 @@ impl Env for Threads {
         Some(Boot { id: self.0.clocks.boot_id.load(Ordering::Relaxed).into(), uptime: self.boottime() })
     }
 
+    fn long_apply_time(&self) -> Option<Duration> {
+        let mut random = lock(&self.0.random);
+        let ms_max = if random.chance(250) { 1_200 } else { 60 };
+        Some(Duration::from_millis(random.below(ms_max)))
+    }
+
     fn random_u64(&self) -> u64 {
         lock(&self.0.random).next()
     }

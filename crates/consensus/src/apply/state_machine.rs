@@ -37,6 +37,7 @@ use crate::{
     group_time::GroupTime,
     log::{LocalLog, entry_size::entry_bytes, noted, pins::LogPins},
     long_entry::{LONG_COST_BYTES, LongEntry, scope_if_long},
+    stall::Stall,
     types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, position},
 };
 
@@ -68,6 +69,7 @@ pub(crate) struct Machine<E: Engine> {
     is_slow: bool,
     pub(crate) charge: Arc<OnceLock<Charge>>,
     pub(crate) long_entry: LongEntry,
+    pub(crate) stall: Stall,
 }
 
 impl<E: Engine> Machine<E> {
@@ -91,6 +93,7 @@ impl<E: Engine> Machine<E> {
             is_slow: false,
             charge: Arc::default(),
             long_entry: LongEntry::default(),
+            stall: Stall::default(),
         };
         machine.note_time();
         machine
@@ -266,6 +269,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
             if chunk.is_empty() {
                 return Ok(());
             }
+            self.stall.begin();
             // Reads can pass a long entry once the entries before it are committed.
             if let Some(at @ 1..) = chunk.iter().position(|(entry, _)| batch(entry).and_then(scope_if_long).is_some()) {
                 self.apply_beside_others(chunk.drain(..at).collect()).map_err(fault)?;
@@ -273,7 +277,11 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
             if let Some(first) = batch(&chunk[0].0) {
                 self.long_entry.announce(position(&chunk[0].0.log_id), first, self.inner.applied().time_unix_ms);
             }
+            if let Some(time) = batch(&chunk[0].0).and_then(scope_if_long).and_then(|_| self.env.long_apply_time()) {
+                tokio::time::sleep(time).await;
+            }
             self.apply_beside_others(chunk).map_err(fault)?;
+            self.stall.end();
         }
     }
 

@@ -1,4 +1,4 @@
-//! A real environment in which a test can simulate suspending the machine.
+//! A real environment in which a test can simulate suspending the machine, or a slow one.
 
 use std::{
     io,
@@ -13,9 +13,15 @@ use super::{Body, Env, Join, Signal, System};
 pub struct Suspendable {
     system: System,
     suspended: Mutex<Duration>,
+    long_apply_time: Option<Duration>,
 }
 
 impl Suspendable {
+    /// An environment in which each long entry takes this time to apply.
+    pub fn slow(long_apply_time: Duration) -> Self {
+        Self { long_apply_time: Some(long_apply_time), ..Self::default() }
+    }
+
     /// Simulates a suspension of length `time`, and returns immediately.
     pub fn suspend(&self, time: Duration) {
         *self.suspended.lock().unwrap_or_else(PoisonError::into_inner) += time;
@@ -49,6 +55,10 @@ impl Env for Suspendable {
 
     fn unix_ms(&self) -> u64 {
         self.system.unix_ms()
+    }
+
+    fn long_apply_time(&self) -> Option<Duration> {
+        self.long_apply_time
     }
 
     fn random_u64(&self) -> u64 {

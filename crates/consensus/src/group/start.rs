@@ -118,6 +118,7 @@ impl<E: Engine> Group<E> {
             .await
             .map_err(|error| format!("the {} group cannot start: {error}", options.name()))?;
         let (feed, charge, long_entry) = (machine.feed(), machine.charge.clone(), machine.long_entry.clone());
+        let stall = machine.stall.clone();
         let (recent_hashes, installs, time) = (machine.recent_hashes(), machine.installs(), machine.time());
         if let Some(file) = &options.time_file {
             time.load(file, vote.as_ref().map_or(0, |vote| vote.leader_id.term));
@@ -175,7 +176,7 @@ impl<E: Engine> Group<E> {
         let compactor = tokio::spawn(async move {
             of_compaction.note(compactor.run().await.to_string());
         });
-        let forwarder = Forwarder::new(peers.clone(), raft.server_metrics());
+        let forwarder = Forwarder::new(peers.clone(), raft.server_metrics(), stall.clone());
         let proposals = ProposalQueues::start(raft.clone(), forwarder, backpressure.clone(), time.clone());
         let follower_reads = FollowerReads::start(
             raft.clone(),
@@ -220,6 +221,7 @@ impl<E: Engine> Group<E> {
                 installs,
                 charge,
                 long_entry,
+                stall,
                 time,
                 proposals,
                 follower_reads,

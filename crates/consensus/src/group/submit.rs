@@ -5,7 +5,7 @@
 //! refused, and a connection that was never established. Only then is a command retried, so none is applied twice. Any
 //! other failure after proposing is [`Error::OutcomeUnknown`].
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -27,6 +27,7 @@ use crate::{
         memory_limit::MemoryNeed,
         pending_command::{CommandQueue, CommandResult, Failed},
     },
+    stall,
     transport::message::{Answer, Forwarded},
     types::{MemberId, Peer},
 };
@@ -187,8 +188,8 @@ impl<E: Engine> Group<E> {
 
     async fn enqueue(&self, queue: &CommandQueue, command: Command, deadline: Instant) -> CommandResult {
         // A command that is already in flight may still be proposed after the deadline, so its outcome is unknown.
-        let enqueued = timeout_at(deadline, self.proposals().enqueue(queue, command, deadline)).await;
-        enqueued.unwrap_or(Err(Error::OutcomeUnknown.into()))
+        let enqueued = pin!(self.proposals().enqueue(queue, command, deadline));
+        stall::within(deadline, |at| self.extend(at), enqueued).await.unwrap_or(Err(Error::OutcomeUnknown.into()))
     }
 
     fn leader(&self) -> Leader {

@@ -7,12 +7,18 @@
 //! 3. When the entry is applied, each proposer gets the outcome of its own command.
 //!    No entry follows a long one before that (`long_entry.rs`).
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use openraft::{Raft, async_runtime::watch::WatchReceiver as _, errors::ClientWriteError, raft::ClientWriteResult};
-use state::command::{Batch, Command};
+use state::{
+    bounds::BATCH_BYTES_MAX,
+    command::{Batch, Command},
+};
 use storage::Engine;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
+    time::{Instant, sleep},
+};
 
 use super::{
     fair_queue::FairQueue,
@@ -50,7 +56,7 @@ impl<E: Engine> Batcher<E> {
                 entry = refuse_unless_vital(entry);
             }
             match term {
-                Some(term) => self.propose(term, entry, [Some(permit), heavy]).await,
+                Some(term) => self.propose(term, entry, permit, heavy).await,
                 // The send fails only if the caller has stopped waiting.
                 None => entry.into_iter().for_each(|it| drop(it.answer.send(Err(not_appended(&it.command))))),
             }
@@ -67,7 +73,14 @@ impl<E: Engine> Batcher<E> {
         self.time.await_stamping(term).await.then_some(term)
     }
 
-    async fn propose(&mut self, term: u64, entry: Vec<PendingCommand>, permits: [Option<OwnedSemaphorePermit>; 2]) {
+    async fn propose(
+        &mut self,
+        term: u64,
+        entry: Vec<PendingCommand>,
+        permit: OwnedSemaphorePermit,
+        heavy: Option<OwnedSemaphorePermit>,
+    ) {
+        let resting = heavy.map(|heavy| rest_after(heavy, entry.iter().map(|pending| pending.bytes).sum()));
         let mut commands = Vec::with_capacity(entry.len());
         let mut answers = Vec::with_capacity(entry.len());
         for pending in entry {
@@ -89,7 +102,7 @@ impl<E: Engine> Batcher<E> {
         }
         let (ending, ended) = is_long.then(oneshot::channel::<()>).unzip();
         let callback = Callback::new(move |result| {
-            drop((permits, ending));
+            drop((permit, resting, ending));
             distribute(answers, &proposed, result);
         });
         // A stopped group drops the callback and its reply channels. Callers treat a closed channel as an unknown
@@ -99,6 +112,20 @@ impl<E: Engine> Batcher<E> {
             drop(ended.await);
         }
     }
+}
+
+/// Keeps the next heavy command waiting until the result is dropped, and then for up to twice as long again. The disk needs
+/// that time for the log's next segment and for checkpoints, without which all tenants would wait.
+fn rest_after(heavy: OwnedSemaphorePermit, bytes: usize) -> oneshot::Sender<()> {
+    const REST_MAX: Duration = Duration::from_millis(50);
+    let ((ending, ended), began) = (oneshot::channel(), Instant::now());
+    let factor = 2.0 * bytes.min(BATCH_BYTES_MAX) as f64 / BATCH_BYTES_MAX as f64;
+    tokio::spawn(async move {
+        drop(ended.await);
+        sleep(began.elapsed().mul_f64(factor).min(REST_MAX)).await;
+        drop(heavy);
+    });
+    ending
 }
 
 /// Returns the vital commands, and refuses all others with `Error::DiskFull` without proposing them.

@@ -29,6 +29,7 @@ use super::{
 };
 use crate::{
     Error,
+    stall::{self, Stall},
     transport::{
         message::{Answer, Forwarded, Question},
         peer_client::PeerClient,
@@ -53,6 +54,7 @@ const WAY_BACK: Duration = Duration::from_millis(200);
 pub(crate) struct Forwarder {
     peers: PeerClient,
     metrics: Metrics,
+    stall: Stall,
     /// The queues for the most recently known leader.
     current: Mutex<Option<LeaderQueues>>,
 }
@@ -65,8 +67,8 @@ struct LeaderQueues {
 }
 
 impl Forwarder {
-    pub(crate) fn new(peers: PeerClient, metrics: Metrics) -> Self {
-        Self { peers, metrics, current: Mutex::new(None) }
+    pub(crate) fn new(peers: PeerClient, metrics: Metrics, stall: Stall) -> Self {
+        Self { peers, metrics, stall, current: Mutex::new(None) }
     }
 
     /// Returns the queue to `leader` for commands of this size. The queue's task ends when all its senders have been
@@ -84,8 +86,8 @@ impl Forwarder {
     fn queues(&self, leader: MemberId, peer: &Peer) -> LeaderQueues {
         let begin = |in_flight_max| {
             let (queue, arriving) = mpsc::channel(QUEUED_COMMANDS_MAX);
-            let sender =
-                Sender { peers: self.peers.clone(), metrics: self.metrics.clone(), leader, peer: peer.clone() };
+            let (peers, metrics, stall) = (self.peers.clone(), self.metrics.clone(), self.stall.clone());
+            let sender = Sender { peers, metrics, stall, leader, peer: peer.clone() };
             tokio::spawn(sender.run(FairQueue::new(arriving), in_flight_max));
             queue
         };
@@ -103,6 +105,7 @@ impl Forwarder {
 struct Sender {
     peers: PeerClient,
     metrics: Metrics,
+    stall: Stall,
     leader: MemberId,
     peer: Peer,
 }
@@ -152,10 +155,12 @@ impl Sender {
         let expected = forwarded.commands.len();
         let unknown = || std::iter::repeat_with(|| Err(Error::OutcomeUnknown.into())).take(expected).collect();
         let question = Question::Propose(forwarded);
+        let answer = self.peers.ask(self.leader, &self.peer, &question, wait_max + stall::DELAY_MAX);
         let answer = tokio::select! {
-            answer = self.peers.ask(self.leader, &self.peer, &question, wait_max) => answer,
-            () = deposed(&mut self.metrics, self.leader) => return unknown(),
+            answer = stall::within(Instant::now() + wait_max, |at| self.stall.extend(at), answer) => answer,
+            () = deposed(&mut self.metrics, self.leader) => None,
         };
+        let Some(answer) = answer else { return unknown() };
         let Question::Propose(Forwarded { commands, .. }) = question else { unreachable!("it was made so above") };
         match answer {
             Ok(Answer::Proposed(results)) if results.len() == expected => {

@@ -10,6 +10,7 @@ mod late_messages;
 mod links;
 #[path = "../logs/mod.rs"]
 mod logs;
+mod long_entries;
 mod members;
 mod membership;
 mod opening;

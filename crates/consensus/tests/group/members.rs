@@ -76,7 +76,12 @@ impl Cluster {
         for id in 1..=count {
             groups.insert(id, start_over(&hub, wire(&hub), options(id)).await);
         }
-        let voters: BTreeMap<MemberId, Peer> = (1..=count).map(|id| (MemberId::from(id), Peer::default())).collect();
+        Self::found(hub, groups).await
+    }
+
+    /// Founds a group of running members, and waits for its leader.
+    pub async fn found(hub: Hub, groups: BTreeMap<u64, Group<MemoryEngine>>) -> Self {
+        let voters: BTreeMap<MemberId, Peer> = groups.keys().map(|id| (MemberId::from(*id), Peer::default())).collect();
         for group in groups.values() {
             group.found(voters.clone()).await.unwrap();
         }

@@ -254,7 +254,7 @@ impl Pipeline<'_> {
             request.published_before = self.session.published[1 - log];
             let response = self.redis.executor.execute(request.clone(), caller, deadline).await;
             self.session.published[log] = response.published.unwrap_or(self.session.published[log]);
-            let (done, failure) = (response.ends.len(), response.failure);
+            let (done, failure, exhausted) = (response.ends.len(), response.failure, response.exhausted);
             self.take_replies(response, &all.steps, order);
             if order.is_done() {
                 return Ok(());
@@ -265,7 +265,7 @@ impl Pipeline<'_> {
                 // Whatever ended this request early may end the next one too, so that one is not much longer.
                 request = Request { steps: rest[..rest.len().min(4 * done)].into(), ..all.clone() };
             }
-            let until = latest_attempt(load, deadline);
+            let until = latest_attempt(load, self.retry_deadline(request.store));
             match failure {
                 None => {}
                 Some(Failure::OtherStore) if done > 0 || Instant::now() + PAUSE < until => {
@@ -278,7 +278,10 @@ impl Pipeline<'_> {
                 }
                 // The replies so far may be sent, which starts a new time budget.
                 Some(failure) if done > 0 && Error::from(failure).is_transient() => {}
-                Some(failure) => retry.after(failure.into(), until).await?,
+                Some(failure) => {
+                    let error = exhausted.map_or(failure.into(), |share| service::Error::Exhausted(share).into());
+                    retry.after(error, until).await?;
+                }
             }
         }
     }
@@ -298,8 +301,7 @@ impl Pipeline<'_> {
 
     /// Takes over all of a response but its replies.
     pub(super) fn count_response(&mut self, response: Response) {
-        let Response { selected, errors, hits, misses, reserved, replies: _, ends: _, failure: _, published: _ } =
-            response;
+        let Response { selected, errors, hits, misses, reserved, .. } = response;
         errors.into_iter().for_each(|refusal| self.count_error(refusal));
         self.unread.extend(reserved);
         self.session.database = selected.unwrap_or(self.session.database);

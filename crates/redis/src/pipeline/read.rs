@@ -60,13 +60,14 @@ impl Pipeline<'_> {
 
     /// Gives a read what its first try has lacked, and runs it again until it has a reply.
     async fn read_again(&mut self, mut tried: Tried, read: &mut Read<'_>) -> Result<(), Error> {
-        let (until, mut retry) = (self.budget.deadline(), Retry::default());
+        let (mut until, mut retry) = (self.budget.deadline(), Retry::default());
         loop {
             let provided = match tried {
                 Ok(None) => return Ok(()),
                 Ok(Some(need)) => self.provide(need, until).await,
                 Err(error) => {
                     self.views.clear();
+                    until = self.retry_deadline(self.session.database);
                     retry.after(error, until).await.map(Ok)?
                 }
             };

@@ -16,14 +16,17 @@ impl Pipeline<'_> {
         &mut self,
         writes: Arc<[Write]>,
         mode: Mode,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> Result<Written, Error> {
         self.views.clear();
         let (service, mut retry) = (&self.redis.service, Retry::default());
         loop {
             match service.write(self.request(deadline)?, writes.clone(), mode.clone()).await {
                 Ok(written) => return Ok(written),
-                Err(failed) => retry.after(failed.error.into(), deadline).await?,
+                Err(failed) => {
+                    deadline = deadline.max(self.retry_deadline(self.session.database));
+                    retry.after(failed.error.into(), deadline).await?;
+                }
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::network::Answer;
 /// So many keys make a heavy command and a lazy flush, and so many names a long entry.
 const KEYS: u64 = 520;
 const NAMES: u64 = 8_200;
-const PAUSE_NS_MAX: u64 = 600_000_000;
+const PAUSE_NS_MAX: u64 = 800_000_000;
 
 /// The tenant's only client.
 pub(crate) struct Careless {
@@ -83,7 +83,8 @@ impl Clients {
 
     pub(super) fn check_careless(&mut self, now: u64, act: Act, answer: Option<Answer>) {
         let careless = &mut self.careless;
-        careless.free_at = now + careless.random.below(PAUSE_NS_MAX);
+        // The read after a delete may reach a node that is still applying it.
+        careless.free_at = now + if matches!(act, Act::Delete) { 0 } else { careless.random.below(PAUSE_NS_MAX) };
         let Some(answer) = answer.filter(|answer| answer.status == 200) else { return };
         match act {
             Act::Fill => _ = careless.filled.insert(careless.request),

@@ -1,0 +1,94 @@
+//! Moves deadlines while a member applies a long entry, so that one tenant's large write delays other writes without failing them.
+
+use std::{
+    pin::pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use tokio::time::{Instant, timeout_at};
+
+/// The longest time by which a deadline moves.
+pub const DELAY_MAX: Duration = Duration::from_secs(10);
+/// Applying counts as a stall once it has taken this long.
+const STALL_MIN: Duration = Duration::from_millis(50);
+/// The time that a delayed request has after the stall.
+const GRACE: Duration = Duration::from_millis(750);
+
+/// The last time that a member has kept writes waiting.
+#[derive(Clone, Default)]
+pub(crate) struct Stall(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    applying_since: Option<Instant>,
+    ended_at: Option<Instant>,
+}
+
+impl State {
+    /// The end of the last stall, which is now if it goes on.
+    fn end(&self) -> Option<Instant> {
+        let now = Instant::now();
+        self.applying_since.filter(|since| now >= *since + STALL_MIN).map_or(self.ended_at, |_| Some(now))
+    }
+}
+
+impl Stall {
+    /// The member begins to apply entries.
+    pub(crate) fn begin(&self) {
+        self.state().applying_since = Some(Instant::now());
+    }
+
+    pub(crate) fn end(&self) {
+        let mut state = self.state();
+        *state = State { applying_since: None, ended_at: state.end() };
+    }
+
+    /// The deadline as the stall has moved it so far.
+    pub(crate) fn extend(&self, deadline: Instant) -> Instant {
+        self.state().end().map_or(deadline, |end| (end + GRACE).clamp(deadline, deadline + DELAY_MAX))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Awaits a future until a deadline, which `extend` may move each time that it comes.
+pub async fn within<F: Future>(deadline: Instant, extend: impl Fn(Instant) -> Instant, future: F) -> Option<F::Output> {
+    let (mut future, mut until) = (pin!(future), deadline);
+    loop {
+        match timeout_at(until, &mut future).await {
+            Ok(output) => return Some(output),
+            Err(_) => until = Some(extend(deadline)).filter(|later| *later > until)?,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deadline_moves_past_a_stall_but_not_for_ever() {
+        let (stall, second) = (Stall::default(), Duration::from_secs(1));
+        let waited = async || {
+            let began = Instant::now();
+            within(began + second, |deadline| stall.extend(deadline), pending::<()>()).await;
+            began.elapsed()
+        };
+        assert_eq!(waited().await, second);
+        stall.begin();
+        assert_eq!(waited().await, second + DELAY_MAX);
+        let end = async {
+            sleep(3 * second).await;
+            stall.end();
+        };
+        assert_eq!(tokio::join!(waited(), end).0, 3 * second + GRACE);
+        assert_eq!(waited().await, second);
+    }
+}
