@@ -64,13 +64,13 @@ class OfThree(Peer):
             raise SystemExit("a leadership moved during the run: its figures say nothing")
 
 
-def insid_dev(data, settings=None, insid=None):
+def insid_dev(data, settings=None, insid=None, needs_resp=False):
     """One node and its addresses, when it is ready. Started again in the same directory, it is the same node. `insid` is the
     program of another build, which may have no listener for Redis clients."""
     (data / "addresses.json").unlink(missing_ok=True)
     environment = ENVIRONMENT | {f"INSIDB_{name.upper()}": str(value) for name, value in (settings or {}).items()}
     command = [insid or program("insid"), "dev", "--data-dir", data, "--public", "127.0.0.1:0", "--private", "127.0.0.1:0"]
-    if not insid:
+    if needs_resp or not insid:
         command += ["--resp", "127.0.0.1:0"]
     process = Process("insid", command, data.with_suffix(".log"), environment)
     return process, process.wait_for("insid", lambda: read_json(data / "addresses.json"), 600)

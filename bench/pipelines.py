@@ -89,8 +89,8 @@ def run(context: Any) -> list[Table]:
                   [("loads", "what", None), ("count", "count", 0), ("geometric mean", "mean", 2), ("lowest", "lowest", 2)], means)]
 
 
-def start_ours(stack: contextlib.ExitStack, data: Path) -> Target:
-    process, addresses = peers.insid_dev(data)
+def start_ours(stack: contextlib.ExitStack, data: Path, insid: Path | None = None) -> Target:
+    process, addresses = peers.insid_dev(data, insid=insid, needs_resp=True)
     stack.callback(process.kill)
     return Target([addresses["resp"]], [process], peers.root_key(data))
 

@@ -1,8 +1,8 @@
 """A load generator for the Redis protocol: a closed loop on one thread.
 
 redis-benchmark repeats one command against one server for a number of requests. This generator sends any sequence of commands, to
-several servers, for a fixed time. It encodes all requests before the clock starts, and counts the lines of replies instead of parsing
-them.
+several servers, for a fixed time. By default it encodes all requests before the clock starts, and counts the lines of replies
+instead of parsing them.
 """
 
 import contextlib
@@ -13,7 +13,7 @@ import re
 import select
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -51,8 +51,10 @@ class Load:
     database: int
     commands: tuple[Command, ...]
     pipeline: int = 1
+    # For a load whose requests depend on replies.
+    driver: "type[Connections] | None" = None
 
-    def requests(self) -> list[bytes]:
+    def requests(self) -> Iterable[bytes]:
         """Pipelines that together use every key number once, in random order."""
         parts = b"".join(command.encode() for command in self.commands).split(NUMBER.encode())
         operations = [(b"%012d" % number).join(parts) for number in random.sample(range(KEYS), KEYS)]
@@ -147,7 +149,7 @@ def drive(target: Target, load: Load, connections: int, seconds: float) -> Run:
             client = target.connect(address, load.database)
             stack.enter_context(client.answers)
             descriptors.append(stack.enter_context(client.socket).fileno())
-        clients = Connections(descriptors, stack.enter_context(select.epoll()), load)
+        clients = (load.driver or Connections)(descriptors, stack.enter_context(select.epoll()), load)
         cpu, own_cpu, start = target.cpu_seconds(), time.process_time(), time.monotonic()
         clients.drive(start + seconds)
         elapsed, own_cpu, cpu = time.monotonic() - start, time.process_time() - own_cpu, target.cpu_seconds() - cpu
