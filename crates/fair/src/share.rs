@@ -53,9 +53,20 @@ impl Processors {
     /// The share of a further tenant.
     pub fn share(self: &Arc<Self>) -> Share {
         let (processors, id) = (self.clone(), self.next_id.fetch_add(1, Relaxed));
-        let (used_ns, waited_ns, settled_ns, settle_at_ns, resume_at_ns, detached, attached, lanes) =
+        let (used_ns, waited_ns, unsettled_ns, settle_at_ns, resume_at_ns, detached, attached, lanes) =
             Default::default();
-        Share { processors, id, used_ns, waited_ns, settled_ns, settle_at_ns, resume_at_ns, detached, attached, lanes }
+        Share {
+            processors,
+            id,
+            used_ns,
+            waited_ns,
+            unsettled_ns,
+            settle_at_ns,
+            resume_at_ns,
+            detached,
+            attached,
+            lanes,
+        }
     }
 }
 
@@ -66,8 +77,8 @@ pub struct Share {
     id: u64,
     used_ns: AtomicU64,
     waited_ns: AtomicU64,
-    /// The part of `used_ns` that the debts include.
-    settled_ns: AtomicU64,
+    /// What it owes beyond its entry in the debts.
+    unsettled_ns: AtomicU64,
     settle_at_ns: AtomicU64,
     /// When the tenant has repaid enough to run again.
     resume_at_ns: AtomicU64,
@@ -108,7 +119,7 @@ impl Share {
 
     /// Charges processor time that was used outside the tenant's tasks.
     pub fn charge(&self, time: Duration) {
-        self.charge_at(nanos(time), self.time_ns(Instant::now()));
+        self.charge_at(nanos(time), nanos(time), self.time_ns(Instant::now()));
     }
 
     /// Waits until the tenant has repaid enough of its debt to run.
@@ -138,9 +149,11 @@ impl Share {
         self.waited_ns.fetch_add(nanos(time), Relaxed);
     }
 
-    pub(crate) fn charge_at(&self, time_ns: u64, now_ns: u64) {
-        let used_ns = self.used_ns.fetch_add(time_ns, Relaxed) + time_ns;
-        if used_ns >= self.settled_ns.load(Relaxed) + UNSETTLED_NS_MAX || now_ns >= self.settle_at_ns.load(Relaxed) {
+    pub(crate) fn charge_at(&self, used_ns: u64, owed_ns: u64, now_ns: u64) {
+        self.used_ns.fetch_add(used_ns, Relaxed);
+        if self.unsettled_ns.fetch_add(owed_ns, Relaxed) + owed_ns >= UNSETTLED_NS_MAX
+            || now_ns >= self.settle_at_ns.load(Relaxed)
+        {
             self.settle(now_ns);
         }
     }
@@ -152,8 +165,7 @@ impl Share {
         {
             self.processors.shared_until_ns.fetch_max(at_ns + ALONE_AFTER_NS, Relaxed);
         }
-        let used_ns = self.used_ns.load(Relaxed);
-        let unsettled_ns = used_ns - self.settled_ns.swap(used_ns, Relaxed);
+        let unsettled_ns = self.unsettled_ns.swap(0, Relaxed);
         let wait_ns = if self.is_alone_at(now_ns) { 0 } else { books.debts.add(self.id, unsettled_ns, now_ns) };
         let resume_at_ns = if wait_ns > 0 { now_ns + wait_ns } else { self.resume_at_ns.load(Relaxed).min(now_ns) };
         self.resume_at_ns.store(resume_at_ns, Relaxed);

@@ -22,6 +22,9 @@ use crate::{MILLISECOND, detach::Thread, lane::Lane, nanos, share::Share, stopwa
 /// longer.
 const SLICE_NS: u64 = MILLISECOND / 2;
 const LONE_SLICE_NS: u64 = 4 * MILLISECOND;
+/// A tenant owes the time for which it has kept a thread, also while that waited for a processor. So busy tenants slow down when
+/// the node gets fewer processors than it counts on. This bounds the effect of one long pause, as a multiple of the time used.
+const STRETCH_MAX: u64 = 16;
 
 thread_local! {
     static RUNNING: RefCell<Option<Running>> = const { RefCell::new(None) };
@@ -79,7 +82,7 @@ impl Running {
         self.used_ns += used_ns;
         if let Some(Tenant { share, lane, .. }) = &self.tenant {
             let now_ns = share.time_ns(now);
-            share.charge_at(used_ns, now_ns);
+            share.charge_at(used_ns, elapsed_ns.min(STRETCH_MAX * used_ns), now_ns);
             if !self.thread.as_ref().is_some_and(|own| own.0.is_detached()) {
                 lane.count(elapsed_ns, now_ns);
             }
