@@ -36,7 +36,7 @@ run_tests() {
 
 clients=crates/server/tests/redis/clients
 
-# Installs the linters, the Redis clients and moto. They need no root. Without them their checks are skipped.
+# Installs the linters, the Redis clients, moto and Valkey. They need no root. Without them their checks are skipped.
 install_tools() {
     local wanted
     wanted=$(cat $clients/install.sh $clients/requirements-lint.txt $clients/python/requirements.txt $clients/node/package-lock.json | cksum)
@@ -49,6 +49,15 @@ install_tools() {
         fi
     fi
     [ -x "$target/moto/bin/moto_server" ] || install_moto || install_moto || echo "test.sh: cannot install moto" >&2
+    if [ -z "${INSIDB_VALKEY:-}" ] && { [ -x "$target/valkey/bin/valkey-server" ] || install_valkey || install_valkey; }; then
+        INSIDB_VALKEY=$(realpath "$target/valkey/bin/valkey-server")
+        export INSIDB_VALKEY
+    fi
+}
+
+install_valkey() {
+    command -v micromamba >/dev/null &&
+        micromamba create --quiet --yes --prefix "$(realpath "$target")/valkey" --channel conda-forge valkey-server=9.1.0
 }
 
 # moto stands in for the S3 bucket of backups.
@@ -84,7 +93,7 @@ lint() {
         tools=$(realpath "$target/redis-clients/python/bin")
         # The other programs in Python are older than these checks.
         typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/replicated.py bench/resp.py bench/backup.py bench/large.py)
-        typed+=(bench/isolation.py bench/members.py bench/moving.py bench/readers.py bench/tenants.py bench/watch.py)
+        typed+=(bench/isolation.py bench/members.py bench/moving.py bench/ranks.py bench/readers.py bench/streams.py bench/tenants.py bench/watch.py)
         typed+=(crates/commands/tests/differential/*.py crates/server/tests/commands/compat/{record*,peer_tap}.py)
         "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
         "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"

@@ -133,21 +133,22 @@ impl<R: Read> Read for Counted<R> {
 
 /// Visits one API key's entries in a backup, like [`snapshot::visit_entries`]. `wanted` is the API key's name or public
 /// id, or `root` for the root key. Deadlines are converted to milliseconds since the Unix epoch. Returns the ids of all
-/// API keys that match. Entries are visited only if exactly one matches.
+/// API keys that match. Entries are visited only if exactly one matches. `visit` also gets the offset of that conversion, for
+/// the times inside streams.
 ///
 /// # Errors
 /// Those of [`check`], possibly after some entries were visited. An error of `visit` becomes an [`Error::Source`].
 pub fn visit_entries(
     source: impl Read,
     wanted: &str,
-    mut visit: impl FnMut(snapshot::Entry<'_>) -> io::Result<()>,
+    mut visit: impl FnMut(snapshot::Entry<'_>, i64) -> io::Result<()>,
 ) -> Result<Vec<String>, Error> {
     let Backup { head, mut pieces } = Backup::open(source)?;
     let mut failed = None;
     let is_wanted = |id: ApiKeyId, name: &str| name == wanted || id.0.to_string() == wanted;
     let found = snapshot::visit_entries(&mut pieces, is_wanted, |entry| {
         let expires_at_ms = entry.expires_at_ms.map(|at_ms| at_ms.saturating_add_signed(head.unix_offset_ms));
-        visit(snapshot::Entry { expires_at_ms, ..entry }).map_err(|error| {
+        visit(snapshot::Entry { expires_at_ms, ..entry }, head.unix_offset_ms).map_err(|error| {
             failed = Some(error);
             snapshot::Error::Source(io::ErrorKind::Other.into())
         })

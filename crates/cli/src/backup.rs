@@ -1,5 +1,7 @@
 //! `insic backup`: the whole Value Store in a file.
 
+mod extract;
+
 use std::{
     fs::{self, File},
     io::{self, BufReader, IsTerminal, Read, Write, stdin, stdout},
@@ -11,14 +13,11 @@ use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use insidb_client::Backup;
 use serde::Serialize;
-use state::{
-    collection::{Kind, Member as Stored},
-    snapshot::{Content, Entry},
-};
 
+use self::extract::Extractor;
 use crate::failure::{Exit, Failure};
 use crate::progress::Progress;
-use crate::records::{Member, Printer, Record, Text, Type};
+use crate::records::Printer;
 use crate::session::Session;
 
 const ABOUT: &str = "\
@@ -205,16 +204,16 @@ fn unusable(file: &Path, error: &::backup::Error) -> Failure {
 fn extract(
     file: &Path,
     (whose, prefix): (&str, &str),
-    mut printer: Printer,
+    printer: Printer,
     session: &mut Session,
 ) -> Result<Exit, Failure> {
-    let out = &mut session.out;
+    let (out, mut extractor) = (&mut session.out, Extractor::new(printer));
     let mut has_output_failed = false;
-    let found = ::backup::visit_entries(open(file)?, whose, |entry| {
+    let found = ::backup::visit_entries(open(file)?, whose, |entry, unix_offset_ms| {
         if !entry.key.starts_with(prefix.as_bytes()) {
             return Ok(());
         }
-        printer.print(&record(entry), out).inspect_err(|_| has_output_failed = true)
+        extractor.add(entry, unix_offset_ms, out).inspect_err(|_| has_output_failed = true)
     });
     let found = found.map_err(|error| match error {
         ::backup::Error::Source(error) if has_output_failed => Failure::Output(error),
@@ -222,29 +221,12 @@ fn extract(
     })?;
     let list = "`insic keys list` shows names and public ids";
     match &found[..] {
-        [_] => printer.finish(out),
+        [_] => extractor.finish(out),
         [] => Err(Failure::usage(format!("no API key in the backup is called {whose}"), list)),
         several => {
             Err(Failure::usage(format!("{whose} is the name of several API keys: {}", several.join(", ")), list))
         }
     }
-}
-
-fn record(Entry { key, content, expires_at_ms }: Entry<'_>) -> Record {
-    let record = Record::new(key, expires_at_ms);
-    let (kind, members, continues) = match content {
-        Content::Value(value) => return record.with_value(value),
-        Content::Members { kind, members, continues } => (kind, members, continues),
-    };
-    let (kind, member): (_, fn(&Stored<'_>) -> Member) = match kind {
-        Kind::Hash => (Type::Hash, |it| Member::Pair(Text::new(&it.name), Text::new(&it.value))),
-        Kind::Set => (Type::Set, |it| Member::One(Text::new(&it.name))),
-        Kind::SortedSet => {
-            (Type::Zset, |it| Member::Pair(Text::new(&it.name), Text::Text(format!("{:?}", it.score().number()))))
-        }
-        Kind::List => (Type::List, |it| Member::One(Text::new(&it.value))),
-    };
-    Record { kind: Some(kind), members: Some(members.iter().map(member).collect()), continues, ..record }
 }
 
 fn check(file: &Path, session: &mut Session) -> Result<Exit, Failure> {

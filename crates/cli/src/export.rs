@@ -56,9 +56,9 @@ pub(crate) async fn export<S: Keyspace>(export: Export, store: &Store<S>, out: &
                 Pages::new(record.key().map_err(failed)?, Type::named(&kind).ok_or_else(unknown)?, member_bytes);
             collections.push(Listed { record, revision, pages });
         }
-        for group in collections.chunks(GROUP_KEYS) {
-            let firsts = read(group.iter().map(|listed| listed.pages.command(0)).collect(), store).await?;
-            for (collection, first) in group.iter().zip(firsts) {
+        for group in collections.chunks_mut(GROUP_KEYS) {
+            let firsts = read(group.iter().filter_map(|listed| listed.pages.command()).collect(), store).await?;
+            for (collection, first) in group.iter_mut().zip(firsts) {
                 if print_collection(collection, first, store, &mut printer, out).await? {
                     continue;
                 }
@@ -126,26 +126,26 @@ fn all_types() -> Iterate {
 /// Prints a line for each page. Returns false if the lines may not be one state of the collection. A collection that has been
 /// deleted since it was listed is left out.
 async fn print_collection<S: Keyspace>(
-    Listed { record, revision, pages }: &Listed,
+    Listed { record, revision, pages }: &mut Listed,
     mut reply: Reply,
     store: &Store<S>,
     printer: &mut Printer,
     out: &mut Output,
 ) -> Result<bool, Failure> {
-    let (mut from, mut continues) = (0, false);
+    let mut continues = false;
     loop {
         if matches!(&reply, Reply::Error(error) if error.starts_with("WRONGTYPE")) {
             return Ok(false);
         }
-        let (members, next) = pages.parse(from, &reply).ok_or_else(|| unexported(record, &reply))?;
+        let members = pages.advance(&reply).ok_or_else(|| unexported(record, &reply))?;
         if !members.is_empty() {
             let (kind, members) = (Some(pages.kind), Some(members));
             printer.print(&Record { kind, members, continues, ..record.clone() }, out)?;
             continues = true;
         }
-        match next {
-            Some(next) => (from, reply) = (next, read(vec![pages.command(next)], store).await?.remove(0)),
-            None if from == 0 => return Ok(true),
+        match pages.command() {
+            Some(command) => reply = read(vec![command], store).await?.remove(0),
+            None if pages.read == 1 => return Ok(true),
             None => return Ok(present_revision(record, store).await? == Some(*revision)),
         }
     }

@@ -12,6 +12,7 @@ mod forecast;
 mod importer;
 mod info;
 mod redis;
+mod stream;
 mod tally;
 mod writes;
 
@@ -36,7 +37,7 @@ Import keys from a file, or from a running Redis or Valkey
 
 A file's format is recognized by its content: JSON lines or CSV as `insic export` prints them, any CSV file with the
 columns `key` and `value`, or the output of `etcdctl get -w json` or `consul kv export`. From Redis, all strings, hashes,
-sets, sorted sets and lists are read with their times to live. The password may be in REDISCLI_AUTH.
+sets, sorted sets, lists and streams are read with their times to live. The password may be in REDISCLI_AUTH.
 
 Existing keys are overwritten and counted, and other keys are kept. An import that broke off can be run again. The exit
 code is 1 if keys that have not expired were left out, or if a dry run finds the quota too small. Exit code 0 without a

@@ -12,6 +12,7 @@ mod encoding;
 mod lines;
 mod printer;
 mod record;
+mod stream;
 mod table;
 
 use std::{
@@ -26,6 +27,7 @@ use self::{document::Document, lines::Lines, table::Table};
 pub(crate) use self::{
     printer::Printer,
     record::{Member, Record, Text, Type},
+    stream::{Part, parse_id},
 };
 use crate::failure::Failure;
 

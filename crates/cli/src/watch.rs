@@ -46,7 +46,7 @@ pub(crate) struct Command {
     /// Leave the values out
     #[arg(long)]
     no_values: bool,
-    /// Include hashes, sets, sorted sets and lists, and keys that are not UTF-8
+    /// Include hashes, sets, sorted sets, lists and streams, and keys that are not UTF-8
     #[arg(long)]
     all_types: bool,
     /// The command and its arguments, after `--`

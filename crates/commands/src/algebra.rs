@@ -6,7 +6,7 @@ use resp::reply::Sink;
 use state::collection::{Kind, Member, Score};
 
 use crate::{
-    arguments::{Args, choice, double, integer, is},
+    arguments::{Args, bounded, choice, double, integer, is},
     collection::Collection,
     error::{Abort, Done, Error},
     members::{Shape, reply_members},
@@ -22,10 +22,18 @@ pub struct Op<'a> {
     /// The type of the result. A sorted set may have sets among its inputs.
     kind: Kind,
     inputs: Args<'a>,
-    /// The key that gets the result, and the command's name, which announces that. Otherwise the result is the reply.
-    target: Option<(&'a [u8], &'static str)>,
     /// Redis reports invalid options only if the inputs have the right types.
-    scoring: Result<Scoring, Error>,
+    options: Result<Options<'a>, Error>,
+}
+
+/// What becomes of the result.
+#[derive(Clone, Copy)]
+enum Output<'a> {
+    Reply(Shape),
+    /// Only its members are counted, up to this many.
+    Count(u64),
+    /// The key that gets it, and the command's name, which announces that.
+    Store(&'a [u8], &'static str),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +44,8 @@ pub(crate) enum Operation {
 }
 
 #[derive(Clone)]
-struct Scoring {
+struct Options<'a> {
+    output: Output<'a>,
     /// The factors of the inputs' scores. Empty if all are 1.
     weights: Vec<f64>,
     aggregate: Aggregate,
@@ -55,53 +64,87 @@ impl Input<'_> {
     /// The weighted score of a member with this value. A set's members have the score 1.
     fn score(&self, value: &[u8]) -> f64 {
         let score = if self.collection.kind() == Kind::Set { 1.0 } else { Score::of_value(value).number() };
-        zero_if_nan(score * self.weight)
+        score * self.weight
     }
 }
 
 /// `SUNION`, `SINTER` and `SDIFF`.
 pub(crate) fn of_sets(args: Args<'_>, operation: Operation) -> Result<Op<'_>, Error> {
-    Ok(Op { operation, kind: Kind::Set, inputs: &args[1..], target: None, scoring: Scoring::parse(&[], 0) })
+    Ok(Op {
+        operation,
+        kind: Kind::Set,
+        inputs: &args[1..],
+        options: Options::parse(&[], None, Output::Reply(Shape::Set)),
+    })
 }
 
 /// `SUNIONSTORE`, `SINTERSTORE` and `SDIFFSTORE`.
 pub(crate) fn store_sets<'a>(args: Args<'a>, operation: Operation, name: &'static str) -> Result<Op<'a>, Error> {
-    Ok(Op { target: Some((args[1], name)), ..of_sets(&args[1..], operation)? })
+    Ok(Op { options: Options::parse(&[], None, Output::Store(args[1], name)), ..of_sets(&args[1..], operation)? })
 }
 
-/// `ZUNIONSTORE` and `ZINTERSTORE`.
+/// `SINTERCARD`
+pub(crate) fn count_sets(args: Args<'_>) -> Result<Op<'_>, Error> {
+    let count = bounded(args[1], 1..=i64::MAX, "numkeys should be greater than 0")? as usize;
+    let (inputs, options) =
+        args[2..].split_at_checked(count).ok_or(Error::text("Number of keys can't be greater than number of args"))?;
+    let options = Ok(Options::parse(options, None, Output::Count(u64::MAX))?);
+    Ok(Op { operation: Operation::Intersection, kind: Kind::Set, inputs, options })
+}
+
+/// `ZUNION`, `ZINTER` and `ZDIFF`.
+pub(crate) fn of_sorted_sets<'a>(args: Args<'a>, operation: Operation, name: &str) -> Result<Op<'a>, Error> {
+    sorted(&args[1..], operation, name, Output::Reply(Shape::Names))
+}
+
+/// `ZUNIONSTORE`, `ZINTERSTORE` and `ZDIFFSTORE`.
 pub(crate) fn store_sorted_sets<'a>(args: Args<'a>, operation: Operation, name: &'static str) -> Result<Op<'a>, Error> {
-    let count = usize::try_from(integer(args[2])?).ok().filter(|count| *count > 0);
-    let count = count.ok_or_else(|| Error::invalid(format!("at least 1 input key is needed for '{name}' command")))?;
-    let (inputs, options) = args[3..].split_at_checked(count).ok_or(Error::SYNTAX)?;
-    Ok(Op {
-        operation,
-        kind: Kind::SortedSet,
-        inputs,
-        target: Some((args[1], name)),
-        scoring: Scoring::parse(options, count),
-    })
+    sorted(&args[2..], operation, name, Output::Store(args[1], name))
 }
 
-impl Scoring {
-    fn parse(mut options: Args<'_>, inputs: usize) -> Result<Self, Error> {
-        let mut scoring = Self { weights: Vec::new(), aggregate: sum };
-        while let [option, rest @ ..] = options {
-            options = match rest {
-                _ if is(option, "WEIGHTS") && rest.len() >= inputs => {
-                    let weights = rest[..inputs].iter().map(|weight| double(weight)).collect::<Option<_>>();
-                    scoring.weights = weights.ok_or(Error::text("weight value is not a float"))?;
-                    &rest[inputs..]
+/// `ZINTERCARD`
+pub(crate) fn count_sorted_sets(args: Args<'_>) -> Result<Op<'_>, Error> {
+    sorted(&args[1..], Operation::Intersection, "zintercard", Output::Count(u64::MAX))
+}
+
+/// `args` begins with the number of inputs.
+fn sorted<'a>(args: Args<'a>, operation: Operation, name: &str, output: Output<'a>) -> Result<Op<'a>, Error> {
+    let count = usize::try_from(integer(args[0])?).ok().filter(|count| *count > 0);
+    let count = count.ok_or_else(|| Error::invalid(format!("at least 1 input key is needed for '{name}' command")))?;
+    let (inputs, options) = args[1..].split_at_checked(count).ok_or(Error::SYNTAX)?;
+    let weights = (operation != Operation::Difference && !matches!(output, Output::Count(_))).then_some(count);
+    Ok(Op { operation, kind: Kind::SortedSet, inputs, options: Options::parse(options, weights, output) })
+}
+
+impl<'a> Options<'a> {
+    /// `weights` is the number of inputs, if their scores are combined.
+    fn parse(mut args: Args<'_>, weights: Option<usize>, output: Output<'a>) -> Result<Self, Error> {
+        let mut options = Self { output, weights: Vec::new(), aggregate: sum };
+        while let [option, rest @ ..] = args {
+            args = match (rest, weights, output) {
+                (_, Some(count), _) if is(option, "WEIGHTS") && rest.len() >= count => {
+                    let weights = rest[..count].iter().map(|weight| double(weight)).collect::<Option<_>>();
+                    options.weights = weights.ok_or(Error::text("weight value is not a float"))?;
+                    &rest[count..]
                 }
-                [name, rest @ ..] if is(option, "AGGREGATE") => {
+                ([name, rest @ ..], Some(_), _) if is(option, "AGGREGATE") => {
                     let named = [("SUM", sum as Aggregate), ("MIN", f64::min), ("MAX", f64::max)];
-                    scoring.aggregate = choice(name, named).ok_or(Error::SYNTAX)?;
+                    options.aggregate = choice(name, named).ok_or(Error::SYNTAX)?;
+                    rest
+                }
+                (_, _, Output::Reply(_)) if is(option, "WITHSCORES") => {
+                    options.output = Output::Reply(Shape::Pairs);
+                    rest
+                }
+                ([limit, rest @ ..], _, Output::Count(_)) if is(option, "LIMIT") => {
+                    let limit = bounded(limit, 0..=i64::MAX, "LIMIT can't be negative")?.cast_unsigned();
+                    options.output = Output::Count(if limit == 0 { u64::MAX } else { limit });
                     rest
                 }
                 _ => return Err(Error::SYNTAX),
             };
         }
-        Ok(scoring)
+        Ok(options)
     }
 }
 
@@ -115,57 +158,85 @@ impl Op<'_> {
             }
             inputs.push(Input { collection, weight: 1.0 });
         }
-        let Scoring { weights, aggregate } = self.scoring.clone()?;
+        let Options { output, weights, aggregate } = self.options.clone()?;
         inputs.iter_mut().zip(weights).for_each(|(input, weight)| input.weight = weight);
-        let result = combine(tx, self.operation, inputs, aggregate)?;
-        match self.target {
-            Some(target) => store(tx, target, self.kind, result).map(|length| reply.count(length)),
-            None => {
-                let members = result.into_keys().map(|name| Ok(Member { name: name.into(), value: Vec::new().into() }));
-                reply_members(Kind::Set, members, Shape::Set, tx, reply)
+        if self.operation != Operation::Difference {
+            // Redis adds the scores in this order too, which matters for rounding.
+            inputs.sort_by_key(|input| input.collection.len());
+        }
+        let found = candidates(self.operation, &inputs, aggregate);
+        match output {
+            Output::Count(limit) => {
+                reply.count(found.take(limit as usize).try_fold(0_u64, |count, it| it.map(|_| count + 1))?)
+            }
+            Output::Store(key, event) => {
+                let result = merge(found, aggregate, tx)?;
+                reply.count(store(tx, (key, event), self.kind, result)?);
+            }
+            Output::Reply(shape) => {
+                let mut result =
+                    Vec::from_iter(merge(found, aggregate, tx)?.into_iter().inspect(|_| tx.context.work.tick()));
+                if self.kind == Kind::SortedSet {
+                    result.sort_by_key(|(_, score)| {
+                        tx.context.work.tick();
+                        Score::new(*score)
+                    });
+                }
+                let value = |score| if shape == Shape::Pairs { Score::new(score).value().to_vec() } else { Vec::new() };
+                let members = result
+                    .into_iter()
+                    .inspect(|_| tx.context.work.tick())
+                    .map(|(name, score)| Ok(Member { name: name.into(), value: value(score).into() }));
+                reply_members(self.kind, members, shape, tx, reply)?;
             }
         }
+        Ok(())
     }
 }
 
-/// The members of the result, with their scores. An intersection reads only its smallest input as a whole, and a
-/// difference only its first.
-fn combine(
-    tx: &Transaction<'_>,
+/// The members of the result, with their scores. A union yields a member once for each input that has it. An intersection or a
+/// difference reads only its first input as a whole.
+fn candidates<'i>(
     operation: Operation,
-    mut inputs: Vec<Input<'_>>,
+    inputs: &'i [Input<'i>],
     aggregate: Aggregate,
-) -> Result<BTreeMap<Vec<u8>, f64>, Abort> {
-    if operation != Operation::Difference {
-        // Redis adds the scores in this order too, which matters for rounding.
-        inputs.sort_by_key(|input| input.collection.len());
-    }
+) -> impl Iterator<Item = Result<(Vec<u8>, f64), Abort>> {
     let (walked, others) = inputs.split_at(if operation == Operation::Union { inputs.len() } else { 1 });
+    let examine = move |input: &Input<'_>, Member { name, value }: Member<'_>| {
+        let mut score = zero_if_nan(input.score(&value));
+        for other in others {
+            match (other.collection.get(&name)?, operation) {
+                (Some(value), Operation::Intersection) => score = aggregate(score, other.score(&value)),
+                (None, Operation::Difference) => {}
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some((name.into_owned(), score)))
+    };
+    walked.iter().flat_map(move |input| {
+        input.collection.all().filter_map(move |member| member.and_then(|it| examine(input, it)).transpose())
+    })
+}
+
+fn merge(
+    found: impl Iterator<Item = Result<(Vec<u8>, f64), Abort>>,
+    aggregate: Aggregate,
+    tx: &Transaction<'_>,
+) -> Result<BTreeMap<Vec<u8>, f64>, Abort> {
     let (mut result, mut bytes) = (BTreeMap::new(), 0);
-    for input in walked {
-        'members: for member in input.collection.all() {
-            let Member { name, value } = member?;
-            let mut score = input.score(&value);
-            for other in others {
-                match (other.collection.get(&name)?, operation) {
-                    (Some(value), Operation::Intersection) => score = aggregate(score, other.score(&value)),
-                    (None, Operation::Difference) => {}
-                    _ => continue 'members,
-                }
+    for member in found {
+        let (name, score) = member?;
+        match result.entry(name) {
+            Entry::Occupied(mut found) => *found.get_mut() = aggregate(*found.get(), score),
+            Entry::Vacant(entry) => {
+                bytes += MEMBER_OVERHEAD_BYTES + entry.key().len();
+                entry.insert(score);
             }
-            match result.entry(name.into_owned()) {
-                Entry::Occupied(mut found) => *found.get_mut() = aggregate(*found.get(), score),
-                Entry::Vacant(entry) => {
-                    bytes += MEMBER_OVERHEAD_BYTES + entry.key().len();
-                    entry.insert(score);
-                }
-            }
-            if bytes > tx.reply_bytes_max() {
-                return Err(Error::text(
-                    "the result would be over 16 MiB: page through the inputs with SSCAN or ZSCAN",
-                )
-                .into());
-            }
+        }
+        if bytes > tx.reply_bytes_max() {
+            return Err(
+                Error::text("the result would be over 16 MiB: page through the inputs with SSCAN or ZSCAN").into()
+            );
         }
     }
     Ok(result)

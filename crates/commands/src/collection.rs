@@ -7,7 +7,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use state::collection::{Edit, Kind, Member, Members, Order, Source};
+use state::collection::{Edit, Kind, Member, Members, Order, Scan, Source, stream};
 
 use crate::{
     error::{Abort, Error},
@@ -76,8 +76,17 @@ impl<'a> Collection<'a> {
 
     /// The members from a start on.
     pub(crate) fn scan<'s>(&'s self, order: Order<'_>) -> Walk<'s> {
+        self.counted(self.members.scan(self.source, order))
+    }
+
+    /// As [`Collection::scan`], but the values may be left out.
+    pub(crate) fn scan_names<'s>(&'s self, order: Order<'_>) -> Walk<'s> {
+        self.counted(self.members.scan_names(self.source, order))
+    }
+
+    pub(crate) fn counted<'s>(&'s self, members: Scan<'s>) -> Walk<'s> {
         self.work.tick();
-        Box::new(self.members.scan(self.source, order).map(|member| {
+        Box::new(members.map(|member| {
             let member = member?;
             self.work.member(member.name.len() + member.value.len())?;
             Ok(member)
@@ -90,6 +99,7 @@ impl<'a> Collection<'a> {
             Kind::Hash | Kind::Set => Order::Cursor(0),
             Kind::SortedSet => Order::Ascending(state::collection::Score(0), b""),
             Kind::List => Order::Position(self.members.first()),
+            Kind::Stream => Order::Names(&[], stream::END),
         })
     }
 }

@@ -13,12 +13,14 @@ use crate::{
     channels::Publish,
     connection::{Control, Local},
     error::{Abort, Done, Error},
-    hashes,
+    hashes, hyperloglog,
     keys::{self, deletes},
     lists, members,
     script::Eval,
-    server, sets, sorted_sets,
-    strings::{self, bits},
+    server, sets,
+    sort::Sort,
+    sorted_sets, streams,
+    strings::{self, bitmaps, bits},
     transaction::{Answer, Transaction},
 };
 
@@ -53,6 +55,14 @@ pub enum Op<'a> {
     SortedSet(sorted_sets::Op<'a>),
     /// A command on a list.
     List(lists::Op<'a>),
+    /// A command on one stream.
+    Stream(Box<streams::Op<'a>>),
+    /// A command on HyperLogLogs.
+    HyperLogLog(hyperloglog::Op<'a>),
+    /// A command on whole bitmaps.
+    Bitmap(bitmaps::Op<'a>),
+    /// `SORT` and `SORT_RO`.
+    Sort(Box<Sort<'a>>),
     /// A command that collections of several types have.
     Members(Kind, members::Op<'a>),
     /// A union, intersection or difference.
@@ -68,7 +78,9 @@ pub enum Op<'a> {
     /// `FLUSHDB`
     Flush,
     /// A blocking pop.
-    Pop(BlockingPop<'a>),
+    Pop(Box<BlockingPop<'a>>),
+    /// A pop from several keys, or a read of streams, that does not wait.
+    TryPop(Box<BlockingPop<'a>>),
     /// `PUBLISH`
     Publish(Publish<'a>),
     /// `EVAL` and its variants.
@@ -133,7 +145,16 @@ impl<'a> Command<'a> {
     /// [`Error::NOT_PERMITTED`].
     pub fn check_rights(&self, rights: &Rights) -> Result<(), Error> {
         let covers = |(key, is_written)| if is_written { rights.may_write(key) } else { rights.may_read(key) };
-        if *rights == Rights::All || self.spec.keys(self.args).all(covers) { Ok(()) } else { Err(Error::NOT_PERMITTED) }
+        if *rights == Rights::All || self.spec.guarded(self.args).all(covers) {
+            Ok(())
+        } else {
+            Err(Error::NOT_PERMITTED)
+        }
+    }
+
+    /// The keys among its arguments, and whether the command itself writes each.
+    pub fn keys(&self) -> impl Iterator<Item = (&'a [u8], bool)> {
+        self.spec.keys(self.args)
     }
 
     /// How the command is executed outside a transaction.
@@ -196,11 +217,15 @@ impl<'a> Command<'a> {
             Op::Set(op) => op.run(&key(tx)?, tx, reply)?,
             Op::SortedSet(op) => op.run(&key(tx)?, tx, reply)?,
             Op::List(op) => op.run(&key(tx)?, tx, reply)?,
+            Op::Stream(op) => op.run(self.args, tx, reply)?,
+            Op::HyperLogLog(op) => op.run(tx, reply)?,
+            Op::Bitmap(op) => op.run(tx, reply)?,
+            Op::Sort(sort) => sort.run(&key(tx)?, tx, reply)?,
             Op::Members(kind, op) => op.run(&key(tx)?, *kind, tx, reply)?,
             Op::Algebra(op) => op.run(tx, reply)?,
             Op::Keys(op) => op.run(tx, reply)?,
             Op::Server(op) => op.run(tx, reply),
-            Op::Describe(op) => op.run(self.spec, reply),
+            Op::Describe(op) => op.run(self.spec, reply)?,
             Op::Delete(names) => {
                 let (writes, mut count) = (deletes(names, tx.value_bytes_max()).inspect(|_| tx.context.work.tick()), 0);
                 for write in writes.collect::<Result<Vec<_>, _>>()? {
@@ -209,7 +234,7 @@ impl<'a> Command<'a> {
                 Answer::Integer.write(Some(count), reply);
             }
             Op::Flush => keys::scan::flush(tx).map(|()| reply.ok())?,
-            Op::Pop(pop) => pop.run(None, tx, reply)?,
+            Op::Pop(pop) | Op::TryPop(pop) => pop.run(None, tx, reply)?,
             Op::Publish(publish) => publish.run(tx.context.host.receivers(tx.scope(), publish.channel), tx, reply)?,
             Op::Select(database) => {
                 tx.database = database.clone()?;

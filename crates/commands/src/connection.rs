@@ -3,7 +3,7 @@
 use resp::reply::Version;
 
 use crate::{
-    arguments::{Args, integer, is, is_flush_mode},
+    arguments::{Args, choice, integer, is, is_flush_mode},
     channels::{Kind, Topic},
     error::{Error, ErrorKind},
 };
@@ -35,6 +35,21 @@ pub enum Control<'a> {
     Subscribe(Kind, Args<'a>),
     /// `UNSUBSCRIBE` and `PUNSUBSCRIBE`.
     Unsubscribe(Kind, Args<'a>),
+    /// `CLIENT TRACKING`. `None` turns it off.
+    Track(Option<Tracking>),
+    /// `CLIENT CACHING`. `None` is neither yes nor no.
+    Caching(Option<bool>),
+}
+
+/// The reads whose keys a connection tracks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Tracking {
+    /// All.
+    All,
+    /// Those after `CLIENT CACHING YES`.
+    OptIn,
+    /// All but those after `CLIENT CACHING NO`.
+    OptOut,
 }
 
 /// A command that reads or changes the connection or its node. After `MULTI` it runs when `EXEC` arrives.
@@ -110,6 +125,32 @@ impl<'a> Hello<'a> {
     }
 }
 
+/// `CLIENT TRACKING`
+pub(crate) fn tracking(args: Args<'_>) -> Result<Control<'_>, Error> {
+    let mut tracking = Tracking::All;
+    for option in &args[3..] {
+        match choice(option, [("OPTIN", Tracking::OptIn), ("OPTOUT", Tracking::OptOut)]) {
+            Some(chosen) if tracking == Tracking::All || tracking == chosen => tracking = chosen,
+            Some(_) => return Err(Error::text("You can't use both OPTIN and OPTOUT")),
+            None => {
+                let name = ["BCAST", "PREFIX", "REDIRECT", "NOLOOP"]
+                    .into_iter()
+                    .find(|name| is(option, name))
+                    .ok_or(Error::SYNTAX)?;
+                return Err(Error::invalid(format!(
+                    "CLIENT TRACKING does not support {name}: use RESP3, plain or with OPTIN or OPTOUT"
+                )));
+            }
+        }
+    }
+    choice(args[2], [("ON", Some(tracking)), ("OFF", None)]).map(Control::Track).ok_or(Error::SYNTAX)
+}
+
+/// `CLIENT CACHING`
+pub(crate) fn caching(args: Args<'_>) -> Control<'_> {
+    Control::Caching(choice(args[2], [("YES", true), ("NO", false)]))
+}
+
 /// `CLIENT SETNAME`
 pub(crate) fn set_name(args: Args<'_>) -> Result<Local<'_>, Error> {
     plain_text(args[2], "Client names").map(Local::SetName)
@@ -133,9 +174,7 @@ pub(crate) fn flush_scripts(args: Args<'_>) -> Result<Local<'_>, Error> {
 /// `PUBSUB CHANNELS`
 pub(crate) fn channels(args: Args<'_>) -> Result<Local<'_>, Error> {
     if args.len() > 3 {
-        let subcommand = String::from_utf8_lossy(args[1]);
-        let text = format!("unknown subcommand or wrong number of arguments for '{subcommand}'. Try PUBSUB HELP.");
-        return Err(Error::invalid(text));
+        return Err(Error::subcommand(args));
     }
     args[2..].iter().try_for_each(|pattern| Kind::Pattern.check(pattern, 0))?;
     Ok(Local::Census(Topic::Channels, &args[2..]))

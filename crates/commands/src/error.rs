@@ -35,6 +35,12 @@ pub enum ErrorKind {
     NotPermitted,
     /// The node has no script with that digest.
     NoScript,
+    /// The stream has no such consumer group.
+    NoGroup,
+    /// The stream has such a consumer group already.
+    BusyGroup,
+    /// A string begins as a HyperLogLog, and is damaged.
+    InvalidObject,
     /// `HELLO` has named an unknown version of the protocol.
     NoProtocol,
     /// `EXEC` has discarded its transaction.
@@ -57,6 +63,9 @@ impl ErrorKind {
             Self::NoAuth => "NOAUTH",
             Self::WrongType => "WRONGTYPE",
             Self::NotPermitted => "NOPERM",
+            Self::NoGroup => "NOGROUP",
+            Self::BusyGroup => "BUSYGROUP",
+            Self::InvalidObject => "INVALIDOBJ",
             Self::NoScript => "NOSCRIPT",
             Self::NoProtocol => "NOPROTO",
             Self::Discarded => "EXECABORT",
@@ -127,6 +136,12 @@ impl Error {
     /// The error for a wrong number of arguments. `name` is the command's full name.
     pub(crate) fn arity(name: &str) -> Self {
         Self::invalid(format!("wrong number of arguments for '{name}' command"))
+    }
+
+    /// The error for a subcommand whose options do not fit.
+    pub(crate) fn subcommand(args: &[&[u8]]) -> Self {
+        let (name, subcommand) = (String::from_utf8_lossy(args[0]).to_uppercase(), String::from_utf8_lossy(args[1]));
+        Self::invalid(format!("unknown subcommand or wrong number of arguments for '{subcommand}'. Try {name} HELP."))
     }
 
     /// Whether only this command fails inside an `EXEC` or a script, and the others go on.

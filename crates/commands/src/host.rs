@@ -93,6 +93,8 @@ pub struct QueueName<'a> {
     pub kind: Kind,
     /// The key.
     pub key: &'a [u8],
+    /// The consumer group, if the key holds a stream.
+    pub group: &'a [u8],
 }
 
 /// When a blocked client arrived. The lower ticket is served first. The order of the fields is the peers' format.

@@ -13,7 +13,6 @@ use crate::{
     arguments::{Args, database, integer, is},
     collection::Collection,
     error::{Abort, Done, Error},
-    lists::End,
     time::Unit,
     transaction::{Entry, Transaction},
 };
@@ -161,6 +160,7 @@ fn encoding(entry: &Entry) -> &'static str {
         None if integer(entry.value()).is_ok() => "int",
         None if entry.value().len() <= EMBEDDED_BYTES_MAX => "embstr",
         None => "raw",
+        Some((Kind::Stream, _)) => "stream",
         Some((_, true)) => "listpack",
         Some((Kind::Hash | Kind::Set, false)) => "hashtable",
         Some((Kind::SortedSet, false)) => "skiplist",
@@ -233,10 +233,8 @@ fn copy_members(source: &Collection<'_>, to: &Key, expires_at_ms: Option<u64>, t
     copy.work.expect_changes(source.len())?;
     for member in source.all() {
         let member = member?;
-        match source.kind() {
-            Kind::List => copy.push(End::Right, &member.value)?,
-            Kind::Hash | Kind::Set | Kind::SortedSet => drop(copy.set(&member.name, &member.value)?),
-        }
+        copy.set(&member.name, &member.value)?;
     }
+    std::sync::Arc::make_mut(&mut copy.members).set_first(&mut copy.edit, source.members.first());
     tx.replace(to, copy, expires_at_ms, "copy_to")
 }

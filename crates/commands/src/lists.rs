@@ -205,7 +205,13 @@ impl Position<'_> {
     }
 }
 
-fn pop_many(list: &mut Collection<'_>, end: End, count: u64, tx: &Transaction<'_>, reply: &mut dyn Sink) -> Done {
+pub(crate) fn pop_many(
+    list: &mut Collection<'_>,
+    end: End,
+    count: u64,
+    tx: &Transaction<'_>,
+    reply: &mut dyn Sink,
+) -> Done {
     let (before, length, count) = (list.copy(), list.len(), count.min(list.len()));
     let (taken, kept) =
         if end == End::Left { (0..count, count..length) } else { (length - count..length, 0..length - count) };

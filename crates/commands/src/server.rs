@@ -54,7 +54,7 @@ impl Op<'_> {
             Self::Echo(text) => reply.bytes(text),
             Self::Time => {
                 // This is the clock that converts absolute expiries.
-                let now_ms = tx.context.host.unix_ms().saturating_add_signed(tx.context.clock_skew_ms);
+                let now_ms = tx.unix_ms();
                 reply.array(2);
                 reply.bytes((now_ms / 1_000).to_string().as_bytes());
                 reply.bytes((now_ms % 1_000 * 1_000).to_string().as_bytes());

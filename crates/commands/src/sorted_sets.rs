@@ -173,7 +173,7 @@ impl Op<'_> {
         tx.store(key, set, self.event())
     }
 
-    fn event(&self) -> &'static str {
+    pub(crate) fn event(&self) -> &'static str {
         match self {
             Self::Add(Add { increments: true, .. }, _) => "zincr",
             Self::Add(..) => "zadd",
@@ -203,7 +203,7 @@ fn write_rank(set: &Collection<'_>, member: &[u8], order: Order, with_score: boo
         None if with_score => reply.null_array(),
         None => reply.null(),
         Some(score) => {
-            let rank = set.rank(member)?;
+            let rank = set.rank(score, member)?;
             let rank = if order == Order::Descending { set.len() - 1 - rank } else { rank };
             if with_score {
                 reply.array(2);

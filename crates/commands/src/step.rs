@@ -19,6 +19,7 @@ use crate::{
     script::Invocation,
     seen::Seen,
     transaction::{Effects, Transaction},
+    trimming::{self, Trimmed},
 };
 
 mod script;
@@ -50,6 +51,8 @@ pub enum Part {
     Publish(Arguments, usize),
     /// One attempt of a blocking pop. It replies null if it must wait.
     Pop(Arguments, Waiter),
+    /// One portion of a [trim](crate::trimming). Needs feature level 7.
+    Trim(Arguments, Trimmed),
 }
 
 /// A key under `WATCH`. `EXEC` runs only if the key still has the same version.
@@ -103,6 +106,13 @@ impl Step {
         matches!(self, Self::Exec { watched, .. } if !watched.is_empty())
     }
 
+    /// Whether the step can go in portions, after it has failed as a whole with this error.
+    pub fn needs_portions(&self, error: &Error) -> bool {
+        let Self::Single(Part::Command(args)) = self else { return false };
+        [Error::TOO_MANY_CHANGES, Error::WALK_TOO_LONG].contains(error)
+            && Command::parse(&args.split()).is_ok_and(|command| trimming::trims(&command.op))
+    }
+
     /// Runs the step in a new transaction of a batch, and appends its reply to `out`. Returns what it adds to the batch, and
     /// the error that is its reply instead. That error may depend on what the step has read, like any other reply.
     ///
@@ -143,7 +153,7 @@ impl Step {
 impl Part {
     fn bytes(&self) -> usize {
         match self {
-            Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) => args.bytes(),
+            Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) | Self::Trim(args, _) => args.bytes(),
             Self::Script(invocation) => invocation.bytes(),
             Self::Answered(reply) => reply.len(),
         }
@@ -151,14 +161,18 @@ impl Part {
 
     fn run(&self, tx: &mut Transaction<'_>, out: &mut Vec<u8>, version: Version) -> Done {
         let args = match self {
-            Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) => args.split(),
+            Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) | Self::Trim(args, _) => args.split(),
             Self::Script(invocation) => return script::run(invocation, tx, version).map(|reply| out.extend(reply)),
             Self::Answered(reply) => {
                 out.extend_from_slice(reply);
                 return Ok(());
             }
         };
-        let (command, reply) = (Command::parse(&args)?, &mut Writer::new(out, version));
+        let command = Command::parse(&args)?;
+        if let Self::Trim(_, trimmed) = self {
+            return trimming::run(&command, *trimmed, command.begin(tx)?, out, version);
+        }
+        let reply = &mut Writer::new(out, version);
         match (self, &command.op) {
             (Self::Publish(_, receivers), Op::Publish(publish)) => publish.run(*receivers, command.begin(tx)?, reply),
             (Self::Pop(_, waiter), Op::Pop(pop)) => pop.run(Some(*waiter), command.begin(tx)?, reply),

@@ -14,6 +14,7 @@ use crate::{
     transaction::{Answer, Entry, Transaction},
 };
 
+pub(crate) mod bitmaps;
 pub(crate) mod bits;
 pub(crate) mod set;
 
@@ -157,7 +158,7 @@ fn value_of(entry: &Option<Entry>) -> &[u8] {
 }
 
 /// Gives a key a new value with the `old` expiry, and returns the length of the value.
-fn replace(tx: &mut Transaction<'_>, key: Key, old: &Option<Entry>, value: Vec<u8>) -> Result<usize, Abort> {
+pub(crate) fn replace(tx: &mut Transaction<'_>, key: Key, old: &Option<Entry>, value: Vec<u8>) -> Result<usize, Abort> {
     let length = value.len();
     tx.put(key, tx.value(value)?, old.as_ref().and_then(|old| old.expires_at_ms)).map(|()| length)
 }

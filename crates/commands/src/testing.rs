@@ -9,7 +9,7 @@ use state::{
     api_keys::Caller,
     applied::FEATURE_LEVEL,
     apply::{Payload, StateMachine},
-    command::{Batch, Command, Expire, Mode, Write, Writes},
+    command::{Batch, Command, Expire, Mode, RaiseLevel, Write, Writes},
     ids::{Keyspace, Position, ScopeId, Slot},
     kv::Key,
     outcome::{Outcome, WritesOutcome},
@@ -39,11 +39,22 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node with empty stores, whose random numbers follow from `seed`.
+    /// A node with empty stores, whose random numbers follow from `seed`. Only the Cache is told the feature level, so that
+    /// tests meet sorted sets with and without trees.
     pub fn new(seed: u64) -> Self {
         let open = |store| StateMachine::open(Arc::new(MemoryEngine::new()), store).expect("an empty store opens");
         let stores = [Keyspace::Values, Keyspace::Cache].map(|store| Mutex::new(open(store)));
-        Self { caller: Caller::root(), has_waiters: false, stores, caches: Caches::new(seed), began: Instant::now() }
+        let node = Self {
+            caller: Caller::root(),
+            has_waiters: false,
+            stores,
+            caches: Caches::new(seed),
+            began: Instant::now(),
+        };
+        node.append(Keyspace::Cache, Payload::Membership(&[]));
+        let raise = RaiseLevel { level: FEATURE_LEVEL, membership: Position { term: 1, index: 1 } };
+        node.apply(Keyspace::Cache, vec![Command::RaiseLevel(raise)]);
+        node
     }
 
     /// The bounds of a transaction that has all the time it needs.
@@ -87,10 +98,14 @@ impl Node {
     }
 
     fn apply(&self, store: Keyspace, commands: Vec<Command>) -> Vec<Outcome> {
-        let (mut machine, batch) = (self.store(store), Batch { time_unix_ms: self.unix_ms(), commands });
+        self.append(store, Payload::Batch(&Batch { time_unix_ms: self.unix_ms(), commands }))
+    }
+
+    fn append(&self, store: Keyspace, payload: Payload<'_>) -> Vec<Outcome> {
+        let mut machine = self.store(store);
         let index = machine.applied().position.map_or(0, |last| last.index) + 1;
         let mut applying = machine.begin();
-        let outcomes = applying.apply(Position { term: 1, index }, Payload::Batch(&batch)).expect("memory is sound");
+        let outcomes = applying.apply(Position { term: 1, index }, payload).expect("memory is sound");
         applying.commit().expect("memory is sound");
         outcomes
     }

@@ -35,7 +35,7 @@ impl Unit {
 
     /// The store's time from which this unit counts: now, or the Unix epoch by the wall clock of the node that received
     /// the command.
-    fn origin_ms(self, tx: &Transaction<'_>) -> Result<i64, Abort> {
+    pub(crate) fn origin_ms(self, tx: &Transaction<'_>) -> Result<i64, Abort> {
         // This requests a view. The offset to Unix time is valid only once there is one.
         let now_ms = tx.now_ms()?;
         if !self.is_absolute() {

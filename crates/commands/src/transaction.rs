@@ -163,6 +163,11 @@ impl<'a> Transaction<'a> {
         self.context.views.now_ms(self.database)
     }
 
+    /// The wall clock of the node that received the commands, in milliseconds since the Unix epoch.
+    pub(crate) fn unix_ms(&self) -> u64 {
+        self.context.host.unix_ms().saturating_add_signed(self.context.clock_skew_ms)
+    }
+
     /// Reads a key.
     pub(crate) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
         self.permit_read(key.as_bytes())?;

@@ -8,7 +8,7 @@
 
 use state::{
     Fault,
-    collection::{RowSource, Source},
+    collection::{Pace, RowSource, Source},
     command::Receipt,
     ids::{Keyspace, RequestId, ScopeId},
     kv::{Key, Page},
@@ -188,8 +188,13 @@ impl Views {
     }
 
     /// Where the members of the scope's collections are read.
-    pub(crate) fn source(&self, store: Keyspace, scope: ScopeId) -> Result<Source<'_>, Abort> {
-        Ok(Source { rows: &*self.view(store)?.reader, scope })
+    pub(crate) fn source<'a>(
+        &'a self,
+        store: Keyspace,
+        scope: ScopeId,
+        pace: &'a dyn Pace,
+    ) -> Result<Source<'a>, Abort> {
+        Ok(Source { rows: &*self.view(store)?.reader, scope, pace })
     }
 
     /// The condition that the same keys would be listed again.

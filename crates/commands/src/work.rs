@@ -229,6 +229,12 @@ impl<'a> Work<'a> {
     }
 }
 
+impl state::collection::Pace for Work<'_> {
+    fn pace(&self) {
+        (self.clock)();
+    }
+}
+
 /// Raises a counter, and returns its new value.
 fn add(counter: &Cell<usize>, amount: usize) -> usize {
     counter.set(counter.get() + amount);

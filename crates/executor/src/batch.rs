@@ -10,7 +10,7 @@ use service::{
     admission::callers::KnownCaller,
     ledger::{Pool, Reservation},
 };
-use state::{api_keys::WhenFull, bounds::DELETE_KEYS_MAX, ids::Keyspace};
+use state::{api_keys::WhenFull, applied::FEATURE_LEVEL_RECEIPTS, bounds::DELETE_KEYS_MAX, ids::Keyspace};
 use tokio::time::Instant;
 
 use crate::{
@@ -162,6 +162,13 @@ impl Batch {
             if let Err(abort) = self.run_step(node, (job, step), now, ran, response) {
                 response.replies.truncate(start);
                 match abort {
+                    Abort::Error(error)
+                        if step.needs_portions(&error) && node.0.feature_level() >= FEATURE_LEVEL_RECEIPTS =>
+                    {
+                        response.ends.push(start);
+                        ran.steps += 1;
+                        return Ok(false);
+                    }
                     Abort::Error(error) => response.fail(&job.request, &error.into()),
                     Abort::OtherStore => response.failure = Some(Failure::OtherStore),
                     Abort::NeedsTime => response.failure = Some(Failure::NeedsTime),

@@ -17,7 +17,7 @@ use futures_util::future::select_all;
 use service::{Consistency, OUTAGE_TIME_MAX, StreamSignal};
 use state::{
     applied::FEATURE_LEVEL_RECEIPTS,
-    collection::Kind,
+    collection::Source,
     command::Once,
     ids::{Keyspace, RequestId, ScopeId},
     kv::Key,
@@ -25,7 +25,7 @@ use state::{
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    Executor,
+    Executor, deadlines,
     error::Error,
     request::Progress,
     wait_queues::{ENTRY_TIME_MAX, GRACE, WaitQueueId},
@@ -39,7 +39,7 @@ pub struct Blocked<'a> {
     executor: &'a Executor,
     store: Keyspace,
     scope: ScopeId,
-    kind: Kind,
+    pop: &'a BlockingPop<'a>,
     keys: Vec<Key>,
     queues: Arc<[WaitQueueId]>,
     waiter: Waiter,
@@ -78,17 +78,27 @@ impl<'a> Blocked<'a> {
     ///
     /// # Errors
     /// If a key is invalid, or the store is not running.
-    pub fn new(executor: &'a Executor, store: Keyspace, scope: ScopeId, pop: &BlockingPop<'_>) -> Result<Self, Error> {
+    pub fn new(
+        executor: &'a Executor,
+        store: Keyspace,
+        scope: ScopeId,
+        pop: &'a BlockingPop<'a>,
+    ) -> Result<Self, Error> {
         let (Executor { service, wait_queues, .. }, kind, now) = (executor, pop.kind(), Instant::now());
         let keys = fair::paced(pop.keys).map(|key| Key::new(*key, service.bounds.value_bytes_max));
         let ticket = wait_queues.ticket(service.now_ms(store)?, service.values().member().node.0);
+        // All plain readers of a stream get its entries, so each has queues of its own.
+        let own = ticket.number.to_be_bytes();
+        let group = pop.group().unwrap_or(&own);
         Ok(Self {
             executor,
             store,
             scope,
-            kind,
+            pop,
             keys: keys.collect::<Result<_, _>>().map_err(commands::Error::from)?,
-            queues: fair::paced(pop.keys).map(|key| wait_queues.id(QueueName { scope, store, kind, key })).collect(),
+            queues: fair::paced(pop.keys)
+                .map(|key| wait_queues.id(QueueName { scope, store, kind, key, group }))
+                .collect(),
             waiter: Waiter { ticket, wait_ms: 0, has_waited: false },
             until: pop.timeout.and_then(|timeout| now.checked_add(timeout)),
             renew_at: now,
@@ -105,10 +115,15 @@ impl<'a> Blocked<'a> {
         Waiter { wait_ms: left.min(ENTRY_TIME_MAX).as_millis() as u64, ..self.waiter }
     }
 
+    /// Whether an attempt changes nothing, and so can always be repeated.
+    pub fn only_reads(&self) -> bool {
+        self.pop.group().is_none()
+    }
+
     /// Names an attempt that needs a receipt. In the Cache, the receipts of a busy queue would take too much memory.
     pub fn name_attempt(&self) -> Option<Progress> {
         let service = &self.executor.service;
-        let is_forwarded = self.store == Keyspace::Values && !service.leads(self.store);
+        let is_forwarded = !self.only_reads() && self.store == Keyspace::Values && !service.leads(self.store);
         (is_forwarded && service.peer_service().has_level(FEATURE_LEVEL_RECEIPTS)).then(|| {
             let random = u128::from(service.env.random_u64()) << 64 | u128::from(service.env.random_u64());
             let once = Once { request: RequestId(random.to_le_bytes()), fingerprint: [0; 16] };
@@ -204,9 +219,10 @@ impl<'a> Blocked<'a> {
     fn read_lengths(&self) -> Result<Found, Error> {
         let reader = self.executor.service.local_reader(self.store).ok_or(service::Error::NoLeader)?;
         let mut found = Found::Nothing;
-        for (key, queue) in fair::paced(self.keys.iter()).zip(&*self.queues) {
-            let summary = reader.get(self.scope, key)?.and_then(|stored| stored.summary());
-            let length = summary.filter(|summary| summary.kind == self.kind).map_or(0, |summary| summary.length);
+        let work = deadlines::work(Instant::now() + CONFIRM_TIME_MAX, Some(deadlines::READ_OVERTIME), &|_| Ok(()));
+        let source = Source { rows: reader.rows(), scope: self.scope, pace: &work };
+        for ((at, key), queue) in fair::paced(self.keys.iter().enumerate()).zip(&*self.queues) {
+            let length = self.pop.available((at, key), reader.get(self.scope, key)?.as_ref(), source, &work);
             found = found.max(match self.executor.wait_queues.is_next(*queue, self.waiter(), length) {
                 true => Found::ForThis,
                 false if length > 0 => Found::ForOthers,

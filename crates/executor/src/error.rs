@@ -27,6 +27,8 @@ pub enum Error {
     Skipped,
     /// `DEL` or `FLUSHDB` failed for the wrapped reason, and may have deleted some or all of its keys.
     DeleteUnfinished(Box<Self>),
+    /// A trim in portions failed for the wrapped reason, and has removed some or all of its members.
+    TrimUnfinished(Box<Self>),
     /// An error from the service layer.
     Service(service::Error),
 }
@@ -44,12 +46,15 @@ impl Error {
 
     /// Whether the command may have been applied.
     pub fn is_outcome_unknown(&self) -> bool {
-        matches!(self, Self::Service(service::Error::OutcomeUnknown) | Self::DeleteUnfinished(_))
+        matches!(
+            self,
+            Self::Service(service::Error::OutcomeUnknown) | Self::DeleteUnfinished(_) | Self::TrimUnfinished(_)
+        )
     }
 
     /// The error itself, or the one that it wraps.
     fn cause(&self) -> &Self {
-        if let Self::DeleteUnfinished(cause) = self { cause } else { self }
+        if let Self::DeleteUnfinished(cause) | Self::TrimUnfinished(cause) = self { cause } else { self }
     }
 
     /// The reason under which the tenant's statistics count this error, if it is a refusal.
@@ -58,12 +63,15 @@ impl Error {
         Some(match self {
             Self::Command(error) => match error.kind {
                 // Clients provoke these on purpose.
-                ErrorKind::NoScript | ErrorKind::Probe => return None,
+                ErrorKind::NoScript | ErrorKind::BusyGroup | ErrorKind::Probe => return None,
                 ErrorKind::NotPermitted => Refusal::Forbidden,
                 ErrorKind::TooLarge | ErrorKind::Stopped => Refusal::TooLarge,
-                ErrorKind::Invalid | ErrorKind::WrongType | ErrorKind::NoProtocol | ErrorKind::Discarded => {
-                    Refusal::Invalid
-                }
+                ErrorKind::Invalid
+                | ErrorKind::NoGroup
+                | ErrorKind::InvalidObject
+                | ErrorKind::WrongType
+                | ErrorKind::NoProtocol
+                | ErrorKind::Discarded => Refusal::Invalid,
                 ErrorKind::Overloaded => Refusal::Overloaded,
                 ErrorKind::Fault => Refusal::Unavailable,
                 ErrorKind::NoAuth => return None,
@@ -72,7 +80,7 @@ impl Error {
             Self::NoAuth | Self::WrongPass => return None,
             Self::Service(Service::NotPermitted) => Refusal::Forbidden,
             Self::RateLimited => Refusal::RateLimited,
-            Self::DeleteUnfinished(cause) => return cause.refusal(),
+            Self::DeleteUnfinished(cause) | Self::TrimUnfinished(cause) => return cause.refusal(),
             Self::Contended
             | Self::Service(
                 Service::Overloaded | Service::Exhausted(_) | Service::ConnectionLimit(_) | Service::Fenced,
@@ -153,13 +161,15 @@ impl Error {
             Self::Skipped => {
                 (MASTERDOWN, "an earlier command of this pipeline failed; nothing was done, try again shortly".into())
             }
-            Self::DeleteUnfinished(cause) => {
+            Self::DeleteUnfinished(cause) | Self::TrimUnfinished(cause) => {
                 let reason =
                     if cause.is_outcome_unknown() { "no answer from the leader".into() } else { cause.reason() };
-                (
-                    "ERR",
-                    format!("outcome unknown: keys may have been deleted ({reason}); send the command again").into(),
-                )
+                let text = if matches!(self, Self::TrimUnfinished(_)) {
+                    format!("outcome unknown: some members have been removed ({reason}); check what is left")
+                } else {
+                    format!("outcome unknown: keys may have been deleted ({reason}); send the command again")
+                };
+                ("ERR", text.into())
             }
             Self::Service(error) => describe_service(error),
         }

@@ -218,7 +218,7 @@ async fn jobs_wait_while_too_many_messages_are_on_their_way() {
 }
 
 fn wait_queue(queues: &WaitQueues, key: &[u8]) -> WaitQueueId {
-    queues.id(QueueName { scope: ScopeId::ROOT, store: STORE, kind: Kind::List, key })
+    queues.id(QueueName { scope: ScopeId::ROOT, store: STORE, kind: Kind::List, key, group: &[] })
 }
 
 #[tokio::test(start_paused = true)]

@@ -55,8 +55,8 @@ struct State {
 }
 
 impl WaitQueues {
-    pub(crate) fn id(&self, QueueName { scope, store, kind, key }: QueueName<'_>) -> WaitQueueId {
-        WaitQueueId(self.hasher.hash_one((scope, store, kind as u8, key)))
+    pub(crate) fn id(&self, QueueName { scope, store, kind, key, group }: QueueName<'_>) -> WaitQueueId {
+        WaitQueueId(self.hasher.hash_one((scope, store, kind as u8, key, group)))
     }
 
     /// The ticket of a client that arrives at this node now.
@@ -110,7 +110,7 @@ fn give_notice(entries: &mut Entries, range: impl RangeBounds<Ticket>, length: u
     // Where one waiter has gone, a whole node's may have. So each lost entry puts two more on notice.
     let (mut noticed, mut lost) = (0, Vec::new());
     for (ticket, until) in entries.range_mut(range) {
-        if noticed >= length + 2 * lost.len() as u64 {
+        if noticed >= length.saturating_add(2 * lost.len() as u64) {
             break;
         }
         if *until <= now {

@@ -29,6 +29,7 @@ pub mod options;
 mod peer_probe;
 pub mod peer_service;
 mod program;
+mod ranker;
 pub mod rate_limit;
 mod rate_shares;
 mod reaper;

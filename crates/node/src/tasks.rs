@@ -29,6 +29,7 @@ use crate::{
     options::Options,
     peer_probe,
     peer_service::PeerService,
+    ranker,
     rate_limit::{Buckets, NodeShares},
     rate_shares::{holder::ShareHolder, leader::ShareAllocator},
     reaper,
@@ -153,6 +154,7 @@ impl Tasks {
         self.spawn(scope_cleanup::run(cluster.values.clone(), cluster.cache.clone()));
         self.spawn(feature_level::raise(cluster.clone(), peer_service.format.clone()));
         self.spawn(watched::run(cluster.clone()));
+        self.spawn(ranker::run(cluster.values.clone(), cluster.cache.clone()));
         self.spawn(reaper::run(cluster.values.clone(), cluster.cache.clone()));
         self.spawn(expiry::of_values(cluster.values.clone()));
         self.spawn(expiry::of_cache(cluster.cache.clone()));

@@ -146,6 +146,10 @@ impl Serving<'_> {
                 self.pipeline.early_reserved = None;
                 has_read_ahead = self.pipeline.budget.skips_rest() && Box::pin(self.read_ahead()).await?;
             }
+            if self.pipeline.session.tracking.is_some() {
+                // A client learns of its own writes together with their replies.
+                Box::pin(self.pipeline.deliver()).await?;
+            }
             self.pipeline.send().await?;
             if self.pipeline.is_over || *self.shutdown.borrow() {
                 return Ok(());

@@ -4,7 +4,7 @@
 //! 2. A command that uses keys takes a token of the rate limit, and waits briefly if there is none.
 //! 3. It takes one of three routes: a [read], a write that reads nothing, or the executor. Consecutive commands are
 //!    [gathered](gather), and executed together. A read runs at once if this node need not ask the leader for it.
-//! 4. [Deletes of many keys](delete) and [blocking pops](pop) are loops over those routes.
+//! 4. [Deletes of many keys](delete), [large trims](trim) and [blocking pops](pop) are loops over those routes.
 //! 5. The connection itself executes the commands that [control] it, and those on its [own state](local).
 
 use std::{io, sync::Arc};
@@ -37,6 +37,8 @@ mod read;
 mod select;
 mod submit;
 mod subscribe;
+mod track;
+mod trim;
 
 /// Replies are sent once the buffer holds this many bytes. It also keeps this capacity between pipelines.
 const REPLIES_BYTES: usize = 64 * 1024;
@@ -185,7 +187,12 @@ impl<'a> Pipeline<'a> {
             let is_permitted = command.check_rights(&self.caller()?.caller.rights);
             is_permitted.and_then(|()| self.check_database(&command)).inspect_err(|_| self.spoil_queue())?;
         }
-        if self.session.subscriptions.is_some() && self.restrict(&command)? {
+        if self.session.tracking.is_some() {
+            self.decide_caching(&command);
+            if self.queue.is_none() {
+                self.track(&command);
+            }
+        } else if self.session.subscriptions.is_some() && self.restrict(&command)? {
             return Ok(());
         }
         if let Op::Control(control) = command.op {

@@ -3,7 +3,8 @@
 //! 1. `PUBLISH` is a write. It commits with its transaction, and every node finds the message in its log.
 //! 2. Each scope with subscribers on this node has a [hub], which knows their channels and patterns.
 //! 3. The hub's [relay] task matches each message, encodes it once, and adds it to the subscribers' [mailboxes](mailbox).
-//!    It also turns changes of keys into [notifications](commands::notifications), while a subscription can match them.
+//!    It also turns changes of keys into [notifications](commands::notifications), while a subscription can match them,
+//!    and into invalidations of [tracked] keys.
 //! 4. Each connection empties its own mailbox, and checks its caller as it does so. So a slow client delays nobody else.
 //!
 //! A connection changes its [subscriptions] only once the relay has passed on everything that was acknowledged before
@@ -27,6 +28,7 @@ mod hub;
 mod mailbox;
 mod relay;
 mod subscriptions;
+mod tracked;
 
 /// The most steps that one pattern may take to match one channel.
 const MATCH_STEPS_MAX: usize = 1 << 24;

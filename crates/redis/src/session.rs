@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use commands::{Watched, channels::Kind, database_number};
+use commands::{Watched, channels::Kind, connection::Tracking, database_number};
 use resp::reply::Version;
 use service::{
     admission::callers::KnownCaller,
@@ -28,8 +28,12 @@ pub(super) struct Session {
     pub(super) name: String,
     pub(super) library: Library,
     pub(super) watched: Watch,
-    /// `None` while the connection has no subscription.
+    /// `None` while the connection has no subscription, and tracks no keys.
     pub(super) subscriptions: Option<Box<Subscriptions>>,
+    pub(super) tracking: Option<Tracking>,
+    /// Whether the client caches the reply of this command or transaction, and what it has said about the next.
+    pub(super) caches: bool,
+    pub(super) caches_next: Option<bool>,
     /// The position of the connection's last message in the log of each database, or 0.
     pub(super) published: [u64; 2],
     pub(super) meter: Meter,
@@ -64,6 +68,9 @@ impl Session {
 
             watched: Watch::default(),
             subscriptions: None,
+            tracking: None,
+            caches: false,
+            caches_next: None,
             published: [0; 2],
             meter: Meter::default(),
         }
@@ -97,7 +104,12 @@ impl Session {
             "id={id} addr={peer} name={name} age={} idle=0 flags={} db={} sub={} psub={} multi=-1 watch={} \
              cmd=client|info user=default lib-name={} lib-ver={} resp={}\n",
             self.began.elapsed().as_secs(),
-            if subscriptions.is_some() { 'P' } else { 'N' },
+            match (count(Kind::Channel) + count(Kind::Pattern), self.tracking) {
+                (0, None) => "N",
+                (0, Some(_)) => "t",
+                (_, None) => "P",
+                (_, Some(_)) => "Pt",
+            },
             database_number(self.database),
             count(Kind::Channel),
             count(Kind::Pattern),

@@ -1,4 +1,4 @@
-//! Hashes, sets, sorted sets and lists. All four are maps from a member's name to its value (`member.rs`).
+//! Hashes, sets, sorted sets, lists and streams. All are maps from a member's name to its value (`member.rs`).
 //!
 //! 1. The key's row holds the collection's *head*. Only that row has a revision, an expiry and an access count, so
 //!    conditions, expiry and eviction treat a collection like any value.
@@ -8,20 +8,27 @@
 //! 4. The state machine makes the same changes with the same code (`layout/head.rs`), and knows no Redis command.
 //! 5. A collection ends with its head. Its rows are *reaped* afterwards, in bounded steps (`apply/reap.rs`).
 
-use std::{borrow::Cow, fmt};
+use std::{borrow::Cow, fmt, iter};
 
 use storage::{Bytes, KeyRange, Overlay, Row, View};
 
-pub use crate::member::{Edit, Kind, Member, Order, Score, Summary, position};
+use self::draft::{DRAFT_ID, Draft, LazyOrder};
+pub use crate::member::{Edit, Gap, Kind, Member, Order, Score, Summary, position, stream};
 use crate::{
     ids::ScopeId,
-    layout::{Head, MemberRows, members::Collection},
+    layout::{
+        Head,
+        members::{Collection, ReadRows},
+        ranks::Tree,
+    },
     outcome::Fault,
     query::{Reader, Stored},
 };
 
-/// The id of rows that exist only in an overlay. No revision is as high.
-const DRAFT_ID: u64 = u64::MAX;
+mod draft;
+
+/// Members that are read one by one.
+pub type Scan<'a> = Box<dyn Iterator<Item = Result<Member<'a>, Fault>> + 'a>;
 
 /// The rows of a view of either engine.
 pub trait RowSource: Sync {
@@ -30,6 +37,8 @@ pub trait RowSource: Sync {
 
     /// As [`storage::Read::scan`].
     fn rows(&self, range: KeyRange) -> Box<dyn Iterator<Item = storage::Result<Row>> + '_>;
+    /// As [`RowSource::rows`], with empty values.
+    fn keys(&self, range: KeyRange) -> Box<dyn Iterator<Item = storage::Result<Row>> + '_>;
 }
 
 impl<V: View> RowSource for Reader<V> {
@@ -40,7 +49,19 @@ impl<V: View> RowSource for Reader<V> {
     fn rows(&self, range: KeyRange) -> Box<dyn Iterator<Item = storage::Result<Row>> + '_> {
         Box::new(self.view().scan(range))
     }
+
+    fn keys(&self, range: KeyRange) -> Box<dyn Iterator<Item = storage::Result<Row>> + '_> {
+        Box::new(self.view().keys(range, 0).map(|key| Ok((key?, Bytes::default()))))
+    }
 }
+
+/// Lets a reader notice long work while it runs.
+pub trait Pace {
+    /// Called after every few dozen rows.
+    fn pace(&self) {}
+}
+
+impl Pace for () {}
 
 /// The view and the scope from which a collection was read.
 #[derive(Clone, Copy)]
@@ -49,25 +70,31 @@ pub struct Source<'a> {
     pub rows: &'a dyn RowSource,
     /// The scope.
     pub scope: ScopeId,
+    /// The reader's pace.
+    pub pace: &'a dyn Pace,
 }
 
 /// A collection as a proposer sees it. A clone is changed independently, and costs at most the bytes of the head.
 #[derive(Clone)]
 pub struct Members {
     head: Head,
-    /// The changed rows.
+    /// The changed rows of the members' values.
     overlay: Option<Overlay>,
+    order: LazyOrder,
 }
 
 impl Members {
     /// An empty collection.
     pub fn new(kind: Kind) -> Self {
-        Self { head: Head::new(kind), overlay: None }
+        Self { head: Head::new(kind), overlay: None, order: LazyOrder::default() }
     }
 
     /// The collection that a key holds, or `None` if it holds a value.
     pub fn of(stored: &Stored) -> Result<Option<Self>, Fault> {
-        stored.head().map(|head| Ok(Self { head: Head::decode(head)?, overlay: None })).transpose()
+        stored
+            .head()
+            .map(|head| Ok(Self { head: Head::decode(head)?, overlay: None, order: LazyOrder::default() }))
+            .transpose()
     }
 
     /// The type and size.
@@ -75,7 +102,7 @@ impl Members {
         self.head.summary
     }
 
-    /// The position of a list's first element.
+    /// The position of a list's first element, or the number of a stream's entries.
     pub fn first(&self) -> i64 {
         self.head.first
     }
@@ -90,29 +117,52 @@ impl Members {
         let Some(collection) = self.collection(source) else {
             return Ok(self.head.inline().find(|(found, _)| *found == name).map(|(_, value)| value.into()));
         };
-        Ok(read(self.overlay.as_ref(), source, &collection.key(name))?.map(|value| value.to_vec().into()))
+        Ok(Draft(source, &self.overlay).get(&collection.key(name))?.map(|value| value.to_vec().into()))
     }
 
     /// The members in an order that fits the collection's type.
-    pub fn scan<'a>(
+    pub fn scan<'a>(&'a self, source: Source<'a>, order: Order<'_>) -> Scan<'a> {
+        self.try_scan(source, order, RowSource::rows).unwrap_or_else(|fault| Box::new(iter::once(Err(fault))))
+    }
+
+    /// As [`Members::scan`], but the values may be left out, which is faster for long ones.
+    pub fn scan_names<'a>(&'a self, source: Source<'a>, order: Order<'_>) -> Scan<'a> {
+        self.try_scan(source, order, RowSource::keys).unwrap_or_else(|fault| Box::new(iter::once(Err(fault))))
+    }
+
+    fn try_scan<'a>(
         &'a self,
         source: Source<'a>,
         order: Order<'_>,
-    ) -> Box<dyn Iterator<Item = Result<Member<'a>, Fault>> + 'a> {
+        read: impl FnOnce(&'a (dyn RowSource + 'a), KeyRange) -> Box<dyn Iterator<Item = storage::Result<Row>> + 'a>,
+    ) -> Result<Scan<'a>, Fault> {
         let Some(collection) = self.collection(source) else {
             let members = self.sort_inline(order).into_iter();
-            return Box::new(members.map(|(name, value)| Ok(Member { name: name.into(), value: value.into() })));
+            return Ok(Box::new(members.map(|(name, value)| Ok(Member { name: name.into(), value: value.into() }))));
         };
+        let start = match order {
+            Order::Cursor(_) | Order::Position(_) | Order::Names(..) => None,
+            Order::Ascending(score, name) => Some((Gap::Before(score, name), false)),
+            Order::Descending(score, name) => Some((Gap::After(score, name), true)),
+        };
+        if let Some((gap, is_reverse)) = start
+            && let Some(ranks) = self.ranks(source)?
+        {
+            return ranks.members(gap, is_reverse);
+        }
+        let overlay = if start.is_some() { self.order.rows(source, collection)? } else { &self.overlay };
         let range = collection.range(order);
-        let below = source.rows.rows(range.clone());
-        let member = move |row: storage::Result<Row>| {
+        Ok(Box::new(draft::scan(overlay.as_ref(), &range, read(source.rows, range.clone())).map(move |row| {
             let (key, value) = row?;
             collection.member(&key, &value)
-        };
-        match &self.overlay {
-            Some(overlay) => Box::new(overlay.scan(&range, below).map(member)),
-            None => Box::new(below.map(member)),
-        }
+        })))
+    }
+
+    /// The ranks of a sorted set. `None` if it is inline, or has not got its tree yet.
+    pub fn ranks<'a>(&'a self, source: Source<'a>) -> Result<Option<Ranks<'a>>, Fault> {
+        let Some(set) = self.collection(source) else { return Ok(None) };
+        let rows = Draft(source, self.order.rows(source, set)?);
+        Ok(Tree::open(&rows, set)?.filter(Tree::is_complete).map(|tree| Ranks { tree, rows }))
     }
 
     /// Sets a member, or removes it, and records the change in `edit`. Returns whether the member existed. Removing a
@@ -124,8 +174,9 @@ impl Members {
         name: &[u8],
         value: Option<&[u8]>,
     ) -> Result<bool, Fault> {
-        let mut rows = Draft { source, overlay: &mut self.overlay };
-        let existed = self.head.change(&mut rows, (source.scope, DRAFT_ID), name, value)?;
+        let (mut rows, mut reorders) = (Draft(source, &mut self.overlay), Vec::new());
+        let existed = self.head.change((&mut rows, &mut reorders), (source.scope, DRAFT_ID), name, value)?;
+        reorders.iter().for_each(|change| self.order.note(change));
         if existed || value.is_some() {
             edit.push(name, value);
         }
@@ -133,7 +184,7 @@ impl Members {
         Ok(existed)
     }
 
-    /// Sets the position of a list's first element, and records it in `edit`.
+    /// Sets [`Members::first`], and records it in `edit`.
     pub fn set_first(&mut self, edit: &mut Edit, first: i64) {
         (self.head.first, edit.first) = (first, first);
     }
@@ -146,13 +197,14 @@ impl Members {
         let is_included = |(name, value): &(&[u8], &[u8])| match order {
             Order::Cursor(_) => true,
             Order::Position(first) => **name >= position(first)[..],
+            Order::Names(start, end) => (start..end).contains(name),
             Order::Ascending(score, first) => (Score::of_value(value), *name) >= (score, first),
             Order::Descending(score, first) => (Score::of_value(value), *name) <= (score, first.unwrap_or(name)),
         };
         let mut members: Vec<_> = self.head.inline().filter(is_included).collect();
         match order {
             Order::Cursor(_) => {}
-            Order::Position(_) => members.sort_unstable(),
+            Order::Position(_) | Order::Names(..) => members.sort_unstable(),
             Order::Ascending(..) => members.sort_unstable_by_key(|(name, score)| (Score::of_value(score), *name)),
             Order::Descending(..) => {
                 members.sort_unstable_by_key(|(name, score)| (Score::of_value(score), *name));
@@ -170,23 +222,20 @@ impl fmt::Debug for Members {
     }
 }
 
-/// The rows of a view, changed only in an overlay.
-struct Draft<'a> {
-    source: Source<'a>,
-    overlay: &'a mut Option<Overlay>,
+/// Finds the ranks of a sorted set in logarithmic time.
+pub struct Ranks<'a> {
+    tree: Tree,
+    rows: Draft<'a, &'a Option<Overlay>>,
 }
 
-impl MemberRows for Draft<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
-        read(self.overlay.as_ref(), self.source, key)
+impl<'a> Ranks<'a> {
+    /// The number of members before a gap.
+    pub fn of(&self, gap: Gap<'_>) -> Result<u64, Fault> {
+        self.tree.rank(&self.rows, gap)
     }
 
-    fn change(&mut self, key: &[u8], _: Option<&[u8]>, new: Option<&[u8]>) {
-        self.overlay.get_or_insert_default().change(key, new);
+    /// The members after a gap, or those before it in reverse.
+    pub fn members(self, gap: Gap<'_>, is_reverse: bool) -> Result<Scan<'a>, Fault> {
+        Ok(Box::new(self.tree.members(self.rows, gap, is_reverse)?.map(|member| -> Result<Member<'a>, _> { member })))
     }
-}
-
-fn read(overlay: Option<&Overlay>, source: Source<'_>, key: &[u8]) -> Result<Option<Bytes>, Fault> {
-    let below = || source.rows.row(key);
-    Ok(overlay.map_or_else(below, |overlay| overlay.get(key, below))?)
 }

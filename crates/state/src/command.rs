@@ -183,6 +183,15 @@ pub enum Cleanup {
         /// The most rows to remove in this step.
         rows_max: u32,
     },
+    /// One step by which a sorted set of feature level 6 gets its tree of ranks. Needs feature level 7.
+    Rank {
+        /// The scope.
+        scope: ScopeId,
+        /// The collection's id.
+        id: u64,
+        /// The most rows to read in this step.
+        rows_max: u32,
+    },
 }
 
 /// A change to the cache group's registry. Rule numbers refer to "The volatile group" in `ARCHITECTURE.md`.
@@ -252,7 +261,9 @@ impl Command {
             if let Write::Edit { edit, .. } = write { 1 + edit.weight_bytes() / MEMBER_BYTES } else { 1 }
         };
         let rows = match self {
-            Self::Cleanup(Cleanup::Purge { rows_max, .. } | Cleanup::Reap { rows_max, .. })
+            Self::Cleanup(
+                Cleanup::Purge { rows_max, .. } | Cleanup::Reap { rows_max, .. } | Cleanup::Rank { rows_max, .. },
+            )
             | Self::Expire(Expire { keys_max: rows_max, .. }) => *rows_max as usize,
             other => other.writes().map_or(0, |writes| writes.writes.iter().map(rows).sum()),
         };

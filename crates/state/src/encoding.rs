@@ -40,7 +40,7 @@ use crate::{
     ids::{ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
     listing::Listing,
-    member::Edit,
+    member::{Edit, Kind},
     moves::Move,
     outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
 };
@@ -192,7 +192,7 @@ fn write_level(write: &Write) -> u32 {
         | Write::Check { .. }
         | Write::DeleteUpTo { .. } => FEATURE_LEVEL_EXPIRY,
         Write::Add { counter: Counter::Signed, .. } => FEATURE_LEVEL_REDIS,
-        Write::Edit { edit, .. } if !edit.events.is_empty() => FEATURE_LEVEL_RECEIPTS,
+        Write::Edit { edit, .. } if !edit.events.is_empty() || edit.kind == Kind::Stream => FEATURE_LEVEL_RECEIPTS,
         Write::Publish { .. } | Write::Edit { .. } | Write::Rename { .. } => FEATURE_LEVEL_COLLECTIONS,
     };
     match write.condition() {

@@ -47,7 +47,7 @@ use storage::{Bytes, KeyRange, Read};
 
 pub(crate) use self::{
     flushed::{Flushed, Horizon},
-    head::{Head, MemberRows},
+    head::Head,
     records::*,
 };
 use crate::{
@@ -60,6 +60,7 @@ use crate::{
 mod flushed;
 mod head;
 pub(crate) mod members;
+pub(crate) mod ranks;
 mod records;
 
 const TAG_APPLIED: u8 = 0x00;
@@ -459,7 +460,7 @@ impl<'a> StoredValue<'a> {
 
     /// The type and size of a collection.
     pub(crate) fn summary(&self) -> Option<Summary> {
-        self.is_collection.then(|| Head::split(self.value).expect("it was decoded with the row").0.summary)
+        self.is_collection.then(|| Head::split(self.value).expect("it was decoded with the row").0.shown())
     }
 
     /// The size of the key and its content, as `docs/api.md` section 4 counts it.

@@ -6,6 +6,7 @@
 //! | set | member | empty |
 //! | sorted set | member | its [`Score`] |
 //! | list | its [`position`] | element |
+//! | stream | see [`stream`] | an entry, a group, a consumer, a pending entry, or its counters |
 
 use std::borrow::Cow;
 
@@ -15,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub use self::edit::Edit;
 
 mod edit;
+pub mod stream;
 
 /// The length of a member's [`cursor`].
 pub(crate) const CURSOR_BYTES: usize = 6;
@@ -30,6 +32,8 @@ pub enum Kind {
     SortedSet,
     /// Elements at consecutive positions.
     List,
+    /// Entries with rising ids, and their consumer groups. Needs feature level 7.
+    Stream,
 }
 
 impl Kind {
@@ -40,11 +44,15 @@ impl Kind {
             Self::Set => "set",
             Self::SortedSet => "zset",
             Self::List => "list",
+            Self::Stream => "stream",
         }
     }
 
     /// The bytes that a member counts against the quota.
     pub fn member_bytes(self, name: &[u8], value: &[u8]) -> u64 {
+        if self == Self::Stream {
+            return stream::member_bytes(name, value);
+        }
         let name_bytes = if self == Self::List { 0 } else { name.len() };
         (name_bytes + value.len()).max(1) as u64
     }
@@ -81,7 +89,7 @@ impl Member<'_> {
         Member { name: self.name.into_owned().into(), value: self.value.into_owned().into() }
     }
 
-    /// The number that orders the rows of a collection other than a list: see [`Order::Cursor`].
+    /// The number that orders the rows of a hash, set or sorted set: see [`Order::Cursor`].
     pub fn cursor(&self) -> u64 {
         cursor(&self.name)
     }
@@ -97,15 +105,28 @@ impl AsRef<[u8]> for Member<'_> {
 /// The order and the start of a scan. Finding the start costs the same at any depth.
 #[derive(Clone, Copy)]
 pub enum Order<'a> {
-    /// Any collection but a list, by [`Member::cursor`] from this one on. An inline collection yields all members
+    /// A hash, set or sorted set, by [`Member::cursor`] from this one on. An inline collection yields all members
     /// instead, in the order in which they were added.
     Cursor(u64),
     /// A list, from this position on.
     Position(i64),
+    /// A stream, from the first name on and before the second.
+    Names(&'a [u8], &'a [u8]),
     /// A sorted set, by score and then by name, from this score and name on.
     Ascending(Score, &'a [u8]),
     /// A sorted set in reverse, from this score and name on. Without a name, all members with the score are included.
     Descending(Score, Option<&'a [u8]>),
+}
+
+/// A gap between two members of a sorted set, or at one end.
+#[derive(Clone, Copy)]
+pub enum Gap<'a> {
+    /// After so many members.
+    Rank(u64),
+    /// After the members below this score and name.
+    Before(Score, &'a [u8]),
+    /// After the members up to this score and name. Without a name, that includes all with the score.
+    After(Score, Option<&'a [u8]>),
 }
 
 /// A floating-point number other than NaN, as an integer with the same order. -0 is stored as 0.

@@ -33,7 +33,7 @@ use crate::{
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
-    member::Edit,
+    member::{Edit, Kind},
     outcome::RequestRecord,
     rights::Rights,
 };
@@ -222,6 +222,16 @@ impl Move {
     /// As [`Command::weight_bytes`](crate::command::Command::weight_bytes).
     pub(crate) fn weight_bytes(&self) -> usize {
         postcard::experimental::serialized_size(self).expect("a move holds nothing that postcard refuses")
+    }
+}
+
+impl Chunk {
+    /// Whether it has members of a stream, and so needs feature level 7.
+    pub fn has_stream(&self) -> bool {
+        self.items.iter().any(|item| match &item.content {
+            Content::Inline(edit) | Content::Rows(edit) => edit.kind == Kind::Stream,
+            Content::Absent | Content::Value(_) => false,
+        })
     }
 }
 

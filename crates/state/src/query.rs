@@ -305,6 +305,13 @@ impl<V: View> Reader<V> {
         Ok(scopes.into_iter().collect())
     }
 
+    /// The scope and the id of the next large collection, and whether it has rows for [`Cleanup::Rank`](crate::command::Cleanup::Rank)
+    /// to replace.
+    pub fn collection_after(&self, last: Option<(ScopeId, u64)>) -> Result<Option<(ScopeId, u64, bool)>, Fault> {
+        let Some(key) = self.view.keys(layout::members::after(last), 0).next().transpose()? else { return Ok(None) };
+        layout::members::owner(&key).map(|(scope, id)| Some((scope, id, layout::members::is_order_row(&key))))
+    }
+
     /// Estimates a scope's part of the Cache's [real memory](crate::apply::Shared::real_bytes).
     pub fn real_bytes(&self, scope: ScopeId) -> Result<u64, Fault> {
         /// The mean overhead of a key or a member, each of which has one to three rows.

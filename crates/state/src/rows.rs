@@ -70,6 +70,8 @@ pub(crate) struct Rows<T: Transaction> {
     pub(crate) recorder: Recorder,
     /// False if no scope has [flushed](layout::Flushed) rows, which saves a lookup for each write.
     pub(crate) may_have_flushed: bool,
+    /// Whether new sorted sets get a [tree](layout::ranks), which follows from the feature level.
+    pub(crate) plants_trees: bool,
     /// The change of the [`real_bytes`] of all rows.
     pub(crate) real_growth: i64,
     /// See [`Applying::pace`](crate::apply::Applying::pace).
@@ -97,6 +99,7 @@ impl<T: Transaction> Rows<T> {
             deadlines,
             recorder,
             may_have_flushed: true,
+            plants_trees: false,
             real_growth,
             pace: || (),
             unpaced_bytes,

@@ -2,7 +2,10 @@
 
 use insidb_client::Value;
 
-use super::writes::{SCRIPT_BYTES, STAGED_SUFFIX};
+use super::{
+    stream::Rebuild,
+    writes::{STAGED_SUFFIX, script_bytes},
+};
 use crate::records::{Member, Record, Text, Type, key_name, unix_ms};
 
 /// An upper bound on the bytes that a node adds to a write when it weighs a command.
@@ -31,30 +34,41 @@ pub(super) struct Entry {
     pub(super) is_staged: bool,
 }
 
+/// The value or the members of one record.
+#[derive(Default)]
+pub(super) struct Content {
+    pub(super) words: Vec<Value>,
+    /// What they count against the quota.
+    pub(super) usage_bytes: usize,
+    /// The [`packed_bytes`] of each member.
+    pub(super) packed_sizes: Vec<usize>,
+}
+
 impl Entry {
     /// Checks a record, and puts `prefix` before its key. The error says what is wrong.
-    pub(super) fn new(place: Place, record: &Record, prefix: &str) -> Result<Self, String> {
-        let (words, content_bytes) = match record.kind {
-            Some(kind) => member_words(kind, record)?,
+    pub(super) fn new(place: Place, record: &Record, prefix: &str, stream: &mut Rebuild) -> Result<Self, String> {
+        let Content { words, usage_bytes: content_bytes, packed_sizes } = match record.kind {
+            Some(kind) => members(kind, record, stream)?,
             None if record.is_collection() => return Err("`members` and `continues` need a `type`".to_owned()),
-            None => record.value().map(|value| (bytes(&value).len(), value)).map(|(size, it)| (vec![it], size))?,
+            None => {
+                let value = record.value()?;
+                Content { usage_bytes: bytes(&value).len(), words: vec![value], packed_sizes: Vec::new() }
+            }
         };
         let key = match record.key()? {
             Value::Text(key) => Value::Text(format!("{prefix}{key}")),
             key => Value::Bytes([prefix.as_bytes(), bytes(&key)].concat()),
         };
         let usage_bytes = (bytes(&key).len() + content_bytes) as u64;
-        let packed = || record.kind.into_iter().flat_map(|kind| packed_sizes(kind, &words));
-        let (members, packed_bytes, member_bytes_max) = (packed().count() as u64, packed().sum(), packed().max());
         Ok(Self {
             place,
             key,
             kind: record.kind,
             words,
             usage_bytes,
-            members,
-            packed_bytes,
-            member_bytes_max: member_bytes_max.unwrap_or(0),
+            members: packed_sizes.len() as u64,
+            packed_bytes: packed_sizes.iter().sum(),
+            member_bytes_max: packed_sizes.into_iter().max().unwrap_or(0),
             expires_at_ms: record.expires_at_ms,
             is_staged: false,
         })
@@ -74,7 +88,7 @@ impl Entry {
         let write_bytes = bytes(&self.key).len() + suffix_bytes + WRITE_OVERHEAD_BYTES;
         // Renaming a staged collection checks both keys, names both again, and then sets the expiry.
         let rename_bytes = if self.is_staged { 5 * write_bytes } else { 0 };
-        self.kind.map_or(0, |_| rename_bytes.max(SCRIPT_BYTES + write_bytes + self.member_bytes_max))
+        self.kind.map_or(0, |kind| rename_bytes.max(script_bytes(kind) + write_bytes + self.member_bytes_max))
     }
 
     /// The time to live in milliseconds. `None` if the key has expired, and `Some(None)` if it never expires.
@@ -111,18 +125,9 @@ pub(super) fn bytes(value: &Value) -> &[u8] {
     }
 }
 
-/// The size of each member as a node packs it: a name and a value, each after its length as a varint.
-fn packed_sizes(kind: Type, words: &[Value]) -> impl Iterator<Item = usize> {
-    let packed = |length: usize| length + length.max(1).ilog2() as usize / 7 + 1;
-    words.chunks(kind.words()).map(move |member| {
-        let (name, value) = match kind {
-            Type::Hash => (bytes(&member[0]).len(), bytes(&member[1]).len()),
-            Type::Set => (bytes(&member[0]).len(), 0),
-            Type::Zset => (bytes(&member[1]).len(), size_of::<f64>()),
-            Type::List => (size_of::<i64>(), bytes(&member[0]).len()),
-        };
-        packed(name) + packed(value)
-    })
+/// The size of a member as a node packs it: a name and a value, each after its length as a varint.
+pub(super) fn packed_bytes(name_bytes: usize, value_bytes: usize) -> usize {
+    [name_bytes, value_bytes].into_iter().map(|length| length + length.max(1).ilog2() as usize / 7 + 1).sum()
 }
 
 /// Whether `ZADD` takes the text as a score. It refuses digits that round to zero or to infinity.
@@ -133,29 +138,28 @@ fn is_score(text: &str) -> bool {
 }
 
 /// The arguments that add a record's members, and the bytes that they count.
-fn member_words(kind: Type, record: &Record) -> Result<(Vec<Value>, usize), String> {
+fn members(kind: Type, record: &Record, stream: &mut Rebuild) -> Result<Content, String> {
     let (Some(members @ [_, ..]), None, None) = (record.members.as_deref(), &record.value, &record.value_base64) else {
         return Err("a line with `type` must have one or more `members`, and no value".to_owned());
     };
-    let (mut words, mut total) = (Vec::new(), 0);
+    let mut content = Content::default();
     for member in members {
-        match (kind, member) {
-            (Type::Hash, Member::Pair(field, value)) => words.extend([field.value()?, value.value()?]),
-            (Type::Zset, Member::Pair(name, Text::Text(score))) if is_score(score) => {
-                words.extend([score.as_str().into(), name.value()?]);
+        let mut push = |text: &Text| text.value().map(|word| bytes(content.words.push_mut(word)).len());
+        let (name_bytes, value_bytes) = match (kind, member) {
+            (Type::Stream, _) => return stream.content(members, record.continues),
+            (Type::Hash, Member::Pair(field, value)) => (push(field)?, push(value)?),
+            (Type::Zset, Member::Pair(name, score @ Text::Text(text))) if is_score(text) => {
+                push(score)?;
+                (push(name)?, size_of::<f64>())
             }
-            (Type::Set | Type::List, Member::One(name)) => words.push(name.value()?),
+            (Type::Set, Member::One(name)) => (push(name)?, 0),
+            (Type::List, Member::One(element)) => (size_of::<i64>(), push(element)?),
             (Type::Hash, _) => return Err(r#"each member of this type must be ["field","value"]"#.to_owned()),
             (Type::Zset, _) => return Err(r#"each member of this type must be ["member","1.5"]"#.to_owned()),
             (Type::Set | Type::List, _) => return Err("each member of this type must be a string".to_owned()),
-        }
-        let size = |from_end: usize| bytes(&words[words.len() - from_end]).len();
-        total += match kind {
-            Type::Hash => size(1) + size(2),
-            Type::Zset => size(1) + size_of::<f64>(),
-            Type::Set | Type::List => size(1),
-        }
-        .max(1);
+        };
+        content.usage_bytes += (value_bytes + if kind == Type::List { 0 } else { name_bytes }).max(1);
+        content.packed_sizes.push(packed_bytes(name_bytes, value_bytes));
     }
-    Ok((words, total))
+    Ok(content)
 }

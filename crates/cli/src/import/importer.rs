@@ -6,12 +6,13 @@
 use std::{mem, ops::Range, slice};
 
 use api::write::TTL_MS_MAX;
-use insidb_client::{Cache, Error, Keyspace, Store};
+use insidb_client::{Cache, Error, Keyspace, Store, Value};
 
 use super::{
     Options,
     entry::{Entry, Place, bytes, request_bytes},
     forecast::DryRun,
+    stream::{self, Rebuild},
     tally::{Alteration, Reason, Tally},
     writes::{Access, STAGED_SUFFIX, Unwritten, Writer},
 };
@@ -25,6 +26,8 @@ use crate::records::{NAMED_MAX, Record, Type, key_name};
 const GROUP_KEYS: usize = 500;
 const GROUP_WORDS: usize = 4_000;
 const GROUP_BYTES: usize = 1 << 20;
+/// The most commands in a page of a stream. A script's time is limited.
+const PAGE_COMMANDS: usize = 500;
 /// Dates such as 20301231, and Unix times in seconds up to the year 2286. As milliseconds they are all in 1970.
 const UNIX_SECONDS: Range<u64> = 10_000_000..10_000_000_000;
 
@@ -43,6 +46,8 @@ pub(super) struct Importer<'a, S> {
     dry_run: Option<DryRun>,
     group: Group,
     held: Option<Held>,
+    /// The state of the held collection, if it is a stream.
+    stream: Rebuild,
 }
 
 #[derive(Default)]
@@ -56,7 +61,7 @@ struct Group {
 struct Held {
     entry: Entry,
     kind: Type,
-    /// The number of members under its staging key.
+    /// The usage of its staging key, in bytes.
     staged: u64,
     /// Whether it is counted as not imported, so that its further records are passed over.
     is_dropped: bool,
@@ -67,7 +72,20 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         let (progress, tally, group) = (Progress::new(out.json), Tally::default(), Group::default());
         let writer = Writer { store, only_missing: options.only_missing, overwritten: Some(0) };
         let (share, value_bytes_max, evicted_keys, dry_run, held) = (None, None, None, None, None);
-        Self { writer, options, out, progress, share, tally, value_bytes_max, evicted_keys, dry_run, group, held }
+        Self {
+            writer,
+            options,
+            out,
+            progress,
+            share,
+            tally,
+            value_bytes_max,
+            evicted_keys,
+            dry_run,
+            group,
+            held,
+            stream: Rebuild::default(),
+        }
     }
 
     /// The node's `max_value_size`. The first call precedes all writes, and also notes the count of evicted keys.
@@ -83,29 +101,31 @@ impl<'a, S: Keyspace> Importer<'a, S> {
 
     pub(super) async fn add(&mut self, place: Place, record: Record) -> Result<(), Failure> {
         let wrong = |cause: &str| Failure::usage(located(place, cause), "correct the line, and run the import again");
-        let entry = Entry::new(place, &record, &self.options.prefix).map_err(|cause| wrong(&cause))?;
+        if !record.continues {
+            self.stream = Rebuild::default();
+        }
+        let entry =
+            Entry::new(place, &record, &self.options.prefix, &mut self.stream).map_err(|cause| wrong(&cause))?;
         if !record.continues && bytes(&entry.key).ends_with(STAGED_SUFFIX) {
             self.warn(&format!("{} has the name of an import's staging key, and may be replaced", entry.name()))?;
         }
-        let is_too_large = entry.longest_bytes() > self.value_bytes_max().await;
+        let value_bytes_max = self.value_bytes_max().await;
+        let too_large = (entry.longest_bytes() > value_bytes_max).then_some(Reason::TooLarge);
+        let too_large = too_large.or(self.stream.exceeds_bounds(value_bytes_max).then_some(Reason::StreamBounds));
         if record.continues {
             let held = self.held.as_mut().filter(|held| held.entry.key == entry.key && entry.kind == Some(held.kind));
             let held = held.ok_or_else(|| wrong("`continues` needs a line with the same key and type before it"))?;
             if !held.is_dropped {
                 held.entry.append(entry);
-                if is_too_large {
-                    self.drop_held(Some(Reason::TooLarge)).await?;
+                if too_large.is_some() {
+                    self.drop_held(too_large).await?;
                 }
             }
             return self.stage(false).await;
         }
         self.release().await?;
-        let reasons = [
-            (is_too_large, Reason::TooLarge),
-            (record.is_leased, Reason::Leased),
-            (bytes(&entry.key).is_empty(), Reason::EmptyKey),
-        ];
-        let reason = reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason));
+        let reasons = [(record.is_leased, Reason::Leased), (bytes(&entry.key).is_empty(), Reason::EmptyKey)];
+        let reason = too_large.or(reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason)));
         let is_dropped = reason.is_some() || entry.ttl_ms().is_none();
         if let Some(reason) = reason {
             self.leave_out(place, bytes(&entry.key), reason)?;
@@ -272,12 +292,11 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     async fn stage(&mut self, all: bool) -> Result<(), Failure> {
         let (bytes_max, key_bytes_max) = (self.bytes_max(), self.value_bytes_max.unwrap_or(usize::MAX));
         while let Some(held) = self.held.as_mut().filter(|held| !held.is_dropped && !held.entry.words.is_empty()) {
-            let (mut page_bytes, words) = (0, &mut held.entry.words);
-            let members = words.chunks(held.kind.words()).take(PAGE_MEMBERS as usize).take_while(|member| {
-                page_bytes += request_bytes(member);
-                page_bytes <= bytes_max
-            });
-            let count = members.count().max(1) * held.kind.words();
+            let words = &mut held.entry.words;
+            let count = match held.kind {
+                Type::Stream => page_words(stream::commands(words).take(PAGE_COMMANDS), bytes_max),
+                kind => page_words(words.chunks(kind.words()).take(PAGE_MEMBERS as usize), bytes_max),
+            };
             if count == words.len() && !all {
                 break;
             }
@@ -312,8 +331,8 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             return self.push(small.entry).await;
         }
         self.stage(true).await?;
-        if let Some(Held { entry, kind, staged, is_dropped: false }) = &self.held {
-            let was_set = self.writer.publish(entry, *kind, *staged).await;
+        if let Some(Held { entry, staged, is_dropped: false, .. }) = &self.held {
+            let was_set = self.writer.publish(entry, *staged).await;
             let was_set = was_set.map_err(|error| unwritten(entry.name(), error))?;
             let held = self.held.take().expect("it was matched above");
             self.count(&held.entry, was_set);
@@ -341,6 +360,16 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         }
         Ok(())
     }
+}
+
+/// The number of words of the members that fit into one request. The first always does.
+fn page_words<'w>(members: impl Iterator<Item = &'w [Value]>, bytes_max: usize) -> usize {
+    let mut page_bytes = 0;
+    let fitting = members.enumerate().take_while(|(index, member)| {
+        page_bytes += request_bytes(member);
+        *index == 0 || page_bytes <= bytes_max
+    });
+    fitting.map(|(_, member)| member.len()).sum()
 }
 
 fn unwritten(name: String, error: Unwritten) -> Failure {

@@ -1,7 +1,7 @@
 //! Reads one database of a running Redis or Valkey. It sends only commands that read.
 //!
 //! For each page of `SCAN`, one pipeline asks for the keys' types and one for their sizes. Strings and small collections
-//! are then read whole, in pipelines of bounded size, and large collections page by page.
+//! are then read whole, in pipelines of bounded size, and large collections and streams page by page.
 //! The [`survey`] reports what such a scan can miss.
 
 mod address;
@@ -112,7 +112,7 @@ impl<S: Keyspace> Source<'_, '_, S> {
         for (&(key, kind), length) in keys.iter().zip(lengths) {
             match kind {
                 None if length > value_bytes_max => self.importer.leave_out(None, key, Reason::TooLarge)?,
-                Some(kind) if length > SMALL_MEMBERS => self.read_large(key, kind).await?,
+                Some(kind) if length > SMALL_MEMBERS || kind == Type::Stream => self.read_large(key, kind).await?,
                 None | Some(_) => {
                     small.push((key, kind));
                     small_bytes += length * kind.map_or(1, |_| MEMBER_BYTES);
@@ -224,5 +224,6 @@ fn commands(kind: Option<Type>) -> (&'static [u8], &'static [u8], &'static [&'st
         Some(Type::Set) => (b"SCARD", b"SMEMBERS", &[]),
         Some(Type::Zset) => (b"ZCARD", b"ZRANGE", &[b"0", b"-1", b"WITHSCORES"]),
         Some(Type::List) => (b"LLEN", b"LRANGE", &[b"0", b"-1"]),
+        Some(Type::Stream) => (b"XLEN", b"XRANGE", &[b"-", b"+"]),
     }
 }

@@ -40,6 +40,7 @@ pub(super) enum Reason {
     Leased,
     TooLarge,
     EmptyKey,
+    StreamBounds,
 }
 
 /// Why a key may not have arrived as it was.
@@ -66,6 +67,7 @@ impl Reason {
             Self::Leased => "tied to a lease or session",
             Self::TooLarge => "larger than max_value_size",
             Self::EmptyKey => "with an empty name",
+            Self::StreamBounds => "with too large a stream entry, group name or consumer name",
         }
     }
 }

@@ -29,6 +29,24 @@ const TOO_MANY_MEMBERS: &str = "large collections may have";
 const REAP_TRIES: u32 = 50;
 const REAP_PAUSE: Duration = Duration::from_millis(200);
 
+/// Begins the scripts that add members.
+const ADD: &str = "local function add(command, key, at, last) redis.call(command, key, unpack(ARGV, at, last)) end";
+
+/// Replaces [`ADD`] if there are streams, whose arguments are [counted commands](super::stream::commands). A release
+/// without streams must fail before the script has deleted the key.
+const ADD_STREAMS: &str = "
+if not pcall(redis.acl_check_cmd, 'XLEN', KEYS[1]) then
+  return redis.error_reply('ERR streams need feature level 7: upgrade all nodes, and import again')
+end
+local function add(command, key, at, last)
+  if command == 'XGROUP' then return redis.call(command, ARGV[at], key, unpack(ARGV, at + 1, last)) end
+  if command ~= '' then return redis.call(command, key, unpack(ARGV, at, last)) end
+  while at < last do
+    add(ARGV[at + 1], key, at + 2, at + ARGV[at])
+    at = at + ARGV[at] + 1
+  end
+end";
+
 /// Takes whether to keep existing keys, and for each key its command, its time to live, and the counted arguments. Returns
 /// for each key 0 if it has kept the key, 1 if it has created it, and 2 if it has overwritten it.
 const SET_ALL: &str = "
@@ -39,37 +57,33 @@ for number, key in ipairs(KEYS) do
   set[number] = ARGV[1] == '1' and 1 - exists or 1 + exists
   if set[number] > 0 then
     if exists == 1 then redis.call('DEL', key) end
-    redis.call(command, key, unpack(ARGV, at + 3, last))
+    add(command, key, at + 3, last)
     if ttl ~= '' then redis.call('PEXPIRE', key, ttl) end
   end
   at = last + 1
 end
 return set";
 
-/// The size of the longest script that writes. It counts against the bytes of its command.
-pub(super) const SCRIPT_BYTES: usize = SET_ALL.len();
-
-/// Takes the commands that count and add, the length so far, a time to live, and the members. Returns the new length.
+/// Takes the command that adds, the key's usage so far, a time to live, and the members. Returns the new usage.
 const STAGE: &str = "
-if ARGV[3] == '0' then redis.call('DEL', KEYS[1]) end
-if redis.call(ARGV[1], KEYS[1]) ~= tonumber(ARGV[3]) then return -1 end
-redis.call(ARGV[2], KEYS[1], unpack(ARGV, 5))
-redis.call('PEXPIRE', KEYS[1], ARGV[4])
-return redis.call(ARGV[1], KEYS[1])";
+if ARGV[2] == '0' then redis.call('DEL', KEYS[1]) end
+if (redis.call('MEMORY', 'USAGE', KEYS[1]) or 0) ~= tonumber(ARGV[2]) then return -1 end
+add(ARGV[1], KEYS[1], 4, #ARGV)
+redis.call('PEXPIRE', KEYS[1], ARGV[3])
+return redis.call('MEMORY', 'USAGE', KEYS[1])";
 
-/// Takes the command that counts, the length, a time to live, and whether to keep an existing key. Returns a number
-/// of [`SET_ALL`].
+/// Takes the staging key's usage, a time to live, and whether to keep an existing key. Returns a number of [`SET_ALL`].
 const PUBLISH: &str = "
-if redis.call(ARGV[1], KEYS[1]) ~= tonumber(ARGV[2]) then return -1 end
+if redis.call('MEMORY', 'USAGE', KEYS[1]) ~= tonumber(ARGV[1]) then return -1 end
 local exists = redis.call('EXISTS', KEYS[2])
-if ARGV[4] == '1' and exists == 1 then redis.call('DEL', KEYS[1]) return 0 end
+if ARGV[3] == '1' and exists == 1 then redis.call('DEL', KEYS[1]) return 0 end
 redis.call('RENAME', KEYS[1], KEYS[2])
-if ARGV[3] == '' then redis.call('PERSIST', KEYS[2]) else redis.call('PEXPIRE', KEYS[2], ARGV[3]) end
+if ARGV[2] == '' then redis.call('PERSIST', KEYS[2]) else redis.call('PEXPIRE', KEYS[2], ARGV[2]) end
 return 1 + exists";
 
 /// Takes whether the keys must be writable. Returns the two numbers of a [`Size`] for each key.
 const MEASURE: &str = "
-local sizes, counts = {}, {hash = 'HLEN', set = 'SCARD', zset = 'ZCARD', list = 'LLEN'}
+local sizes, counts = {}, {hash = 'HLEN', set = 'SCARD', zset = 'ZCARD', list = 'LLEN', stream = 'XLEN'}
 for number, key in ipairs(KEYS) do
   if ARGV[1] == '1' and not redis.acl_check_cmd('SET', key, '') then
     return redis.error_reply('NOPERM the rights of this API key do not allow writing that key')
@@ -170,34 +184,34 @@ impl<S: Keyspace> Writer<'_, S> {
         }
         let mut arguments = vec![flag(self.only_missing)];
         for entry in entries {
-            let name = entry.kind.map_or("SET", |kind| commands(kind)[1]);
+            let name = entry.kind.map_or("SET", add_command);
             arguments.extend([name.into(), ttl_word(entry), entry.words.len().to_string().into()]);
             arguments.extend(entry.words.iter().cloned());
         }
-        let script = script(SET_ALL, entries.iter().map(|entry| entry.key.clone()).collect(), arguments);
+        let source = adding(SET_ALL, entries.iter().any(|entry| entry.kind == Some(Type::Stream)));
+        let script = script(&source, entries.iter().map(|entry| entry.key.clone()).collect(), arguments);
         // A refused group does not wait, because its keys are then written one by one.
         let reply =
             if entries.len() == 1 { self.grow(script).await? } else { retries::write(script, self.store).await? };
         Ok(numbers(reply, entries.len())?.into_iter().map(|result| self.was_set(result)).collect())
     }
 
-    /// Adds members to a collection's staging key, which must have `length` members. Returns its new length.
+    /// Adds members to a collection's staging key, which must have this usage. Returns its new usage.
     pub(super) async fn stage(
         &self,
         key: &Value,
         kind: Type,
-        length: u64,
+        usage_bytes: u64,
         words: Vec<Value>,
     ) -> Result<u64, Unwritten> {
-        let numbers = [length, STAGED_TTL_MS].map(|number| number.to_string().into());
-        let arguments = commands(kind).map(Value::from).into_iter().chain(numbers).chain(words).collect();
-        staged(self.grow(script(STAGE, vec![staging(key)], arguments)).await?)
+        let numbers = [usage_bytes, STAGED_TTL_MS].map(|number| number.to_string().into());
+        let arguments = [add_command(kind).into()].into_iter().chain(numbers).chain(words).collect();
+        staged(self.grow(script(&adding(STAGE, kind == Type::Stream), vec![staging(key)], arguments)).await?)
     }
 
     /// Puts a staged collection in the place of its key. Returns whether it was set.
-    pub(super) async fn publish(&mut self, entry: &Entry, kind: Type, length: u64) -> Result<bool, Unwritten> {
-        let arguments =
-            vec![commands(kind)[0].into(), length.to_string().into(), ttl_word(entry), flag(self.only_missing)];
+    pub(super) async fn publish(&mut self, entry: &Entry, usage_bytes: u64) -> Result<bool, Unwritten> {
+        let arguments = vec![usage_bytes.to_string().into(), ttl_word(entry), flag(self.only_missing)];
         let script = script(PUBLISH, vec![staging(&entry.key), entry.key.clone()], arguments);
         let result = staged(retries::write(script, self.store).await?)?;
         Ok(self.was_set(result))
@@ -275,14 +289,25 @@ fn flag(is_set: bool) -> Value {
     u8::from(is_set).to_string().into()
 }
 
-/// The commands that count a type's members, and that add some.
-fn commands(kind: Type) -> [&'static str; 2] {
+/// The command that adds members of a type. A stream's arguments name their own commands.
+fn add_command(kind: Type) -> &'static str {
     match kind {
-        Type::Hash => ["HLEN", "HSET"],
-        Type::Set => ["SCARD", "SADD"],
-        Type::Zset => ["ZCARD", "ZADD"],
-        Type::List => ["LLEN", "RPUSH"],
+        Type::Hash => "HSET",
+        Type::Set => "SADD",
+        Type::Zset => "ZADD",
+        Type::List => "RPUSH",
+        Type::Stream => "",
     }
+}
+
+/// The whole source of a script that calls `add`.
+fn adding(body: &str, has_streams: bool) -> String {
+    [if has_streams { ADD_STREAMS } else { ADD }, body].concat()
+}
+
+/// The size of the longest script that writes a type. It counts against the bytes of its command.
+pub(super) fn script_bytes(kind: Type) -> usize {
+    adding(SET_ALL, kind == Type::Stream).len()
 }
 
 fn staging(key: &Value) -> Value {

@@ -177,7 +177,7 @@ enum Copied {
     TakenOver,
     /// The source no longer has the changes that the copy needs.
     FellBehind,
-    /// A cluster has refused a step, because the move was ended by someone else or the copy differs.
+    /// A cluster has refused a step, because someone else has ended the move, the copy differs, or the target lacks streams.
     Refused(Failure),
 }
 

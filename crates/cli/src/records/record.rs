@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use insidb_client::Value;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
-use super::key_name;
+use super::{Part, key_name};
 
 /// A key in the JSON Lines format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +72,7 @@ pub(crate) enum Type {
     Set,
     Zset,
     List,
+    Stream,
 }
 
 impl Type {
@@ -79,24 +80,51 @@ impl Type {
         Self::deserialize(serde::de::value::StrDeserializer::<serde::de::value::Error>::new(name)).ok()
     }
 
-    /// The number of arguments that one member takes in a command or a reply.
+    /// The number of arguments that one member takes in a command or a reply. Those of a stream vary.
     pub(crate) fn words(self) -> usize {
         if matches!(self, Self::Hash | Self::Zset) { 2 } else { 1 }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(untagged, expecting = "a member must be a string, or an array of two strings")]
+#[serde(untagged, try_from = "AnyMember")]
 pub(crate) enum Member {
     /// A field and its value, or a member and its score.
     Pair(Text, Text),
     /// A member of a set, or an element of a list.
     One(Text),
+    Stream(Part),
+}
+
+/// An untagged enum hides the errors of its variants, so a stream's member is parsed in a second step.
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "a member must be a string, or an array of two strings, or in a stream an object")]
+enum AnyMember {
+    Pair(Text, Text),
+    One(Text),
+    Object(serde_json::Map<String, serde_json::Value>),
+}
+
+impl TryFrom<AnyMember> for Member {
+    type Error = String;
+
+    fn try_from(member: AnyMember) -> Result<Self, String> {
+        match member {
+            AnyMember::Pair(name, value) => Ok(Self::Pair(name, value)),
+            AnyMember::One(name) => Ok(Self::One(name)),
+            AnyMember::Object(object) if object.len() != 1 => {
+                Err(r#"a member that is an object must have one field, such as {"entry":{…}} in a stream"#.to_owned())
+            }
+            AnyMember::Object(object) => serde_path_to_error::deserialize(serde_json::Value::Object(object))
+                .map(Self::Stream)
+                .map_err(|error| format!("an object is not a valid member of a stream: {error}")),
+        }
+    }
 }
 
 /// Bytes, as a string where they are UTF-8.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "expected a string, or an object with `base64`")]
 pub(crate) enum Text {
     Text(String),
     Bytes { base64: String },

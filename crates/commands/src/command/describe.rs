@@ -3,7 +3,7 @@
 use resp::reply::Sink;
 
 use super::{Spec, lookup::lookup, spec::Access, table::COMMANDS};
-use crate::arguments::Args;
+use crate::{arguments::Args, error::Error};
 
 /// A question about the commands. Without names it concerns all of them.
 pub enum Describe<'a> {
@@ -12,13 +12,15 @@ pub enum Describe<'a> {
     Info(Args<'a>),
     /// `redis-cli` takes its hints from this. Each command's documentation is empty, so only names are shown.
     Docs(Args<'a>),
+    /// The keys among the arguments of this command.
+    Keys(Args<'a>),
     /// The subcommands of the parent command.
     Help,
 }
 
 impl Describe<'_> {
     /// `asked` is the row of the question itself.
-    pub(super) fn run(&self, asked: &Spec, reply: &mut dyn Sink) {
+    pub(super) fn run(&self, asked: &Spec, reply: &mut dyn Sink) -> Result<(), Error> {
         let named = |names: Args<'_>| -> Vec<Option<&Spec>> {
             let top_level = COMMANDS.iter().filter(|command| !command.name.contains('|'));
             if names.is_empty() { top_level.map(Some).collect() } else { names.iter().map(|it| lookup(it)).collect() }
@@ -55,8 +57,25 @@ impl Describe<'_> {
                 reply.simple(&format!("{} has these subcommands:", parent.to_uppercase()));
                 subcommands.for_each(|subcommand| reply.simple(&subcommand.to_uppercase()));
             }
+            Self::Keys(args) => {
+                let keys = keys_of(args)?;
+                reply.array(keys.len());
+                keys.iter().for_each(|key| reply.bytes(key));
+            }
         }
+        Ok(())
     }
+}
+
+fn keys_of(args: Args<'_>) -> Result<Vec<&[u8]>, Error> {
+    let command = Spec::named(args).map_err(|_| Error::text("Invalid command specified"))?;
+    if !command.names_keys() {
+        return Err(Error::text("The command has no key arguments"));
+    }
+    Spec::find(args).map_err(|_| Error::text("Invalid number of arguments specified for command"))?;
+    let keys: Vec<_> = command.keys(args).map(|(key, _)| key).collect();
+    let is_valid = !keys.is_empty() || command.flags.contains("no_mandatory_keys");
+    if is_valid { Ok(keys) } else { Err(Error::text("Invalid arguments specified for command")) }
 }
 
 /// Writes a command's `COMMAND INFO` entry: name, arity, flags and key positions. The four later fields are left empty.

@@ -14,12 +14,12 @@ use crate::{
 /// some servers, and go on.
 const PROBES: [&str; 3] = ["client", "cluster", "sentinel"];
 
+const ADVICE: &str = "(docs/redis.md lists what InsiDB leaves out)";
+
 impl Spec {
     /// Looks up the command or subcommand that a request names.
-    ///
-    /// # Errors
-    /// If the command is unknown, or the number of arguments is wrong.
-    pub(super) fn find(args: Args<'_>) -> Result<&'static Self, Error> {
+    #[inline]
+    pub(super) fn named(args: Args<'_>) -> Result<&'static Self, Error> {
         let (name, unknown) = (*args.first().ok_or(Error::text("a command must have a name"))?, || unknown(args));
         // The table names a subcommand `client|id`, but a client cannot call it by that name.
         let mut command = lookup(name).filter(|_| !name.contains(&b'|')).ok_or_else(unknown)?;
@@ -32,6 +32,12 @@ impl Spec {
                 not_found(command.name, format!("unknown subcommand '{subcommand}'. Try {name} HELP."))
             })?;
         }
+        Ok(command)
+    }
+
+    /// As [`Spec::named`], and checks the number of arguments.
+    pub(super) fn find(args: Args<'_>) -> Result<&'static Self, Error> {
+        let command = Self::named(args)?;
         let (count, arity) = (args.len(), usize::from(command.arity.unsigned_abs()));
         let fits = if command.arity < 0 { count >= arity } else { count == arity };
         if fits {
@@ -51,8 +57,13 @@ impl Spec {
     /// As [`Spec::find`], and if the command is not allowed in scripts.
     pub(super) fn find_for_script(args: Args<'_>) -> Result<&'static Self, Error> {
         let name = args.first().ok_or(Error::text("Please specify at least one argument for this redis lib call"))?;
-        let command = Self::find(args).map_err(|_| match lookup(name) {
+        let command = Self::find(args).map_err(|error| match lookup(name) {
+            Some(_) if Self::named(args).is_err() => error,
             Some(_) => Error::text("Wrong number of args calling Redis command from script"),
+            None if is_left_out(name) => Error::invalid(format!(
+                "Unknown Redis command called from script: '{}' {ADVICE}",
+                String::from_utf8_lossy(name)
+            )),
             None => Error::text("Unknown Redis command called from script"),
         })?;
         if command.flags.contains("noscript") || command.access == Access::Node {
@@ -100,7 +111,7 @@ fn unknown(args: Args<'_>) -> Error {
     }
     let name = cut(args[0], REPEATED_BYTES_MAX);
     let lower = name.to_ascii_lowercase();
-    let advice = if is_left_out(&lower) { "(docs/redis.md lists what InsiDB leaves out)" } else { "" };
+    let advice = if is_left_out(args[0]) { ADVICE } else { "" };
     not_found(&lower, format!("unknown command '{name}', with args beginning with: {repeated}{advice}"))
 }
 
@@ -108,13 +119,13 @@ fn not_found(name: &str, text: String) -> Error {
     Error { kind: if PROBES.contains(&name) { ErrorKind::Probe } else { ErrorKind::Invalid }, text: text.into() }
 }
 
-/// Whether Redis has this command for streams, HyperLogLog, geo, functions, or the expiry of fields.
-fn is_left_out(name: &str) -> bool {
-    const NAMES: &str = "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange \
-        xsetid xtrim pfadd pfcount pfmerge geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
+/// Whether Redis has this command for geo, functions, modules, dumps, its cluster, further databases, or the expiry of fields.
+fn is_left_out(name: &[u8]) -> bool {
+    const NAMES: &str = "module dump restore migrate cluster asking spublish ssubscribe sunsubscribe move swapdb \
+        geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
         georadiusbymember_ro geosearch geosearchstore function fcall fcall_ro hexpire hexpireat hexpiretime hpexpire \
         hpexpireat hpexpiretime httl hpttl hpersist hgetex hsetex";
-    NAMES.split(' ').any(|known| known == name)
+    NAMES.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! One row of the command table: what is known about a command before its arguments are parsed.
 
+use std::ops::Range;
+
 use super::Op;
 use crate::{arguments::Args, error::Error};
 
@@ -19,6 +21,8 @@ pub struct Spec {
 /// Parses arguments whose number fits the arity.
 pub(super) type Parser = for<'a> fn(Args<'a>) -> Result<Op<'a>, Error>;
 
+type FindKeys = fn(Args<'_>) -> Option<Range<usize>>;
+
 /// What a command does with the tenant's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
@@ -35,23 +39,35 @@ pub(super) enum Access {
 }
 
 /// Where a command's keys are among its arguments.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) struct Keys {
     /// The positions of the first and the last key, and the step between keys. A negative last position counts from the
     /// end. All are 0 if there is no key.
     pub(super) positions: (i8, i8, i8),
-    /// The position of the only key that is written, if the others are only read.
-    pub(super) target: Option<u8>,
+    /// The positions of the keys that a command writes, if it writes any. The others are only read.
+    written: (usize, usize),
+    /// Finds the positions of further keys, which depend on the arguments.
+    movable: Option<FindKeys>,
 }
 
 impl Keys {
     pub(super) const fn at(first: i8, last: i8, step: i8) -> Self {
-        Self { positions: (first, last, step), target: None }
+        Self { positions: (first, last, step), written: (0, usize::MAX), movable: None }
     }
 
-    pub(super) const fn writing(self, target: u8) -> Self {
-        Self { target: Some(target), ..self }
+    pub(super) const fn writing(self, first: usize, last: usize) -> Self {
+        Self { written: (first, last), ..self }
     }
+
+    pub(super) const fn and(self, movable: FindKeys) -> Self {
+        Self { movable: Some(movable), ..self }
+    }
+}
+
+/// The keys that follow their number, which is at `AT`.
+pub(super) fn counted<const AT: usize>(args: Args<'_>) -> Option<Range<usize>> {
+    let count = usize::try_from(resp::integer::parse(args[AT])?).ok().filter(|count| *count < args.len() - AT)?;
+    Some(AT + 1..AT + 1 + count)
 }
 
 impl Spec {
@@ -67,7 +83,7 @@ impl Spec {
 
     /// Whether the command names keys among its arguments.
     pub fn names_keys(&self) -> bool {
-        self.keys.positions.0 > 0
+        self.keys.positions.0 > 0 || self.keys.movable.is_some()
     }
 
     /// Whether the command reads keys and writes none.
@@ -80,19 +96,27 @@ impl Spec {
         matches!(self.access, Access::Writes | Access::Publishes)
     }
 
-    /// The keys and channels that need a right, and whether each is written. The empty key stands for all keys.
-    pub(super) fn keys<'a>(&self, args: Args<'a>) -> impl Iterator<Item = (&'a [u8], bool)> {
-        let (Keys { positions: (first, last, step), target }, writes) = (self.keys, self.writes());
+    /// The keys among the arguments, and whether the command itself writes each.
+    pub(super) fn keys<'a>(&self, args: Args<'a>) -> impl Iterator<Item = (&'a [u8], bool)> + use<'a> {
+        let (Keys { positions: (first, last, step), written, movable }, writes) = (self.keys, self.writes());
+        let end = usize::try_from(last).unwrap_or_else(|_| args.len() - usize::from(last.unsigned_abs())) + 1;
+        let fixed = (usize::from(first.unsigned_abs().max(1))..end).step_by(step.unsigned_abs().max(1).into());
+        let positions = fixed.chain(movable.and_then(|find| find(args)).unwrap_or_default());
+        positions.map(move |at| (args[at], writes && (written.0..=written.1).contains(&at)))
+    }
+
+    /// The keys and channels that need a right before the command runs, and whether each is written. The empty key stands for all.
+    pub(super) fn guarded<'a>(&self, args: Args<'a>) -> impl Iterator<Item = (&'a [u8], bool)> {
         let unnamed = match self.access {
             Access::Publishes => Some(args[1]),
-            Access::Writes if first == 0 => Some(&b""[..]),
+            Access::Writes if !self.names_keys() => Some(&b""[..]),
             _ => None,
         };
-        let end = usize::try_from(last).unwrap_or_else(|_| args.len() - usize::from(last.unsigned_abs())) + 1;
-        let positions = (usize::from(first.unsigned_abs().max(1))..end).step_by(step.unsigned_abs().max(1).into());
-        // The sources of a command that stores its result in the first key are checked when they are read.
-        let named = positions.filter(move |at| target != Some(1) || *at == 1);
-        let named = named.map(move |at| (args[at], writes && target.is_none_or(|target| at == usize::from(target))));
-        unnamed.map(|key| (key, true)).into_iter().chain(named)
+        // The keys of a script, and the sources of a command that stores its result in the first key, are checked when they are used.
+        let checks_reads = self.keys.movable.is_none() && self.keys.written != (1, 1);
+        unnamed
+            .map(|key| (key, true))
+            .into_iter()
+            .chain(self.keys(args).filter(move |(_, is_written)| *is_written || checks_reads))
     }
 }

@@ -22,23 +22,29 @@ use crate::{
     },
     connection::{self, Hello},
     error::Error,
-    hashes,
+    hashes, hyperloglog,
     keys::{self, expiry::expire},
     lists::{self, End::*, Move},
     members::{self, Shape},
-    script, server, sets,
+    script, server, sets, sort,
     sorted_sets::{
         self,
         Order::*,
         ranges::{self, By},
     },
-    strings::{self, bits, set},
+    streams::{
+        self, Read,
+        claim::{self, Claim},
+        groups, info,
+    },
+    strings::{self, bitmaps, bits, set},
     time::Unit::*,
     transaction::Answer,
 };
 
 /// Commands whose second argument names a subcommand.
-pub(super) const WITH_SUBCOMMANDS: &[&str] = &["client", "command", "config", "memory", "object", "pubsub", "script"];
+pub(super) const WITH_SUBCOMMANDS: &[&str] =
+    &["client", "command", "config", "memory", "object", "pubsub", "script", "xgroup", "xinfo"];
 
 const NONE: spec::Keys = spec::Keys::at(0, 0, 0);
 const ONE: spec::Keys = spec::Keys::at(1, 1, 1);
@@ -47,6 +53,12 @@ const TWO: spec::Keys = spec::Keys::at(1, 2, 1);
 const ALL: spec::Keys = spec::Keys::at(1, -1, 1);
 const BEFORE_LAST: spec::Keys = spec::Keys::at(1, -2, 1);
 const PAIRS: spec::Keys = spec::Keys::at(1, -1, 2);
+/// The keys follow their number, which is the first argument or the second.
+const COUNTED: spec::Keys = NONE.and(spec::counted::<1>);
+const COUNTED_LATER: spec::Keys = NONE.and(spec::counted::<2>);
+const STORED: spec::Keys = ONE.and(spec::counted::<2>).writing(1, 1);
+const STREAMS: spec::Keys = NONE.and(Read::positions);
+const SORTED: spec::Keys = ONE.and(sort::Sort::target_position).writing(2, usize::MAX);
 
 const OPEN: &str = "noscript loading stale fast no_auth allow_busy";
 const SCRIPT: &str = "noscript stale skip_monitor no_mandatory_keys movablekeys";
@@ -78,6 +90,26 @@ fn flush(args: Args<'_>) -> Result<Op<'_>, Error> {
     if is_flush_mode(&args[1..]) { Ok(Flush) } else { Err(Error::SYNTAX) }
 }
 
+fn pop(pop: BlockingPop<'_>) -> Op<'_> {
+    Pop(Box::new(pop))
+}
+
+fn try_pop(pop: BlockingPop<'_>) -> Op<'_> {
+    TryPop(Box::new(pop))
+}
+
+fn stream(op: streams::Op<'_>) -> Op<'_> {
+    Stream(Box::new(op))
+}
+
+fn read_streams(args: Args<'_>, has_group: bool) -> Result<Op<'_>, Error> {
+    let read = Read::parse(args, has_group)?;
+    match read.block {
+        Some(timeout) => BlockingPop::entries(read).waiting(timeout).map(pop),
+        None => Ok(try_pop(BlockingPop::entries(read))),
+    }
+}
+
 /// All commands and subcommands.
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
@@ -97,11 +129,14 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("client|setname", 3, Nothing, CLIENT, NONE, |a| connection::set_name(a).map(Local)),
     row("client|setinfo", 4, Nothing, CLIENT, NONE, |a| connection::set_info(a).map(Local)),
     row("client|info", 2, Nothing, CLIENT, NONE, |_| Ok(Local(connection::Local::Info))),
+    row("client|tracking", -3, Nothing, CLIENT, NONE, |a| connection::tracking(a).map(Control)),
+    row("client|caching", 3, Nothing, CLIENT, NONE, |a| Ok(Control(connection::caching(a)))),
     row("command", -1, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Info(&[])))),
     row("command|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
     row("command|count", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Count))),
     row("command|docs", -2, Nothing, "loading stale", NONE, |a| Ok(Describe(describe::Describe::Docs(&a[2..])))),
     row("command|info", -2, Nothing, "loading stale", NONE, |a| Ok(Describe(describe::Describe::Info(&a[2..])))),
+    row("command|getkeys", -3, Nothing, "loading stale", NONE, |a| Ok(Describe(describe::Describe::Keys(&a[2..])))),
     row("command|list", -2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::List))),
     row("info", -1, Nothing, "loading stale", NONE, |a| Ok(Info(&a[1..]))),
     row("config", -2, Nothing, "", NONE, no_subcommand),
@@ -122,10 +157,13 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("append", 3, Writes, "denyoom fast", ONE, |a| Ok(String(strings::Op::Append(a[2])))),
     row("strlen", 2, Reads, "fast", ONE, |_| Ok(String(strings::Op::Length))),
     row("getrange", 4, Reads, "", ONE, |a| strings::get_range(a).map(String)),
+    row("substr", 4, Reads, "", ONE, |a| strings::get_range(a).map(String)),
     row("setrange", 4, Writes, "denyoom", ONE, |a| strings::set_range(a).map(String)),
     row("getbit", 3, Reads, "fast", ONE, |a| bits::get(a).map(Bits)),
     row("setbit", 4, Writes, "denyoom", ONE, |a| bits::set(a).map(Bits)),
     row("bitcount", -2, Reads, "", ONE, |a| bits::count(a).map(Bits)),
+    row("bitpos", -3, Reads, "", ONE, |a| bitmaps::position(a).map(Bitmap)),
+    row("bitop", -4, Writes, "denyoom", spec::Keys::at(2, -1, 1).writing(2, 2), |a| bitmaps::combine(a).map(Bitmap)),
     row("bitfield", -2, Writes, "denyoom", ONE, |a| bits::fields(a).map(Bits)),
     row("bitfield_ro", -2, Reads, "fast", ONE, |a| bits::read_fields(a).map(Bits)),
     row("delex", -2, Writes, "fast", ONE, |a| strings::delete_if(a).map(String)),
@@ -137,6 +175,9 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("decrby", 3, Writes, "denyoom fast", ONE, |a| strings::subtract(a).map(String)),
     row("incrbyfloat", 3, Writes, "denyoom fast", ONE, |a| strings::add_fraction(a).map(String)),
 
+    row("pfadd", -2, Writes, "denyoom fast", ONE, |a| Ok(HyperLogLog(hyperloglog::Op::Add(a[1], &a[2..])))),
+    row("pfcount", -2, Reads, "", ALL, |a| Ok(HyperLogLog(hyperloglog::Op::Count(&a[1..])))),
+    row("pfmerge", -2, Writes, "denyoom", ALL.writing(1, 1), |a| Ok(HyperLogLog(hyperloglog::Op::Merge(&a[1..])))),
     row("mget", -2, Reads, "fast", ALL, |a| Ok(Keys(keys::Op::GetMany(&a[1..])))),
     row("mset", -3, Writes, "denyoom", PAIRS, |a| keys::set_many(a, false).map(Keys)),
     row("msetnx", -3, Writes, "denyoom", PAIRS, |a| keys::set_many(a, true).map(Keys)),
@@ -148,7 +189,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("type", 2, Reads, "fast", ONE, |a| Ok(Keys(keys::Op::Type(a[1])))),
     row("rename", 3, Writes, "", TWO, |a| Ok(Keys(keys::Op::Rename { from: a[1], to: a[2], replaces: true }))),
     row("renamenx", 3, Writes, "fast", TWO, |a| Ok(Keys(keys::Op::Rename { from: a[1], to: a[2], replaces: false }))),
-    row("copy", -3, Writes, "denyoom", TWO.writing(2), |a| keys::copy(a).map(Keys)),
+    row("copy", -3, Writes, "denyoom", TWO.writing(2, 2), |a| keys::copy(a).map(Keys)),
     row("randomkey", 1, Reads, "", NONE, |_| Ok(Keys(keys::Op::Random))),
     row("object", -2, Nothing, "", NONE, no_subcommand),
     row("object|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
@@ -167,6 +208,8 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("persist", 2, Writes, "fast", ONE, |a| Ok(Keys(keys::Op::Persist(a[1])))),
     row("keys", 2, Reads, "", NONE, |a| Ok(Keys(keys::Op::Matching(a[1])))),
     row("scan", -2, Reads, "", NONE, |a| keys::scan::scan(a).map(Keys)),
+    row("sort", -2, Writes, "denyoom movablekeys", SORTED, |a| sort::Sort::parse(a, true).map(Box::new).map(Sort)),
+    row("sort_ro", -2, Reads, "movablekeys", ONE, |a| sort::Sort::parse(a, false).map(Box::new).map(Sort)),
     row("flushdb", -1, Writes, "", NONE, flush),
 
     row("hset", -4, Writes, "denyoom fast", ONE, |a| hashes::set(a, "hset", Answer::Integer).map(Hash)),
@@ -199,11 +242,12 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("sunion", -2, Reads, "", ALL, |a| algebra::of_sets(a, Union).map(Algebra)),
     row("sinter", -2, Reads, "", ALL, |a| algebra::of_sets(a, Intersection).map(Algebra)),
     row("sdiff", -2, Reads, "", ALL, |a| algebra::of_sets(a, Difference).map(Algebra)),
-    row("sunionstore", -3, Writes, "denyoom", ALL.writing(1),
+    row("sintercard", -3, Reads, "movablekeys", COUNTED, |a| algebra::count_sets(a).map(Algebra)),
+    row("sunionstore", -3, Writes, "denyoom", ALL.writing(1, 1),
         |a| algebra::store_sets(a, Union, "sunionstore").map(Algebra)),
-    row("sinterstore", -3, Writes, "denyoom", ALL.writing(1),
+    row("sinterstore", -3, Writes, "denyoom", ALL.writing(1, 1),
         |a| algebra::store_sets(a, Intersection, "sinterstore").map(Algebra)),
-    row("sdiffstore", -3, Writes, "denyoom", ALL.writing(1),
+    row("sdiffstore", -3, Writes, "denyoom", ALL.writing(1, 1),
         |a| algebra::store_sets(a, Difference, "sdiffstore").map(Algebra)),
 
     row("zadd", -4, Writes, "denyoom fast", ONE, |a| sorted_sets::add(a, false).map(SortedSet)),
@@ -219,9 +263,9 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("zpopmin", -2, Writes, "fast", ONE, |a| sorted_sets::pop(a, Ascending).map(SortedSet)),
     row("zpopmax", -2, Writes, "fast", ONE, |a| sorted_sets::pop(a, Descending).map(SortedSet)),
     row("bzpopmin", -3, Writes, "blocking fast", BEFORE_LAST,
-        |a| BlockingPop::parse(a, Take::Member(Ascending)).map(Pop)),
+        |a| BlockingPop::parse(a, Take::Member(Ascending)).map(pop)),
     row("bzpopmax", -3, Writes, "blocking fast", BEFORE_LAST,
-        |a| BlockingPop::parse(a, Take::Member(Descending)).map(Pop)),
+        |a| BlockingPop::parse(a, Take::Member(Descending)).map(pop)),
     row("zcount", 4, Reads, "fast", ONE, |a| ranges::count(a, By::Score).map(SortedSet)),
     row("zlexcount", 4, Reads, "fast", ONE, |a| ranges::count(a, By::Name).map(SortedSet)),
     row("zrange", -4, Reads, "", ONE, |a| ranges::range(a, None).map(SortedSet)),
@@ -230,14 +274,23 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("zrevrangebyscore", -4, Reads, "", ONE, |a| ranges::range(a, Some((By::Score, Descending))).map(SortedSet)),
     row("zrangebylex", -4, Reads, "", ONE, |a| ranges::range(a, Some((By::Name, Ascending))).map(SortedSet)),
     row("zrevrangebylex", -4, Reads, "", ONE, |a| ranges::range(a, Some((By::Name, Descending))).map(SortedSet)),
-    row("zrangestore", -5, Writes, "denyoom", TWO.writing(1), |a| ranges::store(a).map(SortedSet)),
+    row("zrangestore", -5, Writes, "denyoom", TWO.writing(1, 1), |a| ranges::store(a).map(SortedSet)),
     row("zremrangebyrank", 4, Writes, "", ONE, |a| ranges::remove(a, By::Rank).map(SortedSet)),
     row("zremrangebyscore", 4, Writes, "", ONE, |a| ranges::remove(a, By::Score).map(SortedSet)),
     row("zremrangebylex", 4, Writes, "", ONE, |a| ranges::remove(a, By::Name).map(SortedSet)),
-    row("zunionstore", -4, Writes, "denyoom movablekeys", ONE,
+    row("zunionstore", -4, Writes, "denyoom movablekeys", STORED,
         |a| algebra::store_sorted_sets(a, Union, "zunionstore").map(Algebra)),
-    row("zinterstore", -4, Writes, "denyoom movablekeys", ONE,
+    row("zinterstore", -4, Writes, "denyoom movablekeys", STORED,
         |a| algebra::store_sorted_sets(a, Intersection, "zinterstore").map(Algebra)),
+    row("zdiffstore", -4, Writes, "denyoom movablekeys", STORED,
+        |a| algebra::store_sorted_sets(a, Difference, "zdiffstore").map(Algebra)),
+    row("zunion", -3, Reads, "movablekeys", COUNTED, |a| algebra::of_sorted_sets(a, Union, "zunion").map(Algebra)),
+    row("zinter", -3, Reads, "movablekeys", COUNTED, |a| algebra::of_sorted_sets(a, Intersection, "zinter").map(Algebra)),
+    row("zdiff", -3, Reads, "movablekeys", COUNTED, |a| algebra::of_sorted_sets(a, Difference, "zdiff").map(Algebra)),
+    row("zintercard", -3, Reads, "movablekeys", COUNTED, |a| algebra::count_sorted_sets(a).map(Algebra)),
+    row("zmpop", -4, Writes, "movablekeys", COUNTED, |a| BlockingPop::several(&a[1..], Kind::SortedSet).map(try_pop)),
+    row("bzmpop", -5, Writes, "blocking movablekeys", COUNTED_LATER,
+        |a| BlockingPop::await_several(a, Kind::SortedSet).map(pop)),
 
     row("lpush", -3, Writes, "denyoom fast", ONE, |a| lists::push(a, Left, true).map(List)),
     row("rpush", -3, Writes, "denyoom fast", ONE, |a| lists::push(a, Right, true).map(List)),
@@ -255,16 +308,46 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("lpos", -3, Reads, "", ONE, |a| lists::position(a).map(List)),
     row("rpoplpush", 3, Writes, "denyoom", TWO, |a| Ok(List(lists::Op::Move(Move::right_to_left(a))))),
     row("lmove", 5, Writes, "denyoom", TWO, |a| Ok(List(lists::Op::Move(Move::parse(a)?)))),
-    row("blpop", -3, Writes, "blocking", BEFORE_LAST, |a| BlockingPop::parse(a, Take::Element(Left)).map(Pop)),
-    row("brpop", -3, Writes, "blocking", BEFORE_LAST, |a| BlockingPop::parse(a, Take::Element(Right)).map(Pop)),
+    row("blpop", -3, Writes, "blocking", BEFORE_LAST, |a| BlockingPop::parse(a, Take::Element(Left)).map(pop)),
+    row("brpop", -3, Writes, "blocking", BEFORE_LAST, |a| BlockingPop::parse(a, Take::Element(Right)).map(pop)),
     row("brpoplpush", 4, Writes, "denyoom blocking", TWO,
-        |a| BlockingPop::parse(a, Take::Move(Move::right_to_left(a))).map(Pop)),
-    row("blmove", 6, Writes, "denyoom blocking", TWO, |a| BlockingPop::parse(a, Take::Move(Move::parse(a)?)).map(Pop)),
+        |a| BlockingPop::parse(a, Take::Move(Move::right_to_left(a))).map(pop)),
+    row("blmove", 6, Writes, "denyoom blocking", TWO, |a| BlockingPop::parse(a, Take::Move(Move::parse(a)?)).map(pop)),
+    row("lmpop", -4, Writes, "movablekeys", COUNTED, |a| BlockingPop::several(&a[1..], Kind::List).map(try_pop)),
+    row("blmpop", -5, Writes, "blocking movablekeys", COUNTED_LATER, |a| BlockingPop::await_several(a, Kind::List).map(pop)),
 
-    row("eval", -3, Indirect, SCRIPT, NONE, |a| script::by_text(a, false).map(Eval)),
-    row("evalsha", -3, Indirect, SCRIPT, NONE, |a| script::by_digest(a, false).map(Eval)),
-    row("eval_ro", -3, Reads, SCRIPT, NONE, |a| script::by_text(a, true).map(Eval)),
-    row("evalsha_ro", -3, Reads, SCRIPT, NONE, |a| script::by_digest(a, true).map(Eval)),
+    row("xadd", -5, Writes, "denyoom fast", ONE, |a| streams::add::add(a).map(stream)),
+    row("xtrim", -4, Writes, "", ONE, |a| streams::add::trim(a).map(stream)),
+    row("xsetid", -3, Writes, "denyoom fast", ONE, |a| streams::add::set_id(a).map(stream)),
+    row("xdel", -3, Writes, "fast", ONE, |a| Ok(stream(streams::Op::Delete(&a[2..])))),
+    row("xlen", 2, Reads, "fast", ONE, |_| Ok(stream(streams::Op::Length))),
+    row("xrange", -4, Reads, "", ONE, |a| streams::range(a, false).map(stream)),
+    row("xrevrange", -4, Reads, "", ONE, |a| streams::range(a, true).map(stream)),
+    row("xread", -4, Reads, "blocking movablekeys", STREAMS, |a| read_streams(a, false)),
+    row("xreadgroup", -7, Writes, "blocking movablekeys", STREAMS, |a| read_streams(a, true)),
+    row("xack", -4, Writes, "fast", ONE, |a| Ok(stream(streams::Op::Acknowledge(a[2], &a[3..])))),
+    row("xpending", -3, Reads, "", ONE, |a| streams::pending::parse(a).map(stream)),
+    row("xclaim", -6, Writes, "fast", ONE, |a| Ok(stream(streams::Op::Claim(a[2], Claim::parse(a))))),
+    row("xautoclaim", -6, Writes, "fast", ONE, |a| claim::auto(a).map(stream)),
+    row("xgroup", -2, Nothing, "", NONE, no_subcommand),
+    row("xgroup|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("xgroup|create", -5, Writes, "denyoom", SECOND, |a| groups::place(a, true).map(stream)),
+    row("xgroup|setid", -5, Writes, "", SECOND, |a| groups::place(a, false).map(stream)),
+    row("xgroup|destroy", 4, Writes, "", SECOND, |a| Ok(stream(streams::Op::Group(a[3], groups::Op::Destroy)))),
+    row("xgroup|createconsumer", 5, Writes, "denyoom", SECOND,
+        |a| Ok(stream(streams::Op::Group(a[3], groups::Op::CreateConsumer(a[4]))))),
+    row("xgroup|delconsumer", 5, Writes, "", SECOND,
+        |a| Ok(stream(streams::Op::Group(a[3], groups::Op::DeleteConsumer(a[4]))))),
+    row("xinfo", -2, Nothing, "", NONE, no_subcommand),
+    row("xinfo|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("xinfo|stream", -3, Reads, "", SECOND, |a| Ok(stream(streams::Op::Info(info::stream(a))))),
+    row("xinfo|groups", 3, Reads, "", SECOND, |_| Ok(stream(streams::Op::Info(info::Op::Groups)))),
+    row("xinfo|consumers", 4, Reads, "", SECOND, |a| Ok(stream(streams::Op::Info(info::Op::Consumers(a[3]))))),
+
+    row("eval", -3, Indirect, SCRIPT, COUNTED_LATER, |a| script::by_text(a, false).map(Eval)),
+    row("evalsha", -3, Indirect, SCRIPT, COUNTED_LATER, |a| script::by_digest(a, false).map(Eval)),
+    row("eval_ro", -3, Reads, SCRIPT, COUNTED_LATER, |a| script::by_text(a, true).map(Eval)),
+    row("evalsha_ro", -3, Reads, SCRIPT, COUNTED_LATER, |a| script::by_digest(a, true).map(Eval)),
     row("script", -2, Nothing, "", NONE, no_subcommand),
     row("script|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
     row("script|load", 3, Node, "noscript stale", NONE, |a| Ok(Local(connection::Local::LoadScript(a[2])))),

@@ -6,8 +6,9 @@ use std::{ops::Range, sync::Arc};
 use state::collection::{Member, Order, position};
 
 use crate::{
-    collection::{Collection, Walk},
+    collection::{Collection, Walk, index_range},
     error::{Abort, Done},
+    trimming::{Portion, Trimmed},
 };
 
 /// One end of a list.
@@ -112,6 +113,22 @@ impl Collection<'_> {
         let old = self.copy();
         self.clear();
         old.elements(kept).try_for_each(|member| self.push(End::Right, &member?.value))
+    }
+
+    /// Removes a portion of the elements outside two indexes, which count as before the first portion.
+    pub(crate) fn trim_portion(&mut self, indexes: [i64; 2], portion: &mut Portion) -> Done {
+        let Trimmed { all, right } = portion.trimmed;
+        let kept = index_range(indexes[0], indexes[1], self.len() + all);
+        let due = [
+            (End::Left, kept.start.saturating_sub(all - right)),
+            (End::Right, (self.len() + all - kept.end).saturating_sub(right)),
+        ];
+        for (end, due) in due {
+            let count = (0..due.min(self.len())).take_while(|_| portion.take(size_of::<i64>())).count() as u64;
+            portion.trimmed.right += if end == End::Right { count } else { 0 };
+            self.discard(end, count)?;
+        }
+        Ok(())
     }
 
     /// Inserts an element, which then has this index.

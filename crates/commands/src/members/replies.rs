@@ -40,7 +40,7 @@ pub(super) fn check_size(kind: Kind, count: u64, bytes: u64, tx: &Transaction<'_
         Kind::Hash => "HSCAN",
         Kind::Set => "SSCAN",
         Kind::SortedSet => "ZSCAN, or smaller ranges",
-        Kind::List => "smaller ranges",
+        Kind::List | Kind::Stream => "smaller ranges",
     };
     Err(Error::invalid(format!("the reply would be over 16 MiB: use {instead}")))
 }
@@ -138,6 +138,6 @@ fn write_member(kind: Kind, member: &Member<'_>, shape: Shape, reply: &mut dyn S
         (Shape::Names | Shape::Set, _) => {}
         (Shape::FlatText, Kind::SortedSet) => reply.double_as_bytes(member.score().number()),
         (_, Kind::SortedSet) => reply.double(member.score().number()),
-        (_, Kind::Hash | Kind::Set | Kind::List) => reply.bytes(&member.value),
+        (_, Kind::Hash | Kind::Set | Kind::List | Kind::Stream) => reply.bytes(&member.value),
     }
 }

@@ -8,10 +8,7 @@ use state::{
     kv::Key,
 };
 
-use super::{
-    Op, Order, Parsed,
-    spans::{Span, skip},
-};
+use super::{Op, Order, Parsed, spans::Span};
 use crate::{
     arguments::{Args, integer, is},
     collection::{Collection, Walk},
@@ -132,7 +129,7 @@ impl<'a> Query<'a> {
         'a: 's,
     {
         let Ok(offset) = u64::try_from(self.offset) else { return Ok(Box::new(std::iter::empty())) };
-        let members = skip(set.span(&self.span, self.is_reverse)?, offset)?;
+        let members = set.span_from(&self.span, offset, self.is_reverse)?;
         Ok(Box::new(members.take(usize::try_from(self.count).unwrap_or(usize::MAX))))
     }
 

@@ -1,12 +1,14 @@
-//! The operations of sorted sets. A range by score or by name begins at once. A rank is counted from the nearer end.
+//! The operations of sorted sets. A range by score or by name begins at once. A set that has no [`Ranks`] counts a rank
+//! from the nearer end.
 
 use std::ops::{Bound, Range};
 
-use state::collection::{Member, Order, Score};
+use state::collection::{Gap, Member, Order, Ranks, Score};
 
 use crate::{
     collection::{Collection, Walk, index_range},
     error::Abort,
+    trimming::Portion,
 };
 
 /// A range of a sorted set.
@@ -44,8 +46,52 @@ impl Collection<'_> {
         })
     }
 
-    /// The number of members in a range. It reads them, unless the range has the whole set.
+    /// As [`Collection::span`], without the first `offset` members.
+    pub(crate) fn span_from<'s>(&'s self, span: &Span<'s>, offset: u64, is_reverse: bool) -> Result<Walk<'s>, Abort> {
+        match if offset > 0 { self.locate(span)? } else { None } {
+            Some(ranks) => {
+                let ranks = if is_reverse { self.len() - ranks.end..self.len() - ranks.start } else { ranks };
+                self.ranks(ranks.start.saturating_add(offset).min(ranks.end)..ranks.end, is_reverse)
+            }
+            None => skip(self.span(span, is_reverse)?, offset),
+        }
+    }
+
+    fn index(&self) -> Result<Option<Ranks<'_>>, Abort> {
+        /// A descent costs about as much as a member of this size.
+        const DESCENT_BYTES: usize = 512;
+        self.work.item(if self.members.is_inline() { 0 } else { DESCENT_BYTES })?;
+        Ok(self.members.ranks(self.source)?)
+    }
+
+    /// The ranks of a range by score or by name, unless they must be counted.
+    fn locate(&self, span: &Span<'_>) -> Result<Option<Range<u64>>, Abort> {
+        let Some(index) = self.index()? else { return Ok(None) };
+        let (start, end) = match *span {
+            Span::Scores(min, max) => (Gap::Before(min, b""), Gap::After(max, None)),
+            Span::Names(min, max) => {
+                let score = self.ordered(false).next().transpose()?.map_or(Score(0), |first| first.score());
+                if index.of(Gap::After(score, None))? < self.len() {
+                    return Ok(None);
+                }
+                let gap = |bound, is_end| match (bound, is_end) {
+                    (Bound::Unbounded, _) => Gap::Rank(if is_end { u64::MAX } else { 0 }),
+                    (Bound::Included(name), false) | (Bound::Excluded(name), true) => Gap::Before(score, name),
+                    (Bound::Excluded(name), false) | (Bound::Included(name), true) => Gap::After(score, Some(name)),
+                };
+                (gap(min, false), gap(max, true))
+            }
+            Span::Ranks(..) | Span::Empty => return Ok(None),
+        };
+        let start = index.of(start)?;
+        Ok(Some(start..index.of(end)?.max(start)))
+    }
+
+    /// The number of members in a range.
     pub(crate) fn count(&self, span: &Span<'_>) -> Result<u64, Abort> {
+        if let Some(ranks) = self.locate(span)? {
+            return Ok(ranks.end - ranks.start);
+        }
         let has_end = |is_reverse| -> Result<bool, Abort> {
             let first = |mut walk: Walk<'_>| walk.next().transpose().map(|member| member.map(Member::into_owned));
             Ok(first(self.span(span, is_reverse)?)? == first(self.ordered(is_reverse))?)
@@ -82,8 +128,30 @@ impl Collection<'_> {
         Ok(count)
     }
 
+    /// Removes a portion of a range. Its ranks count as before the first portion.
+    pub(crate) fn remove_portion(&mut self, span: &Span<'_>, portion: &mut Portion) -> Result<(), Abort> {
+        let (old, removed) = (self.copy(), portion.removed());
+        let members = if let Span::Ranks(start, stop) = *span {
+            let Range { start, end } = index_range(start, stop, old.len() + removed);
+            let end = end.saturating_sub(removed);
+            old.ranks(start.min(end)..end, false)?
+        } else {
+            old.span(span, false)?
+        };
+        for member in members {
+            match member? {
+                member if portion.take(member.name.len()) => self.remove(&member.name)?,
+                _ => break,
+            };
+        }
+        Ok(())
+    }
+
     /// The number of members below this one, which must exist.
-    pub(crate) fn rank(&self, name: &[u8]) -> Result<u64, Abort> {
+    pub(crate) fn rank(&self, score: Score, name: &[u8]) -> Result<u64, Abort> {
+        if let Some(index) = self.index()? {
+            return Ok(index.of(Gap::Before(score, name))?);
+        }
         for (passed, (from_lowest, from_highest)) in (0..).zip(self.ordered(false).zip(self.ordered(true))) {
             if *from_lowest?.name == *name {
                 return Ok(passed);
@@ -97,6 +165,10 @@ impl Collection<'_> {
 
     fn ranks(&self, ranks: Range<u64>, is_reverse: bool) -> Result<Walk<'_>, Abort> {
         let (count, after) = ((ranks.end - ranks.start) as usize, self.len() - ranks.end);
+        if let Some(index) = self.index()? {
+            let gap = Gap::Rank(if is_reverse { self.len() - ranks.start } else { ranks.start });
+            return Ok(Box::new(self.counted(index.members(gap, is_reverse)?).take(count)));
+        }
         if count == 0 || ranks.start <= after + count as u64 {
             return Ok(Box::new(skip(self.ordered(is_reverse), if count == 0 { 0 } else { ranks.start })?.take(count)));
         }
@@ -131,7 +203,7 @@ fn while_within<'a>(walk: Walk<'a>, is_within: impl Fn(&Member<'a>) -> bool + 'a
 }
 
 /// Skips members. Unlike [`Iterator::skip`], it passes an error on.
-pub(crate) fn skip(mut walk: Walk<'_>, count: u64) -> Result<Walk<'_>, Abort> {
+fn skip(mut walk: Walk<'_>, count: u64) -> Result<Walk<'_>, Abort> {
     walk.by_ref().take(usize::try_from(count).unwrap_or(usize::MAX)).try_for_each(|member| member.map(drop))?;
     Ok(walk)
 }

@@ -20,9 +20,9 @@ pub enum Op {
     Count(Result<Range, Error>),
 }
 
-/// The first and the last index of `BITCOUNT`, and the bits of one index.
+/// The first and the last index of `BITCOUNT` or `BITPOS`, and the bits of one index.
 #[derive(Clone, Copy)]
-pub struct Range(i64, i64, i64);
+pub struct Range(pub(super) i64, pub(super) i64, pub(super) i64);
 
 /// Redis's limit on an offset: the bits of 512 MiB.
 const OFFSET_END: i64 = 8 << 29;
@@ -180,22 +180,28 @@ impl Range {
             [start, end] | [start, end, _] => (integer(start)?, integer(end)?),
             _ => return Err(Error::SYNTAX),
         };
-        match args.get(2) {
-            _ if start < 0 && end < 0 && start > end => Ok(Self(1, 0, 8)),
-            Some(unit) => Ok(Self(start, end, choice(unit, [("BIT", 1), ("BYTE", 8)]).ok_or(Error::SYNTAX)?)),
-            None => Ok(Self(start, end, 8)),
+        if start < 0 && end < 0 && start > end {
+            Ok(Self(1, 0, 8))
+        } else {
+            Ok(Self(start, end, Self::unit(args.get(2).copied())?))
         }
     }
 
-    fn count_ones(self, value: &[u8]) -> u32 {
+    pub(super) fn unit(name: Option<&[u8]>) -> Result<i64, Error> {
+        name.map_or(Some(8), |name| choice(name, [("BIT", 1), ("BYTE", 8)])).ok_or(Error::SYNTAX)
+    }
+
+    /// The first and the last bit of the range in a string, if it has any.
+    pub(super) fn bits(self, value: &[u8]) -> Option<(usize, usize)> {
         let Self(start, end, unit) = self;
         let length = value.len() as i64 * 8 / unit;
         let index = |index: i64| if index < 0 { (index + length).max(0) } else { index };
         let (start, end) = (index(start), index(end).min(length - 1));
-        if start > end {
-            return 0;
-        }
-        let (first, last) = ((start * unit) as usize, ((end + 1) * unit - 1) as usize);
+        (start <= end).then(|| ((start * unit) as usize, ((end + 1) * unit - 1) as usize))
+    }
+
+    fn count_ones(self, value: &[u8]) -> u32 {
+        let Some((first, last)) = self.bits(value) else { return 0 };
         let whole: u32 = value[first / 8..=last / 8].iter().map(|byte| byte.count_ones()).sum();
         let outside = [value[first / 8] & !(0xff >> (first % 8)), value[last / 8] & 0x7f >> (last % 8)];
         whole - outside[0].count_ones() - outside[1].count_ones()

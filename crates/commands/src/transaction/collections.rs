@@ -36,7 +36,7 @@ impl<'a> Transaction<'a> {
 
     /// Names the wait queue of a key of the selected database.
     pub(crate) fn queue_name<'k>(&self, key: &'k [u8], kind: Kind) -> QueueName<'k> {
-        QueueName { scope: self.scope(), store: self.database, kind, key }
+        QueueName { scope: self.scope(), store: self.database, kind, key, group: &[] }
     }
 
     /// Runs `change` on the key's collection, and stores it unless that fails.
@@ -68,8 +68,10 @@ impl<'a> Transaction<'a> {
     }
 
     fn copy_of(&mut self, members: Arc<Members>, is_new: bool) -> Result<Collection<'a>, Abort> {
-        let (edit, source) =
-            (Edit::new(members.summary().kind, is_new), self.context.views.source(self.database, self.scope())?);
+        let (edit, source) = (
+            Edit::new(members.summary().kind, is_new),
+            self.context.views.source(self.database, self.scope(), self.context.work)?,
+        );
         self.has_opened_collection = true;
         Ok(Collection { members, edit, source, work: self.context.work })
     }
@@ -103,7 +105,7 @@ impl<'a> Transaction<'a> {
     /// Adds a keyspace notification to the changes of a key that was opened.
     pub(crate) fn announce(&mut self, key: &Key, event: &'static str) {
         // Only this level has collections without events. Below it, as in a new cluster, the write waits for the level to rise.
-        if self.context.host.feature_level() != FEATURE_LEVEL_COLLECTIONS {
+        if !event.is_empty() && self.context.host.feature_level() != FEATURE_LEVEL_COLLECTIONS {
             self.rows().get_mut(key).into_iter().for_each(|row| row.announce(event));
         }
     }

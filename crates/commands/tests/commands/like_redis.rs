@@ -35,13 +35,28 @@ fn commands_on_collections_and_bits_behave_as_in_redis() {
 }
 
 #[test]
+fn commands_on_streams_ranks_and_several_keys_behave_as_in_valkey() {
+    #[expect(clippy::disallowed_methods, reason = "it names a program for the test")]
+    let valkey = std::env::var("INSIDB_VALKEY").unwrap_or("valkey-server".to_owned());
+    if !has_version(&valkey, "v=9.") {
+        return skip("valkey-server 9 is not installed, and INSIDB_VALKEY names none");
+    }
+    let [calls, seed] =
+        [setting("INSIDB_COMMAND_CALLS", 200), setting("INSIDB_COMMAND_SEED", 1)].map(|it| it.to_string());
+    serve("differential/commands.py", &["--valkey", &valkey, "--calls", &calls, "--seed", &seed], true);
+}
+
+#[test]
 fn every_lua_function_behaves_as_in_redis() {
     compare("lua.py", setting("INSIDB_LUA_CALLS", 40), setting("INSIDB_LUA_SEED", 1));
 }
 
+fn has_version(program: &str, wanted: &str) -> bool {
+    Command::new(program).arg("--version").output().is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains(wanted))
+}
+
 fn compare(program: &str, calls: u64, seed: u64) {
-    let version = Command::new("redis-server").arg("--version").output();
-    if !version.is_ok_and(|version| String::from_utf8_lossy(&version.stdout).contains("v=7.0.")) {
+    if !has_version("redis-server", "v=7.0.") {
         return skip("redis-server 7.0 is not installed");
     }
     serve(&format!("differential/{program}"), &["--calls", &calls.to_string(), "--seed", &seed.to_string()], true);

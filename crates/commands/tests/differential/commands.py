@@ -3,6 +3,7 @@
 
 They work on hashes, sets, sorted sets, lists and bits, alone, in transactions and in scripts, in both databases and both
 versions of the protocol. The replies and the contents must be equal. Exits with 1 at the first difference.
+With `--valkey` the commands are those on streams, ranks, HyperLogLogs and several keys, and the peer is Valkey 9.
 """
 
 import re
@@ -11,7 +12,7 @@ from collections import Counter
 from random import Random
 
 import servers
-from command_forms import FORMS, KEYS, generate
+from command_forms import FAMILIES, FORMS, KEYS, WORDS, Ids, generate
 from servers import Reply, Server
 
 ROUND_COMMANDS = 400
@@ -24,7 +25,9 @@ CONTENTS = {
     b"+set": ["SMEMBERS"],
     b"+zset": ["ZRANGE", "0", "-1", "WITHSCORES"],
     b"+list": ["LRANGE", "0", "-1"],
+    b"+stream": ["XRANGE", "-", "+"],
 }
+VARYING = {"idle", "inactive", "seen-time", "active-time", "radix-tree-keys", "radix-tree-nodes"}
 SCRIPT = "return redis.pcall(unpack(ARGV))"
 FRACTION = re.compile(rb"-?\d+(\.\d+(e[-+]?\d+)?|e[-+]?\d+)")
 
@@ -46,7 +49,21 @@ def unordered(reply: Reply, width: int) -> object:
     return reply[0], sorted(items[at : at + width] for at in range(0, len(items), width))
 
 
+def without_times(reply: Reply) -> Reply:
+    """Blanks the times, and the figures of Valkey's own storage, in a reply of XINFO or XPENDING."""
+    line, data, elements = reply
+    blanked = [at + 1 for at, name in enumerate(elements) if name[1].decode("latin-1") in VARYING]
+    if len(elements) in (3, 4) and elements[0][0] == b"$" and all(it[0][:1] == b":" for it in elements[-2:]):
+        blanked.append(len(elements) - 2)
+    blank: Reply = (b":", b"", [])
+    return line, data, [blank if at in blanked and it[0] != b":-1" else without_times(it) for at, it in enumerate(elements)]
+
+
 def comparable(words: list[str], reply: Reply) -> object:
+    if words[0] in ("XINFO", "XPENDING"):
+        reply = without_times(reply)
+    # Valkey has taken the name Redis out of its errors.
+    reply = (reply[0].replace(b"calling Redis command", b"calling command").replace(b"Unknown Redis", b"Unknown"), *reply[1:])
     return unordered(reply, 2 if words[0] == "HGETALL" else 1) if words[0] in UNORDERED else normal(reply)
 
 
@@ -67,6 +84,7 @@ class Comparison:
         self.insidb, self.redis, self.random = insidb, redis, Random(seed)
         self.history: list[object] = []
         self.successes: Counter[str] = Counter()
+        self.last: Reply = (b"", b"", [])
 
     def expect_equal(self, case: object, ours: object, theirs: object) -> None:
         if ours != theirs:
@@ -86,6 +104,7 @@ class Comparison:
             ours, theirs = self.ask(*words)
             self.expect_equal(words, comparable(words, ours), comparable(words, theirs))
             self.successes[words[0]] += not theirs[0].startswith(b"-")
+            self.last = theirs
 
     def choice(self, words: list[str]) -> None:
         """The servers may choose different members, but as many, and only existing ones."""
@@ -113,8 +132,8 @@ class Comparison:
         for words, one, other in zip(commands, ours[2], theirs[2], strict=False):
             self.expect_equal(("EXEC", words), comparable(words, one), comparable(words, other))
 
-    def step(self) -> None:
-        commands = [generate(self.random) for _ in range(self.random.choice([1, 1, 1, 1, 2, 8]))]
+    def step(self, forms: list[str], ids: Ids) -> None:
+        commands = [generate(self.random, forms, ids) for _ in range(self.random.choice([1, 1, 1, 1, 2, 8]))]
         exact = [words for words in commands if words[0] not in {*RANDOM, *SCANS}]
         if len(exact) > 1:
             self.together(exact)
@@ -123,19 +142,38 @@ class Comparison:
             self.expect_equal(("EVAL", exact[0]), comparable(exact[0], ours), comparable(exact[0], theirs))
         else:
             self.alone(commands[0])
+            # Valkey finds no key in a PFMERGE without sources.
+            if forms is not FORMS and len(commands[0]) > 2 and not self.last[0].startswith(b"-") and self.random.random() < 0.2:
+                self.alone(["COMMAND", "GETKEYS", *commands[0]])
 
-    def round(self, number: int) -> None:
+    def exchange_sketches(self, key: str) -> None:
+        """Each server reads the other's HyperLogLog, also a damaged one, and Valkey finds the same registers in both."""
+        ours, theirs = (reply[1].decode("latin-1") for reply in self.ask("GET", key))
+        self.redis.ask("SET", "copy", ours)
+        if theirs:
+            self.expect_equal(("registers", key), *(self.redis.ask("PFDEBUG", "GETREG", name) for name in ("copy", key)))
+        for string in (ours, theirs, ours[:-1], ours + "\0", ours[:15], ours.replace("HYLL", "HYLL\2", 1)):
+            self.ask("SET", "copy", string)
+            self.alone(["PFCOUNT", "copy"])
+
+    def round(self, number: int, forms: list[str]) -> None:
         self.ask("HELLO", "23"[number % 2])
         self.ask("SELECT", "01"[number // 2 % 2])
         self.ask("FLUSHDB")
+        ids = Ids(self.random)
         for _ in range(ROUND_COMMANDS):
-            self.step()
+            self.step(forms, ids)
         self.alone(["DBSIZE"])
         for key in KEYS:
             ours, theirs = self.ask("TYPE", key)
             self.expect_equal(("TYPE", key), ours, theirs)
             name, *options = CONTENTS.get(theirs[0], ["GET"])
-            self.alone([name, key, *options])
+            if key in WORDS["p"] and theirs[0] == b"+string":
+                self.exchange_sketches(key)
+            else:
+                self.alone([name, key, *options])
+            if name == "XRANGE":
+                self.alone(["XINFO", "STREAM", key, "FULL", "COUNT", "0"])
             self.expect_equal(("TTL", key), *(min(int(reply[0][1:]), 0) for reply in self.ask("TTL", key)))
 
 
@@ -143,8 +181,9 @@ def main() -> None:
     options = servers.options(__doc__, calls=40)
     with servers.both(options) as (insidb, redis):
         comparison = Comparison(insidb, redis, options.seed)
-        for number in range(max(4, options.calls * len(FORMS) // ROUND_COMMANDS)):
-            comparison.round(number)
+        for forms in FAMILIES if options.valkey else [FORMS]:
+            for number in range(max(4, options.calls * len(forms) // ROUND_COMMANDS)):
+                comparison.round(number, forms)
     print(f"seed {options.seed}: {len(comparison.history)} comparisons")
     if useless := [name for name, count in comparison.successes.items() if count == 0]:
         sys.exit(f"no generated call succeeds: {useless}")

@@ -51,16 +51,16 @@ class Server:
 
 
 @contextmanager
-def redis_server() -> Iterator[Server]:
+def redis_server(program: str) -> Iterator[Server]:
     with tempfile.TemporaryDirectory() as directory, socket.socket(socket.AF_UNIX) as connection:
         path = f"{directory}/socket"
-        command = ["redis-server", "--port", "0", "--unixsocket", path, "--save", "", "--dir", directory]
+        command = [program, "--port", "0", "--unixsocket", path, "--save", "", "--dir", directory]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
             try:
                 deadline = time.monotonic() + PATIENCE_SECONDS
                 while connection.connect_ex(path) != 0:
                     if process.poll() is not None or time.monotonic() > deadline:
-                        sys.exit("redis-server did not start")
+                        sys.exit(f"{program} did not start")
                     time.sleep(0.01)
                 yield Server.on(connection)
             finally:
@@ -72,6 +72,7 @@ def options(description: str | None, calls: int) -> argparse.Namespace:
     parser.add_argument("--address", required=True, help="HOST:PORT of InsiDB, or - for standard input and output")
     parser.add_argument("--password", help="an API key")
     parser.add_argument("--calls", type=int, default=calls, help="calls of each function or command")
+    parser.add_argument("--valkey", help="the valkey-server to compare with, in place of redis-server")
     parser.add_argument("--seed", type=int, default=1)
     return parser.parse_args()
 
@@ -79,13 +80,14 @@ def options(description: str | None, calls: int) -> argparse.Namespace:
 @contextmanager
 def both(given: argparse.Namespace) -> Iterator[tuple[Server, Server]]:
     """InsiDB and Redis."""
+    program = given.valkey or "redis-server"
     if given.address == "-":
         sys.stdout = sys.stderr
-        with open(0, "rb") as replies, open(1, "wb", closefd=False) as requests, redis_server() as redis:
+        with open(0, "rb") as replies, open(1, "wb", closefd=False) as requests, redis_server(program) as redis:
             yield Server(replies, requests, "only"), redis
         return
     host, _, port = given.address.rpartition(":")
-    with socket.create_connection((host, int(port))) as connection, redis_server() as redis:
+    with socket.create_connection((host, int(port))) as connection, redis_server(program) as redis:
         insidb = Server.on(connection)
         if (reply := insidb.ask("AUTH", given.password)[0]) != b"+OK":
             sys.exit(f"AUTH failed: {reply!r}")

@@ -7,12 +7,14 @@ use super::Pipeline;
 
 impl Pipeline<'_> {
     pub(super) async fn control(&mut self, control: Control<'_>) -> Result<(), Error> {
-        use Control::{Auth, Discard, Exec, Hello, Multi, Quit, Reset, Subscribe, Unsubscribe, Watch};
-        if self.queue.is_some() && matches!(control, Auth(_) | Hello(_) | Subscribe(..) | Unsubscribe(..)) {
+        use Control::{Auth, Caching, Discard, Exec, Hello, Multi, Quit, Reset, Subscribe, Track, Unsubscribe, Watch};
+        if self.queue.is_some()
+            && matches!(control, Auth(_) | Hello(_) | Track(_) | Caching(_) | Subscribe(..) | Unsubscribe(..))
+        {
             self.spoil_queue();
             return Err(commands::Error::text("Command not allowed inside a transaction").into());
         }
-        if !matches!(control, Multi | Exec | Discard | Watch(_)) {
+        if !matches!(control, Multi | Exec | Discard | Watch(_) | Caching(_)) {
             self.settle().await;
         }
         let status = match control {
@@ -25,6 +27,8 @@ impl Pipeline<'_> {
                 return Ok(());
             }
             Auth(key) => self.log_in(key?).await.map(|()| "OK")?,
+            Track(tracking) => self.set_tracking(tracking).await.map(|()| "OK")?,
+            Caching(caches) => self.set_caching(caches).map(|()| "OK")?,
             Multi => self.multi().map(|()| "OK")?,
             Discard => self.discard().map(|()| "OK")?,
             Reset => {

@@ -30,7 +30,7 @@ const WRITE_BYTES: usize = 256;
 /// Bytes of keys after which a step takes no further key.
 const STEP_BYTES_MAX: usize = 512 * 1024;
 /// How long one step may take. That is enough for an election, so a long delete outlasts a change of leader between steps.
-const STEP_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const STEP_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Whether a delete of these keys is too large to be gathered.
 pub(super) fn is_bulk(names: Args<'_>) -> bool {

@@ -255,7 +255,7 @@ impl Pipeline<'_> {
             let response = self.redis.executor.execute(request.clone(), caller, deadline).await;
             self.session.published[log] = response.published.unwrap_or(self.session.published[log]);
             let (done, failure, exhausted) = (response.ends.len(), response.failure, response.exhausted);
-            self.take_replies(response, &all.steps, order);
+            self.take_replies(response, &all.steps, order).await;
             if order.is_done() {
                 return Ok(());
             }
@@ -286,12 +286,14 @@ impl Pipeline<'_> {
         }
     }
 
-    fn take_replies(&mut self, response: Response, steps: &[Step], order: &mut Order) {
+    async fn take_replies(&mut self, response: Response, steps: &[Step], order: &mut Order) {
         let mut start = 0;
         for end in &response.ends {
             let reply = &response.replies[mem::replace(&mut start, *end)..*end];
             order.pop_waits = matches!(steps[order.answered], Step::Single(Part::Pop(..))) && is_empty_reply(reply);
-            if !order.pop_waits {
+            if let ([], Step::Single(Part::Command(args))) = (reply, &steps[order.answered]) {
+                Box::pin(self.trim(args)).await;
+            } else if !order.pop_waits {
                 self.out.extend_from_slice(reply);
             }
             order.advance(&mut self.out);

@@ -16,6 +16,9 @@ use super::Pipeline;
 
 impl Pipeline<'_> {
     pub(super) async fn hello(&mut self, Hello { version, key, name }: Hello<'_>) -> Result<(), Error> {
+        if version == Some(resp::reply::Version::Resp2) && self.session.tracking.is_some() {
+            return Err(super::track::NEEDS_RESP3.into());
+        }
         match key {
             Some(key) => self.log_in(key).await?,
             None => self.check_caller()?,
@@ -33,7 +36,8 @@ impl Pipeline<'_> {
     pub(super) async fn log_in(&mut self, key: &[u8]) -> Result<(), Error> {
         let caller = self.authenticate(key).await?;
         if self.session.subscriptions.as_ref().is_some_and(|subscriptions| subscriptions.scope() != caller.scope()) {
-            let text = "this API key has another scope than the subscriptions: unsubscribe first";
+            let text =
+                "this API key has another scope than the subscriptions: unsubscribe first, and turn tracking off";
             return Err(commands::Error::text(text).into());
         }
         if let Err(error) = self.seat.take(&self.redis.service.in_flight, &caller) {

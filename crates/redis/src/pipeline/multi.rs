@@ -156,7 +156,10 @@ impl Pipeline<'_> {
         let commands = mem::take(&mut queue.commands);
         let (mut parts, mut answered_bytes) = (Vec::with_capacity(commands.len()), 0);
         for args in fair::paced(commands) {
-            let part = match self.part_or_reply(&Command::parse(&args.split())?).await {
+            let args = args.split();
+            let command = Command::parse(&args)?;
+            self.track(&command);
+            let part = match self.part_or_reply(&command).await {
                 Err(error) if error.fails_alone() => error.to_part(),
                 part => part?,
             };

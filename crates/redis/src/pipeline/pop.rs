@@ -5,7 +5,7 @@
 
 use std::{future::pending, io, pin::pin, sync::Arc, time::Duration};
 
-use commands::{Args, Arguments, BlockingPop, Load, Part, Step};
+use commands::{Args, Arguments, BlockingPop, Command, Load, Op, Part, Step};
 use executor::{Blocked, Error, Failure, Progress, Request, Response, Retry};
 use futures_util::FutureExt;
 use service::{
@@ -44,6 +44,9 @@ pub(super) fn is_empty_reply(reply: &[u8]) -> bool {
 
 impl Pipeline<'_> {
     pub(super) async fn pop(&mut self, pop: &BlockingPop<'_>, args: Args<'_>) -> Result<(), Error> {
+        if pop.is_relative() {
+            return self.pin_and_pop(pop, args).await;
+        }
         let mut held = Held::default();
         self.hold(&mut held, args.iter().map(|key| WAITER_BYTES + key.len()).sum())?;
         let mut blocked = Blocked::new(&self.redis.executor, self.session.database, self.caller()?.scope(), pop)?;
@@ -56,6 +59,16 @@ impl Pipeline<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// Waits for the entries after those that the streams have now.
+    async fn pin_and_pop(&mut self, pop: &BlockingPop<'_>, args: Args<'_>) -> Result<(), Error> {
+        self.await_earlier().await?;
+        let mut pinned = Arguments::new(&[]);
+        self.read_with(&mut |transaction, _| pop.pin(args, transaction).map(|args| pinned = args)).await?;
+        let args = pinned.split();
+        let Op::Pop(pop) = Command::parse(&args)?.op else { unreachable!("only its ids have changed") };
+        Box::pin(self.pop(&pop, &args)).await
     }
 
     async fn pop_until_answered(&mut self, blocked: &mut Blocked<'_>, args: &Arguments) -> Result<(), Ended> {
@@ -105,7 +118,9 @@ impl Pipeline<'_> {
             let error = match blocked.confirm_leader().await {
                 Err(error) => error,
                 Ok(()) => match self.execute_attempt(step(blocked), name, blocked.waiter().has_waited).await? {
-                    Response { failure: Some(Failure::OutcomeUnknown), .. } if name.is_some() => {
+                    Response { failure: Some(Failure::OutcomeUnknown), .. }
+                        if name.is_some() || blocked.only_reads() =>
+                    {
                         // The repeat's receipt stops the lost attempt, if that has not run yet.
                         *in_doubt = name.map(|name| Progress { records_reads: true, ..name });
                         Failure::NoLeader.into()

@@ -101,9 +101,11 @@ impl Pipeline<'_> {
         self.tidy_subscriptions();
     }
 
-    /// Leaves the hub if no subscription is left.
-    fn tidy_subscriptions(&mut self) {
-        self.session.subscriptions.take_if(|subscriptions| subscriptions.count() == 0);
+    /// Leaves the hub if no subscription is left, and no key is tracked.
+    pub(super) fn tidy_subscriptions(&mut self) {
+        self.session
+            .subscriptions
+            .take_if(|subscriptions| subscriptions.count() == 0 && subscriptions.tracked.is_none());
         self.session.subscriptions.iter().for_each(|subscriptions| subscriptions.release_notifications());
     }
 
@@ -134,6 +136,9 @@ impl Pipeline<'_> {
     /// # Errors
     /// If the subscriber must be disconnected, even while its client reads nothing.
     pub(crate) async fn deliver(&mut self) -> io::Result<()> {
+        if self.has_missed_invalidations() {
+            Box::pin(self.track_again()).await?;
+        }
         let Some(subscriptions) = &self.session.subscriptions else { return Ok(()) };
         let mailbox = subscriptions.mailbox.clone();
         tokio::select! {

@@ -10,7 +10,7 @@ use executor::Error;
 use service::{
     Service,
     admission::callers::KnownCaller,
-    ledger::{Pool, Reservation, ScopeInFlight},
+    ledger::{Pool, Reservation, Resource, ScopeInFlight},
 };
 use state::ids::ScopeId;
 use tokio::sync::mpsc;
@@ -50,10 +50,12 @@ pub(super) struct Hub {
 #[derive(Default)]
 pub(super) struct Index {
     pub(super) members: Mailboxes,
-    /// The members that need keyspace notifications.
+    /// The members that need keyspace notifications or invalidations.
     pub(super) notified: Mailboxes,
     pub(super) channels: BTreeMap<Name, Mailboxes>,
     pub(super) patterns: BTreeMap<Name, Mailboxes>,
+    /// The members that must hear of a key's next change.
+    pub(super) tracked: BTreeMap<Name, Mailboxes>,
     /// Whether the relay has ended. The hub then takes no new member.
     has_ended: bool,
 }
@@ -141,6 +143,13 @@ impl Hub {
         Ok(reserved)
     }
 
+    /// Reserves the memory of a tracked key, and leaves half of the tenant's share to its subscriptions.
+    pub(super) fn reserve_tracked(&self, key: &[u8]) -> Option<Reservation> {
+        self.reserve(key)
+            .ok()
+            .filter(|_| self.memory_used.held(Resource::SubscriptionBytes) <= self.memory.share_max() / 2)
+    }
+
     /// Disconnects all members, because no relay serves them any more.
     pub(super) fn end(&self) {
         let mut index = self.index();
@@ -163,11 +172,20 @@ impl Index {
     }
 
     pub(super) fn remove(&mut self, kind: Kind, name: &[u8], id: u64) {
-        if let Some(mailboxes) = self.of(kind).get_mut(name)
-            && mailboxes.remove(&id).is_some()
-            && mailboxes.is_empty()
-        {
-            self.of(kind).remove(name);
-        }
+        remove(self.of(kind), name, id);
     }
+
+    /// Returns whether the member was still to hear of the key.
+    pub(super) fn untrack(&mut self, key: &[u8], id: u64) -> bool {
+        remove(&mut self.tracked, key, id)
+    }
+}
+
+fn remove(all: &mut BTreeMap<Name, Mailboxes>, name: &[u8], id: u64) -> bool {
+    let Some(mailboxes) = all.get_mut(name) else { return false };
+    let was_there = mailboxes.remove(&id).is_some();
+    if mailboxes.is_empty() {
+        all.remove(name);
+    }
+    was_there
 }

@@ -31,8 +31,8 @@ pub(crate) struct Encoded {
     pub(crate) tail: Vec<u8>,
     /// Where the channel is in `tail`.
     channel: Range<usize>,
-    /// The key that a notification names.
-    key: Option<Key>,
+    /// The key that a notification or an invalidation names.
+    pub(super) key: Option<Key>,
     arrived_at: Instant,
     /// The message's memory, as unread answer bytes. It is released when the last receiver has sent the message.
     pub(super) reserved: Option<Reservation>,
@@ -47,6 +47,20 @@ impl Encoded {
         Writer::new(&mut tail, Version::Resp2).bytes(payload);
         let channel = channel_end - channel.len()..channel_end;
         Self { tail, channel, key: key.cloned(), arrived_at: Instant::now(), reserved: None }
+    }
+
+    /// The invalidation of a key, or of all keys.
+    pub(super) fn invalidation(key: Option<&Key>) -> Self {
+        let mut tail = Vec::new();
+        let mut writer = Writer::new(&mut tail, Version::Resp3);
+        match key {
+            Some(key) => {
+                writer.array(1);
+                writer.bytes(key.as_bytes());
+            }
+            None => writer.null(),
+        }
+        Self { tail, channel: 0..0, key: key.cloned(), arrived_at: Instant::now(), reserved: None }
     }
 
     pub(super) fn channel(&self) -> &[u8] {
@@ -67,21 +81,26 @@ impl Encoded {
 /// A message for one subscription.
 pub(crate) struct Delivery {
     pub(crate) message: Arc<Encoded>,
-    /// The pattern that has matched. `None` if the subscription names the channel.
-    pub(super) pattern: Option<Name>,
+    pub(super) cause: Cause,
+}
+
+/// Why a connection gets a message.
+pub(super) enum Cause {
+    Channel,
+    Pattern(Name),
+    Tracking,
 }
 
 impl Delivery {
     /// Writes the push up to the message's [tail](Encoded::tail).
     pub(crate) fn write_head(&self, reply: &mut Writer<'_>) {
-        if let Some(pattern) = &self.pattern {
-            reply.push(4);
-            reply.bytes(b"pmessage");
-            reply.bytes(pattern);
-        } else {
-            reply.push(3);
-            reply.bytes(b"message");
-        }
+        let (length, head): (_, &[&[u8]]) = match &self.cause {
+            Cause::Channel => (3, &[b"message"]),
+            Cause::Pattern(pattern) => (4, &[b"pmessage", pattern]),
+            Cause::Tracking => (2, &[b"invalidate"]),
+        };
+        reply.push(length);
+        head.iter().for_each(|element| reply.bytes(element));
     }
 }
 

@@ -27,7 +27,7 @@ use tokio::{
 use super::{
     Closed, Kind, MATCH_STEPS_MAX, Name, STEPS_PER_YIELD, STORES,
     hub::{Hub, Mailboxes},
-    mailbox::{DELIVERY_BYTES, Delivery, Encoded, Mailbox},
+    mailbox::{Cause, DELIVERY_BYTES, Delivery, Encoded, Mailbox},
     matches,
 };
 
@@ -70,8 +70,8 @@ struct Changes {
     revision: u64,
 }
 
-/// A subscription that matches a message: its mailbox, and its pattern if it has one.
-type Receiver = (Arc<Mailbox>, Option<Name>);
+/// A subscription that matches a message.
+type Receiver = (Arc<Mailbox>, Cause);
 
 /// What has woken the relay.
 enum Work {
@@ -182,7 +182,15 @@ impl Relay {
         };
         *revision = cursor.up_to_date().or(events.last().map(|last| last.change.revision)).unwrap_or(*revision);
         for feed::Event { change, .. } in events {
-            for event in notifications::events(&change) {
+            let (trackers, has_subscriptions) = {
+                let mut index = hub.index();
+                (index.tracked.remove(change.key.as_bytes()), index.channels.len() + index.patterns.len() > 0)
+            };
+            if let Some(trackers) = trackers {
+                let receivers = trackers.into_values().map(|to| (to, Cause::Tracking)).collect();
+                self.post(hub, Encoded::invalidation(Some(&change.key)), receivers).await;
+            }
+            for event in notifications::events(&change).filter(|_| has_subscriptions) {
                 for (channel, payload) in notifications::messages(STORES[database], change.key.as_bytes(), event) {
                     self.pass_on(hub, &channel, payload, Some(&change.key)).await;
                 }
@@ -193,24 +201,26 @@ impl Relay {
     /// Adds a message to the mailbox of each subscription that matches. `key` is the key that a notification names.
     async fn pass_on(&mut self, hub: &Hub, channel: &[u8], payload: &[u8], key: Option<&Key>) {
         let mailboxes =
-            hub.index().channels.get(channel).map(|all| all.values().map(|to| (to.clone(), None)).collect());
+            hub.index().channels.get(channel).map(|all| all.values().map(|to| (to.clone(), Cause::Channel)).collect());
         let (mut receivers, mut last): (Vec<Receiver>, _) = (mailboxes.unwrap_or_default(), None);
         while let Some(pattern) = self.match_patterns(hub, channel, last, &mut receivers) {
             last = Some(pattern);
             self.count_steps(0).await;
         }
         self.count_steps(MESSAGE_STEPS + channel.len()).await;
-        if receivers.is_empty() {
-            return;
+        if !receivers.is_empty() {
+            self.post(hub, Encoded::new(channel, payload, key), receivers).await;
         }
-        let mut message = Encoded::new(channel, payload, key);
+    }
+
+    async fn post(&mut self, hub: &Hub, mut message: Encoded, receivers: Vec<Receiver>) {
         message.reserved = self.reserve(hub, message.bytes() + receivers.len() * DELIVERY_BYTES);
         let message = Arc::new(message);
-        for (mailbox, pattern) in receivers {
-            mailbox.push(Delivery { message: message.clone(), pattern });
+        for (mailbox, cause) in receivers {
+            mailbox.push(Delivery { message: message.clone(), cause });
             self.count_steps(MESSAGE_STEPS).await;
         }
-        self.count_steps(payload.len() / 16).await;
+        self.count_steps(message.tail.len() / 16).await;
     }
 
     /// Matches the patterns after `last`. If the task must yield before the end, returns the last one that it has matched.
@@ -222,7 +232,7 @@ impl Relay {
         receivers: &mut Vec<Receiver>,
     ) -> Option<Name> {
         let mut add = |is_match, pattern: &Name, mailboxes: &Mailboxes| match is_match {
-            Some(true) => receivers.extend(mailboxes.values().map(|to| (to.clone(), Some(pattern.clone())))),
+            Some(true) => receivers.extend(mailboxes.values().map(|to| (to.clone(), Cause::Pattern(pattern.clone())))),
             Some(false) => {}
             None => mailboxes.values().for_each(|mailbox| mailbox.close(Closed::CostlyPattern)),
         };

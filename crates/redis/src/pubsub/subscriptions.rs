@@ -1,4 +1,4 @@
-//! The channels and patterns of one connection, and the checks of its caller.
+//! The channels, patterns and tracked keys of one connection, and the checks of its caller.
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
@@ -13,8 +13,9 @@ use tokio::{
 use super::{
     Closed, Kind, Name, STORES,
     hub::Hub,
-    mailbox::{Delivery, Mailbox},
+    mailbox::{Cause, Delivery, Mailbox},
     relay::CatchUp,
+    tracked::Tracked,
 };
 use crate::Redis;
 
@@ -31,6 +32,7 @@ pub(crate) struct Subscriptions {
     names: [BTreeMap<Name, Reservation>; 2],
     /// How many of them can match keyspace notifications.
     hearing_notifications: usize,
+    pub(crate) tracked: Option<Tracked>,
     /// The caller whose rights cover all of them.
     checked: Arc<KnownCaller>,
     signal: StreamSignal,
@@ -49,6 +51,7 @@ impl Subscriptions {
             mailbox,
             names: Default::default(),
             hearing_notifications: 0,
+            tracked: None,
             checked: caller.clone(),
             signal: redis.service.stream_signal(),
             has_lease: true,
@@ -88,7 +91,7 @@ impl Subscriptions {
             ))
         };
         let (values, cache) = tokio::try_join!(view(STORES[0]), view(STORES[1]))?;
-        let needs_changes = planned.iter().any(|name| kind.hears_notifications(name));
+        let needs_changes = self.tracked.is_some() || planned.iter().any(|name| kind.hears_notifications(name));
         if needs_changes {
             self.hub.index().notified.insert(self.id, self.mailbox.clone());
         }
@@ -101,6 +104,11 @@ impl Subscriptions {
             Ok(Err(_)) => Err(service::Error::NoLeader.into()),
             Err(_) => Err(service::Error::Overloaded.into()),
         }
+    }
+
+    /// Begins to track keys. The relay follows their changes after the next [`Subscriptions::catch_up`].
+    pub(crate) fn track(&mut self) {
+        self.tracked = Some(Tracked::new(self.id, self.hub.clone(), self.mailbox.clone()));
     }
 
     /// Subscribes to all of `names`, or to none. Returns the number of subscriptions after each name.
@@ -127,7 +135,7 @@ impl Subscriptions {
 
     /// Lets the relay stop following the changes of keys, unless a subscription needs them.
     pub(crate) fn release_notifications(&self) {
-        if self.hearing_notifications == 0 {
+        if self.hearing_notifications == 0 && self.tracked.is_none() {
             self.hub.index().notified.remove(&self.id);
         }
     }
@@ -147,7 +155,9 @@ impl Subscriptions {
         if !Arc::ptr_eq(caller, &self.checked) {
             let rights = &caller.caller.rights;
             let is_permitted = |kind: Kind| self.names(kind).all(|name| kind.is_permitted(name, rights));
-            if *rights != self.checked.caller.rights && !(is_permitted(Kind::Channel) && is_permitted(Kind::Pattern)) {
+            if *rights != self.checked.caller.rights
+                && !(self.tracked.is_none() && is_permitted(Kind::Channel) && is_permitted(Kind::Pattern))
+            {
                 return Err(Closed::NotPermitted);
             }
             self.checked = caller.clone();
@@ -156,11 +166,14 @@ impl Subscriptions {
     }
 
     /// Takes the oldest delivery from the mailbox. Returns it unless its subscription has ended, or `rights` hide it.
-    pub(crate) fn take(&self, rights: &Rights) -> Result<Option<Delivery>, Closed> {
-        Ok(self.mailbox.pop()?.filter(|Delivery { message, pattern }| {
-            let is_subscribed = match pattern {
-                Some(pattern) => self.names[Kind::Pattern as usize].contains_key(pattern),
-                None => self.names[Kind::Channel as usize].contains_key(message.channel()),
+    pub(crate) fn take(&mut self, rights: &Rights) -> Result<Option<Delivery>, Closed> {
+        Ok(self.mailbox.pop()?.filter(|Delivery { message, cause }| {
+            let is_subscribed = match cause {
+                Cause::Pattern(pattern) => self.names[Kind::Pattern as usize].contains_key(pattern),
+                Cause::Channel => self.names[Kind::Channel as usize].contains_key(message.channel()),
+                Cause::Tracking => {
+                    return self.tracked.as_mut().map(|keys| keys.forget(message.key.as_ref())).is_some();
+                }
             };
             is_subscribed && rights.may_read(message.subject())
         }))

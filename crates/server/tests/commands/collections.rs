@@ -1,5 +1,7 @@
 //! Collections and binary keys through `insic export`, `import` and `backup extract`, and through a restore.
 
+pub(crate) mod streams;
+
 use std::{fs, process::Command};
 
 use serde_json::{Value, json};
@@ -39,7 +41,10 @@ fn fill(server: &Server, key: &str) {
         large(json!(["ZADD", "large scores"]), |number| vec![(number % 7).into(), number.into()]),
         large(json!(["LPUSH", "large list"]), |number| vec![number.into()]),
         json!(["EXPIRE", "large list", 100_000]),
-    ] {
+    ]
+    .into_iter()
+    .chain(streams::FILL.map(|script| json!(["EVAL", script, 0])))
+    {
         wait_for("a command", || (server.client(key).post("/redis/0", command.clone()).status == 200).then_some(()));
     }
 }
@@ -47,7 +52,7 @@ fn fill(server: &Server, key: &str) {
 /// All data of an API key, in an order that does not depend on how it was written.
 fn contents(server: &Server, key: &str) -> Value {
     let binary = json!({"base64": "/wA="});
-    let reads = json!([
+    let mut reads = json!([
         ["DBSIZE"],
         ["HMGET", binary, binary, "a"],
         ["GET", {"base64": "/g=="}],
@@ -59,6 +64,7 @@ fn contents(server: &Server, key: &str) -> Value {
         ["LRANGE", "large list", 0, -1],
         ["EXPIRE", "large list", 100_000, "XX"],
     ]);
+    reads.as_array_mut().unwrap().extend(streams::KEYS.map(|key| json!(["EVAL", streams::DUMP, 1, key])));
     let (mut client, reads) = (server.client(key), reads.to_string());
     let replies = client.request_with("POST", "/redis/0/pipeline", "Upstash-Encoding: base64\r\n", reads.as_bytes());
     assert!(!replies.text().contains("\"error\""), "{}", replies.text());
@@ -76,16 +82,18 @@ fn every_type_arrives_equal_by_export_by_extract_and_by_restore() {
     assert!(backup::insic(server.private, &server.root_key, &[&path("backup")]).status.success());
     let target = server.create_key("target");
     for (arguments, said) in [
-        (&["export"][..], "8 keys imported\n"),
-        (&["backup", "extract", &path("backup"), "--key", "source"], "8 keys imported; 8 were overwritten\n"),
+        (&["export"][..], "14 keys imported\n"),
+        (&["backup", "extract", &path("backup"), "--key", "source"], "14 keys imported; 14 were overwritten\n"),
     ] {
         let (exit, lines) = insic(&server, &key, arguments);
-        assert_eq!((exit, lines.matches(r#""continues":true"#).count()), (Some(0), 6), "{lines:.500}");
+        let continued = lines.lines().filter(|line| line.contains(r#""continues":true"#) && !line.contains("stream"));
+        assert_eq!((exit, continued.count()), (Some(0), 6), "{lines:.500}");
         fs::write(path("lines"), lines).unwrap();
         assert_eq!(insic(&server, &target, &["import", &path("lines")]), (Some(0), said.to_owned()));
         assert!(contents(&server, &target) == expected, "{arguments:?}");
     }
     assert!(insic(&server, &key, &["ls", "--long", "l"]).1.contains("large list (list of 2500)"));
+    assert!(insic(&server, &key, &["ls", "--long", "x"]).1.contains("x:small (stream of 3)"));
     assert_eq!(backup::restore(path("backup").as_ref(), path("restored").as_ref()).0, Some(0));
     assert!(contents(&Server::start(path("restored").as_ref()), &key) == expected);
 }
@@ -95,13 +103,29 @@ fn a_wrong_line_of_a_collection_is_named() {
     let dir = tempdir().unwrap();
     let server = Server::start(&dir.path().join("node"));
     let (key, file) = (server.create_key("tenant"), dir.path().join("lines"));
+    let stream = |members: &[&str]| format!(r#"{{"key":"a","type":"stream","members":[{}]}}"#, members.join(","));
+    let group = r#"{"group":{"name":"g","last_id":"0-0"}}"#;
+    let pending = r#"{"pending":{"group":"g","id":"2-0","consumer":"c","delivered_at_ms":1,"deliveries":1}}"#;
+    let (entry, counters) = (r#"{"entry":{"id":"2-0","fields":[["a","1"]]}}"#, r#"{"counters":{"last_id":"1-0"}}"#);
     for (line, cause) in [
         (r#"{"key":"a","type":"hash","members":["field"]}"#, r#"must be ["field","value"]"#),
         (r#"{"key":"a","type":"zset","members":[["m","nan"]]}"#, r#"must be ["member","1.5"]"#),
         (r#"{"key":"a","type":"set","members":[]}"#, "one or more `members`"),
         (r#"{"key":"a","type":"set","continues":true,"members":["m"]}"#, "the same key and type before it"),
         (r#"{"key":"a","members":["m"]}"#, "need a `type`"),
-        (r#"{"key":"a","type":"stream","members":["m"]}"#, "unknown variant `stream`"),
+        (r#"{"key":"a","type":"tree","members":["m"]}"#, "unknown variant `tree`"),
+        (&stream(&[r#""m""#]), "must be an object such as"),
+        (&stream(&[r#"{"id":"1-0","fields":[]}"#]), "must have one field"),
+        (&stream(&[r#"{"entry":{"id":"1-0"}}"#]), "missing field `fields`"),
+        (&stream(&[r#"{"entry":{"id":"1-0","fields":[]}}"#]), "one or more `fields`"),
+        (&stream(&[&entry.replace("2-0", "*")]), "`*` is not a stream id"),
+        (&stream(&[entry, entry]), "2-0 is not above 2-0"),
+        (&stream(&[group, group]), "the group `g` twice"),
+        (&stream(&[pending]), "the group `g` must come before"),
+        (&stream(&[group, entry, pending]), "must come before the entries"),
+        (&stream(&[entry, counters]), "below the last entry"),
+        (&stream(&[entry, r#"{"counters":{"last_id":"2-0","entries_added":0}}"#]), "the stream has 1 entries"),
+        (&stream(&[counters, entry]), "must be the last member"),
     ] {
         fs::write(&file, format!("{{\"key\":\"first\",\"value\":\"\"}}\n{line}\n")).unwrap();
         let (exit, said) = insic(&server, &key, &["import", file.to_str().unwrap()]);

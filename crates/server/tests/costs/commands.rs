@@ -9,19 +9,23 @@ use serde_json::json;
 use crate::node::Node;
 
 /// The keys, each with the command that adds the member `#` to it, and the one that tells its size.
-const KEYS: [(&str, &str, &str); 5] = [
+const KEYS: [(&str, &str, &str); 6] = [
     ("string", "SET #", "STRLEN"),
     ("hash", "HSET # 1", "HLEN"),
     ("set", "SADD #", "SCARD"),
     ("zset", "ZADD # #", "ZCARD"),
     ("list", "RPUSH #", "LLEN"),
+    ("stream", "XADD", "XLEN"),
 ];
 /// Arguments. `K` is a key, `N` a number of members, and `V` the largest value. What follows `|` is repeated, with `#` counting.
 const FORMS: &str = "\
     K 0 -1 WITHSCORES; K 0 -1; K -inf +inf; K +inf -inf; K - +; K + -; K -N; K N; K N V; K 1 V; K V; K N 1; \
     K BEFORE N V; K | #; K | # #; | k#; | k# #; to K K; to 2 K K; to K 0 -1; K to; K to 1; K; K 0 COUNT N; \
     K | GET u8 #; | k# 0.001; K to LEFT LEFT; K to LEFT LEFT 1; 0 COUNT N; *; return{KEYS,ARGV} 0 | #; to N; to; \
-    SETNAME to; EXISTS | #; NUMSUB | #; ; 1; GET *; USAGE K; ENCODING K";
+    SETNAME to; EXISTS | #; NUMSUB | #; ; 1; GET *; USAGE K; ENCODING K; \
+    2 K K WITHSCORES; 2 K K; 2 K to; 1 K LEFT COUNT N; 1 K MIN COUNT N; 1 1 K LEFT COUNT N; 1 1 K MIN COUNT N; XOR to K K; K 1; \
+    K BY * GET * GET #; K DESC STORE to; to | #; GETKEYS MGET | k#; K * f V; K * | # #; K MAXLEN 1; K 9999999999999; STREAMS K 0; \
+    GROUP g c STREAMS K 0; K g | #; K g - + N; K g d 0 | #; K g d 0 - COUNT N; DESTROY K g; STREAM K FULL COUNT 0";
 
 struct Sizes {
     members: usize,
@@ -49,6 +53,9 @@ fn borrow(args: &[String]) -> Vec<&str> {
 
 /// Gives a key about its full size again.
 fn restore(node: &mut Node, (key, add, size): (&str, &str, &str), sizes: &Sizes) {
+    if add == "XADD" {
+        return restore_stream(node, sizes.members);
+    }
     let (name, member) = add.split_once(' ').unwrap();
     let (form, wanted) =
         if name == "SET" { ("K V".to_owned(), sizes.value_bytes) } else { (format!("K | {member}"), sizes.members) };
@@ -58,6 +65,24 @@ fn restore(node: &mut Node, (key, add, size): (&str, &str, &str), sizes: &Sizes)
             return Some(());
         }
         node.redis("setup", &[&["DEL", key], &borrow(&arguments(name, &form, key, sizes))]);
+        None
+    });
+}
+
+/// Gives the stream its entries again, all pending for the consumer `c` of the group `g`.
+fn restore_stream(node: &mut Node, entries: usize) {
+    const FILL: &str = "for id = ARGV[1], ARGV[2] do redis.call('XADD', 'stream', id, 'f', id) end \
+                        redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'stream', '>')";
+    wait_for("the stream to be filled", || {
+        let last = entries.to_string();
+        let found = node.redis("setup", &[&["XLEN", "stream"], &["XPENDING", "stream", "g"]]);
+        if found.starts_with(&format!(":{last}\r\n*4\r\n:{last}\r\n")) && !found.contains("\nd\r") {
+            return Some(());
+        }
+        node.redis("setup", &[&["DEL", "stream"], &["XGROUP", "CREATE", "stream", "g", "0", "MKSTREAM"]]);
+        for first in (1..=entries).step_by(500) {
+            node.redis("setup", &[&["EVAL", FILL, "0", &first.to_string(), &entries.min(first + 499).to_string()]]);
+        }
         None
     });
 }
@@ -73,8 +98,11 @@ fn accepted_forms(node: &mut Node, name: &str) -> Vec<(&'static str, usize)> {
             }
             // Inside a transaction no command blocks.
             let reply = node.redis("setup", &[&["MULTI"], &borrow(&arguments(name, form, key.0, &SMALL)), &["EXEC"]]);
-            let is_mistake =
-                |line: &str| line.starts_with("-ERR") && !line.contains("inside") && !line.contains("MULTI");
+            let is_mistake = |line: &str| {
+                (line.starts_with("-ERR") || line.starts_with("-NOGROUP"))
+                    && !line.contains("inside")
+                    && !line.contains("MULTI")
+            };
             is_changed = !reply.contains("-WRONGTYPE") && !reply.lines().any(is_mistake);
             if is_changed {
                 let best = &mut costliest[usize::from(form.contains('|'))];

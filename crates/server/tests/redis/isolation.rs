@@ -139,7 +139,8 @@ fn the_caches_real_memory_is_bounded_and_the_largest_tenant_gives_way() {
     let rounds = (0..).find(|round| add(&mut careless, *round).starts_with("-OOM")).unwrap();
     let usage = || server.client(&keys[0]).get("/limits").json()["usage"]["bytes_in_memory"].as_u64().unwrap();
     let (grown, full) = (resident_bytes() - before, usage());
-    assert!((32 * MIB..96 * MIB).contains(&grown) && full < 8 << 20, "{grown} bytes for {full} in {rounds} rounds");
+    assert!((32 * MIB..96 * MIB).contains(&grown) && full < 15 << 20, "{grown} bytes for {full} in {rounds} rounds");
+    assert!(grown as u64 <= 6 * full, "a sorted set of {full} bytes takes {grown}");
     assert!(!add(&mut quiet, 0).starts_with("-OOM"));
 
     set_limits(&server, &keys[0], json!({"cache_when_full": "evict"}));

@@ -23,6 +23,9 @@ mod script_limits;
 mod scripts;
 mod select;
 mod stores;
+mod streams;
+mod tracking;
 mod transcripts;
+mod trimming;
 
 use insidb_harness::{self as harness, redis as client};

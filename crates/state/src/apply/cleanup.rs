@@ -8,12 +8,13 @@
 
 use storage::{Bytes, KeyRange, Transaction};
 
-use super::{accounts::Opened, flush, reap, requests};
+use super::{accounts::Opened, edit, flush, reap, requests};
 use crate::{
     bounds::PURGE_BYTES_MAX,
     command::Cleanup,
     ids::{Keyspace, ScopeId},
     layout::{self, Deletion},
+    member::Kind,
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
 };
@@ -30,6 +31,9 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, clea
                 None => reap::step(rows, keyspace, *scope, *rows_max)?,
             };
             Ok(Done::Purged { rows, done })
+        }
+        (&Cleanup::Rank { scope, id, rows_max }, Keyspace::Values | Keyspace::Cache) => {
+            edit::rank(rows, layout::members::Collection { scope, id, kind: Kind::SortedSet }, rows_max)
         }
         (Cleanup::Finish(scope), Keyspace::Values) => finish(rows, *scope),
         (Cleanup::CloseScope(_), Keyspace::Values) | (Cleanup::Finish(_), Keyspace::Cache) => {

@@ -1,20 +1,31 @@
 //! Applies the writes to collections: changes of members, and the move to another key.
 
+use std::mem;
+
 use storage::{Bytes, Transaction};
 
 use super::{
+    flush::read_page,
     reap,
     writer::{Target, Writer},
 };
 use crate::{
-    bounds::{MEMBERS_MAX_LEAST, QUOTA_BYTES_PER_MEMBER, UNREAPED_BYTES_MAX_LEAST},
+    bounds::{MEMBERS_MAX_LEAST, PURGE_BYTES_MAX, QUOTA_BYTES_PER_MEMBER, UNREAPED_BYTES_MAX_LEAST},
     changes::{Effect, Removal},
+    ids::ScopeId,
     kv::Key,
-    layout::{Head, MemberRows, StoredValue, members::MemberCounts},
+    layout::{
+        Head, StoredValue,
+        members::{Collection, MemberCounts, MemberRows, ReadRows, unreaped_key},
+        ranks,
+    },
     member::Edit,
-    outcome::{Fault, Rejection},
+    outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows, Savepoint},
 };
+
+/// The most changes of a sorted set's order in one descent. Changing it requires a new feature level.
+const REORDERS_MAX: usize = 4_096;
 
 /// The state's rows, with a savepoint before the first change. Edits of inline collections so need none.
 pub(super) struct Guarded<'a, T: Transaction> {
@@ -28,13 +39,31 @@ impl<'a, T: Transaction> Guarded<'a, T> {
     pub(super) fn by_caller(rows: &'a mut Rows<T>) -> Self {
         Self { rows, needs_savepoint: false, savepoint: None }
     }
+
+    /// Makes the changes of an edit. If the members outgrow the head, they get rows under `new_id`.
+    pub(super) fn apply(&mut self, head: &mut Head, (scope, new_id): (ScopeId, u64), edit: &Edit) -> Result<(), Fault> {
+        let (mut is_empty, mut reorders, mut changes) =
+            (head.row_members() == 0, Vec::new(), edit.changes().peekable());
+        while let Some((name, value)) = changes.next() {
+            head.change((self, &mut reorders), (scope, new_id), name, value)?;
+            let is_due = reorders.len() >= REORDERS_MAX || (changes.peek().is_none() && !reorders.is_empty());
+            if let Some(id) = head.id.filter(|_| is_due) {
+                let plants = mem::replace(&mut is_empty, head.row_members() == 0) && self.rows.plants_trees;
+                ranks::reorder(self, Collection { scope, id, kind: edit.kind }, mem::take(&mut reorders), plants)?;
+            }
+        }
+        head.first = edit.first;
+        Ok(())
+    }
 }
 
-impl<T: Transaction> MemberRows for Guarded<'_, T> {
+impl<T: Transaction> ReadRows for Guarded<'_, T> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
         self.rows.get(key)
     }
+}
 
+impl<T: Transaction> MemberRows for Guarded<'_, T> {
     fn change(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         if self.needs_savepoint && self.savepoint.is_none() {
             self.savepoint = Some(self.rows.savepoint());
@@ -44,6 +73,21 @@ impl<T: Transaction> MemberRows for Guarded<'_, T> {
             None => self.rows.remove(key, old.unwrap_or_default()),
         }
     }
+}
+
+/// One step of [`Cleanup::Rank`](crate::command::Cleanup::Rank).
+pub(super) fn rank<T: Transaction>(rows: &mut Rows<T>, set: Collection, rows_max: u32) -> Result<Done, Abort> {
+    if !rows.plants_trees {
+        return Err(Rejection::NotReady.into());
+    }
+    let page = |guarded: &Guarded<'_, T>, range| {
+        let page = read_page(guarded.rows.scan(range).take(rows_max.max(1) as usize), PURGE_BYTES_MAX)?;
+        Ok(page.into_iter().map(|(key, _)| key).collect())
+    };
+    // The reaper may have passed the nodes of a set that has ended.
+    let done = rows.contains(&unreaped_key(set.scope, set.id))?
+        || ranks::upgrade_step(&mut Guarded::by_caller(rows), set, page)?;
+    Ok(Done::Purged { rows: 0, done })
 }
 
 impl Writer {
@@ -82,10 +126,7 @@ impl Writer {
         if before.kind != edit.kind {
             return Err(Rejection::WrongType.into());
         }
-        for (name, value) in edit.changes() {
-            head.change(guarded, (self.scope, self.usage.revision + 1), name, value)?;
-        }
-        head.first = edit.first;
+        guarded.apply(&mut head, (self.scope, self.usage.revision + 1), edit)?;
         if head.summary.length == 0 {
             return Err(Rejection::KeyAbsent.into());
         }
@@ -150,7 +191,7 @@ impl Writer {
         expires_at_ms: Option<u64>,
     ) -> Result<(), Abort> {
         let new = StoredValue { is_collection: true, ..StoredValue::new(head, expires_at_ms) };
-        let summary = Head::split(head)?.0.summary;
+        let summary = Head::split(head)?.0.shown();
         self.replace(rows, key, row, new, |keeps_expiry| Effect::Edit {
             summary,
             expires_at_ms,

@@ -28,6 +28,8 @@ use crate::{
 
 /// The most bytes of rows that a flush reads into memory at a time.
 const PAGE_BYTES: usize = 256 * 1024;
+/// A flushed key counts as so many rows of a step, because its deadline and its access count lie elsewhere.
+const ROWS_PER_KEY: u32 = 4;
 
 pub(super) fn at_once<T: Transaction>(
     rows: &mut Rows<T>,
@@ -82,7 +84,7 @@ pub(super) fn lazily<T: Transaction>(
     Ok(Done::Accepted)
 }
 
-/// Removes the flushed rows among the scope's next `rows_max`. Returns their number, or `None` if it has no flushed row.
+/// Removes the flushed rows among the scope's next keys. Returns their number, or `None` if it has no flushed row.
 pub(super) fn reap_step<T: Transaction>(
     rows: &mut Rows<T>,
     keyspace: Keyspace,
@@ -92,7 +94,7 @@ pub(super) fn reap_step<T: Transaction>(
     let Some(mut flushed) = rows.load::<Flushed>(&Flushed::key(scope))? else { return Ok(None) };
     let prefix = layout::scope_prefix(keyspace, scope);
     let range = KeyRange::prefix_after(&prefix, &layout::value_key(keyspace, scope, &flushed.cursor));
-    let mut page = read_page(rows.scan(range).take(rows_max.max(1) as usize), PURGE_BYTES_MAX)?;
+    let mut page = read_page(rows.scan(range).take(rows_max.div_ceil(ROWS_PER_KEY).max(1) as usize), PURGE_BYTES_MAX)?;
     flushed.cursor = layout::client_key(&page.last().ok_or(Fault::Unbalanced { scope })?.0)?.to_vec();
     rows.store(&Flushed::key(scope), &flushed)?;
     page.retain(|(_, row)| flushed.horizon().hides(row));
@@ -183,7 +185,7 @@ fn for_each_key<T: Transaction>(
     Ok(())
 }
 
-fn read_page(rows: impl Iterator<Item = storage::Result<Row>>, bytes_max: usize) -> Result<Vec<Row>, Fault> {
+pub(super) fn read_page(rows: impl Iterator<Item = storage::Result<Row>>, bytes_max: usize) -> Result<Vec<Row>, Fault> {
     let (mut page, mut bytes) = (Vec::new(), 0);
     for row in rows {
         let (row_key, row) = row?;

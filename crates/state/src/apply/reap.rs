@@ -46,9 +46,8 @@ pub(super) fn step<T: Transaction>(
         let (queue_key, row) = rows.scan(queue.clone()).next().ok_or(Fault::Unbalanced { scope })??;
         let Unreaped { kind, cursor } = layout::decode(&row)?;
         let collection = Collection { scope, id: members::owner(&queue_key)?.1, kind };
-        let range = KeyRange { start: collection.join(&[&cursor]).into(), ..KeyRange::prefix(&collection.join(&[])) };
         let (mut keys, mut values, mut is_done) = (Vec::new(), Vec::new(), true);
-        for row in rows.scan(range) {
+        for row in collection.reaped_from(&cursor).flat_map(|range| rows.scan(range)) {
             if removed >= rows_max || removed_bytes >= PURGE_BYTES_MAX {
                 is_done = false;
                 break;
@@ -58,7 +57,8 @@ pub(super) fn step<T: Transaction>(
             keys.push(key);
             values.push(value);
         }
-        rows.remove_sorted(&keys, values.iter().map(|value| &**value));
+        let mut old = values.iter().map(|value| &**value);
+        keys.chunk_by(|one, next| one < next).for_each(|sorted| rows.remove_sorted(sorted, &mut old));
         let (mut members, mut bytes) = (0, 0);
         for (key, value) in keys.iter().zip(&values) {
             if let Some(name) = collection.name(key)? {

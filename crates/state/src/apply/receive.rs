@@ -95,10 +95,7 @@ impl Writer {
         let mut head = continued.unwrap_or_else(|| Head::new(edit.kind));
         head.id = head.id.or(has_rows.then_some(new_id));
         let members_before = head.row_members();
-        for (name, value) in edit.changes() {
-            head.change(&mut Guarded::by_caller(rows), (self.scope, new_id), name, value)?;
-        }
-        head.first = edit.first;
+        Guarded::by_caller(rows).apply(&mut head, (self.scope, new_id), edit)?;
         reap::count(rows, self.keyspace, self.scope, head.row_members().wrapping_sub(members_before).cast_signed(), 0)?;
         // The members that are copied so far may all be removed. Later ones then begin a new collection.
         if head.summary.length == 0 {

@@ -9,8 +9,9 @@ use crate::{
     layout::{
         self, Head,
         members::{self, Collection, MemberCounts, Unreaped},
+        ranks::Tree,
     },
-    member::Summary,
+    member::{Kind, Summary},
     outcome::Fault,
     query::Reader,
 };
@@ -61,26 +62,31 @@ impl<V: View> Reader<V> {
     }
 
     /// Adds a collection's members to `found`, and returns the number of its rows.
-    fn add_rows(&self, collection: Collection, found: &mut Summary, checks_index: bool) -> Result<usize, Fault> {
-        let (mut rows, mut expected_rows) = (0, 0);
+    fn add_rows(&self, collection: Collection, found: &mut Summary, checks_order: bool) -> Result<usize, Fault> {
+        let tree = if checks_order { Tree::open(self, collection)? } else { None };
+        let (mut expected_rows, ranked) = tree.as_ref().map_or(Ok((0, 0)), |tree| tree.check(self))?;
+        let (mut rows, mut has_order_rows, mut order_rows) = (0, false, 0);
         for row in self.view().scan(KeyRange::prefix(&collection.join(&[]))) {
             let (key, value) = row?;
             rows += 1;
+            has_order_rows |= members::is_order_row(&key);
             let Some(name) = collection.name(&key)? else { continue };
             add(found, name, &value);
             expected_rows += 1;
-            for key in collection.index_keys(name, &value).filter(|_| checks_index) {
-                expected_rows += 1;
-                if !layout::contains(self.view(), &key)? {
-                    return Err(Fault::Unbalanced { scope: collection.scope });
-                }
+            for key in collection.order_keys(name, &value).filter(|_| checks_order && has_order_rows) {
+                order_rows += usize::from(layout::contains(self.view(), &key)?);
             }
         }
-        if checks_index && rows != expected_rows {
-            Err(Fault::Unbalanced { scope: collection.scope })
-        } else {
-            Ok(rows)
-        }
+        let ordered = if tree.is_some_and(|tree| tree.is_complete()) { ranked } else { order_rows as u64 / 2 };
+        let is_right =
+            rows == expected_rows + order_rows && (collection.kind != Kind::SortedSet || ordered == found.length);
+        if is_right || !checks_order { Ok(rows) } else { Err(Fault::Unbalanced { scope: collection.scope }) }
+    }
+}
+
+impl<V: View> members::ReadRows for Reader<V> {
+    fn get(&self, key: &[u8]) -> Result<Option<storage::Bytes>, Fault> {
+        Ok(self.view().get(key)?)
     }
 }
 

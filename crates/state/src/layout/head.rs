@@ -4,27 +4,23 @@ use std::{iter, mem, ops::Range};
 
 use serde_bytes::Bytes;
 
-use super::{damaged, members};
+use super::{
+    damaged,
+    members::{self, MemberRows},
+    ranks::Reorder,
+};
 use crate::{
     bounds::INLINE_BYTES_MAX,
     ids::ScopeId,
-    member::{Kind, Summary},
+    member::{Kind, Score, Summary},
     outcome::Fault,
 };
-
-/// The rows in which a collection is changed: those of the state machine, or a proposer's on top of a view.
-pub(crate) trait MemberRows {
-    fn get(&self, key: &[u8]) -> Result<Option<storage::Bytes>, Fault>;
-
-    /// Replaces the row's value `old` by `new`. `None` stands for no row.
-    fn change(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>);
-}
 
 /// The value of a collection's key: its first three fields in postcard, and then the inline members.
 #[derive(Clone)]
 pub(crate) struct Head {
     pub(crate) summary: Summary,
-    /// The position of a list's first element.
+    /// The position of a list's first element, or the number of a stream's entries.
     pub(crate) first: i64,
     /// The id of the members' rows. `None` while the members are inline.
     pub(crate) id: Option<u64>,
@@ -57,6 +53,12 @@ impl Head {
         bytes
     }
 
+    /// The summary for clients, to whom a stream's length is the number of its entries.
+    pub(crate) fn shown(&self) -> Summary {
+        let length = if self.summary.kind == Kind::Stream { self.first.cast_unsigned() } else { self.summary.length };
+        Summary { length, ..self.summary }
+    }
+
     /// The number of members that have rows.
     pub(crate) fn row_members(&self) -> u64 {
         self.id.map_or(0, |_| self.summary.length)
@@ -68,10 +70,10 @@ impl Head {
     }
 
     /// Sets a member, or removes it. Returns whether it existed. If the members outgrow the head, they get rows under
-    /// `new_id`.
+    /// `new_id`. The caller must pass `reorders` to [`reorder`](super::ranks::reorder) before the order is read.
     pub(crate) fn change(
         &mut self,
-        rows: &mut impl MemberRows,
+        (rows, reorders): (&mut impl MemberRows, &mut Vec<Reorder>),
         (scope, new_id): (ScopeId, u64),
         name: &[u8],
         value: Option<&[u8]>,
@@ -81,7 +83,7 @@ impl Head {
             Some(id) => {
                 let key = members::Collection { scope, id, kind }.key(name);
                 let old = rows.get(&key)?;
-                change_rows(rows, members::Collection { scope, id, kind }, (name, &key), old.as_deref(), value);
+                change_rows((rows, reorders), kind, (name, &key), old.as_deref(), value);
                 old.map(|old| kind.member_bytes(name, &old))
             }
             None => self.change_inline(name, value),
@@ -95,7 +97,7 @@ impl Head {
         if self.inline.len() > INLINE_BYTES_MAX {
             let collection = members::Collection { scope, id: *self.id.insert(new_id), kind };
             for (_, name, value) in unpack(&mem::take(&mut self.inline)) {
-                change_rows(rows, collection, (name, &collection.key(name)), None, Some(value));
+                change_rows((rows, reorders), kind, (name, &collection.key(name)), None, Some(value));
             }
         }
         Ok(old_bytes.is_some())
@@ -113,10 +115,10 @@ impl Head {
     }
 }
 
-/// Changes the row of a member, and those that order a sorted set.
+/// Changes the row of a member, and notes the change of a sorted set's order.
 fn change_rows(
-    rows: &mut impl MemberRows,
-    collection: members::Collection,
+    (rows, reorders): (&mut impl MemberRows, &mut Vec<Reorder>),
+    kind: Kind,
     (name, key): (&[u8], &[u8]),
     old: Option<&[u8]>,
     new: Option<&[u8]>,
@@ -125,11 +127,11 @@ fn change_rows(
         return;
     }
     rows.change(key, old, new);
-    for key in old.into_iter().flat_map(|score| collection.index_keys(name, score)) {
-        rows.change(&key, Some(&[]), None);
-    }
-    for key in new.into_iter().flat_map(|score| collection.index_keys(name, score)) {
-        rows.change(&key, None, Some(&[]));
+    if kind == Kind::SortedSet {
+        let reorder = |score: Option<&[u8]>, is_present| {
+            Some(Reorder { score: Score::of_value(score?), name: name.to_vec(), is_present })
+        };
+        reorders.extend(reorder(old, false).into_iter().chain(reorder(new, true)));
     }
 }
 

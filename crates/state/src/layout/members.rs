@@ -4,14 +4,14 @@
 //!
 //! | section | rest of the key | value |
 //! | --- | --- | --- |
-//! | `00` in a sorted set | score, name | empty |
-//! | `01` in a sorted set | score and name, inverted so that they sort in reverse | empty |
-//! | `02` in a list | the member's name | its value |
+//! | `00` in a sorted set without a tree | score, name | empty |
+//! | `01` in a sorted set without a tree | score and name, inverted so that they sort in reverse | empty |
+//! | `02` in a list or stream | the member's name | its value |
 //! | `02` otherwise | the hash of the member's name (6 bytes), the name | its value |
+//! | `03` in a sorted set | a node's id (8 bytes, big-endian) | a node of its [tree](super::ranks) |
 //!
 //! The hash makes a position among the members a small number. So a scan's cursor is valid on any node, and a random
-//! number selects a random member. The engines scan only forwards, which is why section `01` exists. The rows
-//! that count against the quota come last, so a collection has unreaped bytes as long as it has any row.
+//! number selects a random member. Sections `00` and `01` are the *order rows* of feature level 6.
 
 use serde::{Deserialize, Serialize};
 use storage::KeyRange;
@@ -33,11 +33,23 @@ pub(crate) const COUNTS_PREFIX: [u8; 1] = [0x24];
 const ASCENDING: u8 = 0;
 const DESCENDING: u8 = 1;
 const BY_NAME: u8 = 2;
+const NODES: u8 = 3;
 
 /// The length of the tag, the scope and the id.
 pub(crate) const PREFIX_BYTES: usize = SCOPE_PREFIX_BYTES + size_of::<u64>();
 /// In an inverted name, this byte is followed by 0 if it stands for itself, and by itself at the end.
 const ESCAPE: u8 = 0xff;
+
+/// The rows in which a collection is read: those of the state, or a proposer's on top of a view.
+pub(crate) trait ReadRows {
+    fn get(&self, key: &[u8]) -> Result<Option<storage::Bytes>, Fault>;
+}
+
+/// The rows in which a collection is changed.
+pub(crate) trait MemberRows: ReadRows {
+    /// Replaces the row's value `old` by `new`. `None` stands for no row.
+    fn change(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>);
+}
 
 /// A collection that has ended, and whose rows still exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +96,16 @@ pub(crate) fn owner(row_key: &[u8]) -> Result<(ScopeId, u64), Fault> {
     Ok((ScopeId(row_id(row_key)?), u64::from_be_bytes(*id.ok_or_else(too_short)?)))
 }
 
+/// The rows of the collections after the one with this scope and id, or of all.
+pub(crate) fn after(last: Option<(ScopeId, u64)>) -> KeyRange {
+    let end = last.map(|(scope, id)| Collection { scope, id, kind: Kind::Set }.join(&[&[u8::MAX]]));
+    KeyRange::prefix_after(&MEMBER_PREFIX, &end.unwrap_or_default())
+}
+
+pub(crate) fn is_order_row(row_key: &[u8]) -> bool {
+    matches!(row_key.get(PREFIX_BYTES), Some(&ASCENDING | &DESCENDING))
+}
+
 /// Identifies the rows of one collection.
 #[derive(Clone, Copy)]
 pub(crate) struct Collection {
@@ -105,13 +127,13 @@ impl Collection {
     /// The key of the row that holds a member's value.
     pub(crate) fn key(self, name: &[u8]) -> Vec<u8> {
         match self.kind {
-            Kind::List => self.join(&[&[BY_NAME], name]),
+            Kind::List | Kind::Stream => self.join(&[&[BY_NAME], name]),
             Kind::Hash | Kind::Set | Kind::SortedSet => self.join(&[&[BY_NAME], &cursor_bytes(cursor(name)), name]),
         }
     }
 
-    /// The keys of the rows that order a member with this value. Only sorted sets have any.
-    pub(crate) fn index_keys(self, name: &[u8], score: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    /// The keys of the order rows of a member with this value. Only sorted sets have any.
+    pub(crate) fn order_keys(self, name: &[u8], score: &[u8]) -> impl Iterator<Item = Vec<u8>> {
         let keys = || [self.join(&[&[ASCENDING], score, name]), self.descending_key(score, Some(name))];
         (self.kind == Kind::SortedSet).then(keys).into_iter().flatten()
     }
@@ -122,6 +144,9 @@ impl Collection {
             Order::Cursor(cursor) if cursor >> (8 * CURSOR_BYTES) > 0 => (BY_NAME, self.join(&[&[BY_NAME + 1]])),
             Order::Cursor(cursor) => (BY_NAME, self.join(&[&[BY_NAME], &cursor_bytes(cursor)])),
             Order::Position(first) => (BY_NAME, self.join(&[&[BY_NAME], &position(first)])),
+            Order::Names(start, end) => {
+                return KeyRange { start: self.key(start).into(), end: Some(self.key(end).into()) };
+            }
             Order::Ascending(score, name) => (ASCENDING, self.join(&[&[ASCENDING], &score.value(), name])),
             Order::Descending(score, name) => (DESCENDING, self.descending_key(&score.value(), name)),
         };
@@ -134,7 +159,25 @@ impl Collection {
         KeyRange { start, end: Some(self.join(&[&[BY_NAME + 1]]).into()) }
     }
 
-    /// The member that a row of any section stands for.
+    /// The order rows, from the one whose key has `rest` after the id.
+    pub(crate) fn order_rows_from(self, rest: &[u8]) -> KeyRange {
+        KeyRange { start: self.join(&[rest]).into(), end: Some(self.join(&[&[BY_NAME]]).into()) }
+    }
+
+    pub(crate) fn node_key(self, id: u64) -> Vec<u8> {
+        self.join(&[&[NODES], &id.to_be_bytes()])
+    }
+
+    /// The rows in the order in which they are reaped, from the one whose key has `rest` after the id. Those that count
+    /// against the quota come last, so a collection has unreaped bytes as long as it has any row.
+    pub(crate) fn reaped_from(self, rest: &[u8]) -> impl Iterator<Item = KeyRange> {
+        let range = |rest, end| KeyRange { start: self.join(&[rest]).into(), end: Some(self.join(&[&[end]]).into()) };
+        let nodes = matches!(rest, [] | [NODES, ..]).then(|| range(rest.max(&[NODES]), NODES + 1));
+        let others = range(if nodes.is_some() { &[] } else { rest }, NODES);
+        nodes.into_iter().chain([others])
+    }
+
+    /// The member that an order row or the row of its value stands for.
     pub(crate) fn member(self, key: &[u8], value: &[u8]) -> Result<Member<'static>, Fault> {
         let (name, value) = match (self.name(key)?, key[PREFIX_BYTES + 1..].split_at_checked(size_of::<u64>())) {
             (Some(name), _) => (name.to_vec(), value.to_vec()),
@@ -148,9 +191,9 @@ impl Collection {
     /// The member's name, if this is the key of the row that holds its value.
     pub(crate) fn name(self, key: &[u8]) -> Result<Option<&[u8]>, Fault> {
         match key.get(PREFIX_BYTES..) {
-            Some([BY_NAME, name @ ..]) if self.kind == Kind::List => Ok(Some(name)),
+            Some([BY_NAME, name @ ..]) if matches!(self.kind, Kind::List | Kind::Stream) => Ok(Some(name)),
             Some([BY_NAME, rest @ ..]) => rest.get(CURSOR_BYTES..).map(Some).ok_or_else(too_short),
-            Some([ASCENDING | DESCENDING, ..]) => Ok(None),
+            Some([ASCENDING | DESCENDING | NODES, ..]) => Ok(None),
             Some(_) | None => Err(damaged("a member's key", "it has no known section")),
         }
     }

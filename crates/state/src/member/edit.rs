@@ -15,7 +15,7 @@ pub struct Edit {
     pub kind: Kind,
     /// Whether the changes begin with an empty collection, which replaces whatever the key holds.
     pub is_new: bool,
-    /// The position of a list's first element after the changes.
+    /// The position of a list's first element after the changes, or the number of a stream's entries.
     pub first: i64,
     /// The bytes of the members after the changes. Only the leader's check of free memory uses it.
     pub bytes_after: u64,
@@ -90,6 +90,7 @@ impl Edit {
                 Kind::Set => value.is_none_or(<[u8]>::is_empty),
                 Kind::SortedSet => value.is_none_or(|score| score.len() == size_of::<u64>()),
                 Kind::List => name.len() == size_of::<i64>(),
+                Kind::Stream => value.is_none_or(|value| super::stream::Part::decode(name, value).is_some()),
             };
             if !fits {
                 return Err(D::Error::custom("a member does not fit its collection"));

@@ -1,6 +1,6 @@
 //! Summarizes a snapshot of the Value Store, in figures that a restore does not change.
 
-use std::{collections::BTreeSet, io};
+use std::{collections::BTreeMap, io};
 
 use super::{
     Error,
@@ -36,7 +36,7 @@ pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Con
     }
     let mut contents = Contents { totals: applied.totals, expiring_keys: 0, data_hash: StateHash::default() };
     // The large collections without a deadline. Their heads come before all members.
-    let mut lasting = BTreeSet::new();
+    let mut lasting = BTreeMap::new();
     for row in without_flushed(import) {
         let (key, row) = row?;
         if key.starts_with(&layout::values_prefix(Keyspace::Values)) {
@@ -47,11 +47,18 @@ pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Con
                     contents.data_hash.insert(&key, stored.value);
                     if stored.is_collection {
                         let scope = ScopeId(layout::row_id(&key)?);
-                        lasting.extend(Head::split(stored.value)?.0.id.map(|id| (scope, id)));
+                        let (Head { id, summary, .. }, _) = Head::split(stored.value)?;
+                        lasting
+                            .extend(id.map(|id| ((scope, id), members::Collection { scope, id, kind: summary.kind })));
                     }
                 }
             }
-        } else if key.starts_with(&members::MEMBER_PREFIX) && lasting.contains(&members::owner(&key)?) {
+        } else if key.starts_with(&members::MEMBER_PREFIX)
+            && let Some(collection) = lasting.get(&members::owner(&key)?)
+            && let Some(name) = collection.name(&key)?
+        {
+            // A sorted set has the same hash before and after it gets its tree.
+            collection.order_keys(name, &row).for_each(|key| contents.data_hash.insert(&key, &[]));
             contents.data_hash.insert(&key, &row);
         }
     }

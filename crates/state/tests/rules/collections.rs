@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 
 use proptest::{collection::vec, prelude::*, sample::select};
 use state::{
-    collection::{Edit, Kind, Members, Order, Score, Source, position},
+    collection::{
+        Edit, Gap, Kind, Members, Order, Score, Source, position,
+        stream::{self, Id},
+    },
     command::{Cleanup, Command, Condition, Expiry, Flush, Mode, Write, Writes},
     ids::{ApiKeyId, Keyspace, ScopeId},
     kv::Key,
+    outcome::{Done, Outcome},
     snapshot,
 };
 use storage::{Engine, KeyRange, Read};
@@ -36,6 +40,8 @@ enum Step {
     Flush,
     /// Replaces the state by its own snapshot.
     Install,
+    /// Raises the feature level, and makes one step towards the tree of each sorted set.
+    Rank(u32),
 }
 
 fn key(name: char) -> Key {
@@ -48,8 +54,28 @@ fn member(kind: Kind, name: u8, value: u8) -> (Vec<u8>, Vec<u8>) {
     match kind {
         Kind::Hash => (bytes(name), bytes(value)),
         Kind::Set => (bytes(name), Vec::new()),
-        Kind::SortedSet => (bytes(name), Score::new(f64::from(value % 4) - 1.5).value().into()),
+        Kind::SortedSet => (
+            [bytes(name), vec![name / 12; (name >= 12).into()]].concat(),
+            Score::new(f64::from(value % 4) - 1.5).value().into(),
+        ),
         Kind::List => (position(i64::from(name) - 6).into(), bytes(value)),
+        Kind::Stream if name < 9 => (Id(name.into()).name(stream::ENTRIES), stream::pack(&[b"f", &bytes(value)])),
+        Kind::Stream => {
+            let pending = stream::Pending { consumer: bytes(value), delivered_ms: 1, deliveries: 1 };
+            (Id(name.into()).name(&stream::pending_of(b"group")), stream::encode(&pending))
+        }
+    }
+}
+
+/// The bytes of a member by the table in docs/collections.md.
+fn usage(kind: Kind, name: &[u8], value: &[u8]) -> usize {
+    match kind {
+        Kind::Hash | Kind::Set | Kind::SortedSet => (name.len() + value.len()).max(1),
+        Kind::List => value.len().max(1),
+        Kind::Stream if name.starts_with(stream::ENTRIES) => {
+            16 + 1 + stream::fields(value).last().unwrap().len().max(1)
+        }
+        Kind::Stream => 32 + "group".len() + stream::decode::<stream::Pending>(value).unwrap().consumer.len(),
     }
 }
 
@@ -97,6 +123,7 @@ impl<E: Engine> Model<E> {
                 }));
                 self.keys.clear();
             }
+            Step::Rank(rows_max) => _ = self.rank(rows_max),
             Step::Install => {
                 let pieces: Vec<_> = self.store.machine.reader().export().map(|piece| Ok(piece.unwrap())).collect();
                 self.store.machine.install(pieces.into_iter()).unwrap();
@@ -104,10 +131,22 @@ impl<E: Engine> Model<E> {
         }
     }
 
+    /// Returns whether all sorted sets have their trees, and no order rows.
+    fn rank(&mut self, rows_max: u32) -> bool {
+        self.store.raise(state::applied::FEATURE_LEVEL);
+        let (mut last, mut is_done) = (None, true);
+        while let Some((scope, id, is_due)) = self.store.machine.reader().collection_after(last).unwrap() {
+            let step = Command::Cleanup(Cleanup::Rank { scope, id, rows_max });
+            is_done &= !is_due || matches!(self.store.apply(step), Outcome::Done(Done::Purged { done: true, .. }));
+            last = Some((scope, id));
+        }
+        is_done
+    }
+
     /// Makes the changes as a proposer does, checks what it then reads, and applies them.
     fn edit(&mut self, name: char, kind: Kind, changes: &[(u8, Option<u8>)]) {
         let reader = self.store.machine.reader();
-        let source = Source { rows: &reader, scope: SCOPE };
+        let source = Source { rows: &reader, scope: SCOPE, pace: &() };
         let old = self.keys.remove(&name).flatten().filter(|(old, _)| *old == kind);
         let stored = || Members::of(&reader.get(SCOPE, &key(name)).unwrap().unwrap()).unwrap().unwrap();
         let (mut members, mut edit) =
@@ -120,6 +159,9 @@ impl<E: Engine> Model<E> {
                 existed,
                 if value.is_some() { contents.insert(name, bytes) } else { contents.remove(&name) }.is_some()
             );
+            if *number % 64 == 5 {
+                compare(&members, source, kind, &contents);
+            }
         }
         compare(&members, source, kind, &contents);
         drop(reader);
@@ -155,10 +197,8 @@ impl<E: Engine> Model<E> {
                 (None, None) => {}
                 (Some(None), Some(None)) => bytes += 2,
                 (Some(Some(members)), Some(Some((kind, contents)))) => {
-                    compare(&members, Source { rows: &reader, scope: SCOPE }, *kind, contents);
-                    let name_bytes = |name: &[u8]| if *kind == Kind::List { 0 } else { name.len() };
-                    bytes +=
-                        1 + contents.iter().map(|(name, value)| (name_bytes(name) + value.len()).max(1)).sum::<usize>();
+                    compare(&members, Source { rows: &reader, scope: SCOPE, pace: &() }, *kind, contents);
+                    bytes += 1 + contents.iter().map(|(name, value)| usage(*kind, name, value)).sum::<usize>();
                 }
                 (found, expected) => panic!("{name} is {found:?}, and should be {expected:?}"),
             }
@@ -181,12 +221,29 @@ fn compare(members: &Members, source: Source<'_>, kind: Kind, contents: &Content
     if kind == Kind::List {
         return assert_eq!(scan(Order::Position(i64::MIN)), expected);
     }
+    if kind == Kind::Stream {
+        return assert_eq!(scan(Order::Names(&[], stream::END)), expected);
+    }
     let mut found = scan(Order::Cursor(0));
     found.sort();
     assert_eq!(found, expected);
     if kind == Kind::SortedSet {
         expected.sort_by_key(|(_, score)| score.clone());
         assert_eq!(scan(Order::Ascending(Score(0), b"")), expected);
+        for (rank, (name, score)) in (0..).zip(&expected) {
+            let (ranks, score) = (|| members.ranks(source).unwrap(), Score::of_value(score));
+            let Some(index) = ranks() else { break };
+            assert_eq!(
+                [Gap::Before(score, name), Gap::After(score, Some(name))].map(|gap| index.of(gap).unwrap()),
+                [rank, rank + 1]
+            );
+            for (gap, is_reverse) in [(rank, false), (rank + 1, true)] {
+                assert_eq!(
+                    *ranks().unwrap().members(Gap::Rank(gap), is_reverse).unwrap().next().unwrap().unwrap().name,
+                    **name
+                );
+            }
+        }
         expected.reverse();
         assert_eq!(scan(Order::Descending(Score(u64::MAX), None)), expected);
     }
@@ -211,22 +268,56 @@ fn run<H: Host>(keyspace: Keyspace, steps: &[Step]) {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let key = || proptest::char::range('a', 'c');
-    let kind = select(&[Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List][..]);
+    let kind = select(&[Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List, Kind::Stream, Kind::Stream][..]);
     let changes = vec((0..12_u8, proptest::option::weighted(0.8, 0..12_u8)), 1..20);
     // Most edits keep the kind that belongs to their key.
     let own = |name| [Kind::SortedSet, Kind::Hash, Kind::List][name as usize - 'a' as usize];
     let edit = (key(), proptest::option::weighted(0.2, kind), changes);
     let step = prop_oneof![
-        10 => edit.prop_map(move |(name, kind, changes)| Step::Edit(name, kind.unwrap_or(own(name)), changes)),
-        1 => (key(), key()).prop_map(|(from, to)| Step::Rename(from, to)),
-        1 => key().prop_map(Step::Overwrite),
-        1 => key().prop_map(Step::Delete),
-        1 => key().prop_map(Step::Expire),
-        3 => (1..9_u32).prop_map(Step::Reap),
-        1 => Just(Step::Install),
-        1 => Just(Step::Flush),
-    ];
+            10 => edit.prop_map(move |(name, kind, changes)| Step::Edit(name, kind.unwrap_or(own(name)), changes)),
+            1 => (key(), key()).prop_map(|(from, to)| Step::Rename(from, to)),
+            1 => key().prop_map(Step::Overwrite),
+            1 => key().prop_map(Step::Delete),
+            1 => key().prop_map(Step::Expire),
+            3 => (1..9_u32).prop_map(Step::Reap),
+    2 => (1..9_u32).prop_map(Step::Rank),
+            1 => Just(Step::Install),
+            1 => Just(Step::Flush),
+        ];
     vec(step, 0..40)
+}
+
+/// One sorted set, which grows and shrinks by several levels while it gets its tree.
+fn steps_of_ranks() -> impl Strategy<Value = Vec<Step>> {
+    let edit = |share, count| {
+        vec((any::<u8>(), proptest::option::weighted(share, 0..12_u8)), count)
+            .prop_map(|it| Step::Edit('a', Kind::SortedSet, it))
+    };
+    let later = prop_oneof![edit(0.9, 1..200), edit(0.5, 1..4), edit(0.01, 1..700), (1..150_u32).prop_map(Step::Rank)];
+    (edit(0.9, 1..400), vec(later, 0..24)).prop_map(|(first, later)| [vec![first], later].concat())
+}
+
+#[test]
+fn a_sorted_set_of_level_6_gets_its_tree_and_keeps_its_hash_in_backups() {
+    let host = DiskHost::new();
+    let mut model = Model { store: Store::new(host.open(Keyspace::Values)), keys: BTreeMap::new() };
+    model.edit('a', Kind::SortedSet, &Vec::from_iter((0..=255).map(|name| (name, Some(name / 7)))));
+    let look = |model: &Model<_>| {
+        let reader = model.store.machine.reader();
+        let members = Members::of(&reader.get(SCOPE, &key('a')).unwrap().unwrap()).unwrap().unwrap();
+        let has_tree = members.ranks(Source { rows: &reader, scope: SCOPE, pace: &() }).unwrap().is_some();
+        let rows = host.engine().view().scan(KeyRange::prefix(&TAGS[..1])).count() as u64;
+        (
+            has_tree,
+            rows / members.summary().length,
+            snapshot::contents(reader.export().map(|piece| Ok(piece.unwrap()))).unwrap(),
+        )
+    };
+    let (false, 3, contents) = look(&model) else { panic!("it has no order rows") };
+    while !model.rank(50) {
+        model.check();
+    }
+    assert_eq!(look(&model), (true, 1, contents));
 }
 
 proptest! {
@@ -236,5 +327,10 @@ proptest! {
     fn collections_equal_their_model_and_leave_nothing_behind(steps in steps()) {
         run::<MemoryHost>(Keyspace::Cache, &steps);
         run::<DiskHost>(Keyspace::Values, &steps);
+    }
+
+    #[test]
+    fn ranks_are_right_before_while_and_after_a_tree_is_built(steps in steps_of_ranks()) {
+        run::<MemoryHost>(Keyspace::Cache, &steps);
     }
 }

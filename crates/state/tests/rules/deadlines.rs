@@ -54,6 +54,11 @@ impl<E: Engine> Store<E> {
         outcomes.remove(0)
     }
 
+    pub(crate) fn raise(&mut self, level: u32) {
+        let raise = RaiseLevel { level, membership: MEMBERSHIP };
+        assert_eq!(self.apply(Command::RaiseLevel(raise)), Outcome::Done(Done::Accepted));
+    }
+
     pub(crate) fn step(&mut self, step: &Step) {
         let (key, condition) = (|name: &char| parse_key(&name.to_string()), Condition::Always);
         let write = match step {
@@ -68,10 +73,7 @@ impl<E: Engine> Store<E> {
                 while matches!(self.apply(step.clone()), Outcome::Done(Done::Expired { done: false, .. })) {}
                 return;
             }
-            Step::RaiseLevel => {
-                let raise = RaiseLevel { level: FEATURE_LEVEL_COLLECTIONS, membership: MEMBERSHIP };
-                return assert_eq!(self.apply(Command::RaiseLevel(raise)), Outcome::Done(Done::Accepted));
-            }
+            Step::RaiseLevel => return self.raise(FEATURE_LEVEL_COLLECTIONS),
         };
         self.apply(Command::Writes(Writes::of_root([write], Mode::Plain)));
     }

@@ -79,7 +79,7 @@ impl Side {
             let members = Members::of(&stored).unwrap().map(|members| {
                 let order =
                     if members.summary().kind == Kind::List { Order::Position(i64::MIN) } else { Order::Cursor(0) };
-                let all = members.scan(Source { rows: &reader, scope }, order).map(Result::unwrap);
+                let all = members.scan(Source { rows: &reader, scope, pace: &() }, order).map(Result::unwrap);
                 (
                     members.summary(),
                     members.first(),
@@ -150,7 +150,7 @@ impl Pair {
                 for (name, value) in changes {
                     let name = if *kind == Kind::List { position((*name).into()).to_vec() } else { vec![*name; 150] };
                     let value = value.map(|value| match kind {
-                        Kind::Hash | Kind::List => vec![value; 150],
+                        Kind::Hash | Kind::List | Kind::Stream => vec![value; 150],
                         Kind::Set => Vec::new(),
                         Kind::SortedSet => Score::new(value.into()).value().into(),
                     });

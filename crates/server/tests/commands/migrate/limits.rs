@@ -59,6 +59,12 @@ fn rights_sizes_and_scores_are_foreseen() {
     tenant.foresees(&hash(1_900), (3, "three times max_value_size"), (3, "line 1"));
     tenant.foresees(&list(&long(1_100), 500, "1"), (0, "suffices"), (0, "1 keys imported"));
     tenant.foresees(&list(&long(1_200), 500, "1"), (3, "three times max_value_size"), (3, "line 1"));
+    let stream = |fields| {
+        let entry = |id| json!({"entry": {"id": id, "fields": vec![("a", long(1_500)); fields]}});
+        json!({"key": "s", "type": "stream", "members": [entry("1-0"), entry("2-0")]}).to_string()
+    };
+    tenant.foresees(&stream(2), (0, "suffices"), (0, "1 keys imported"));
+    tenant.foresees(&stream(3), (1, "too large a stream entry"), (1, "too large a stream entry"));
     let score = r#"{"key":"z","type":"zset","members":[["m","1e999"]]}"#;
     tenant.foresees(score, (2, "line 1"), (2, "line 1"));
 

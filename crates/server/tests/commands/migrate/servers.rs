@@ -11,7 +11,10 @@ use redis_rs::{Connection, Value as Reply};
 use serde_json::json;
 
 use super::{Ran, Tenant};
-use crate::harness::{self_signed, skip, wait_for};
+use crate::{
+    collections::streams,
+    harness::{self_signed, skip, wait_for},
+};
 
 /// A server that is killed when it is dropped.
 pub(super) struct Source(Child);
@@ -81,6 +84,7 @@ fn dump(redis: &mut Connection) -> Vec<(Vec<u8>, String, Members, i64)> {
             "hash" => (ask(redis, &[b"HGETALL", &key]), 2),
             "set" => (ask(redis, &[b"SMEMBERS", &key]), 1),
             "list" => (ask(redis, &[b"LRANGE", &key, b"0", b"-1"]), 1),
+            "stream" => (ask(redis, &[b"EVAL", streams::DUMP.as_bytes(), b"1", &key]), usize::MAX),
             _ => {
                 let scored: Vec<(Vec<u8>, f64)> = ask(redis, &[b"ZRANGE", &key, b"0", b"-1", b"WITHSCORES"]);
                 (scored.into_iter().flat_map(|(name, score)| [name, score.to_be_bytes().into()]).collect(), 2)
@@ -110,11 +114,15 @@ fn every_type_arrives_equal_from_redis() {
     };
     let url = format!("redis://:p%40ss@127.0.0.1:{port}/3");
     let mut redis = connect(&url);
-    ask::<Reply>(&mut redis, &[b"EVAL", FILL.as_bytes(), b"0"]);
+    for script in streams::FILL.into_iter().chain([FILL]) {
+        ask::<Reply>(&mut redis, &[b"EVAL", script.as_bytes(), b"0"]);
+    }
     let expected = dump(&mut redis);
     let ours =
         |database| dump(&mut connect(&format!("redis://:{}@{}/{database}", tenant.key, tenant.server.resp.unwrap())));
-    tenant.run(&["import", &url]).is(0, "1517 keys imported\n");
+    let dry_run = tenant.run(&["import", &url, "--dry-run"]);
+    tenant.run(&["import", &url]).is_quiet("1523 keys imported\n");
+    dry_run.is(0, &format!("with {} bytes", tenant.usage()));
     assert!(ours(0) == expected);
 
     // A user that may only read, over TLS, into the Cache.
@@ -122,14 +130,14 @@ fn every_type_arrives_equal_from_redis() {
         &mut redis,
         &Vec::from_iter("ACL SETUSER reader on >secret ~* +@read +select +info".split(' ').map(str::as_bytes)),
     );
-    ask::<Reply>(&mut redis, &[b"XADD", b"stream", b"*", b"a", b"1"]);
+    ask::<Reply>(&mut redis, &[b"XGROUP", b"CREATE", b"stream", &[b'g'; 1_025], b"0", b"MKSTREAM"]);
     ask::<Reply>(&mut redis, &[b"MSET", b"large", &vec![0; (1 << 20) + 1], b"", b"1"]);
     let secure = format!("rediss://reader@localhost:{tls_port}/3");
     let mut command = tenant.command(&["cache", "import", &secure, "--source-ca", certificate]);
     Ran::of(command.env("REDISCLI_AUTH", "secret").spawn().unwrap()).is(1, "key `stream`").is(
         1,
-        "1517 keys imported; 1 of a type that InsiDB does not have were left out; 1 larger than max_value_size were left out; \
-         1 with an empty name were left out\n",
+        "1523 keys imported; 1 larger than max_value_size were left out; 1 with an empty name were left out; \
+         1 with too large a stream entry, group name or consumer name were left out\n",
     );
     assert!(ours(1) == expected);
 

@@ -68,22 +68,24 @@ fn a_collection_that_changes_between_its_pages_is_named() {
     let tenant = Tenant::start();
     let Some((_source, port)) = Source::redis(tenant.dir.path(), &[]) else { return };
     let mut redis = login(port);
-    let fill = "for n = 1, 600 do redis.call(ARGV[1], 'jobs', unpack({n, 'm' .. n}, ARGV[2])) end";
+    let fill = "for n = 1, 600 do redis.call(ARGV[1], 'jobs', unpack({n, n, 'm' .. n}, ARGV[2])) end";
     for (add, first_word, changes) in [
-        ("RPUSH", "2", &["LPOP jobs"][..]),
-        ("RPUSH", "2", &["LPUSH jobs new"]),
-        ("RPUSH", "2", &["RPOPLPUSH jobs jobs"]),
-        ("RPUSH", "2", &["DEL jobs"]),
-        ("HSET", "1", &["DEL jobs", "HSET jobs a 1"]),
-        ("SADD", "2", &["DEL jobs", "SADD jobs a"]),
-        ("ZADD", "1", &["ZUNIONSTORE jobs 1 jobs WEIGHTS 2"]),
+        ("RPUSH", "3", &["LPOP jobs"][..]),
+        ("RPUSH", "3", &["LPUSH jobs new"]),
+        ("RPUSH", "3", &["RPOPLPUSH jobs jobs"]),
+        ("RPUSH", "3", &["DEL jobs"]),
+        ("HSET", "2", &["DEL jobs", "HSET jobs a 1"]),
+        ("SADD", "3", &["DEL jobs", "SADD jobs a"]),
+        ("ZADD", "2", &["ZUNIONSTORE jobs 1 jobs WEIGHTS 2"]),
+        ("XADD", "1", &["XADD jobs * a 1"]),
+        ("XADD", "1", &["DEL jobs"]),
     ] {
         redis.ask(&["FLUSHALL"]);
         redis.ask(&["EVAL", fill, "0", add, first_word]);
         import_relayed(&tenant, port, |_| None).is_quiet("1 keys imported");
         let mut pages = 0;
         let ran = import_relayed(&tenant, port, |command| {
-            if command.get(1) == Some(&"jobs") && (command[0] == "LRANGE" || command[0].ends_with("SCAN")) {
+            if command.get(1) == Some(&"jobs") && (command[0].ends_with("RANGE") || command[0].ends_with("SCAN")) {
                 pages += 1;
                 if pages == 2 {
                     redis.pipeline(changes);
@@ -96,7 +98,7 @@ fn a_collection_that_changes_between_its_pages_is_named() {
 }
 
 #[test]
-fn a_key_that_is_renamed_behind_the_scan_is_reported() {
+fn a_key_that_is_renamed_behind_the_scan_or_has_a_modules_type_is_reported() {
     let tenant = Tenant::start();
     let Some((_source, port)) = Source::redis(tenant.dir.path(), &[]) else { return };
     let mut redis = login(port);
@@ -108,6 +110,8 @@ fn a_key_that_is_renamed_behind_the_scan_is_reported() {
         None
     });
     ran.is(0, "0 keys imported").is(0, "took writes during the import");
+    let ran = import_relayed(&tenant, port, |command| (command[0] == "TYPE").then(|| "+ReJSON-RL\r\n".to_owned()));
+    ran.is(1, "key `new`").is(1, "1 of a type that InsiDB does not have were left out");
 }
 
 #[test]

@@ -1,0 +1,163 @@
+//! `SORT` and `SORT_RO`.
+
+use std::ops::Range;
+
+use resp::reply::Sink;
+use state::{
+    collection::{Kind, Score},
+    kv::Key,
+};
+
+use crate::{
+    arguments::{Args, double, integer, is},
+    collection::Collection,
+    error::{Abort, Done, Error, ErrorKind},
+    lists::End,
+    transaction::Transaction,
+};
+
+/// The bytes that an element counts beside itself and its weight.
+const ELEMENT_BYTES: usize = 24;
+
+/// The options of `SORT`.
+#[derive(Default)]
+pub struct Sort<'a> {
+    by: Option<&'a [u8]>,
+    /// Whether a `BY` has no `*`, which keeps the collection's own order.
+    keeps_order: bool,
+    gets: Vec<&'a [u8]>,
+    offset: usize,
+    count: Option<usize>,
+    is_descending: bool,
+    is_alphabetic: bool,
+    /// The key after `STORE`, and its position among the arguments.
+    target: Option<(&'a [u8], usize)>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Weight {
+    Missing,
+    Number(Score),
+    Text(Vec<u8>),
+}
+
+impl<'a> Sort<'a> {
+    pub(crate) fn parse(args: Args<'a>, may_store: bool) -> Result<Self, Error> {
+        let (mut sort, mut options) = (Self::default(), &args[2..]);
+        while let [option, rest @ ..] = options {
+            match *rest {
+                _ if is(option, "ASC") || is(option, "DESC") => {
+                    (sort.is_descending, options) = (is(option, "DESC"), rest)
+                }
+                _ if is(option, "ALPHA") => (sort.is_alphabetic, options) = (true, rest),
+                [offset, count, ..] if is(option, "LIMIT") => {
+                    (sort.offset, sort.count, options) =
+                        (integer(offset)?.max(0) as usize, integer(count)?.try_into().ok(), &rest[2..]);
+                }
+                [key, ..] if may_store && is(option, "STORE") => {
+                    (sort.target, options) = (Some((key, args.len() - rest.len())), &rest[1..])
+                }
+                [pattern, ..] if is(option, "BY") => {
+                    sort.keeps_order |= !pattern.contains(&b'*');
+                    (sort.by, options) = (Some(pattern), &rest[1..]);
+                }
+                [pattern, ..] if is(option, "GET") => {
+                    sort.gets.push(pattern);
+                    options = &rest[1..];
+                }
+                _ => return Err(Error::SYNTAX),
+            }
+        }
+        Ok(sort)
+    }
+
+    pub(crate) fn target_position(args: Args<'_>) -> Option<Range<usize>> {
+        Sort::parse(args, true).ok()?.target.map(|(_, at)| at..at + 1)
+    }
+
+    pub(crate) fn run(&self, key: &Key, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
+        if self.by.iter().chain(&self.gets).any(|it| it.contains(&b'*')) && !tx.context.caller.rights.may_read(b"") {
+            return Err(Error::new(
+                ErrorKind::NotPermitted,
+                "BY and GET of SORT need an API key that may read all keys",
+            )
+            .into());
+        }
+        let (source, gets) =
+            (tx.any_collection(key, Kind::List)?, if self.gets.is_empty() { &[&b"#"[..]] } else { &self.gets[..] });
+        let elements = self.order(&source, tx)?;
+        let elements = elements.iter().skip(self.offset).take(self.count.unwrap_or(usize::MAX));
+        let length = elements.len() * gets.len();
+        let wanted = elements.flat_map(|(_, element)| gets.iter().map(move |pattern| (pattern, element)));
+        let Some((target, _)) = self.target else {
+            reply.array(length);
+            for (pattern, element) in wanted {
+                reply.optional(look_up(pattern, element, tx)?.as_deref());
+                tx.check_reply(reply)?;
+            }
+            return Ok(());
+        };
+        let mut list = tx.new_collection(Kind::List)?;
+        for (pattern, element) in wanted {
+            list.push(End::Right, &look_up(pattern, element, tx)?.unwrap_or_default())?;
+        }
+        tx.replace(&tx.key(target)?, list, None, "sortstore").map(|()| reply.count(length))
+    }
+
+    /// All elements in the order of the result. Equal weights are ordered by their elements.
+    fn order(&self, source: &Collection<'_>, tx: &mut Transaction<'_>) -> Result<Vec<(Weight, Vec<u8>)>, Abort> {
+        if matches!(source.kind(), Kind::Hash | Kind::Stream) {
+            return Err(Error::WRONG_TYPE.into());
+        }
+        let (mut elements, mut bytes) = (Vec::new(), 0);
+        for member in source.all() {
+            let element = member.map(|it| if source.kind() == Kind::List { it.value } else { it.name })?.into_owned();
+            let weight = self.weigh(&element, tx)?;
+            bytes += ELEMENT_BYTES + element.len() + if let Weight::Text(text) = &weight { text.len() } else { 0 };
+            if bytes > tx.reply_bytes_max() {
+                return Err(Error::text("the elements to sort are over 16 MiB: keep them in a sorted set").into());
+            }
+            elements.push((weight, element));
+        }
+        if !self.keeps_order || source.kind() == Kind::Set {
+            elements.sort_unstable_by(|one, other| {
+                source.work.tick();
+                one.cmp(other)
+            });
+        }
+        if self.is_descending {
+            elements.reverse();
+        }
+        Ok(elements)
+    }
+
+    fn weigh(&self, element: &[u8], tx: &mut Transaction<'_>) -> Result<Weight, Abort> {
+        if self.keeps_order || (self.is_alphabetic && self.by.is_none()) {
+            return Ok(Weight::Missing);
+        }
+        let number = match look_up(self.by.unwrap_or(b"#"), element, tx)? {
+            text if self.is_alphabetic => return Ok(text.map_or(Weight::Missing, Weight::Text)),
+            Some(text) => double(&text),
+            None => Some(0.0),
+        };
+        Ok(Weight::Number(Score::new(number.ok_or(Error::text("One or more scores can't be converted into double"))?)))
+    }
+}
+
+/// The element for `#`. Otherwise the string, or after `->` the field of a hash, whose key has the element in place of `*`.
+fn look_up(pattern: &[u8], element: &[u8], tx: &mut Transaction<'_>) -> Result<Option<Vec<u8>>, Abort> {
+    tx.context.work.item(pattern.len() + element.len())?;
+    tx.check_size()?;
+    let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
+        return Ok((pattern == b"#").then(|| element.to_vec()));
+    };
+    let (before, after) = (&pattern[..star], &pattern[star + 1..]);
+    let arrow = after.windows(3).position(|bytes| bytes.starts_with(b"->"));
+    let Ok(key) = tx.key(&[before, element, &after[..arrow.unwrap_or(after.len())]].concat()) else { return Ok(None) };
+    let Some(entry) = tx.get(&key)? else { return Ok(None) };
+    Ok(match (arrow, entry.members().map(|members| members.summary().kind)) {
+        (None, None) => Some(entry.value().to_vec()),
+        (Some(at), Some(Kind::Hash)) => tx.open(&key, Kind::Hash)?.get(&after[at + 2..])?.map(Into::into),
+        _ => None,
+    })
+}

@@ -1,0 +1,70 @@
+//! `CLIENT TRACKING`: which reads are tracked, and that a client is never left with a stale value in silence.
+
+use tempfile::tempdir;
+
+use crate::{
+    batches::start,
+    client::{Redis, meanwhile},
+    harness::{Server, wait_for},
+};
+
+fn tracking(mut redis: Redis, mode: &str) -> Redis {
+    redis.ask(&["HELLO", "3"]);
+    wait_for("tracking", || (redis.pipeline(&[format!("CLIENT TRACKING ON{mode}")]) == ["OK"]).then_some(()));
+    redis
+}
+
+#[test]
+fn the_mode_decides_which_reads_are_invalidated_once() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let (key, other) = (server.create_key("tenant"), server.create_key("other"));
+    let mut writer = Redis::login(&server, &key);
+    assert!(writer.pipeline(&["CLIENT TRACKING ON"])[0].contains("RESP3"));
+    for (mode, reads, invalidated) in [
+        ("", "GET a; GETEX b; MULTI; GET c; EXEC; EVAL_RO return 1 e", "a c e"),
+        (" OPTIN", "GET a; CLIENT CACHING YES; MULTI; GET b; GET c; EXEC; GET d; CLIENT CACHING YES; GET e", "b c e"),
+        (" OPTOUT", "GET a; CLIENT CACHING NO; MULTI; GET b; GET c; EXEC; MGET d e", "a d e"),
+    ] {
+        let mut client = tracking(Redis::login(&server, &key), mode);
+        assert!(client.pipeline(&Vec::from_iter(reads.split("; "))).iter().all(|reply| !reply.starts_with('-')));
+        Redis::login(&server, &other).pipeline(&["SET e 1"]);
+        writer.pipeline(&["a", "a", "b", "c", "d", "e"].map(|key| format!("SET {key} 1")));
+        invalidated
+            .split(' ')
+            .for_each(|key| assert_eq!(client.read().unwrap(), format!("[invalidate [{key}]]"), "{mode}"));
+        assert!(client.ask(&["HELLO", "2"]).contains("RESP3"));
+    }
+    let mut client = tracking(Redis::login(&server, &key), "");
+    assert_eq!(client.pipeline(&["GET a", "FLUSHDB"]), ["1", "OK"]);
+    assert_eq!(client.read().unwrap(), "[invalidate nil]");
+}
+
+#[test]
+fn a_client_that_tracks_more_than_its_share_gets_a_flush() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut client = tracking(Redis::login(&server, &server.create_key("tenant")), "");
+    assert!((0..40).any(|n| client.ask(&["GET", &"k".repeat(1_000_000 + n)]) == "[invalidate nil]"));
+}
+
+/// The client reads again only when it is told to, so one lost or early invalidation would make it wait for ever.
+#[test]
+fn a_followers_client_hears_of_each_change_after_its_read_until_the_majority_is_lost() {
+    let mut cluster = start();
+    let (leader, key) = (cluster.leader(), cluster.create_key(0, "tenant").0);
+    let (follower, login) = (cluster.others(leader)[0], |node: usize| Redis::login_at(cluster.nodes[node].resp, &key));
+    let (mut writer, mut client) = (login(leader), tracking(login(follower), ""));
+    meanwhile(
+        || drop(writer.ask(&["INCR", "n"])),
+        || {
+            for reads in [&["GET n"][..], &["INCR own", "GET n"], &["MULTI", "GET n", "EXEC"]].repeat(50) {
+                let replies = client.pipeline(reads);
+                assert!(replies.iter().all(|reply| !reply.contains("invalidate")), "{replies:?}");
+                assert_eq!(client.read().unwrap(), "[invalidate [n]]");
+            }
+        },
+    );
+    cluster.others(follower).into_iter().for_each(|other| cluster.kill(other));
+    assert_eq!(client.read(), None);
+}
