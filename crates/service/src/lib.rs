@@ -59,7 +59,7 @@ pub use class::Class;
 pub use commands::{CommandExecutor, Commands, Replies, Reply};
 pub use error::Error;
 pub use messages::Messages;
-pub use moves::Bookmark;
+pub use moves::{Bookmark, NoChunk};
 pub use read::{AnyReader, BothStores, Consistency};
 pub use streams::{Following, StreamSignal};
 pub use touch::OUTAGE_TIME_MAX;

@@ -3,11 +3,13 @@
 //! A step that changes who serves the tenant is acknowledged like any change of API keys: once it is in force on every
 //! node.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use state::{
     api_keys::Entity,
-    applied::FEATURE_LEVEL_COLLECTIONS,
+    applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_RECEIPTS},
     bounds::EXPIRE_KEYS_MAX,
+    changes::{Change, Effect},
+    collection::Kind,
     command::{Command, Expire, Fence, KeyRef},
     ids::{ApiKeyId, Keyspace, ScopeId, Slot},
     moves::{Chunk, Move, MoveId, Progress, Residence},
@@ -29,6 +31,21 @@ pub struct Bookmark {
     pub move_id: MoveId,
     /// The progress after the last chunk that the target has stored.
     pub progress: Progress,
+    /// The target's feature level. It comes last, because release 944e4c7 omits it as a target and ignores it as a source.
+    #[serde(deserialize_with = "level_or_sixth")]
+    pub feature_level: u32,
+}
+
+fn level_or_sixth<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
+    u32::deserialize(deserializer).or(Ok(FEATURE_LEVEL_COLLECTIONS))
+}
+
+/// Why the source cannot continue a copy.
+pub enum NoChunk {
+    /// This node does not have the changes since the bookmark.
+    FellBehind,
+    /// The tenant has a stream, and the target's feature level is below 7.
+    TargetLacksStreams,
 }
 
 impl Service {
@@ -42,17 +59,26 @@ impl Service {
         done
     }
 
-    /// The next chunk of a leaving tenant, or `None` if this node does not have the changes since the bookmark. With
-    /// `freezes`, this first stops serving the tenant, and a current chunk has the handover.
+    /// The next chunk of a leaving tenant. With `freezes`, this first stops serving the tenant, and a current chunk has the
+    /// handover.
     pub async fn read_chunk(
         &self,
         key: ApiKeyId,
-        Bookmark { move_id, progress }: Bookmark,
+        Bookmark { move_id, progress, feature_level }: Bookmark,
         freezes: bool,
         deadline: Instant,
-    ) -> Result<Option<Chunk>, Error> {
+    ) -> Result<Result<Chunk, NoChunk>, Error> {
         let Entity { scope, .. } = self.entity(&KeyRef::Id(key), deadline).await?;
         let history = self.peer_service().watch(&self.values, scope).await?;
+        let lacks_streams = feature_level < FEATURE_LEVEL_RECEIPTS;
+        // The earlier chunks had no stream, so only the changes since can have one. A stream that is committed between
+        // this check and the freeze is refused with its chunk, and `insic` then lifts the freeze.
+        if freezes && lacks_streams {
+            let changes = progress.revision.and_then(|revision| history.changes_after(revision, usize::MAX));
+            if changes.iter().flatten().any(is_of_stream) {
+                return Ok(Err(NoChunk::TargetLacksStreams));
+            }
+        }
         let cache_revision = if freezes { Some(self.freeze((key, scope), move_id, deadline).await?) } else { None };
         let (reader, now_ms) = (self.values.read(deadline).await?, self.values.now_ms());
         let entity = reader.entity(&KeyRef::Id(key))?.ok_or(Error::ApiKeyNotFound)?;
@@ -62,13 +88,13 @@ impl Service {
             _ => return Err(conflict()),
         }
         let changes = progress.revision.map(|revision| history.changes_after(revision, CHUNK_CHANGES_MAX));
-        let Some(changes) = changes.unwrap_or(Some(Vec::new())) else { return Ok(None) };
+        let Some(changes) = changes.unwrap_or(Some(Vec::new())) else { return Ok(Err(NoChunk::FellBehind)) };
         let pack = move || {
             let mut chunk = reader.chunk((&entity, move_id), progress, &changes, (CHUNK_BYTES, now_ms))?;
             if let Some(cache_revision) = cache_revision.filter(|_| chunk.is_current) {
                 chunk.handover = Some(reader.handover(&entity, cache_revision)?);
             }
-            Ok(Some(chunk))
+            Ok(if lacks_streams && chunk.has_stream() { Err(NoChunk::TargetLacksStreams) } else { Ok(chunk) })
         };
         consensus::env::blocking(&*self.env, pack).await
     }
@@ -91,6 +117,9 @@ impl Service {
     /// Stores a chunk of an arriving tenant. One with a handover makes this cluster serve the tenant.
     pub async fn write_chunk(&self, chunk: Chunk, deadline: Instant) -> Result<(), Error> {
         self.check_target(chunk.move_id)?;
+        if chunk.has_stream() {
+            self.await_level(FEATURE_LEVEL_RECEIPTS, deadline).await?;
+        }
         let Some(handover) = &chunk.handover else { return self.commit_move(Move::Receive(chunk), deadline).await };
         let Entity { scope, .. } = self.entity(&KeyRef::Id(chunk.key), deadline).await?;
         self.tell_cache(&Command::Move(Move::StartCache(scope, handover.cache_revision).into()), deadline).await?;
@@ -106,6 +135,10 @@ impl Service {
         self.await_level(FEATURE_LEVEL_COLLECTIONS, deadline).await?;
         self.commit_admin(Command::Move(step.into()), deadline).await.map(drop)
     }
+}
+
+fn is_of_stream(change: &Change) -> bool {
+    matches!(&change.effect, Effect::Edit { summary, .. } if summary.kind == Kind::Stream)
 }
 
 fn conflict() -> Error {

@@ -5,7 +5,7 @@ use axum::response::Response;
 use base64::Engine as _;
 use consensus::env::random_bytes;
 use serde::{Serialize, de::DeserializeOwned};
-use service::{Bookmark, Service};
+use service::{Bookmark, NoChunk, Service};
 use state::{
     command::KeyRef,
     ids::{ApiKeyId, ScopeId},
@@ -24,6 +24,9 @@ use crate::{
 
 /// A chunk may exceed the bound of other bodies by this much, however small `max_value_size` is.
 const CHUNK_BYTES_EXTRA: usize = 4 << 20;
+
+const TARGET_LACKS_STREAMS: &str = "The tenant has a stream, which needs feature level 7, and the target's level is lower. \
+    Upgrade all nodes of the target, or delete the tenant's streams";
 
 pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let (app, service) = (call.call.app, &*call.call.app.service);
@@ -62,9 +65,11 @@ async fn perform(
         MoveStep::Read | MoveStep::Freeze => {
             let (bookmark, freezes) =
                 (decode("bookmark", &request.bookmark, |_| true)?, request.step == MoveStep::Freeze);
-            let chunk = service.read_chunk(key, bookmark, freezes, deadline).await?;
-            status.is_current = chunk.as_ref().is_some_and(|chunk| chunk.is_current);
-            status.parcel = chunk.as_ref().map(encode);
+            match service.read_chunk(key, bookmark, freezes, deadline).await? {
+                Ok(chunk) => (status.is_current, status.parcel) = (chunk.is_current, Some(encode(&chunk))),
+                Err(NoChunk::FellBehind) => {}
+                Err(NoChunk::TargetLacksStreams) => return Err(Error::MoveConflict(TARGET_LACKS_STREAMS)),
+            }
             return Ok(false);
         }
         MoveStep::Write => {
@@ -117,7 +122,9 @@ async fn describe(
     let mut move_id = residence.departure();
     if let Residence::Arriving(arrival) = residence {
         move_id = arrival.index.map(|index| MoveId { cluster: service.cluster_id, index });
-        status.bookmark = move_id.map(|move_id| encode(&Bookmark { move_id, progress: arrival.progress }));
+        let feature_level = reader.applied()?.feature_level;
+        status.bookmark =
+            move_id.map(|move_id| encode(&Bookmark { move_id, progress: arrival.progress, feature_level }));
     }
     status.move_id = move_id.map(|MoveId { cluster, index }| format!("{cluster}:{index}"));
     Ok(())

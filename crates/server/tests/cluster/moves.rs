@@ -3,6 +3,7 @@
 //! `INSIDB_MOVE_KEYS` sets the size of the tenant.
 
 mod interceptor;
+mod upgrade;
 
 use std::{
     collections::BTreeSet,
@@ -40,7 +41,10 @@ enum Fault {
 
 impl Pair {
     fn start(nodes: usize) -> Self {
-        let clusters = [Cluster::start(nodes), Cluster::start(nodes)];
+        Self::of([Cluster::start(nodes), Cluster::start(nodes)])
+    }
+
+    fn of(clusters: [Cluster; 2]) -> Self {
         let (sender, steps) = std::sync::mpsc::channel();
         let (config, mut profiles) = (tempdir().unwrap(), String::new());
         for (name, cluster) in PROFILES.iter().zip(&clusters) {
@@ -128,6 +132,11 @@ fn fill(client: &mut Client, keys: u64) {
         let writes = Vec::from_iter((first..keys.min(first + 1_000)).map(set));
         wait_for("a batch", || (client.post("/vs/batch", json!({ "writes": writes })).status == 200).then_some(()));
     }
+}
+
+fn large_sorted_set() -> Value {
+    let members = (0..3_000).flat_map(|number| [json!(number % 7), json!(number)]);
+    [json!("ZADD"), json!("top")].into_iter().chain(members).collect()
 }
 
 /// The filled keys with their values and revisions.
@@ -246,6 +255,12 @@ fn everything_of_the_tenant_arrives_and_clients_follow() {
     let push = Vec::from_iter([json!("RPUSH"), json!({"base64": "/w=="})].into_iter().chain(members));
     let commands = json!([push, ["ZADD", "z", 1.5, "a"], ["SET", "flag", "on", "EX", 1_000]]);
     assert_eq!(client.post("/redis/0/multi-exec", commands).status, 200);
+    assert_eq!(client.post("/redis/0", large_sorted_set()).status, 200);
+    // The stream takes more than one chunk.
+    let add = |number| json!(["XADD", "jobs", number, "n", format!("{number:09000}")]);
+    let deliver = |consumer| json!(["XREADGROUP", "GROUP", "g", consumer, "COUNT", 5, "STREAMS", "jobs", ">"]);
+    let commands = (1..=40).map(add).chain([json!(["XGROUP", "CREATE", "jobs", "g", 0]), deliver("ada")]);
+    assert_eq!(client.post("/redis/0/multi-exec", commands.collect()).status, 200);
     let revision = |answer: crate::harness::Answer| answer.header("x-insidb-revision").unwrap().parse::<u64>().unwrap();
     let write = |client: &mut Client, store| revision(client.post(store, json!({"key": "last", "value": ""})));
     let revisions = ["/vs", "/cache"].map(|store| write(&mut client, store));
@@ -254,6 +269,9 @@ fn everything_of_the_tenant_arrives_and_clients_follow() {
     pair.succeed("shop", &["--prepare"]);
     assert_eq!(pair.client(TARGET, &former).get("/limits").json()["code"], "no_leader");
     pair.carry("shop", &[], Some((&["write"], Fault::KillCommand)));
+    let changes =
+        json!([deliver("grace"), ["XACK", "jobs", "g", 2], ["XDEL", "jobs", 3], add(41), ["ZADD", "top", -1, 9]]);
+    assert_eq!(client.post("/redis/0/multi-exec", changes).json()[1]["result"], 1);
     let key = admin(&pair, SOURCE, "api/rotate", json!({})).json()["key"].as_str().unwrap().to_owned();
     let limits = json!({"limits": {"bytes_on_disk": 7_000_000, "cache_when_full": "evict"}});
     assert_eq!(admin(&pair, SOURCE, "limits/set", limits).status, 200);
@@ -261,8 +279,18 @@ fn everything_of_the_tenant_arrives_and_clients_follow() {
         let mut entity = admin(pair, side, "insight/entity", json!({})).json()["entity"].take();
         entity.as_object_mut().unwrap().retain(|field, _| !["data_scope_uuid", "move_state"].contains(&&**field));
         entity["usage"]["usage"]["bytes_in_memory"].take();
-        let reads = json!([["LRANGE", {"base64": "/w=="}, 0, -1], ["ZRANGE", "z", 0, -1, "WITHSCORES"]]);
+        let reads = json!([
+            ["LRANGE", {"base64": "/w=="}, 0, -1],
+            ["ZRANGE", "z", 0, -1, "WITHSCORES"],
+            ["ZRANGE", "top", 0, -1, "WITHSCORES"],
+            ["ZRANK", "top", 1_500],
+            ["XRANGE", "jobs", "-", "+"],
+            ["XINFO", "STREAM", "jobs"],
+            ["XINFO", "GROUPS", "jobs"],
+            ["XPENDING", "jobs", "g"],
+        ]);
         let contents = pair.client(side, &key).post("/redis/0/pipeline", reads).json();
+        assert_eq!(contents[7]["result"], json!([9, "1-0", "10-0", [["ada", "4"], ["grace", "5"]]]));
         (
             entity,
             admin(pair, side, "rights/get", json!({})).json(),
@@ -271,7 +299,7 @@ fn everything_of_the_tenant_arrives_and_clients_follow() {
         )
     };
     let (before, mut redis) = (describe(&pair, SOURCE), pair.clusters[SOURCE].redis(0, &key, 0));
-    assert!(pair.succeed("shop", &[]).starts_with("5 keys moved to"));
+    assert!(pair.succeed("shop", &[]).starts_with("7 keys moved to"));
 
     assert!(before == describe(&pair, TARGET));
     let (mut moved, [old, new]) = (pair.client(TARGET, &former), pair.clusters.each_ref().map(|it| urls(it).remove(0)));
