@@ -27,7 +27,7 @@ interface Entity {
   move_state?: "leaving" | "frozen" | "moved" | "arriving";
 }
 
-type CollectionType = "hash" | "set" | "zset" | "list";
+type CollectionType = "hash" | "set" | "zset" | "list" | "stream";
 
 interface ListedKey {
   /** Absent if it is not UTF-8. */

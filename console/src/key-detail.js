@@ -9,7 +9,7 @@ import { bytes, duration, printable } from "./format.js";
 import { icon } from "./icons.js";
 import { editKey } from "./key-editor.js";
 import { editMember, showMembers } from "./key-members.js";
-import { describeCollection } from "./members.js";
+import { describeCollection, TYPES } from "./members.js";
 import { mayWrite } from "./session.js";
 import { everySecond, keepFresh } from "./tasks.js";
 import { valueView } from "./value.js";
@@ -76,6 +76,7 @@ function describe(folder, entry) {
       isWritable && !collection && button("Edit", () => editKey(folder, entry), { symbol: "edit" }),
       isWritable &&
         collection &&
+        !TYPES[collection.type].isReadOnly &&
         button("Add member", () => editMember(folder, entry.key, collection.type), { symbol: "plus" }),
       !collection && button("Copy as curl", () => copyCommand(folder.store.curl(entry.key)), { symbol: "copy" }),
       isWritable && button("Delete", () => deleteKey(folder, entry), { kind: "danger", symbol: "trash" }),

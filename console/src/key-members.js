@@ -19,6 +19,10 @@ function shown(base64) {
   return text === undefined ? [printable(base64), " ", badge("base64")] : printable(text);
 }
 
+/** @param {Member} field */
+const shownField = ({ name = "", value = "" }) =>
+  h("div", {}, h("span", { class: "muted" }, shown(name), ": "), shown(value));
+
 /**
  * @param {Folder} folder
  * @param {string} key
@@ -26,13 +30,14 @@ function shown(base64) {
  */
 export function showMembers(folder, key, signal) {
   const element = div("stack members");
-  const isWritable = mayWrite(folder.session, key);
-  /** Where each page up to the shown one begins. */
+  /** @param {CollectionType} type */
+  const isWritable = (type) => mayWrite(folder.session, key) && !TYPES[type].isReadOnly;
+  /** @type {(number | string)[]} Where each page up to the shown one begins. */
   let starts = [0];
   /** @type {CollectionType | undefined} */
   let shownType;
 
-  /** @param {number[]} wanted */
+  /** @param {(number | string)[]} wanted */
   function turnTo(wanted) {
     starts = wanted;
     folder.refresh();
@@ -44,7 +49,7 @@ export function showMembers(folder, key, signal) {
     const pages = starts;
     const { members, next } = await readMembers(folder.store, key, type, pages.at(-1) ?? 0, signal);
     const { name, value } = TYPES[type];
-    const titles = [name ?? "Index", value, isWritable && "Actions"].map(
+    const titles = [name ?? "Index", value, isWritable(type) && "Actions"].map(
       (title) => title && h("th", { class: title === "Actions" ? "number muted" : "muted" }, title),
     );
     const rows = members.map((member) => row(type, member));
@@ -61,7 +66,7 @@ export function showMembers(folder, key, signal) {
 
   /** @type {(type: CollectionType, member: Member) => HTMLElement} */
   function row(type, member) {
-    const { name, index, value } = member;
+    const { name, index, value, fields } = member;
     // A text area would change the line endings.
     const isEditable = value !== undefined && decode(value)?.includes("\r") === false;
     const actions = [
@@ -74,7 +79,8 @@ export function showMembers(folder, key, signal) {
       { "data-id": `${name ?? index} ${value}` },
       h("td", { class: "mono" }, name === undefined ? String(index) : shown(name)),
       value !== undefined && h("td", { class: "mono" }, shown(value)),
-      isWritable && h("td", {}, div("actions", actions)),
+      fields && h("td", { class: "mono" }, fields.map(shownField)),
+      isWritable(type) && h("td", {}, div("actions", actions)),
     );
   }
 

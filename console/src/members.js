@@ -9,14 +9,16 @@ export const PAGE_MEMBERS = 25;
  * @property {string} [name] A field or a member, in base64. A list's element has an index instead.
  * @property {number} [index]
  * @property {string} [value] A value, a score or an element, in base64.
+ * @property {Member[]} [fields] Those of a stream's entry, whose name is its id.
  */
 
-/** @type {Record<CollectionType, {title: string, name?: string, value?: string}>} The labels of each type. */
+/** @type {Record<CollectionType, {title: string, name?: string, value?: string, isReadOnly?: boolean}>} The labels of each type. */
 export const TYPES = {
   hash: { title: "hash", name: "Field", value: "Value" },
   set: { title: "set", name: "Member" },
   zset: { title: "sorted set", name: "Member", value: "Score" },
   list: { title: "list", value: "Element" },
+  stream: { title: "stream", name: "Id", value: "Fields", isReadOnly: true },
 };
 
 /** ARGV is the type, the name or index, the value that was seen, and the new value if there is one. */
@@ -35,8 +37,8 @@ return 1`;
 export const describeCollection = ({ type, length }) => `${TYPES[type].title} of ${count(length)}`;
 
 /**
- * Reads the page at a cursor or an index. `next` is absent on the last page.
- * @type {(store: Store, key: string, type: CollectionType, from: number, signal: AbortSignal) => Promise<{members: Member[], next?: number}>}
+ * Reads the page at a cursor, an index or an entry's id. `next` is absent on the last page.
+ * @type {(store: Store, key: string, type: CollectionType, from: number | string, signal: AbortSignal) => Promise<{members: Member[], next?: number | string}>}
  */
 export async function readMembers(store, key, type, from, signal) {
   /** @type {(items: string[]) => Member[]} */
@@ -51,20 +53,28 @@ export async function readMembers(store, key, type, from, signal) {
     };
   }
   // One member more than a page shows whether another page follows.
-  const range = [key, from, from + PAGE_MEMBERS];
+  if (type === "stream") {
+    /** @type {[string, string[]][]} */
+    const entries = await store.command(["XRANGE", key, from, "+", "COUNT", PAGE_MEMBERS + 1], { signal });
+    const members = entries.splice(0, PAGE_MEMBERS).map(([name, items]) => ({ name, fields: pairs(items) }));
+    return { members, next: entries[0] && atob(entries[0][0]) };
+  }
+  const first = Number(from);
+  const range = [key, first, first + PAGE_MEMBERS];
   /** @type {string[]} */
   const items = await store.command(type === "list" ? ["LRANGE", ...range] : ["ZRANGE", ...range, "WITHSCORES"], {
     signal,
   });
-  const members = type === "list" ? items.map((value, at) => ({ index: from + at, value })) : pairs(items);
+  const members = type === "list" ? items.map((value, at) => ({ index: first + at, value })) : pairs(items);
   return {
     members: members.slice(0, PAGE_MEMBERS),
-    next: members.length > PAGE_MEMBERS ? from + PAGE_MEMBERS : undefined,
+    next: members.length > PAGE_MEMBERS ? first + PAGE_MEMBERS : undefined,
   };
 }
 
 /** @type {(store: Store, key: string, type: CollectionType, name: string, value: string) => Promise<void>} */
 export async function addMember(store, key, type, name, value) {
+  if (type === "stream") throw new Error("The console cannot add entries to a stream.");
   const words = {
     hash: ["HSETNX", key, name, value],
     set: ["SADD", key, name],

@@ -48,6 +48,19 @@ test("a list is shown page by page, and loses only the chosen one of equal eleme
   assert.deepEqual(await redis("LRANGE", "jobs", 0, -1), elements.toSpliced(26, 1));
 });
 
+test("a stream's entries are shown page by page, and cannot be edited", async (t) => {
+  const fill = "for n = 1, 26 do redis.call('XADD', KEYS[1], n .. '-1', 'job', n, 'note', ARGV[1]) end";
+  const { redis, page } = await open(t, ["EVAL", fill, 1, "jobs", MARKUP]);
+  await see(page, "stream of 26");
+  await see(row(page, "25-1"), `note: ${MARKUP}`);
+  await button(page, "Next").click();
+  await see(row(page, "26-1"), "job: 26");
+  const counted = [row(page, "job"), button(page, "Add member"), members(page).getByRole("button")];
+  assert.deepEqual(await Promise.all(counted.map((it) => it.count())), [1, 0, 0]);
+  await redis("XTRIM", "jobs", "MAXLEN", 0);
+  await see(page, "stream of 0");
+});
+
 test("members are added to sets and sorted sets, but never over an existing one", async (t) => {
   const { redis, page } = await open(t, ["ZADD", "top", 1.5, "ada"]);
   await button(page, "Add member").click();

@@ -126,7 +126,7 @@ pub enum Reason {
     IdempotencyKeyReused,
     /// The API key already has `watches_max` open watches on this node.
     TooManyWatches,
-    /// The key holds a hash, set, sorted set or list, and the operation needs a value.
+    /// The key holds a hash, set, sorted set, list or stream, and the operation needs a value.
     WrongType,
     /// A Redis command has replied with an error.
     CommandFailed,

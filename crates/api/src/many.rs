@@ -21,7 +21,7 @@ pub struct Entry {
     /// The value in base64 (RFC 4648, section 4), if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_base64: Option<String>,
-    /// With `types=all`: `hash`, `set`, `zset` or `list`, if the key holds a collection instead of a value.
+    /// With `types=all`: `hash`, `set`, `zset`, `list` or `stream`, if the key holds a collection instead of a value.
     #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
     /// The number of a collection's members.

@@ -1,4 +1,4 @@
-//! Redis commands over HTTP, which is how programs use hashes, sets, sorted sets and lists.
+//! Redis commands over HTTP, which is how programs use hashes, sets, sorted sets, lists and streams.
 
 use api::code::Code;
 use api::path;

@@ -258,7 +258,8 @@ fn wrong_type(standing: Answer<()>) -> Error {
     Error::Refused(Box::new(Refusal {
         status: 409,
         code: None,
-        detail: "The key holds a hash, set, sorted set or list. Use Redis commands for its members".to_owned(),
+        detail: "The key holds a hash, set, sorted set or list, or a stream. Use Redis commands for its members"
+            .to_owned(),
         retry_after: None,
         usage: None,
         rate_limit: None,

@@ -182,7 +182,7 @@ fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
         ),
         Rejection::WrongType => Described::new(
             Reason::WrongType,
-            "The key holds a hash, set, sorted set or list. Use Redis commands for its members (POST /redis/0 or /redis/1), or overwrite it with set",
+            "The key holds a hash, set, sorted set or list, or a stream. Use Redis commands for its members (POST /redis/0 or /redis/1), or overwrite it with set",
         ),
         Rejection::NotServed => Described::new(
             Reason::MoveConflict,
