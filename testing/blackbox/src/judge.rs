@@ -13,6 +13,8 @@
 //! | `cache` | after each fault, the Cache's generation is unchanged or newer, as that fault requires |
 //! | `states` | in the end, all nodes have applied the same, and their states are equal |
 //! | `streams` | watchers and subscribers miss nothing in silence, and get nothing else (`insidb_oracle::streams`) |
+//! | `jobs` | a Redis stream and its consumer group lose and repeat no entry (`insidb_oracle::jobs`) |
+//! | `ranks` | the ranks of a sorted set agree with its scores |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,13 +45,19 @@ pub(crate) fn judge(history: &History, events: &[Event]) -> Vec<String> {
     wrong
 }
 
-/// Checks the watchers and subscribers, and counts what they have received.
+/// Checks the watchers and subscribers, the job queue and the leaderboard, and counts what their clients have received.
 pub(crate) fn streams(events: &[Event]) -> Result<Counts, String> {
-    let checked = events.iter().find_map(|event| match event {
-        Event::Streams { transcript } => Some(transcript.check()),
-        _ => None,
-    });
-    checked.transpose().map(Option::unwrap_or_default).map_err(|violation| format!("streams: {violation}"))
+    let mut counts = Counts::new();
+    for event in events {
+        let (name, verdict) = match event {
+            Event::Streams { transcript } => ("streams", transcript.check()),
+            Event::Jobs { ledger } => ("jobs", ledger.check()),
+            Event::Ranks { checked } => ("ranks", checked.clone().map(|count| [("rankings checked", count)].into())),
+            _ => continue,
+        };
+        counts.extend(verdict.map_err(|violation| format!("{name}: {violation}"))?);
+    }
+    Ok(counts)
 }
 
 /// Checks linearizability. A tenant's deletion is modelled as a separate delete of each key: until it is acknowledged,

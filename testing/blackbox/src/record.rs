@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use insidb_oracle::{Operation, Outcome, Store, streams::Transcript};
+use insidb_oracle::{Operation, Outcome, Store, jobs::Ledger, streams::Transcript};
 use serde::{Deserialize, Serialize};
 
 use crate::schedule::FaultKind;
@@ -73,6 +73,10 @@ pub(crate) enum Event {
     Usage { tenant: String, node: usize, called_ns: u64, returned_ns: u64, usage: Bytes },
     /// Everything that the watchers and subscribers have sent and received.
     Streams { transcript: Transcript },
+    /// Everything that the producers and consumers of the job queue have sent and received.
+    Jobs { ledger: Ledger },
+    /// How often the leaderboard's ranks were checked, or the first wrong reply.
+    Ranks { checked: Result<u64, String> },
     /// The faults and the operations have ended. All later reads see a cluster at rest.
     Closing { at_ns: u64 },
     /// All keys of a tenant, as a node lists them.

@@ -23,7 +23,7 @@ pub struct Report {
     cache_losses: u64,
     seed: u64,
     insid: String,
-    /// What the watchers and subscribers have received and done. It is empty if their check has failed.
+    /// The counts of the watchers and subscribers, the job queue and the leaderboard. Empty if one of their checks has failed.
     pub streams: Counts,
     /// The violations; empty if every check passed.
     pub violations: Vec<String>,

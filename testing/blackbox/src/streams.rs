@@ -1,10 +1,10 @@
-//! Runs the [watchers and subscribers](insidb_testkit::streams) over TCP.
+//! Runs the [watchers and subscribers](insidb_testkit::streams), the job queue and the leaderboard over TCP.
 
 use std::time::Duration;
 
 use insidb_testkit::{
     Random,
-    streams::{self, Cluster, Listener},
+    streams::{self, Cluster, Listener, jobs, leaderboard},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -16,9 +16,16 @@ use crate::{clients::World, record::Event};
 
 const CONNECT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Runs the clients until they have finished after the last fault, and records their transcript.
+/// Runs the clients until they have finished after the last fault, and records their results.
 pub(crate) async fn run(world: &World, root_key: &str) -> anyhow::Result<()> {
-    let transcript = Box::pin(streams::run(world, root_key, Random::new(world.seed).fork("streams"))).await;
+    let random = Random::new(world.seed);
+    let (transcript, ledger, ranks) = tokio::join!(
+        Box::pin(streams::run(world, root_key, random.fork("streams"))),
+        Box::pin(jobs::run(world, root_key, random.fork("jobs"))),
+        Box::pin(leaderboard::run(world, root_key, random.fork("leaderboard"))),
+    );
+    world.recorder.event(&Event::Jobs { ledger })?;
+    world.recorder.event(&Event::Ranks { checked: ranks })?;
     world.recorder.event(&Event::Streams { transcript })
 }
 

@@ -10,7 +10,8 @@
 //!    For each register it searches for an order of the operations that explains all answers (`search.rs`).
 //! 4. The first [`Fault`] names the key, and lists the operations around the first answer that no order explains.
 //!
-//! [`streams`] is a second checker, for watchers and subscribers.
+//! [`streams`] is a second checker, for watchers and subscribers. [`jobs`] is a third, for a Redis stream with a
+//! consumer group.
 //!
 //! Linearizability is local (Herlihy and Wing, "Linearizability: a correctness condition for concurrent objects", 1990,
 //! theorem 1): a history is linearizable if the history of each key is.
@@ -43,6 +44,7 @@
 
 mod fault;
 mod history;
+pub mod jobs;
 mod operation;
 mod register;
 mod search;

@@ -198,6 +198,6 @@ impl Transcript {
 }
 
 /// Fails with `violation` unless `is` is true.
-fn require(is: bool, violation: impl FnOnce() -> String) -> Result<(), String> {
+pub(crate) fn require(is: bool, violation: impl FnOnce() -> String) -> Result<(), String> {
     if is { Ok(()) } else { Err(violation()) }
 }

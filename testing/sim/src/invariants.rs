@@ -40,6 +40,11 @@ pub enum Invariant {
     /// Each watcher gets each committed change of its keys once and in order, or a reset. Each subscriber gets a
     /// publisher's messages in order and without a gap. [`insidb_oracle::streams`] has the details.
     Streams,
+    /// Each added entry is in its Redis stream once, and ids only rise. Each entry of a consumer group is undelivered,
+    /// pending or acknowledged. [`insidb_oracle::jobs`] has the details.
+    Jobs,
+    /// The ranks, counts and ranges of a sorted set agree with the scores of its members.
+    Ranks,
     /// After the faults, the cluster serves again within a bound.
     ServesAgain,
     /// During a lasting fault, a majority that can talk serves both stores and keeps the Cache. No client waits in

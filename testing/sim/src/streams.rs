@@ -1,4 +1,5 @@
-//! Runs the [watchers and subscribers](insidb_testkit::streams) on the simulated network, and polls them once per tick.
+//! Runs the [watchers and subscribers](insidb_testkit::streams), the job queue and the leaderboard on the simulated
+//! network, and polls them once per tick.
 
 use std::{
     cell::{Cell, RefCell},
@@ -9,14 +10,20 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{FutureExt, future::LocalBoxFuture};
-use insidb_oracle::streams::Transcript;
+use futures_util::{
+    FutureExt,
+    future::{LocalBoxFuture, join3},
+};
+use insidb_oracle::streams::Counts;
 use insidb_testkit::{
     Random,
-    streams::{self, Cluster, Listener},
+    streams::{self, Cluster, Listener, jobs, leaderboard},
 };
 
-use crate::network::{Net, Place, Socket};
+use crate::{
+    invariants::{Invariant, Violation},
+    network::{Net, Place, Socket},
+};
 
 /// The machine of these clients. Its index is above those of all nodes and copies.
 const PLACE: Place = 1_000;
@@ -24,9 +31,9 @@ const PLACE: Place = 1_000;
 /// The running clients.
 pub(crate) struct Streams {
     machine: Rc<Machine>,
-    clients: LocalBoxFuture<'static, Transcript>,
+    clients: LocalBoxFuture<'static, Result<Counts, Violation>>,
     /// Set once the clients have finished.
-    pub(crate) transcript: Option<Transcript>,
+    pub(crate) verdict: Option<Result<Counts, Violation>>,
 }
 
 /// The clients' access to the simulated network and time.
@@ -45,14 +52,14 @@ impl Streams {
     pub(crate) fn new(net: Net, nodes: usize, root_key: String, random: Random) -> Self {
         let machine = Machine::new(net, PLACE, nodes);
         let own = machine.clone();
-        let clients = async move { streams::run(&*own, &root_key, random).await }.boxed_local();
-        Self { machine, clients, transcript: None }
+        let clients = async move { run_and_check(&own, &root_key, random).await }.boxed_local();
+        Self { machine, clients, verdict: None }
     }
 
     pub(crate) fn step(&mut self, now_ns: u64) {
         self.machine.advance(now_ns);
-        if self.transcript.is_none() {
-            self.transcript = (&mut self.clients).now_or_never();
+        if self.verdict.is_none() {
+            self.verdict = (&mut self.clients).now_or_never();
         }
     }
 
@@ -65,6 +72,20 @@ impl Streams {
     pub(crate) fn calm(&self) {
         self.machine.is_calm.set(true);
     }
+}
+
+async fn run_and_check(machine: &Machine, root_key: &str, random: Random) -> Result<Counts, Violation> {
+    let (ledger, ranks, transcript) = join3(
+        Box::pin(jobs::run(machine, root_key, random.fork("jobs"))),
+        Box::pin(leaderboard::run(machine, root_key, random.fork("leaderboard"))),
+        Box::pin(streams::run(machine, root_key, random)),
+    )
+    .await;
+    let breaks = |invariant| move |detail| Violation { invariant, detail };
+    let mut counts = transcript.check().map_err(breaks(Invariant::Streams))?;
+    counts.extend(ledger.check().map_err(breaks(Invariant::Jobs))?);
+    counts.insert("rankings checked", ranks.map_err(breaks(Invariant::Ranks))?);
+    Ok(counts)
 }
 
 impl Machine {

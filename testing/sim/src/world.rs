@@ -121,7 +121,7 @@ struct World {
     /// When to check that the nodes keep working without name resolution.
     names_judged_ns: Option<u64>,
     clients: Clients,
-    /// The watchers and subscribers, once the cluster has formed.
+    /// The watchers and subscribers, the job queue and the leaderboard, once the cluster has formed.
     streams: Option<Streams>,
     random: Random,
     trace: Trace,
@@ -251,13 +251,11 @@ impl World {
         self.check_streams()
     }
 
-    /// Waits until the watchers and subscribers have finished, and checks their transcript.
+    /// Waits until the clients of [`Streams`] have finished, and takes their verdict.
     fn check_streams(&mut self) -> Result<(), Violation> {
         loop {
-            if let Some(transcript) = self.streams.as_ref().and_then(|streams| streams.transcript.as_ref()) {
-                let counts =
-                    transcript.check().map_err(|detail| Violation { invariant: Invariant::Streams, detail })?;
-                self.clients.counts.extend(counts);
+            if let Some(verdict) = self.streams.as_ref().and_then(|streams| streams.verdict.clone()) {
+                self.clients.counts.extend(verdict?);
                 return Ok(());
             }
             self.tick(false)?;

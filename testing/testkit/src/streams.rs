@@ -8,10 +8,14 @@
 //! 5. After the last fault, each watcher must see a key expire, and each subscriber must receive a new message. Then
 //!    the tenants are deleted.
 //!
-//! [`Liveness`] checks further clients during one lasting fault.
+//! [`Liveness`] checks further clients during one lasting fault. [`jobs`] and [`leaderboard`] are separate workloads for
+//! the same [`Cluster`].
 
+pub mod jobs;
+pub mod leaderboard;
 mod liveness;
 mod pubsub;
+mod session;
 mod watching;
 mod wire;
 
@@ -106,16 +110,9 @@ struct Caller<'a> {
 /// Runs the clients until they have finished after the last fault. Polling it is harmless at any time, so it also works
 /// without wakers.
 pub async fn run(cluster: &impl Cluster, root_key: &str, random: Random) -> Transcript {
-    let mut clients = Clients::new(cluster, random);
-    for _ in 0..2 {
-        let created = clients.insist(root_key, path::ADMIN_CREATE, json!({"key_name": "streams"})).await;
-        clients.tenants.push(created["key"].as_str().unwrap_or_default().to_owned());
-    }
+    let clients = Clients::with_tenants(cluster, root_key, 2, random).await;
     select(Box::pin(clients.work()), pin!(clients.close())).await;
-    for key in &clients.tenants {
-        clients.insist(root_key, path::ADMIN_DELETE, json!({"key": key})).await;
-    }
-    clients.transcript.into_inner()
+    clients.finish(root_key).await
 }
 
 impl<'a, C: Cluster> Clients<'a, C> {
@@ -129,6 +126,23 @@ impl<'a, C: Cluster> Clients<'a, C> {
             have_expired: Default::default(),
             have_received: Default::default(),
         }
+    }
+
+    async fn with_tenants(cluster: &'a C, root_key: &str, count: usize, random: Random) -> Self {
+        let mut clients = Self::new(cluster, random);
+        for _ in 0..count {
+            let created = clients.insist(root_key, path::ADMIN_CREATE, json!({"key_name": "streams"})).await;
+            clients.tenants.push(created["key"].as_str().unwrap_or_default().to_owned());
+        }
+        clients
+    }
+
+    /// Deletes the tenants.
+    async fn finish(self, root_key: &str) -> Transcript {
+        for key in &self.tenants {
+            self.insist(root_key, path::ADMIN_DELETE, json!({"key": key})).await;
+        }
+        self.transcript.into_inner()
     }
 
     /// Never returns.

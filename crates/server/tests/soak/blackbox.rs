@@ -32,9 +32,16 @@ fn a_minute_of_faults_leaves_nothing_that_nothing_explains() {
     assert!(healed + 3 >= possible && healed >= 3, "{report}");
     let [answered, ..] = report.outcomes();
     assert!(answered > 1_000, "{report}");
-    for what in
-        ["changes watched", "expiries watched", "mirrors compared", "resumptions by choice", "messages received"]
-    {
+    for what in [
+        "changes watched",
+        "expiries watched",
+        "mirrors compared",
+        "resumptions by choice",
+        "messages received",
+        "jobs claimed",
+        "jobs acknowledged",
+        "rankings checked",
+    ] {
         assert!(report.streams.get(what).is_some_and(|count| *count > 0), "no {what}: {report}");
     }
 }

@@ -1,5 +1,7 @@
 //! Tests that the judge accepts a correct run, and detects each kind of violation.
 
+use insidb_oracle::jobs::Ledger;
+
 use super::*;
 use crate::schedule::FaultKind;
 
@@ -143,6 +145,9 @@ fn each_flaw_of_the_end_is_found() {
     is_found("states", &with(None, Some(state(1, 8, "a")), Some(state(1, 7, "a"))));
     let answers = |code: &str| Event::DeletedAnswers { tenant: "gone".to_owned(), node: 0, code: code.to_owned() };
     is_found("deleted", &with(None, Some(answers("served")), Some(answers("unauthorized"))));
+    let ledger = Ledger { entries: vec![((1, 0), 0)], ..Ledger::default() };
+    is_found("jobs", &with(None, Some(Event::Jobs { ledger }), None));
+    is_found("ranks", &with(None, Some(Event::Ranks { checked: Err("a flaw".to_owned()) }), None));
     is_found("the run did not", &with(None, None, Some(Event::Ended { at_ns: 200 * MS })));
     is_found("at 3 ms: a flaw", &with(None, Some(Event::Wrong { at_ns: 3 * MS, what: "a flaw".to_owned() }), None));
 }

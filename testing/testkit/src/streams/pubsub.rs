@@ -23,7 +23,7 @@ fn is_success(answer: &Answer<'_>) -> bool {
 }
 
 impl<'a, C: Cluster> Clients<'a, C> {
-    async fn log_in(&self, key: &str) -> Option<Connection<'a, C>> {
+    pub(super) async fn log_in(&self, key: &str) -> Option<Connection<'a, C>> {
         let mut connection = self.connect(self.node(None), Listener::Redis).await?;
         connection.commands(&[format!("AUTH {key}")]).await;
         connection.reply(|answer| is_success(&answer)).await?.then_some(connection)
