@@ -62,6 +62,9 @@ pub fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     }
 }
 
+/// The message that a leader logs when the sorted sets of feature level 6 in one store have their trees of ranks.
+pub const RANKS_INDEXED: &str = "indexed the ranks of sorted sets";
+
 /// Writes a certificate for `localhost` and its key into a folder.
 pub fn self_signed(dir: &Path) -> [PathBuf; 2] {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();

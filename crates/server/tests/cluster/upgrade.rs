@@ -4,6 +4,7 @@
 
 mod evicting_load;
 mod hash_watch;
+mod leaderboard;
 mod messages;
 mod scripts;
 
@@ -11,17 +12,21 @@ use std::{path::PathBuf, process::Command};
 
 use serde_json::json;
 
-use self::{evicting_load::EvictingLoad, hash_watch::HashWatch};
+use self::{evicting_load::EvictingLoad, hash_watch::HashWatch, leaderboard::Leaderboard};
 use crate::harness::{
+    RANKS_INDEXED,
     books::{check_books, check_hashes},
     cluster::Cluster,
     history::Traffic,
+    redis::meanwhile,
     wait_for,
 };
 
 const GROUPS: [&str; 2] = ["values", "cache"];
 /// The feature level of this release.
 const LEVEL: u64 = state::applied::FEATURE_LEVEL as u64;
+/// The feature level of streams, and of the trees of ranks.
+const STREAMS_LEVEL: u64 = 7;
 
 #[derive(Clone, Copy)]
 enum Release {
@@ -110,6 +115,45 @@ fn scripts_and_messages_pass_between_nodes_of_both_releases_whichever_leads() {
     upgrade.end_and_check();
 }
 
+#[test]
+#[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
+fn sorted_sets_keep_their_ranks_under_writes_and_streams_wait_for_the_last_node() {
+    let mut upgrade = Upgrade::start();
+    upgrade.cluster.has_resp = true;
+    for node in 0..3 {
+        upgrade.cluster.stop(node);
+        upgrade.cluster.restart(node);
+        upgrade.cluster.await_voters();
+    }
+    let ((key, _), hashes) = (upgrade.cluster.create_key(0, "ranking"), HashWatch::start(&upgrade.cluster));
+    let connect = |cluster: &Cluster, node: usize| [0, 1].map(|database| cluster.redis(node, &key, database));
+    let mut boards = connect(&upgrade.cluster, 0).each_mut().map(Leaderboard::fill);
+    for node in 0..3 {
+        let mut clients = connect(&upgrade.cluster, (node + 1) % 3);
+        let write = || boards.iter_mut().zip(&mut clients).for_each(|(board, redis)| board.write_and_check(redis));
+        meanwhile(write, || {
+            upgrade.restart(node, This);
+            if node == 2 {
+                return upgrade.await_ranks();
+            }
+            for (from, to) in [(2, node), (node, 2)] {
+                transfer(&upgrade.cluster, from, to);
+                upgrade.check_xadd(node, &key);
+            }
+        });
+    }
+    for node in 0..3 {
+        for (board, mut redis) in boards.iter_mut().zip(connect(&upgrade.cluster, node)) {
+            board.write_and_check(&mut redis);
+            board.check_all(&mut redis);
+        }
+        upgrade.check_xadd(node, &key);
+    }
+    println!("ranks were checked after {} writes to each store", boards[0].writes);
+    hashes.end(&upgrade.cluster);
+    upgrade.end_and_check();
+}
+
 /// Three nodes under traffic, which begin with the earlier release. Node 0 must be upgraded first.
 struct Upgrade {
     cluster: Cluster,
@@ -163,6 +207,30 @@ impl Upgrade {
             wait_for("the level of this release", || (feature_level(cluster) == LEVEL).then_some(()));
         } else {
             assert_eq!(feature_level(cluster), self.level, "the level was raised too early");
+        }
+    }
+
+    /// Waits until the sorted sets of both stores have their trees of ranks.
+    fn await_ranks(&self) {
+        let stores = || (0..3).map(|node| self.cluster.log_text(node).matches(RANKS_INDEXED).count()).sum::<usize>();
+        wait_for("the trees of ranks", || (self.level >= STREAMS_LEVEL || stores() >= GROUPS.len()).then_some(()));
+    }
+
+    /// Below its feature level, `XADD` is refused and leaves no key. A leader of the earlier release does not know it.
+    fn check_xadd(&self, node: usize, key: &str) {
+        for database in 0..2 {
+            let mut redis = self.cluster.redis(node, key, database);
+            let mut ask = |command: &str| {
+                wait_for(command, || redis.pipeline(&[command]).pop().filter(|it| !it.starts_with("-MASTERDOWN")))
+            };
+            let (reply, kind) = (ask("XADD jobs * job 1"), ask("TYPE jobs"));
+            if feature_level(&self.cluster) < STREAMS_LEVEL {
+                let names_reason = reply.contains("earlier release") && reply.contains("nothing was done");
+                assert!(names_reason || reply.starts_with("-ERR unknown command 'XADD'"), "{reply}");
+                assert_eq!(kind, "none");
+            } else {
+                assert!(!reply.starts_with('-') && kind == "stream", "{reply}, {kind}");
+            }
         }
     }
 

@@ -20,7 +20,7 @@ use super::{
     requests::fits,
 };
 use crate::{
-    harness::{Client, Server, books::check_hashes, cluster::Cluster, insid},
+    harness::{Client, RANKS_INDEXED, Server, books::check_hashes, cluster::Cluster, insid, wait_for},
     wrong_clock::WrongClock,
 };
 
@@ -28,6 +28,8 @@ use crate::{
 /// idempotency records last another eight minutes.
 const DOWNTIME_S: u64 = 120;
 const TTL_HEADER: &str = "x-insidb-ttl-ms";
+/// The release whose sorted sets have no trees of ranks.
+const WITHOUT_TREES: &str = "944e4c7";
 
 /// `replay.json`.
 #[derive(Deserialize)]
@@ -78,6 +80,19 @@ impl Recording {
         self.exchanges.iter().for_each(|exchange| exchange.check(public, private));
         assert_eq!(until_served(|| Client::connect(public).key(&self.brief_key).get("/vs?key=brief")).status, 404);
     }
+
+    /// Repeats the reads of sorted sets while they get their trees of ranks, and once more after `log` reports the end.
+    fn check_while_indexing(&self, version: &Path, public: SocketAddr, private: SocketAddr, log: impl Fn() -> String) {
+        let reads = self.exchanges.iter().filter(|exchange| exchange.body.contains(r#"["Z"#));
+        if version.ends_with(WITHOUT_TREES) {
+            assert!(reads.clone().count() > 0);
+            wait_for("the trees of ranks", || {
+                let is_done = log().contains(RANKS_INDEXED);
+                reads.clone().for_each(|exchange| exchange.check(public, private));
+                is_done.then_some(())
+            });
+        }
+    }
 }
 
 impl Exchange {
@@ -119,6 +134,9 @@ fn a_log_with_every_kind_of_write_gives_the_state_that_its_release_computed() {
         assert_eq!([0, 1, 2].map(|number| has_checkpoint(&cluster.nodes[number].dir)), [true, false, false]);
         cluster.environment = clock.environment().map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         (0..3).for_each(|number| cluster.spawn(number));
+        cluster.await_ready(0);
+        let logs = || (0..3).map(|number| cluster.log_text(number)).collect();
+        recording.check_while_indexing(&version, cluster.nodes[0].public, cluster.nodes[0].private, logs);
         cluster.await_whole();
         check_hashes(&cluster);
         cluster.nodes[..2].iter().for_each(|node| recording.check(node.public, node.private));
@@ -136,7 +154,10 @@ fn a_backup_keeps_the_effect_of_every_kind_of_write() {
         restore.arg("restore").arg(version.join("replay.backup.zst")).arg("--data-dir").arg(&data_dir);
         let output = restore.envs(clock.environment()).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        let server = Server::start_with(&data_dir, &[], &clock.environment());
+        let log = home.path().join("log");
+        let server = Server::start_with_log(&data_dir, &log, &clock.environment());
+        recording
+            .check_while_indexing(&version, server.public, server.private, || std::fs::read_to_string(&log).unwrap());
         recording.check(server.public, server.private);
         let later = recording.later.iter().filter(|exchange| !exchange.needs_cluster_id);
         later.for_each(|exchange| exchange.check(server.public, server.private));
