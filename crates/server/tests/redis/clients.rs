@@ -2,7 +2,7 @@
 //! Python and JavaScript check.
 
 use std::{
-    io::{BufRead, BufReader},
+    io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::{
@@ -198,4 +198,29 @@ fn libraries_that_need_collections_go_on_when_the_leader_dies() {
     for Rounds { library, mut child, .. } in all {
         assert!(child.wait().unwrap().success(), "{library}");
     }
+}
+
+#[test]
+fn job_queues_and_a_client_side_cache_lose_nothing_when_leaders_die() {
+    let Some(mut program) = programs("../kill_queues").into_iter().next() else { return };
+    let mut cluster = crate::batches::start();
+    let key = cluster.create_key(0, "queues").0;
+    program.args(cluster.nodes.iter().map(|node| format!("--url=redis://:{key}@{}/0", node.resp)));
+    let mut child = program.arg("--kills=2").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    // The clients use node 0. They get errors at the first kill, and lose their connections at the second.
+    let mut leaders = [1, 0].into_iter();
+    for line in BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap) {
+        println!("{line}");
+        if line == "kill" {
+            let leader = leaders.next().unwrap();
+            if leader == 0 {
+                cluster.restart(1);
+            }
+            crate::batches::elect(&cluster, leader);
+            cluster.kill(leader);
+            writeln!(child.stdin.as_ref().unwrap()).unwrap();
+        }
+    }
+    assert!(child.wait().unwrap().success());
+    assert_eq!(leaders.next(), None);
 }

@@ -31,11 +31,11 @@ def url(port: int) -> str:
 class Server:
     """A Redis on a free port, with its data in a directory of its own."""
 
-    def __init__(self, directory: str, options: list[str]) -> None:
+    def __init__(self, directory: str, options: list[str], program: str = "redis-server") -> None:
         with socket.socket() as free:
             free.bind(("127.0.0.1", 0))
             self.port: int = free.getsockname()[1]
-        self.command = ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--dir", directory]
+        self.command = [program, "--port", str(self.port), "--bind", "127.0.0.1", "--dir", directory]
         self.command += ["--save", "", "--requirepass", "x", *options]
         self.start()
 
