@@ -5,7 +5,7 @@
 fn every_recipe_has_an_unhappy_case_that_is_run() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/recipes.md")).unwrap();
     let recipes: Vec<_> = page.split("\n## ").skip(1).collect();
-    assert!(recipes.len() >= 11, "only {} recipes: has the format of the headings changed?", recipes.len());
+    assert!(recipes.len() >= 12, "only {} recipes: has the format of the headings changed?", recipes.len());
     for recipe in recipes {
         let title = recipe.lines().next().unwrap();
         let (_, unhappy) =

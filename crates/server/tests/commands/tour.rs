@@ -23,12 +23,13 @@ const PAGES: [(&str, usize, &str); 4] = [
     ("docs/recipes.md", 12, DEV_NODE),
     ("docs/access.md", 4, DEV_NODE),
 ];
-const DEV_NODE: &str = "insid dev >insid.out 2>insid.log & \
+const DEV_NODE: &str = "insid dev --resp 127.0.0.1:6380 >insid.out 2>insid.log & \
     until curl -sfo ready http://127.0.0.1:8081/readyz; do sleep 0.1; done\n";
 /// The ports that the pages use. The test replaces them with ports below the ephemeral range, so that no other test
 /// takes one between the check and its use. They are consecutive, as for a multi-node cluster: a pair and a peer port
 /// for each of three nodes.
-const PORTS: [&str; 11] = ["8080", "8081", "8082", "8083", "8084", "8085", "8086", "8087", "8088", "8443", "8444"];
+const PORTS: [&str; 12] =
+    ["8080", "8081", "8082", "8083", "8084", "8085", "8086", "8087", "8088", "8443", "8444", "6380"];
 /// The directory of the tour.
 const DIRECTORY: &str = "/tmp/insidb-tour";
 const END_OF_STEP: &str = "<<end of step>> exit ";
