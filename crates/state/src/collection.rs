@@ -235,6 +235,7 @@ impl<'a> Ranks<'a> {
     }
 
     /// The members after a gap, or those before it in reverse.
+    #[expect(clippy::map_identity, reason = "the map shortens the lifetime of the items")]
     pub fn members(self, gap: Gap<'_>, is_reverse: bool) -> Result<Scan<'a>, Fault> {
         Ok(Box::new(self.tree.members(self.rows, gap, is_reverse)?.map(|member| -> Result<Member<'a>, _> { member })))
     }
