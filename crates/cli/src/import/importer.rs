@@ -48,6 +48,8 @@ pub(super) struct Importer<'a, S> {
     held: Option<Held>,
     /// The state of the held collection, if it is a stream.
     stream: Rebuild,
+    /// Set by the first stream.
+    lacks_streams: Option<bool>,
 }
 
 #[derive(Default)]
@@ -85,6 +87,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             group,
             held,
             stream: Rebuild::default(),
+            lacks_streams: None,
         }
     }
 
@@ -124,7 +127,15 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             return self.stage(false).await;
         }
         self.release().await?;
-        let reasons = [(record.is_leased, Reason::Leased), (bytes(&entry.key).is_empty(), Reason::EmptyKey)];
+        let is_stream = entry.kind == Some(Type::Stream);
+        if is_stream && self.lacks_streams.is_none() {
+            self.lacks_streams = Some(self.writer.lacks_streams(&entry.key).await);
+        }
+        let reasons = [
+            (is_stream && self.lacks_streams == Some(true), Reason::OtherType),
+            (record.is_leased, Reason::Leased),
+            (bytes(&entry.key).is_empty(), Reason::EmptyKey),
+        ];
         let reason = too_large.or(reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason)));
         let is_dropped = reason.is_some() || entry.ttl_ms().is_none();
         if let Some(reason) = reason {

@@ -169,6 +169,12 @@ impl<S: Keyspace> Writer<'_, S> {
         str::from_utf8(number).ok()?.parse().ok()
     }
 
+    /// Whether the server is of a release without streams.
+    pub(super) async fn lacks_streams(&self, key: &Value) -> bool {
+        let reply = self.ask(vec!["XLEN".into(), key.clone()]).await;
+        matches!(reply, Some(Reply::Error(error)) if error.starts_with("ERR unknown command"))
+    }
+
     /// The number of the tenant's keys that the Cache has evicted. `None` if the API key may not know it.
     pub(super) async fn evicted_keys(&self) -> Option<u64> {
         Info::of(&self.ask(vec!["INFO".into(), "stats".into()]).await?)?.number("evicted_keys")
