@@ -8,7 +8,7 @@
 //! | `01` in a sorted set without a tree | score and name, inverted so that they sort in reverse | empty |
 //! | `02` in a list or stream | the member's name | its value |
 //! | `02` otherwise | the hash of the member's name (6 bytes), the name | its value |
-//! | `03` in a sorted set | a node's id (8 bytes, big-endian) | a node of its [tree](super::ranks) |
+//! | `03` in a sorted set | an id (8 bytes, big-endian) | a node of its [tree](super::ranks), or a piece of a long name |
 //!
 //! The hash makes a position among the members a small number. So a scan's cursor is valid on any node, and a random
 //! number selects a random member. Sections `00` and `01` are the *order rows* of feature level 6.

@@ -1,7 +1,7 @@
 //! The order of a large sorted set: a B+tree whose nodes are rows, and whose branches count the members below each child.
 //!
 //! 1. A leaf packs some dozens of members ([`node`]). So the order takes a fraction of a row for each member, and can be read in
-//!    both directions.
+//!    both directions. Long names have rows of their own ([`tails`]).
 //! 2. One descent finds the rank of a member, or the member at a rank ([`read`]).
 //! 3. An edit collects its [`Reorder`]s, and makes them all in one descent ([`update`]).
 //! 4. Below feature level 7 a sorted set has two *order rows* for each member instead. It gets its tree in bounded steps
@@ -16,6 +16,7 @@ use crate::{member::Score, outcome::Fault};
 
 mod node;
 mod read;
+mod tails;
 mod update;
 mod upgrade;
 

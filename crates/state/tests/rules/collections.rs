@@ -54,10 +54,12 @@ fn member(kind: Kind, name: u8, value: u8) -> (Vec<u8>, Vec<u8>) {
     match kind {
         Kind::Hash => (bytes(name), bytes(value)),
         Kind::Set => (bytes(name), Vec::new()),
-        Kind::SortedSet => (
-            [bytes(name), vec![name / 12; (name >= 12).into()]].concat(),
-            Score::new(f64::from(value % 4) - 1.5).value().into(),
-        ),
+        Kind::SortedSet => {
+            // The longest have tails in the tree, and differ from each other at their ends.
+            let common = vec![1; [0, 1_023, 4_159, 9_000][usize::from(name / 64)]];
+            let name = [common, bytes(name), vec![name / 12; (name >= 12).into()]].concat();
+            (name, Score::new(f64::from(value % 4) - 1.5).value().into())
+        }
         Kind::List => (position(i64::from(name) - 6).into(), bytes(value)),
         Kind::Stream if name < 9 => (Id(name.into()).name(stream::ENTRIES), stream::pack(&[b"f", &bytes(value)])),
         Kind::Stream => {
@@ -301,7 +303,7 @@ fn steps_of_ranks() -> impl Strategy<Value = Vec<Step>> {
 fn a_sorted_set_of_level_6_gets_its_tree_and_keeps_its_hash_in_backups() {
     let host = DiskHost::new();
     let mut model = Model { store: Store::new(host.open(Keyspace::Values)), keys: BTreeMap::new() };
-    model.edit('a', Kind::SortedSet, &Vec::from_iter((0..=255).map(|name| (name, Some(name / 7)))));
+    model.edit('a', Kind::SortedSet, &Vec::from_iter((0..128).map(|name| (name, Some(name / 7)))));
     let look = |model: &Model<_>| {
         let reader = model.store.machine.reader();
         let members = Members::of(&reader.get(SCOPE, &key('a')).unwrap().unwrap()).unwrap().unwrap();
@@ -314,10 +316,26 @@ fn a_sorted_set_of_level_6_gets_its_tree_and_keeps_its_hash_in_backups() {
         )
     };
     let (false, 3, contents) = look(&model) else { panic!("it has no order rows") };
-    while !model.rank(50) {
+    while !model.rank(25) {
         model.check();
     }
     assert_eq!(look(&model), (true, 1, contents));
+}
+
+#[test]
+fn a_short_member_rewrites_no_long_name_of_its_sorted_set() {
+    let host = MemoryHost::new();
+    let mut model = Model { store: Store::new(host.open(Keyspace::Cache)), keys: BTreeMap::new() };
+    model.store.raise(state::applied::FEATURE_LEVEL);
+    model.edit('a', Kind::SortedSet, &Vec::from_iter((192..=255).map(|name| (name, Some(0)))));
+    let rows = || {
+        let view = host.engine().view();
+        Vec::from_iter(view.scan(KeyRange::prefix(&TAGS[..1])).map(|row| row.unwrap().1.to_vec()))
+    };
+    let before = rows();
+    model.edit('a', Kind::SortedSet, &[(1, Some(0))]);
+    let written_bytes: usize = rows().iter().filter(|row| !before.contains(row)).map(Vec::len).sum();
+    assert!((1..4_096).contains(&written_bytes), "{written_bytes}");
 }
 
 proptest! {

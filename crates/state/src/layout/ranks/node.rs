@@ -7,7 +7,9 @@
 //! | --- | --- |
 //! | 1 | how many leading and trailing bytes of the score equal those of the item before, in 4 bits each |
 //! | 0 to 8 | the other bytes of the score, each XOR that of the item before |
-//! | varint, and so many | the name |
+//! | varint | the length of the name |
+//! | so many, up to 1,024 | the name |
+//! | otherwise 64, and a varint | the beginning of the name, and the first id of its [tail](super::tails) |
 //! | 2 varints, in a branch | the child's id, and the number of members below it |
 
 use std::borrow::Cow;
@@ -18,11 +20,14 @@ use crate::{layout::damaged, member::Score, outcome::Fault};
 
 /// The id of the root.
 pub(super) const ROOT: u64 = 0;
+/// The longest name that a node holds whole, and how much it holds of a longer one.
+pub(super) const INLINE_BYTES_MAX: usize = 1_024;
+pub(super) const HEAD_BYTES: usize = 64;
 
 /// What the root's row begins with, in postcard.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Root {
-    /// The highest id of a node so far.
+    /// The highest id of a row so far.
     pub(super) last_id: u64,
     pub(super) stage: Stage,
 }
@@ -43,20 +48,31 @@ pub(super) enum Stage {
 #[derive(Clone)]
 pub(super) struct Item<'a> {
     pub(super) score: Score,
+    /// The name without its tail.
     pub(super) name: Cow<'a, [u8]>,
+    pub(super) tail: Tail,
     /// The child's id, or 0.
     pub(super) id: u64,
     /// The number of members.
     pub(super) count: u64,
 }
 
+/// The rest of a long name. Other names have one of 0 bytes.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Tail {
+    /// The id of its first row.
+    pub(super) id: u64,
+    pub(super) bytes: u64,
+}
+
 impl<'a> Item<'a> {
     pub(super) fn member(score: Score, name: &'a [u8]) -> Self {
-        Self { score, name: name.into(), id: 0, count: 1 }
+        Self { score, name: name.into(), tail: Tail::default(), id: 0, count: 1 }
     }
 
-    pub(super) fn key(&self) -> (Score, &[u8]) {
-        (self.score, &self.name)
+    /// Takes over the score and the name of another item, and with them its tail.
+    pub(super) fn place_at(&mut self, other: Item<'a>) {
+        *self = Self { id: self.id, count: self.count, ..other };
     }
 
     pub(super) fn into_owned(self) -> Item<'static> {
@@ -93,15 +109,18 @@ impl<'a> Node<'a> {
 pub(super) fn encode(is_branch: bool, items: &[Item<'_>], mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.reserve(32 * (1 + items.len()));
     bytes.push(is_branch.into());
-    let mut before = 0;
+    let (mut before, least) = (0, Item::member(Score(0), &[]));
     for (at, item) in items.iter().enumerate() {
-        let (Score(score), name) = if is_branch && at == 0 { (Score(0), &[][..]) } else { item.key() };
+        let &Item { score: Score(score), ref name, tail, .. } = if is_branch && at == 0 { &least } else { item };
         let difference = score ^ std::mem::replace(&mut before, score);
         let (leading, trailing) = (difference.leading_zeros() / 8, difference.trailing_zeros() / 8 % 8);
         bytes.push((leading << 4 | trailing) as u8);
         (trailing..8 - leading).rev().for_each(|byte| bytes.push((difference >> (8 * byte)) as u8));
-        put_varint(&mut bytes, name.len() as u64);
+        put_varint(&mut bytes, name.len() as u64 + tail.bytes);
         bytes.extend_from_slice(name);
+        if tail.bytes > 0 {
+            put_varint(&mut bytes, tail.id);
+        }
         if is_branch {
             put_varint(&mut bytes, item.id);
             put_varint(&mut bytes, item.count);
@@ -117,7 +136,11 @@ fn take_item<'a>(rest: &mut &'a [u8], before: Score, is_branch: bool) -> Option<
     let differing = rest.split_off(..8_usize.checked_sub(leading + trailing)?)?;
     let difference = differing.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte)) << (8 * trailing);
     let name_bytes = usize::try_from(take_varint(rest)?).ok()?;
-    let member = Item::member(Score(before.0 ^ difference), rest.split_off(..name_bytes)?);
+    let head_bytes = if name_bytes > INLINE_BYTES_MAX { HEAD_BYTES } else { name_bytes };
+    let mut member = Item::member(Score(before.0 ^ difference), rest.split_off(..head_bytes)?);
+    if name_bytes > head_bytes {
+        member.tail = Tail { id: take_varint(rest)?, bytes: (name_bytes - head_bytes) as u64 };
+    }
     Some(if is_branch { Item { id: take_varint(rest)?, count: take_varint(rest)?, ..member } } else { member })
 }
 

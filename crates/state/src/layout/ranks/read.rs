@@ -4,7 +4,10 @@ use std::iter;
 
 use storage::Bytes;
 
-use super::node::{Item, Node, ROOT, Root, Stage, broken};
+use super::{
+    node::{Item, Node, ROOT, Root, Stage, Tail, broken},
+    tails::partition,
+};
 use crate::{
     layout::members::{Collection, ReadRows},
     member::{Gap, Member, Score},
@@ -18,17 +21,6 @@ pub(crate) struct Tree {
     /// The root's row, unless the tree is empty, and where the node begins in it.
     pub(super) row: Option<Bytes>,
     node_at: usize,
-}
-
-impl Gap<'_> {
-    /// Whether the gap follows the beginning of an item, before which there are `rank` members.
-    fn follows(self, item: &Item<'_>, rank: u64) -> bool {
-        match self {
-            Self::Rank(wanted) => rank < wanted,
-            Self::Before(score, name) => item.key() < (score, name),
-            Self::After(score, name) => item.key() <= (score, name.unwrap_or(&item.name)),
-        }
-    }
 }
 
 impl Tree {
@@ -66,8 +58,12 @@ impl Tree {
 
     pub(super) fn last(&self, rows: &impl ReadRows) -> Result<Option<Member<'static>>, Fault> {
         let mut last = None;
-        self.descend(rows, Gap::Rank(u64::MAX), |before, _| last = before.last().cloned().map(member))?;
-        Ok(last)
+        self.descend(rows, Gap::Rank(u64::MAX), |before, _| last = before.last().cloned().map(Item::into_owned))?;
+        last.map(|item| self.member(rows, item.score, &item.name, item.tail)).transpose()
+    }
+
+    fn member(&self, rows: &impl ReadRows, score: Score, head: &[u8], tail: Tail) -> Result<Member<'static>, Fault> {
+        Ok(Member { name: self.whole(rows, head, tail)?.into_owned().into(), value: score.value().to_vec().into() })
     }
 
     /// The members after a gap, or those before it in reverse.
@@ -80,10 +76,9 @@ impl Tree {
         let mut ahead = Ahead { is_reverse, items: Vec::new(), names: Vec::new() };
         self.descend(&rows, gap, |before, after| ahead.push(if is_reverse { before } else { after }))?;
         let mut next = move || {
-            while let Some((id, score, name_at)) = ahead.items.pop() {
+            while let Some((id, score, name_at, tail)) = ahead.items.pop() {
                 if id == ROOT {
-                    let name = ahead.names.drain(name_at..).as_slice().to_vec().into();
-                    return Ok(Some(Member { name, value: score.value().to_vec().into() }));
+                    return self.member(&rows, score, ahead.names.drain(name_at..).as_slice(), tail).map(Some);
                 }
                 ahead.push(&Node::decode(&self.load(&rows, id)?)?.items);
             }
@@ -102,10 +97,8 @@ impl Tree {
         let (mut row, mut rank) = (None::<Bytes>, 0);
         loop {
             let Node { is_branch, items } = Node::decode(row.as_deref().unwrap_or(self.top()))?;
-            let mut passed = 0;
-            while items.get(passed).is_some_and(|item| (is_branch && passed == 0) || gap.follows(item, rank)) {
-                (rank, passed) = (rank + items[passed].count, passed + 1);
-            }
+            let passed = self.passed(rows, &items, gap, rank)?.max(is_branch.into());
+            rank += items[..passed].iter().map(|item| item.count).sum::<u64>();
             visit(&items[..passed - usize::from(is_branch)], &items[passed..]);
             if !is_branch {
                 return Ok(rank);
@@ -116,7 +109,25 @@ impl Tree {
         }
     }
 
-    /// Checks the order and the counts of all nodes, and each member's score. Returns the numbers of nodes and members.
+    /// How many of a node's items begin before a gap. `rank` members come before the node.
+    fn passed(&self, rows: &impl ReadRows, items: &[Item<'_>], gap: Gap<'_>, mut rank: u64) -> Result<usize, Fault> {
+        match gap {
+            Gap::Rank(wanted) => {
+                let starts = items.iter().map(|item| {
+                    rank += item.count;
+                    rank - item.count
+                });
+                Ok(starts.take_while(|start| *start < wanted).count())
+            }
+            Gap::Before(score, name) => partition(items, |item| Ok(self.compare(rows, item, (score, name))?.is_lt())),
+            Gap::After(score, Some(name)) => {
+                partition(items, |item| Ok(self.compare(rows, item, (score, name))?.is_le()))
+            }
+            Gap::After(score, None) => Ok(items.partition_point(|item| item.score <= score)),
+        }
+    }
+
+    /// Checks the order and the counts of all nodes, and each member's score. Returns the numbers of rows and members.
     pub(crate) fn check(&self, rows: &impl ReadRows) -> Result<(usize, u64), Fault> {
         self.check_node(rows, self.top(), (Score(0), &[]), None)
     }
@@ -129,15 +140,18 @@ impl Tree {
         end: Option<(Score, &[u8])>,
     ) -> Result<(usize, u64), Fault> {
         let (node, mut nodes) = (Node::decode(bytes)?, 1);
-        for (at, item) in node.items.iter().enumerate() {
-            let key = if node.is_branch && at == 0 { start } else { item.key() };
-            let next = node.items.get(at + 1).map(Item::key).or(end);
+        let names = node.items.iter().map(|item| self.whole(rows, &item.name, item.tail));
+        let names = names.collect::<Result<Vec<_>, Fault>>()?;
+        for (at, (item, name)) in node.items.iter().zip(&names).enumerate() {
+            let key = if node.is_branch && at == 0 { start } else { (item.score, &**name) };
+            let next = node.items.get(at + 1).map(|next| (next.score, &*names[at + 1])).or(end);
+            nodes += item.tail.ids().count();
             let is_right = if node.is_branch {
                 let (below, count) = self.check_node(rows, &self.load(rows, item.id)?, key, next)?;
                 nodes += below;
                 count == item.count && count > 0
             } else {
-                rows.get(&self.set.key(&item.name))?.is_some_and(|score| *score == item.score.value())
+                rows.get(&self.set.key(name))?.is_some_and(|score| *score == item.score.value())
             };
             if !is_right || key < start || next.is_some_and(|next| next <= key) {
                 return Err(broken("it differs from the members"));
@@ -150,8 +164,8 @@ impl Tree {
 /// The children and members that a scan has yet to visit, the next one last.
 struct Ahead {
     is_reverse: bool,
-    /// The id and the score of each, and where a member's name begins in `names`.
-    items: Vec<(u64, Score, usize)>,
+    /// The id and the score of each, where a member's name begins in `names`, and its tail.
+    items: Vec<(u64, Score, usize, Tail)>,
     names: Vec<u8>,
 }
 
@@ -159,14 +173,10 @@ impl Ahead {
     fn push(&mut self, items: &[Item<'_>]) {
         for at in 0..items.len() {
             let item = &items[if self.is_reverse { at } else { items.len() - 1 - at }];
-            self.items.push((item.id, item.score, self.names.len()));
+            self.items.push((item.id, item.score, self.names.len(), item.tail));
             if item.id == ROOT {
                 self.names.extend_from_slice(&item.name);
             }
         }
     }
-}
-
-fn member(item: Item<'_>) -> Member<'static> {
-    Member { name: item.name.into_owned().into(), value: item.score.value().to_vec().into() }
 }
