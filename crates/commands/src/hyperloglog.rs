@@ -57,6 +57,7 @@ fn union(keys: Args<'_>, tx: &mut Transaction<'_>) -> Result<(Sketch, bool), Abo
     let (mut sketch, mut exists) = (Sketch::new(), false);
     for key in keys {
         if let Some(entry) = tx.get_string(&tx.key(key)?)? {
+            tx.context.work.item(REGISTERS / 4)?;
             sketch.merge(entry.value())?;
             exists = true;
         }

@@ -230,7 +230,9 @@ fn copy_key(
 
 fn copy_members(source: &Collection<'_>, to: &Key, expires_at_ms: Option<u64>, tx: &mut Transaction<'_>) -> Done {
     let mut copy = tx.new_collection(source.kind())?;
-    copy.work.expect_changes(source.len())?;
+    let too_large =
+        "the collection is too large to copy: COPY takes at most 100000 members. Page through it, or use RENAME";
+    copy.work.expect_changes(source.len()).map_err(|error| Error { text: too_large.into(), ..error })?;
     for member in source.all() {
         let member = member?;
         copy.set(&member.name, &member.value)?;

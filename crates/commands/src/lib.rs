@@ -22,6 +22,7 @@ pub use self::{
     error::{Abort, Done, Error, ErrorKind},
     host::{Caches, DatabaseFigures, Figures, Host, QueueName, Ticket, Traffic, Waiter},
     keys::deletes,
+    portion::Trimmed,
     seen::Seen,
     step::{Part, Step, Watched},
     transaction::{Answer, Context, Effects, Transaction, WriteBatch},
@@ -48,6 +49,7 @@ mod keys;
 mod lists;
 mod members;
 pub mod notifications;
+mod portion;
 pub mod script;
 mod seen;
 mod server;

@@ -16,10 +16,11 @@ use crate::{
     command::{Command, Op},
     error::{Abort, Done, Error},
     host::Waiter,
+    portion::Trimmed,
     script::Invocation,
     seen::Seen,
     transaction::{Effects, Transaction},
-    trimming::{self, Trimmed},
+    trimming,
 };
 
 mod script;

@@ -16,8 +16,8 @@ use self::{
 use crate::{
     arguments::{Args, integer, is},
     error::{Abort, Done, Error},
+    portion::Portion,
     transaction::Transaction,
-    trimming::Portion,
 };
 
 pub(crate) mod add;

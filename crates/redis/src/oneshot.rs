@@ -143,9 +143,12 @@ fn parse(args: Args<'_>, is_readonly: bool) -> Given<'_> {
     let command = Command::parse(args)?;
     let needs_connection = match command.op {
         Op::Local(Local::LoadScript(_) | Local::ScriptsExist(_) | Local::FlushScripts | Local::Census(..)) => false,
-        ref op => matches!(op, Op::Local(_) | Op::Control(_) | Op::Pop(_)),
+        ref op => matches!(op, Op::Local(_) | Op::Control(_)),
     };
     let mistake = match () {
+        () if matches!(command.op, Op::Pop(_)) => {
+            "would block, which needs a connection: use the Redis port, or a form of the command that does not block"
+        }
         () if needs_connection => "needs a connection, and is not available over HTTP: use the Redis port",
         () if is_readonly && !command.only_reads() => "is not a read, and so not available in a URL: send it with POST",
         () => return Ok(command),

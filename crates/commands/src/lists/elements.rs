@@ -8,7 +8,7 @@ use state::collection::{Member, Order, position};
 use crate::{
     collection::{Collection, Walk, index_range},
     error::{Abort, Done},
-    trimming::{Portion, Trimmed},
+    portion::{Portion, Trimmed},
 };
 
 /// One end of a list.

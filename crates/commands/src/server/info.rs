@@ -22,13 +22,14 @@ pub(crate) fn run(names: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) -
     // An API key that is restricted to prefixes may not see statistics of its whole scope.
     let may_count = tx.context.caller.rights.may_read(b"");
     let figures = tx.context.host.figures(tx.scope(), may_count && is_wanted("Keyspace"))?;
-    let sections = sections(figures, Quotas::of(tx.context.caller), may_count).into_iter();
+    let sections =
+        sections(figures, Quotas::of(tx.context.caller), may_count, tx.context.host.feature_level()).into_iter();
     let wanted = sections.filter(|(name, _)| is_wanted(name)).map(|(name, lines)| format!("# {name}\r\n{lines}"));
     reply.verbatim(&wanted.collect::<Vec<_>>().join("\r\n"));
     Ok(())
 }
 
-fn sections(figures: Figures, quotas: Quotas, may_count: bool) -> [(&'static str, String); 8] {
+fn sections(figures: Figures, quotas: Quotas, may_count: bool, level: u32) -> [(&'static str, String); 8] {
     let Figures { uptime, connected, blocked, connections, traffic, evicted_keys, databases } = figures;
     let Traffic { commands, errors, hits, misses, input_bytes, output_bytes } = traffic;
     let Quotas { memory_bytes, disk_bytes, policy } = quotas;
@@ -38,7 +39,7 @@ fn sections(figures: Figures, quotas: Quotas, may_count: bool) -> [(&'static str
     // Redisson takes a server without `os` for Windows, and then decodes `struct.pack('L')` as four bytes.
     let server = format!(
         "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nos:{} {}\r\narch_bits:{}\r\ninsidb_version:{}\r\n\
-         uptime_in_seconds:{}\r\n",
+         insidb_feature_level:{level}\r\nuptime_in_seconds:{}\r\n",
         if cfg!(target_os = "linux") { "Linux" } else { std::env::consts::OS },
         std::env::consts::ARCH,
         usize::BITS,

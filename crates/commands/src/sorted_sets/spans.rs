@@ -8,7 +8,7 @@ use state::collection::{Gap, Member, Order, Ranks, Score};
 use crate::{
     collection::{Collection, Walk, index_range},
     error::Abort,
-    trimming::Portion,
+    portion::Portion,
 };
 
 /// A range of a sorted set.

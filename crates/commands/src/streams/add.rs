@@ -12,8 +12,8 @@ use super::{
 use crate::{
     arguments::{Args, integer, is},
     error::{Abort, Done, Error, ErrorKind},
+    portion::Portion,
     transaction::Transaction,
-    trimming::Portion,
 };
 
 /// The most entries that a trim with `~` removes, unless it has a `LIMIT`. Redis has the same default.
@@ -133,7 +133,8 @@ impl Add<'_> {
         let (id, packed) = (self.id.after(stream.counters.last_id, tx)?, stream::pack(self.fields));
         tx.check_members(self.fields)?;
         if packed.len() > 2 * tx.value_bytes_max() {
-            let text = "the entry is too large: its fields and values may have twice max_value_size together";
+            let text = "the entry is too large: its fields and values may have twice max_value_size together, \
+                        with up to 4 bytes for the length of each";
             return Err(Error::new(ErrorKind::TooLarge, text).into());
         }
         stream.append(id, &packed)?;

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::{Abort, Done, Error, ErrorKind},
-    trimming::Portion,
+    portion::Portion,
 };
 
 /// A consumer that gets nothing is seen again only after this long, so that most empty polls write nothing.

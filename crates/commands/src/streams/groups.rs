@@ -7,8 +7,8 @@ use super::{Parsed, group::Group, ids, stream::Stream};
 use crate::{
     arguments::{Args, integer, is},
     error::{Done, Error, ErrorKind},
+    portion::Portion,
     transaction::Transaction,
-    trimming::Portion,
 };
 
 /// A subcommand of `XGROUP`.

@@ -146,19 +146,23 @@ impl<'a> Read<'a> {
         }
         let (group_name, consumer) = self.reader.unwrap_or_default();
         let (mut page, mut found) = (Page::new(group_name.len() + consumer.len(), tx), Vec::new());
+        let (mut spare, count_each) = page.spare(self.keys.len());
         for (at, key) in self.keys.iter().enumerate() {
+            // A stream with a long backlog does not starve the later ones.
+            let (page, count) = if page.is_full() { (&mut spare, count_each) } else { (&mut page, usize::MAX) };
+            let read = Self { count: self.count.min(count), ..*self };
             let mut stream = Stream::open(key, tx)?;
             let (mut group, after) = self.start(at, &stream)?;
             let now_ms = tx.now_ms()?;
             group.iter_mut().try_for_each(|group| group.see(&mut stream, consumer, now_ms))?;
             let entries = match (&mut group, after) {
                 _ if page.is_full() => None,
-                (Some(group), Some(after)) => Some(self.redeliver(&mut stream, group, after, (&mut page, now_ms))?),
+                (Some(group), Some(after)) => Some(read.redeliver(&mut stream, group, after, (page, now_ms))?),
                 (Some(group), None) => match is_next {
                     Some(is_next) if !is_next(key, undelivered(&stream, group)?) => None,
-                    _ => self.deliver(&mut stream, group, (&mut page, now_ms))?,
+                    _ => read.deliver(&mut stream, group, (page, now_ms))?,
                 },
-                (None, after) => self.entries(&stream, after.unwrap_or_default(), &mut page)?,
+                (None, after) => read.entries(&stream, after.unwrap_or_default(), page)?,
             };
             found.extend(entries.map(|entries| (*key, entries)));
             group.map_or(Ok(()), |group| group.save(&mut stream))?;

@@ -27,6 +27,11 @@ impl Page {
         Self { entries, bytes: tx.reply_bytes_max() / 4 }
     }
 
+    /// What is left for the later streams of a command once this page is full, and how many entries each of `streams` gets.
+    pub(super) fn spare(&self, streams: usize) -> (Self, usize) {
+        (Self { entries: self.entries.div_ceil(4), bytes: self.bytes / 4 }, self.entries.div_ceil(4 * streams))
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.entries == 0 || self.bytes == 0
     }
@@ -57,7 +62,11 @@ pub(super) fn collect(
 ) -> Result<Vec<Entry>, Abort> {
     let mut page = Page { entries: usize::MAX, bytes: tx.reply_bytes_max() };
     let entries = page.take(entries)?;
-    if page.is_full() { Err(Error::text("the reply would be over 16 MiB: use COUNT").into()) } else { Ok(entries) }
+    if page.is_full() {
+        Err(Error::text("the reply would be over 16 MiB: ask for fewer entries").into())
+    } else {
+        Ok(entries)
+    }
 }
 
 fn reply_bytes((_, packed): &Entry) -> usize {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use commands::{Arguments, Load, Part, Step, trimming::Trimmed};
+use commands::{Arguments, Load, Part, Step, Trimmed};
 use executor::{Error, Failure, Request, Response, Retry};
 use tokio::time::Instant;
 

@@ -70,7 +70,10 @@ const REDIS_READS: &str = "get @, strlen @, getrange @ 0 1, mget config/a @, exi
     srandmember @, sscan @ 0, sunion config/a @, sinter config/a @, sdiff config/a @, zscore @ a, zmscore @ a, \
     zcard @, zrank @ a, zrevrank @ a, zrandmember @, zscan @ 0, zcount @ 0 1, zlexcount @ - +, zrange @ 0 1, \
     zrevrange @ 0 1, zrangebyscore @ 0 1, zrevrangebyscore @ 1 0, zrangebylex @ - +, zrevrangebylex @ + -, llen @, \
-    lrange @ 0 1, lindex @ 0, lpos @ a";
+    lrange @ 0 1, lindex @ 0, lpos @ a, substr @ 0 1, bitpos @ 1, pfcount config/a @, sort_ro @, \
+    sintercard 2 config/a @, zunion 2 config/a @, zinter 2 config/a @, zdiff 2 config/a @, zintercard 2 config/a @, \
+    xlen @, xrange @ - +, xrevrange @ + -, xread streams config/a @ 0 0, xpending @ g, xinfo stream @, \
+    xinfo groups @, xinfo consumers @ g";
 const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 99 2, psetex @ 99999 2, getset @ 2, getdel @, \
     getex @ ex 99, append @ 2, setrange @ 0 2, delex @, delifeq @ 1, incr @, decr @, incrby @ 2, decrby @ 2, \
     incrbyfloat @ 2, mset jobs/b 2 @ 2, msetnx jobs/c 2 @ 2, del @, del jobs/a @, unlink @, rename @ jobs/b, \
@@ -82,7 +85,12 @@ const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 99 2, psete
     0.01, zrangestore @ jobs/a 0 1, zremrangebyrank @ 0 1, zremrangebyscore @ 0 1, zremrangebylex @ - +, \
     zunionstore @ 1 jobs/a, zinterstore @ 1 jobs/a, lpush @ a, rpush @ a, lpushx @ a, rpushx @ a, lpop @, rpop @, \
     lset @ 0 a, linsert @ before a b, lrem @ 0 a, ltrim @ 0 1, rpoplpush jobs/a @, lmove @ jobs/a left left, blpop \
-    @ 0.01, brpop jobs/a @ 0.01, brpoplpush @ jobs/a 0.01, blmove jobs/a @ left left 0.01";
+    @ 0.01, brpop jobs/a @ 0.01, brpoplpush @ jobs/a 0.01, blmove jobs/a @ left left 0.01, \
+    bitop or @ config/a, pfadd @ a, pfmerge @ config/a, sort config/a store @, zdiffstore @ 1 config/a, \
+    zmpop 2 jobs/a @ min, bzmpop 0.01 2 jobs/a @ min, lmpop 2 jobs/a @ left, blmpop 0.01 2 jobs/a @ left, \
+    xadd @ * f v, xtrim @ maxlen 0, xsetid @ 1, xdel @ 1, xreadgroup group g c streams jobs/a @ > >, xack @ g 1, \
+    xclaim @ g c 0 1, xautoclaim @ g c 0 0, xgroup create @ g 0, xgroup setid @ g 0, xgroup destroy @ g, \
+    xgroup createconsumer @ g c, xgroup delconsumer @ g c";
 /// These cannot run in a script, and `pubsub.rs` tests their rights.
 const REDIS_CHANNELS: &str = "subscribe, psubscribe, unsubscribe, punsubscribe, pubsub";
 /// These touch no key by themselves.

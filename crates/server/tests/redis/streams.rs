@@ -77,7 +77,9 @@ fn a_backlog_of_any_size_is_read_in_pages() {
     redis.pipeline(&["SELECT 1", "XGROUP CREATE s g 0 MKSTREAM"]);
     assert!(redis.ask(&["XADD", "s", "*", &value, &value]).contains("too large"));
     (1..=20).for_each(|id| assert_eq!(redis.ask(&["XADD", "s", &id.to_string(), "f", &value]), format!("{id}-0")));
-    assert!(redis.ask(&["XRANGE", "s", "-", "+"]).contains("use COUNT"));
+    assert!(redis.ask(&["XRANGE", "s", "-", "+"]).contains("ask for fewer entries"));
+    redis.pipeline(&["XADD later 1 f v"]);
+    assert!(redis.pipeline(&["XREAD STREAMS s later 0 0"])[0].ends_with("[later [[1-0 [f v]]]]]"), "it starves");
     let pages = [(); 6].map(|()| redis.pipeline(&["XREADGROUP GROUP g c STREAMS s >"])[0].len() >> 20);
     assert_eq!(pages, [4, 4, 4, 4, 4, 0]);
 }

@@ -48,6 +48,27 @@ fn a_client_that_tracks_more_than_its_share_gets_a_flush() {
     assert!((0..40).any(|n| client.ask(&["GET", &"k".repeat(1_000_000 + n)]) == "[invalidate nil]"));
 }
 
+/// One delete of so many keys overflows the tenant's history of changes.
+#[test]
+fn a_client_gets_a_flush_after_a_gap_and_goes_on_tracking() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    let (mut writer, names) = (Redis::login(&server, &key), Vec::from_iter((0..50_000).map(|n| format!("{n:0300}"))));
+    writer.ask(&["SELECT", "1"]);
+    for names in names.chunks(1_000) {
+        let command = format!("MSET {} 1", names.join(" 1 "));
+        wait_for("MSET", || (writer.pipeline(&[&command]) == ["OK"]).then_some(()));
+    }
+    let mut client = tracking(Redis::login(&server, &key), "");
+    client.ask(&["GET", "a"]);
+    wait_for("FLUSHDB", || (writer.ask(&["FLUSHDB"]) == "OK").then_some(()));
+    assert_eq!(client.read().unwrap(), "[invalidate nil]");
+    client.ask(&["GET", "a"]);
+    writer.ask(&["SET", "a", "1"]);
+    assert_eq!(client.read().unwrap(), "[invalidate [a]]");
+}
+
 /// The client reads again only when it is told to, so one lost or early invalidation would make it wait for ever.
 #[test]
 fn a_followers_client_hears_of_each_change_after_its_read_until_the_majority_is_lost() {
