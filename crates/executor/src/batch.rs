@@ -28,7 +28,7 @@ const JOB_TIME_MAX: Duration = Duration::from_millis(50);
 /// A job gets no further step once its replies have this many bytes.
 const REPLIES_BYTES_MAX: usize = 1 << 20;
 /// The time that a step must have left to commit. With less, its outcome would probably be unknown.
-const COMMIT_TIME_MIN: Duration = Duration::from_millis(5);
+pub(crate) const COMMIT_TIME_MIN: Duration = Duration::from_millis(5);
 /// A pop leaves elements to blocked clients while its job has this much time left. So waiters that have gone delay it, but
 /// cannot make it fail.
 const YIELDING_TIME_MIN: Duration = Duration::from_millis(400);

@@ -14,7 +14,7 @@ use tokio::{task::yield_now, time::Instant};
 
 use crate::{
     Executor,
-    batch::{Batch, Ran},
+    batch::{Batch, COMMIT_TIME_MIN, Ran},
     deadlines::latest_attempt,
     error::{Error, is_failed_condition},
     forward,
@@ -139,6 +139,10 @@ impl Worker {
             self.steps_max = STEPS_MAX.min(2 * self.steps_max);
             return Ok(Attempt::Done(responses));
         };
+        // The steps may have waited for their tenant's share. A refusal tells more than an unknown outcome.
+        if Instant::now() + COMMIT_TIME_MIN >= self.executor.service.extend(batch.store, deadline) {
+            return Err(service::Error::Overloaded.into());
+        }
         let writing_jobs = || writers.iter().map(|at| &batch.jobs[*at]);
         if !writing_jobs().all(Job::claim) {
             writing_jobs().for_each(Job::release);

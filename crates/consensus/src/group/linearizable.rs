@@ -25,6 +25,9 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 /// because it lags.
 const QUORUM_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// The time that a busy leader needs to have its quorum confirm it.
+const CONFIRM_TIME_MIN: Duration = Duration::from_millis(100);
+
 impl<E: Engine> Group<E> {
     /// Returns a reader of this member's state that sees every write acknowledged before this call.
     ///
@@ -83,7 +86,10 @@ impl<E: Engine> Group<E> {
 
     async fn await_linearizable_once(&self, scope: Option<ScopeId>, deadline: Instant) -> Result<(), Error> {
         if self.status().leader == Some(self.member()) {
-            let index = timeout_at(deadline, self.read_index()).await.map_err(|_| Error::NoLeader)??;
+            // A read that has come late shows nothing about the quorum.
+            let silence =
+                if Instant::now() + CONFIRM_TIME_MIN > deadline { Error::Overloaded } else { Error::NoLeader };
+            let index = timeout_at(deadline, self.read_index()).await.map_err(|_| silence)??;
             let applied = await_applied(self.raft(), index, || self.is_disk_full().then_some(Error::DiskFull));
             return tokio::select! {
                 biased;
