@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, io, time::Duration};
 
-use clap::{Args, value_parser};
+use clap::{Args, ValueEnum, value_parser};
 use indicatif::HumanBytes;
 use insidb_client::stats::{Counts, Coverage, MINUTES_MAX, Stats, TENANTS_MAX, TenantStats};
 
@@ -22,12 +22,34 @@ pub(crate) struct Command {
     /// How many tenants to show
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = value_parser!(u16).range(1..=TENANTS_MAX as i64))]
     limit: u16,
+    /// What the tenants are sorted by
+    #[arg(long, value_name = "FIGURE", default_value = "requests")]
+    by: Figure,
     /// Show only the API key in use. This needs no operator's key and no --admin-url
     #[arg(long, conflicts_with = "limit")]
     pub(crate) own: bool,
     /// Print once, even on a terminal
     #[arg(long)]
     once: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Figure {
+    Requests,
+    Cpu,
+    Held,
+    Conns,
+}
+
+impl Figure {
+    fn of(self, tenant: &TenantStats) -> u64 {
+        match self {
+            Self::Requests => tenant.total.requests,
+            Self::Cpu => tenant.total.processor_us,
+            Self::Held => tenant.memory_bytes,
+            Self::Conns => tenant.connections,
+        }
+    }
 }
 
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
@@ -38,7 +60,12 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             let own = client.stats(command.minutes).await?;
             Stats::new(vec![own.tenant], own.coverage)
         } else {
-            client.admin().stats(command.minutes, command.limit.into()).await?
+            // The nodes select tenants by their requests.
+            let limit = if command.by == Figure::Requests { command.limit.into() } else { TENANTS_MAX };
+            let mut stats = client.admin().stats(command.minutes, limit).await?;
+            stats.tenants.sort_by_key(|tenant| Reverse(command.by.of(tenant)));
+            stats.tenants.truncate(command.limit.into());
+            stats
         };
         if refreshes {
             out.bytes(CLEAR_SCREEN)?;

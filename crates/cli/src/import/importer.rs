@@ -129,7 +129,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         self.release().await?;
         let is_stream = entry.kind == Some(Type::Stream);
         if is_stream && self.lacks_streams.is_none() {
-            self.lacks_streams = Some(self.writer.lacks_streams(&entry.key).await);
+            self.lacks_streams = Some(self.writer.lacks_streams().await);
         }
         let reasons = [
             (is_stream && self.lacks_streams == Some(true), Reason::OtherType),

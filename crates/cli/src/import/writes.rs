@@ -9,6 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 use api::write::{Op, TTL_MS_MAX};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use insidb_client::{Batch, BatchWrite, Code, Error, Keyspace, Reply, Store, Value};
+use state::applied::FEATURE_LEVEL_RECEIPTS;
 use tokio::time::sleep;
 
 use super::{
@@ -28,6 +29,9 @@ const TOO_MANY_MEMBERS: &str = "large collections may have";
 /// A write waits this often for the members of overwritten collections to be freed, with `REAP_PAUSE` in between.
 const REAP_TRIES: u32 = 50;
 const REAP_PAUSE: Duration = Duration::from_millis(200);
+/// How often the feature level is read, with `LEVEL_PAUSE` in between.
+const LEVEL_TRIES: u32 = 15;
+const LEVEL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Begins the scripts that add members.
 const ADD: &str = "local function add(command, key, at, last) redis.call(command, key, unpack(ARGV, at, last)) end";
@@ -169,10 +173,18 @@ impl<S: Keyspace> Writer<'_, S> {
         str::from_utf8(number).ok()?.parse().ok()
     }
 
-    /// Whether the server is of a release without streams.
-    pub(super) async fn lacks_streams(&self, key: &Value) -> bool {
-        let reply = self.ask(vec!["XLEN".into(), key.clone()]).await;
-        matches!(reply, Some(Reply::Error(error)) if error.starts_with("ERR unknown command"))
+    /// Whether the cluster is below the feature level of streams. One that has just started needs a moment to reach it.
+    pub(super) async fn lacks_streams(&self) -> bool {
+        for _ in 0..LEVEL_TRIES {
+            let info = self.ask(vec!["INFO".into(), "server".into()]).await;
+            match info.as_ref().and_then(Info::of).map(|info| info.number("insidb_feature_level")) {
+                Some(None) => break,
+                Some(Some(level)) if level < FEATURE_LEVEL_RECEIPTS.into() => sleep(LEVEL_PAUSE).await,
+                // Without an answer, the write reports what is wrong.
+                Some(Some(_)) | None => return false,
+            }
+        }
+        true
     }
 
     /// The number of the tenant's keys that the Cache has evicted. `None` if the API key may not know it.

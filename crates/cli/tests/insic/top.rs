@@ -21,3 +21,19 @@ fn top_prints_each_tenant_with_its_refusals() {
     assert!(!printed.contains('\u{1b}'), "{printed}");
     insic.run(&["top", "--minutes", "61"]).is(2, "");
 }
+
+#[test]
+fn top_sorts_by_the_figure_that_is_asked_for() {
+    let tenant = |name, requests, processor_us| {
+        let total = json!({
+            "requests": requests, "bytes_in": 0, "bytes_out": 0, "hits": 0, "misses": 0, "evictions": 0, "refusals": {},
+            "processor_us": processor_us,
+        });
+        json!({"key_name": name, "key_uuid": name, "total": total})
+    };
+    let tenants = [tenant("quiet", 900, 1), tenant("costly", 3, 5_000_000)];
+    let stats = json!({"tenants": tenants, "seconds": 60, "nodes": 1, "nodes_answered": 1});
+    let server = Server::start([Reply::json(200, &stats.to_string())]);
+    let printed = Insic::of(&server).run(&["top", "--by", "cpu", "--limit", "1"]).stdout.clone();
+    assert!(printed.contains("costly") && !printed.contains("quiet"), "{printed}");
+}

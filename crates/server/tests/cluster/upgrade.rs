@@ -156,18 +156,22 @@ fn sorted_sets_keep_their_ranks_under_writes_and_streams_wait_for_the_last_node(
 
 #[test]
 #[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
-fn an_import_into_the_release_before_leaves_streams_out_and_goes_on() {
-    let cluster = Cluster::start_by(1, std::env::var("EARLIER_INSID").unwrap().as_ref());
+fn an_import_leaves_streams_out_and_goes_on_until_the_last_node_is_upgraded() {
+    let mut upgrade = Upgrade::start();
     let file = tempfile::NamedTempFile::new().unwrap();
     let stream =
         json!({"key": "jobs", "type": "stream", "members": [{"entry": {"id": "1-0", "fields": [["a", "1"]]}}]});
     std::fs::write(&file, format!("{stream}\n{}\n", json!({"key": "later", "value": "1"}))).unwrap();
     let mut insic = Command::new(PathBuf::from(env!("CARGO_BIN_EXE_insid")).with_file_name("insic"));
-    insic.env("INSIDB_URL", format!("http://{}", cluster.nodes[0].public));
-    insic.env("INSIDB_API_KEY", cluster.create_key(0, "shop").0);
-    let output = insic.arg("import").arg(file.path()).output().unwrap();
-    let expected = b"1 keys imported; 1 of a type that InsiDB does not have were left out\n";
-    assert!(output.status.code() == Some(1) && output.stdout == expected, "{output:?}");
+    insic.env("INSIDB_URL", format!("http://{}", upgrade.cluster.nodes[0].public)).arg("import").arg(file.path());
+    for node in 0..3 {
+        let output = insic.env("INSIDB_API_KEY", upgrade.cluster.create_key(0, "shop").0).output().unwrap();
+        let expected = b"1 keys imported; 1 of a type that InsiDB does not have were left out\n";
+        assert!(output.status.code() == Some(1) && output.stdout == expected, "{output:?}");
+        upgrade.restart(node, This);
+    }
+    let output = insic.output().unwrap();
+    assert!(output.status.success() && output.stdout.starts_with(b"2 keys imported"), "{output:?}");
 }
 
 /// Three nodes under traffic, which begin with the earlier release. Node 0 must be upgraded first.
