@@ -16,10 +16,8 @@ use feed::{Cursor, Feed, Filter};
 use futures_util::future::select_all;
 use service::{Consistency, OUTAGE_TIME_MAX, StreamSignal};
 use state::{
-    applied::FEATURE_LEVEL_RECEIPTS,
     collection::Source,
-    command::Once,
-    ids::{Keyspace, RequestId, ScopeId},
+    ids::{Keyspace, ScopeId},
     kv::Key,
 };
 use tokio::time::{Instant, sleep_until};
@@ -122,13 +120,7 @@ impl<'a> Blocked<'a> {
 
     /// Names an attempt that needs a receipt. In the Cache, the receipts of a busy queue would take too much memory.
     pub fn name_attempt(&self) -> Option<Progress> {
-        let service = &self.executor.service;
-        let is_forwarded = !self.only_reads() && self.store == Keyspace::Values && !service.leads(self.store);
-        (is_forwarded && service.peer_service().has_level(FEATURE_LEVEL_RECEIPTS)).then(|| {
-            let random = u128::from(service.env.random_u64()) << 64 | u128::from(service.env.random_u64());
-            let once = Once { request: RequestId(random.to_le_bytes()), fingerprint: [0; 16] };
-            Progress { once, position: 0, records_reads: false }
-        })
+        (!self.only_reads()).then(|| self.executor.name_attempt(self.store)).flatten()
     }
 
     /// Prepares an attempt. One that is lost on its way has an unknown outcome. A read has none, so an idle waiter tries

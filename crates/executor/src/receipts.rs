@@ -10,11 +10,16 @@
 
 use serde_bytes::Bytes;
 use state::{
+    applied::FEATURE_LEVEL_RECEIPTS,
     command::{Once, Receipt},
+    ids::{Keyspace, RequestId},
     kv::Value,
 };
 
-use crate::request::{Failure, Progress, Response};
+use crate::{
+    Executor,
+    request::{Failure, Progress, Response},
+};
 
 /// The most bytes of replies in one receipt. A reply that does not fit is not kept.
 const REPLIES_BYTES_MAX: usize = 256 * 1024;
@@ -23,6 +28,20 @@ const NOT_KEPT: &[u8] =
 const BEGUN: &[u8] =
     b"-ERR an earlier attempt of this request has begun this delete in steps, and may not have finished it: \
     send it again with a new idempotency key\r\n";
+
+impl Executor {
+    /// A new name for a request of this node, if the request goes to another node's Value Store. Under that name it can be
+    /// repeated when the leader fails before it replies.
+    pub fn name_attempt(&self, store: Keyspace) -> Option<Progress> {
+        let service = &self.service;
+        let is_forwarded = store == Keyspace::Values && !service.leads(store);
+        (is_forwarded && service.peer_service().has_level(FEATURE_LEVEL_RECEIPTS)).then(|| {
+            let random = u128::from(service.env.random_u64()) << 64 | u128::from(service.env.random_u64());
+            let once = Once { request: RequestId(random.to_le_bytes()), fingerprint: [0; 16] };
+            Progress { once, position: 0, records_reads: false }
+        })
+    }
+}
 
 impl Progress {
     /// Names the receipt that begins at this position.

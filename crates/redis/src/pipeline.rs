@@ -31,6 +31,7 @@ mod handshake;
 mod local;
 mod multi;
 mod once;
+mod outlast;
 mod parts;
 mod pop;
 mod read;

@@ -70,7 +70,7 @@ impl Gathered {
 }
 
 /// Restores the order of replies while gathered commands are answered.
-struct Order {
+pub(super) struct Order {
     offsets: Vec<usize>,
     /// The replies that were buffered after the first gathered command.
     later: Vec<u8>,
@@ -138,6 +138,8 @@ impl Pipeline<'_> {
             Box::pin(self.settle_atomic(writes.into(), *answer, &mut order)).await
         } else if reads == steps.len() {
             Box::pin(self.settle_reads(&steps, &mut order)).await
+        } else if self.outlasts(&steps, load) {
+            Box::pin(self.settle_outlasting(steps.into(), &mut order)).await
         } else {
             Box::pin(self.settle_steps(steps.into(), load, None, &mut order)).await
         };
@@ -231,7 +233,8 @@ impl Pipeline<'_> {
         done
     }
 
-    async fn settle_steps(
+    /// Executes the steps that have no reply yet.
+    pub(super) async fn settle_steps(
         &mut self,
         steps: Arc<[Step]>,
         load: Load,
@@ -245,6 +248,9 @@ impl Pipeline<'_> {
             all.store = Keyspace::Cache;
         }
         let (mut request, mut retry) = (all.clone(), Retry::default());
+        if order.answered > 0 {
+            request.steps = all.steps[order.answered..].into();
+        }
         loop {
             self.prepare_next(order).await?;
             let (caller, deadline) = (self.caller()?.clone(), self.budget.deadline());

@@ -17,7 +17,7 @@ use tokio::{task::coop::unconstrained, time::Instant};
 use super::Pipeline;
 
 /// The pause between attempts during an outage.
-const OUTAGE_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const OUTAGE_PAUSE: Duration = Duration::from_millis(50);
 /// So much input is read before the first attempt. Twice as much needs no reservation.
 const SMALL_INPUT_BYTES: usize = 64 * 1024;
 

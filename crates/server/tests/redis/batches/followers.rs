@@ -4,7 +4,9 @@ use std::io::Read;
 
 use serde_json::json;
 
-use super::{ENDLESS, FOLLOWER, INCREMENT, LEADER, ask, pipelines::check, start_led, tenant, undisturbed};
+use crate::{client::meanwhile, harness::wait_for};
+
+use super::{ENDLESS, FOLLOWER, INCREMENT, LEADER, ask, elect, pipelines::check, start_led, tenant, undisturbed};
 
 #[test]
 fn a_script_deletes_thousands_of_keys_between_other_commands() {
@@ -108,4 +110,31 @@ fn replies_have_the_protocol_version_of_their_connection() {
             Ok(())
         });
     }
+}
+
+/// A paused leader has the forwarded scripts, and does not reply.
+#[test]
+fn scripts_of_ioredis_outlast_failovers_and_run_once() {
+    let mut cluster = start_led();
+    undisturbed(|| {
+        let (mut redis, mut replies) = (cluster.redis(FOLLOWER, &tenant(&cluster), 0), Vec::new());
+        let mut observer = cluster.redis(FOLLOWER, &cluster.root_key, 0);
+        redis.pipeline(&["CLIENT SETINFO LIB-NAME ioredis"]);
+        let count = || {
+            replies.extend(redis.pipeline(&[INCREMENT]));
+            replies.extend(redis.pipeline(&[INCREMENT; 3]));
+        };
+        meanwhile(count, || {
+            for signal in ["STOP", "KILL"] {
+                cluster.signal(LEADER, signal);
+                wait_for("the next leader", || (observer.pipeline(&["SET probe 1"]) == ["OK"]).then_some(()));
+                cluster.kill(LEADER);
+                cluster.restart(LEADER);
+                elect(&cluster, LEADER);
+            }
+        });
+        let counted = replies.iter().take_while(|reply| !reply.starts_with('-'));
+        (1..).zip(counted).for_each(|(count, reply)| assert_eq!(*reply, count.to_string()));
+        replies.into_iter().find(|reply| reply.starts_with('-')).map_or(Ok(()), Err)
+    });
 }

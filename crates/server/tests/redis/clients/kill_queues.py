@@ -118,8 +118,7 @@ class Library:
         print(
             f"{self.name}: {len(enqueued)} acknowledged, {len(gone)} gone, {len(unfinished - gone)} stuck, "
             f"{len(enqueued - set(ran))} never ran, {sum(count > 1 for count in ran.values())} ran again, "
-            f"{len(self.events['reclaimed'])} reclaimed, {len(self.events['failed'])} failed and retried, "
-            f"{len(self.events['restarted'])} restarts"
+            f"{len(self.events['reclaimed'])} reclaimed, {len(self.events['restarted'])} restarts"
         )
         # RQ has no lease, so it cannot recover a job whose worker got an error.
         return not (gone if self.name == "rq" else unfinished)

@@ -46,15 +46,6 @@ async function skipLeases(redis, queue, worker) {
   await worker.moveStalledJobsToWait();
 }
 
-/** BullMQ takes an error reply to a job's completion for a failed attempt. After the last attempt, an operator must retry the job. */
-async function retryFailed(queue) {
-  for (const job of await queue.getFailed()) {
-    assert.match(job.failedReason, /MASTERDOWN|outcome unknown|try again|took too long|too much in hand|keep changing/);
-    say("failed", label(job));
-    await job.retry();
-  }
-}
-
 async function bullmq() {
   const [{ FlowProducer, Queue, Worker }, { Redis }] = [await import("bullmq"), await import("ioredis")];
   const [queueName, options, jobs] = ["jobs", { connection: { url } }, []];
@@ -79,8 +70,7 @@ async function bullmq() {
       jobs.push(job);
     }
   }
-  while (await retry(() => queue.getJobCountByTypes("waiting", "active", "delayed", "failed"))) {
-    await retryFailed(queue).catch(disturbed);
+  while (await retry(() => queue.getJobCountByTypes("waiting", "active", "delayed"))) {
     if (!process.argv.includes("--real-time")) await skipLeases(redis, queue, worker).catch(disturbed);
     await sleep(300);
   }
