@@ -53,6 +53,8 @@ export interface Stats {
   memory_bytes?: number;
   /** The connections that are open now, on all nodes. */
   connections?: number;
+  /** How many of them are relayed to the cluster that the tenant has moved to. */
+  relayed_connections?: number;
   /** The time that `total` covers. */
   seconds: number;
   nodes: number;

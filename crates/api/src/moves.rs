@@ -8,6 +8,8 @@ use crate::request::present;
 
 /// The most bytes of [`Move::urls`], which the source sends in a header.
 pub const URLS_BYTES_MAX: usize = 2_048;
+/// The most bytes of [`Move::ca_pem`].
+pub const CA_BYTES_MAX: usize = 65_536;
 
 /// One step of a move. Each may be repeated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +38,12 @@ pub enum MoveStep {
     Discard,
     /// At the source, with `move_id`, after the target has cancelled: serves the tenant again.
     Stay,
+    /// At the source, with `cluster_id` and `urls`: checks that these Redis ports answer and belong to that cluster.
+    Probe,
+    /// As `probe`, and relays the tenant's Redis connections there after `finish`. Without `urls` it removes the relay.
+    Relay,
+    /// At the target, with `relay_proof`, after `expect`: accepts the source's relay.
+    Admit,
 }
 
 /// Asks for one step.
@@ -63,9 +71,18 @@ pub struct Move {
     /// From the source's answer to `read` or `freeze`.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub parcel: Option<String>,
-    /// The URLs at which the tenant's clients reach the target.
+    /// The URLs at which the tenant's clients reach the target. For `probe` and `relay`, those of its Redis ports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub urls: Vec<String>,
+    /// From the target's status.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
+    /// The certificates that the relay trusts, in PEM. Absent: those that the source's nodes trust.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub ca_pem: Option<String>,
+    /// From the source's status.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub relay_proof: Option<String>,
 }
 
 /// A tenant's part in a move.
@@ -118,4 +135,10 @@ pub struct MoveStatus {
     pub is_current: bool,
     /// After `write`, `cancel` and `discard`: whether this cluster has taken over.
     pub has_taken_over: bool,
+    /// After `relay`: the URLs of the target's Redis ports.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub relay_urls: Vec<String>,
+    /// After `relay`: what the target recognizes the relay by.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay_proof: Option<String>,
 }

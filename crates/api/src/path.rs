@@ -108,6 +108,8 @@ pub const CLUSTER_TRANSFER: &str = "/admin/cluster/transfer";
 pub const LIVEZ: &str = "/livez";
 /// Whether the node can serve a linearizable read; needs no key.
 pub const READYZ: &str = "/readyz";
+/// As [`READYZ`], for the Value Store alone.
+pub const READYZ_VS: &str = "/readyz/vs";
 /// Prometheus metrics; needs no key.
 pub const METRICS: &str = "/metrics";
 /// The OpenAPI description of all routes; needs no key.

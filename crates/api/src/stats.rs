@@ -63,6 +63,8 @@ answer! {
         memory_bytes: u64,
         /// Its open connections.
         connections: u64,
+        /// How many of them are relayed to the cluster that the tenant has moved to.
+        relayed_connections: u64,
     }
 }
 answer! {

@@ -1,6 +1,7 @@
 //! `insic keys`: API keys, for operators.
 
 mod moving;
+mod relaying;
 
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ pub(crate) enum Command {
     Delete {
         #[command(flatten)]
         which: Which,
-        /// Delete it only if it has moved to another cluster, so that this is an old copy
+        /// Delete it only if it has moved to another cluster, and no Redis connection is relayed there
         #[arg(long)]
         if_moved: bool,
         #[command(flatten)]
@@ -172,11 +173,8 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         }
         Command::Delete { which, if_moved, confirmation } => {
             let key = which.resolve(stdin)?;
-            if if_moved && client.admin().step_move(key.clone(), Move::default()).await?.state != Some(MoveState::Moved)
-            {
-                let message = "the API key has not moved away from this cluster; nothing was deleted".to_owned();
-                let hint = Some("name the move's source with --profile or --admin-url".to_owned());
-                return Err(Failure::Unserved { message, hint, exit: Exit::Negative });
+            if if_moved {
+                check_unused_copy(&client.admin(), key.clone()).await?;
             }
             return delete(&client.admin(), key, &confirmation, out).await;
         }
@@ -204,7 +202,12 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         }
         Command::Show(Show { key, alias: None }) => {
             let key = named(key.expect("required without an alias"), stdin)?;
-            print_one(&client.admin().account(key).await?, out)?;
+            let entity = client.admin().account(key).await?;
+            print_one(&entity, out)?;
+            if entity.move_state == Some(MoveState::Moved) && !out.json {
+                let count = relaying::connections(&client.admin(), &entity.key_uuid).await?;
+                out.line(&format!("relayed  {count} Redis connections"))?;
+            }
         }
     }
     Ok(Exit::Done)
@@ -213,6 +216,27 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
 /// Whether an RFC 3339 time has passed, by this machine's clock. The node validates the text.
 fn is_past(time: &str) -> bool {
     time.parse::<jiff::Timestamp>().is_ok_and(|time| time <= jiff::Timestamp::now())
+}
+
+/// Refuses an API key that has not moved away, or that clients still use through this cluster.
+async fn check_unused_copy(admin: &Admin, key: ApiKey) -> Result<(), Failure> {
+    let status = admin.step_move(key, Move::default()).await?;
+    let (cause, hint) = match status.key_uuid.filter(|_| status.state == Some(MoveState::Moved)) {
+        None => (
+            "the API key has not moved away from this cluster".to_owned(),
+            "name the move's source with --profile or --admin-url",
+        ),
+        Some(_) if status.relay_urls.is_empty() => return Ok(()),
+        Some(id) => match relaying::connections(admin, &id).await? {
+            0 => return Ok(()),
+            count => (
+                format!("this cluster relays {count} of the tenant's Redis connections"),
+                "point its clients at the target first, or leave --if-moved out to cut them off",
+            ),
+        },
+    };
+    let message = format!("{cause}; nothing was deleted");
+    Err(Failure::Unserved { message, hint: Some(hint.to_owned()), exit: Exit::Negative })
 }
 
 async fn delete(admin: &Admin, key: ApiKey, confirmation: &Confirmation, out: &mut Output) -> Result<Exit, Failure> {

@@ -385,6 +385,15 @@ impl Admin {
         self.client.read_json(&call.query("minutes", minutes.to_string()).query("limit", limit.to_string())).await
     }
 
+    /// The statistics of the API key with this public id, in each of the last 1 to 60 `minutes`, summed over the nodes.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn stats_of(&self, key_uuid: &str, minutes: u32) -> Result<stats::Stats, Error> {
+        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_STATS);
+        self.client.read_json(&call.query("minutes", minutes.to_string()).query("key_uuid", key_uuid.to_owned())).await
+    }
+
     /// The answering node's operations per second.
     ///
     /// # Errors

@@ -134,7 +134,7 @@ impl Error {
     }
 
     /// The error for a wrong number of arguments. `name` is the command's full name.
-    pub(crate) fn arity(name: &str) -> Self {
+    pub fn arity(name: &str) -> Self {
         Self::invalid(format!("wrong number of arguments for '{name}' command"))
     }
 

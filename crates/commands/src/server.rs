@@ -1,4 +1,4 @@
-//! The commands that use no key: `PING`, `ECHO`, `TIME` and `CONFIG`. [`info`] has `INFO`.
+//! The commands that use no key: `PING`, `ECHO`, `TIME`, `ROLE` and `CONFIG`. [`info`] has `INFO`.
 
 use resp::reply::Sink;
 use state::{
@@ -23,6 +23,7 @@ pub enum Op<'a> {
     Accept,
     Echo(&'a [u8]),
     Time,
+    Role,
     /// `CONFIG GET`, with its patterns.
     Settings(Args<'a>),
 }
@@ -58,6 +59,13 @@ impl Op<'_> {
                 reply.array(2);
                 reply.bytes((now_ms / 1_000).to_string().as_bytes());
                 reply.bytes((now_ms % 1_000 * 1_000).to_string().as_bytes());
+            }
+            // Every node serves every command, so each is a master without replicas.
+            Self::Role => {
+                reply.array(3);
+                reply.bytes(b"master");
+                reply.integer(0);
+                reply.array(0);
             }
             Self::Settings(patterns) => write_settings(patterns, tx, reply),
         }

@@ -4,6 +4,7 @@
 //! - [`listen`] accepts connections and hands them to a protocol.
 //! - [`tls`] reads certificates and performs handshakes.
 
+pub mod address;
 pub mod files;
 pub mod listen;
 pub mod tls;

@@ -1,4 +1,4 @@
-//! The accept loop that the HTTP and Redis listeners share.
+//! The accept loop that the HTTP, Redis and Sentinel listeners share.
 //!
 //! 1. A connection beyond the connection limit is *surplus*. Its protocol either admits it to a reserve, or sends
 //!    the client an error and closes it.
@@ -53,6 +53,8 @@ pub struct Connection {
     pub peer: SocketAddr,
     /// Set if the connection exceeds the connection limit.
     pub surplus: Option<Surplus>,
+    /// The free places under that limit. A connection that opens a second socket takes another.
+    pub slots: Arc<Semaphore>,
     /// The timeouts that the protocol must enforce.
     pub times: Times,
     /// Becomes true when the server shuts down.
@@ -140,8 +142,8 @@ pub async fn serve(
         let Ok(socket) = socket.into_std() else { continue };
         let slot = slots.clone().try_acquire_owned().ok();
         let surplus = slot.is_none().then(Surplus::default);
-        let connection =
-            Connection { peer, surplus: surplus.clone(), times: options.times, shutdown: shutdown.clone() };
+        let (times, shutdown) = (options.times, shutdown.clone());
+        let connection = Connection { peer, surplus: surplus.clone(), slots: slots.clone(), times, shutdown };
         let (thread, guard) = threads.least_loaded();
         let (protocol, options) = (protocol.clone(), options.clone());
         let served = async move {
@@ -168,14 +170,20 @@ pub async fn told_to_stop(shutdown: &mut watch::Receiver<bool>) {
     drop(shutdown.wait_for(|stop| *stop).await);
 }
 
-async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection, options: &Options) {
+/// Sets the options of a connection's socket.
+///
+/// # Errors
+/// If the connection has ended.
+pub fn tune(socket: &TcpStream) -> io::Result<()> {
     // Replies are small and written in one piece, so Nagle's algorithm would only delay them.
-    if socket.set_nodelay(true).is_err() {
-        return;
-    }
-    // Keepalive detects clients whose machine has died, even if the protocol has no idle timeout.
+    socket.set_nodelay(true)?;
+    // Keepalive detects a machine that has died, even if the protocol has no idle timeout.
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_INTERVAL);
-    if SockRef::from(&socket).set_tcp_keepalive(&keepalive).is_err() {
+    SockRef::from(socket).set_tcp_keepalive(&keepalive)
+}
+
+async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection, options: &Options) {
+    if tune(&socket).is_err() {
         return;
     }
     match &options.tls {

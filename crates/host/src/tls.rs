@@ -1,6 +1,7 @@
-//! TLS: reads the PEM files that the settings name, and prepares them for listeners and peers.
+//! TLS: reads the PEM files that the settings name, and prepares them for listeners, peers and relays.
 
 pub mod acceptor;
+pub mod connector;
 pub mod identity;
 pub mod pem;
 mod validity;

@@ -38,6 +38,8 @@ pub struct App {
     pub backup_every_ms: Option<u64>,
     /// Reloads settings and certificates.
     pub settings: Arc<dyn Settings>,
+    /// Where Redis clients reach this node.
+    pub advertised: peer::message::Advertised,
     /// Whether the node is about to stop.
     pub is_draining: AtomicBool,
     /// Generates request ids.
@@ -47,13 +49,23 @@ pub struct App {
 impl App {
     /// The readiness checks that need no request to another node.
     pub(crate) fn check_readiness(&self) -> Result<(), Error> {
+        self.check_values_readiness()?;
+        self.service.check_cache_vote()?;
+        // This includes the lease. It comes last, so that the result is fresh.
+        Ok(self.service.check_in_touch()?)
+    }
+
+    /// Those of them that the Value Store needs.
+    pub(crate) fn check_values_readiness(&self) -> Result<(), Error> {
         if self.is_draining.load(Ordering::Relaxed) {
             return Err(Error::Draining);
         }
-        self.service.check_cache_vote()?;
         self.service.callers.check_shares()?;
-        // This includes the lease. It comes last, so that the result is fresh.
-        Ok(self.service.check_in_touch()?)
+        if self.service.is_in_touch(state::ids::Keyspace::Values) {
+            Ok(())
+        } else {
+            Err(service::Error::NoLeader.into())
+        }
     }
 
     /// Whether the listener serves the console.

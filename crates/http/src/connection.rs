@@ -50,7 +50,7 @@ const BUFFER_BYTES_MAX: usize = 256 * 1024;
 
 impl Protocol for Router {
     async fn serve(&self, stream: impl Stream, connection: Connection) {
-        let Connection { peer, surplus, times, mut shutdown } = connection;
+        let Connection { peer, surplus, times, mut shutdown, .. } = connection;
         let activity = Arc::new(Activity::default());
         let stream = Watched::new(stream, times, activity.clone());
         let stopping = shutdown.clone();

@@ -1,17 +1,20 @@
 //! Collects statistics and health reports from all nodes, and answers the same questions from other nodes.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use consensus::env;
 use futures_util::{FutureExt, future::BoxFuture};
 use node::peer_service::Reporter;
-use peer::message::{Ask, Opaque, Told};
+use peer::message::{Ask, Opaque, Presence, Told};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use service::{
     metrics::disk_space,
     stats::{Report, Selection},
 };
-use state::ids::NodeId;
+use state::ids::{Keyspace, NodeId};
 
 use crate::{App, settings::Listeners};
 
@@ -27,6 +30,8 @@ enum Question {
     Health,
     /// Answered with the node's id and its [`Listeners`].
     Listeners,
+    /// Answered with the node's id and the warnings about its settings.
+    Warnings,
 }
 
 /// A node's operational state. The order of fields is a format.
@@ -64,6 +69,18 @@ pub(crate) async fn listeners(app: &App) -> Vec<(NodeId, Listeners)> {
     let mut nodes = ask_others(app, &Question::Listeners).await;
     nodes.push(own_listeners(app));
     nodes
+}
+
+/// The warnings of the nodes that answer.
+pub(crate) async fn warnings(app: &App) -> Vec<(NodeId, Vec<String>)> {
+    let mut nodes = ask_others(app, &Question::Warnings).await;
+    nodes.push(own_warnings(app));
+    nodes.sort();
+    nodes
+}
+
+fn own_warnings(app: &App) -> (NodeId, Vec<String>) {
+    (app.service.values().member().node, app.settings.warnings())
 }
 
 fn own_listeners(app: &App) -> (NodeId, Listeners) {
@@ -109,9 +126,20 @@ impl Reporter for App {
                 Question::Stats(selection) => own_stats(&self, selection).await.ok()?.encode(),
                 Question::Health => encode(&own_health(&self)),
                 Question::Listeners => encode(&own_listeners(&self)),
+                Question::Warnings => encode(&own_warnings(&self)),
             })
         }
         .boxed()
+    }
+
+    fn presence(&self) -> Presence {
+        Presence {
+            node: self.service.values().member().node,
+            advertised: self.advertised.clone(),
+            serves_values: self.service.is_in_touch(Keyspace::Values),
+            serves_cache: self.service.is_in_touch(Keyspace::Cache),
+            is_stopping: self.is_draining.load(Ordering::Relaxed),
+        }
     }
 }
 

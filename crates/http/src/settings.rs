@@ -23,6 +23,8 @@ pub struct Listeners {
     pub has_public_tls: bool,
     /// Whether the listener for operators uses TLS.
     pub has_private_tls: bool,
+    /// Whether the node answers as a Sentinel.
+    pub has_sentinel: bool,
 }
 
 /// The settings and certificates of the running server.
@@ -41,4 +43,7 @@ pub trait Settings: Send + Sync {
 
     /// The listeners, which no reload changes.
     fn listeners(&self) -> Listeners;
+
+    /// What is probably wrong with the settings, although the node runs with them.
+    fn warnings(&self) -> Vec<String>;
 }

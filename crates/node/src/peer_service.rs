@@ -25,7 +25,7 @@ use feed::History;
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use peer::{
     Inbound, Peers, Sender,
-    message::{Ask, Change, Identity, Opaque, Status, Told},
+    message::{Ask, Change, Identity, Opaque, Presence, Status, Told},
 };
 use state::{
     Fault,
@@ -57,6 +57,9 @@ pub trait Executor: Send + Sync {
 pub trait Reporter: Send + Sync {
     /// Returns the encoded report, or `None` if this release does not know the question.
     fn report(self: Arc<Self>, question: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>>;
+
+    /// Where and whether this node serves Redis clients.
+    fn presence(&self) -> Presence;
 }
 
 /// The handlers of peer requests, and this node's interface to the rest of the cluster.
@@ -121,6 +124,11 @@ impl PeerService {
     /// This node's status in both groups.
     pub fn status(&self) -> Status {
         self.cluster.status()
+    }
+
+    /// This node's presence. `None` while it starts or stops.
+    pub fn presence(&self) -> Option<Presence> {
+        Some(self.reporter.get()?.upgrade()?.presence())
     }
 
     /// The cluster's feature level, as far as this node has applied the log.
@@ -193,6 +201,7 @@ impl PeerService {
                 Some(reporter) => reporter.report(question).await.map(Opaque).map_or(Told::Unknown, Told::Report),
                 None => Told::Unknown,
             },
+            Ask::Presence => self.presence().map_or(Told::Unknown, Told::Presence),
             Ask::Watched { keyspace, scopes } => watched::note(cluster, keyspace, scopes).await,
             Ask::Shares(report) => shares.answer(leadership, report).await.unwrap_or_else(|| cluster.not_leader()),
         }

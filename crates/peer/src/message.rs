@@ -79,6 +79,8 @@ pub enum Ask {
     },
     /// Asks for the node's tenant statistics or its health. It changes nothing.
     Report(Opaque),
+    /// Asks where and whether the node serves Redis clients.
+    Presence,
 }
 
 /// A node's reply to an [`Ask`].
@@ -136,6 +138,32 @@ pub enum Told {
     Executed(Opaque),
     /// To [`Ask::Report`].
     Report(Opaque),
+    /// To [`Ask::Presence`].
+    Presence(Presence),
+}
+
+/// What a Sentinel must know about a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Presence {
+    /// The node that answers.
+    pub node: NodeId,
+    /// Where clients reach it.
+    pub advertised: Advertised,
+    /// Whether it is in touch with the Value Store.
+    pub serves_values: bool,
+    /// Whether it is in touch with the Cache.
+    pub serves_cache: bool,
+    /// Whether it is about to stop.
+    pub is_stopping: bool,
+}
+
+/// The addresses at which clients reach a node's listeners, as `host:port`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Advertised {
+    /// Its Redis port, if it has one.
+    pub resp: Option<String>,
+    /// Its Sentinel port, if it has one.
+    pub sentinel: Option<String>,
 }
 
 /// A request or reply that the crate which handles it has encoded. `Debug` shows only their size.

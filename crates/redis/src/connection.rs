@@ -10,6 +10,7 @@
 //!    those replies, or after a short silence.
 
 mod other_protocol;
+mod relaying;
 
 use std::{io, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
@@ -27,7 +28,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Redis, link::Link, pipeline::Pipeline, session::Session, time_budget::PIPELINE_GAP};
+use super::{Redis, link::Link, pipeline::Pipeline, relay, session::Session, time_budget::PIPELINE_GAP};
 
 /// The initial and the maximum size of one read, in bytes. A large command with a reservation is read in larger pieces.
 const READ_BYTES_MIN: usize = 1_024;
@@ -46,7 +47,7 @@ const ARG_OVERHEAD_BYTES: usize = 32;
 
 /// Serves a connection until it is closed.
 pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connection: Connection) {
-    let Connection { peer, surplus, times, shutdown } = connection;
+    let Connection { peer, surplus, slots, times, shutdown } = connection;
     let session = Session::new(redis.next_id(), peer);
     let mut client = Serving {
         redis,
@@ -60,16 +61,21 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
     };
     client.pipeline.seat = Seat::new(surplus);
     redis.service.metrics.redis_connections().inc();
-    let ended = match client.pipeline.check_address().err() {
+    let mut ended = match client.pipeline.check_address().err() {
         Some(refusal) => {
             client.pipeline.refuse(&refusal);
             client.pipeline.send().await
         }
         None => client.run().await,
     };
+    let moved = client.pipeline.moved.take();
+    if let (Ok(()), Some(moved)) = (&ended, &moved) {
+        ended = Box::pin(client.relay(moved, slots)).await;
+    }
     redis.service.metrics.redis_connections().dec();
     let Pipeline { commands, errors, session, .. } = &client.pipeline;
-    let caller = session.caller.as_ref().map(|known| tracing::field::display(known.caller.id));
+    let caller = session.caller.as_ref().or(moved.as_ref().map(|moved| &moved.caller));
+    let caller = caller.map(|known| tracing::field::display(known.caller.id));
     let duration_ms = u64::try_from(session.began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let reason = ended.as_ref().err().map(tracing::field::display);
     tracing::info!(commands, errors, duration_ms, caller, reason, "redis connection ended");
@@ -92,6 +98,7 @@ fn takes_many_keys(args: &[&[u8]]) -> bool {
 struct Serving<'a> {
     redis: &'a Redis,
     times: Times,
+    /// Becomes true when the connection must end: at a shutdown, or when it is [dismissed](crate::dismissal).
     shutdown: watch::Receiver<bool>,
     parser: Parser,
     /// Input that has not been parsed yet.
@@ -139,6 +146,12 @@ impl Serving<'_> {
                 self.pipeline.abandon();
                 Ok(0)
             })?;
+            if self.pipeline.moved.is_some() {
+                return self.pipeline.send().await;
+            }
+            if let Some(dismissal) = self.pipeline.dismissal.take().filter(|_| !*self.shutdown.borrow()) {
+                self.shutdown = dismissal;
+            }
             has_read_ahead = !self.pipeline.early_input.is_empty();
             if has_read_ahead {
                 self.input.extend(std::mem::take(&mut self.pipeline.early_input));
@@ -194,8 +207,16 @@ impl Serving<'_> {
                         self.pipeline.out.extend_from_slice(other_protocol::HTTP_RESPONSE);
                         self.pipeline.errors += 1;
                         self.pipeline.is_over = true;
+                    } else if self.pipeline.commands == 0 && args[0] == relay::COMMAND.as_bytes() {
+                        Box::pin(self.pipeline.answer_relay(&args)).await;
                     } else if received_bytes - received.len() <= command_bytes_max || takes_many_keys(&args) {
                         self.pipeline.execute(&args).await;
+                        if self.pipeline.moved.is_some() {
+                            // The target gets the handshake, and all that has followed it.
+                            resp::request::write(&mut self.input, &args);
+                            self.input.extend_from_slice(received);
+                            return Ok(0);
+                        }
                     } else {
                         self.pipeline.refuse_too_large(command_bytes_max).await;
                     }

@@ -5,6 +5,8 @@
 //! 2. `pipeline` executes the commands in order. It checks the caller, takes a rate-limit token, sets each command's
 //!    deadline, and sends it on its route.
 //! 3. `pubsub` serves subscribers.
+//! 4. `dismissal` closes connections whose clients are better off elsewhere, and `relay` passes on those of a tenant that has
+//!    moved.
 //!
 //! `oneshot` passes the commands that arrive over HTTP through a pipeline too. `session` holds the state of one connection.
 
@@ -24,12 +26,14 @@ use service::Service;
 use state::ids::ScopeId;
 
 mod connection;
+mod dismissal;
 #[cfg(test)]
 mod format_tests;
 mod link;
 mod oneshot;
 mod pipeline;
 mod pubsub;
+mod relay;
 mod session;
 mod statistics;
 mod time_budget;
@@ -39,10 +43,22 @@ pub struct Redis {
     service: Arc<Service>,
     executor: Arc<Executor>,
     clients: Arc<Clients>,
-    has_strict_select: bool,
+    options: Options,
+    dismissals: dismissal::Dismissals,
     /// When the log may warn of a refused `SELECT` again, in seconds of the node's uptime.
     select_warning_due_s: AtomicU64,
     connections: AtomicU64,
+}
+
+/// The settings of the Redis port.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    /// Whether a connection whose `SELECT` was refused may use no database.
+    pub has_strict_select: bool,
+    /// Whether the port uses TLS.
+    pub has_tls: bool,
+    /// Whether clients can ask a Sentinel for another node.
+    pub has_sentinel: bool,
 }
 
 /// The subscriptions and the traffic of this node's clients.
@@ -54,13 +70,13 @@ struct Clients {
 
 impl Redis {
     /// Creates the Redis front end for the node's stores. Until it is dropped, it also executes the commands that
-    /// followers forward to this node, on `threads`. With `has_strict_select`, a connection whose `SELECT` was refused may
-    /// use no database.
-    pub fn new(service: Arc<Service>, threads: Threads, has_strict_select: bool) -> Arc<Self> {
-        let (hubs, statistics, select_warning_due_s, connections) = Default::default();
+    /// followers forward to this node, on `threads`.
+    pub fn new(service: Arc<Service>, threads: Threads, options: Options) -> Arc<Self> {
+        let (hubs, statistics, dismissals, select_warning_due_s, connections) = Default::default();
         let clients = Arc::new(Clients { service: service.clone(), hubs, statistics });
         let executor = Executor::new(service.clone(), clients.clone(), threads);
-        let redis = Arc::new(Self { service, executor, clients, has_strict_select, select_warning_due_s, connections });
+        let redis =
+            Arc::new(Self { service, executor, clients, options, dismissals, select_warning_due_s, connections });
         redis.service.peer_service().execute_with(Arc::<Self>::downgrade(&redis));
         redis.service.execute_with(Arc::<Self>::downgrade(&redis));
         redis

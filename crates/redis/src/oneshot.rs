@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use node::rate_limit::Limited;
 use resp::answer::{Answer, Parser};
 use service::{CommandExecutor, Commands, Replies, Reply, ledger::Reservation, stats::Refusal};
-use state::applied::FEATURE_LEVEL_RECEIPTS;
+use state::{applied::FEATURE_LEVEL_RECEIPTS, moves::Relay};
 use tokio::time::Instant;
 
 use crate::{
@@ -32,6 +32,10 @@ type Given<'a> = Result<Command<'a>, commands::Error>;
 impl CommandExecutor for Redis {
     fn execute(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Result<Replies, service::Error>> {
         Box::pin(async move { self.collect_replies(commands).await })
+    }
+
+    fn probe(self: Arc<Self>, relay: Relay) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(async move { crate::relay::probe(&self, &relay).await })
     }
 }
 

@@ -20,9 +20,12 @@ use service::{
     stats::Refusal,
 };
 use state::ids::Keyspace;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
-use super::{Redis, link::Link, session::Session, time_budget::TimeBudget};
+use super::{Redis, link::Link, relay::Moved, session::Session, time_budget::TimeBudget};
 
 mod control;
 mod delete;
@@ -35,6 +38,7 @@ mod outlast;
 mod parts;
 mod pop;
 mod read;
+mod relayed;
 mod select;
 mod submit;
 mod subscribe;
@@ -68,6 +72,11 @@ pub(super) struct Pipeline<'a> {
     slot: Option<Reservation>,
     /// Whether the connection is closed after the buffered replies: after `QUIT`, or after a fatal error.
     pub(super) is_over: bool,
+    /// How many bytes of the replies are still sent, once the connection ends without answering a command.
+    cut_at: Option<usize>,
+    /// Set by a login: the signal that dismisses the connection, or the tenant for which it must be relayed.
+    pub(super) dismissal: Option<watch::Receiver<bool>>,
+    pub(super) moved: Option<Box<Moved>>,
     pub(super) commands: u64,
     pub(super) errors: u64,
     /// Why the last error reply was a refusal, if it was one.
@@ -96,6 +105,9 @@ impl<'a> Pipeline<'a> {
             budget: TimeBudget::new(),
             slot: None,
             is_over: false,
+            cut_at: None,
+            dismissal: None,
+            moved: None,
             commands: 0,
             errors: 0,
             last_refusal: None,
@@ -103,12 +115,14 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Checks the client's address.
+    /// Checks the client's address, and that of its relay.
     ///
     /// # Errors
     /// When it is not permitted.
     pub(super) fn check_address(&self) -> Result<(), Error> {
-        Ok(self.redis.service.addresses.networks().admit(self.client)?)
+        let networks = self.redis.service.addresses.networks();
+        self.session.relayed.map_or(Ok(()), |relayed| networks.admit(relayed.relay))?;
+        Ok(networks.admit(self.client)?)
     }
 
     /// Carries out one command. Its reply is in `out` after the next [`Pipeline::settle`].
@@ -135,6 +149,9 @@ impl<'a> Pipeline<'a> {
         self.has_unknown_outcome |= error.is_outcome_unknown();
         if error.ends_pipeline() {
             self.budget.skip_rest();
+        }
+        if self.ends_for_relay(error) {
+            (self.cut_at, self.is_over) = (self.cut_at.or(Some(self.out.len())), true);
         }
         let is_slowed = matches!(error, Error::Service(service::Error::Overloaded))
             && self.caller().is_ok_and(|caller| caller.meter.share.was_slowed());
@@ -311,6 +328,9 @@ impl<'a> Pipeline<'a> {
     /// Sends the buffered replies, and releases their memory.
     pub(super) async fn send(&mut self) -> io::Result<()> {
         self.send_error.take().map_or(Ok(()), Err)?;
+        if let Some(bytes) = &mut self.cut_at {
+            self.out.truncate(std::mem::take(bytes));
+        }
         self.link.write(&self.out).await?;
         self.session.meter.pending.output_bytes += self.out.len() as u64;
         self.session.meter.publish();

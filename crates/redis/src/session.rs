@@ -5,10 +5,10 @@ use std::{net::SocketAddr, sync::Arc};
 use commands::{Watched, channels::Kind, connection::Tracking, database_number};
 use resp::reply::Version;
 use service::{
-    admission::callers::KnownCaller,
+    admission::{addresses::Client, callers::KnownCaller},
     ledger::{Held, ScopeInFlight},
 };
-use state::ids::Keyspace;
+use state::ids::{ApiKeyId, Keyspace};
 use tokio::time::Instant;
 
 use super::{pubsub::Subscriptions, statistics::Meter};
@@ -17,6 +17,8 @@ use super::{pubsub::Subscriptions, statistics::Meter};
 pub(super) struct Session {
     pub(super) id: u64,
     pub(super) peer: SocketAddr,
+    /// Set if the connection comes from a relay. `peer` is then the relay's client.
+    pub(super) relayed: Option<Relayed>,
     pub(super) began: Instant,
     /// The authenticated caller. `None` until the client has authenticated.
     pub(super) caller: Option<Arc<KnownCaller>>,
@@ -39,6 +41,16 @@ pub(super) struct Session {
     pub(super) meter: Meter,
 }
 
+/// What a relay has said about its connection.
+#[derive(Clone, Copy)]
+pub(super) struct Relayed {
+    pub(super) tenant: ApiKeyId,
+    /// The address of the last relay.
+    pub(super) relay: Client,
+    /// How many relays the connection has passed.
+    pub(super) hops: u8,
+}
+
 /// The keys under `WATCH`, and their memory.
 #[derive(Default)]
 pub(super) struct Watch {
@@ -58,6 +70,7 @@ impl Session {
         Self {
             id,
             peer,
+            relayed: None,
             began: Instant::now(),
             caller: None,
             version: Version::default(),
@@ -76,11 +89,12 @@ impl Session {
         }
     }
 
-    /// Resets the session to that of a new connection, for `RESET`. Keeps the id, the age, the client library's name
+    /// Resets the session to that of a new connection, for `RESET`. Keeps the id, the age, the relay, the client library's name
     /// and version, and the order of its messages.
     pub(super) fn reset(&mut self) {
         let library = std::mem::take(&mut self.library);
-        *self = Self { began: self.began, library, published: self.published, ..Self::new(self.id, self.peer) };
+        let Self { relayed, began, published, .. } = *self;
+        *self = Self { relayed, began, library, published, ..Self::new(self.id, self.peer) };
     }
 
     /// The tenant that is charged for the connection's memory.

@@ -54,6 +54,10 @@ pub(crate) struct DevArgs {
     /// 127.0.0.1:6380 if it is free; none with several nodes]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) resp: Option<SocketAddr>,
+    /// Answer as a Redis Sentinel at this address, such as 127.0.0.1:26380. Ports are assigned as for --resp [default: no
+    /// Sentinel]
+    #[arg(long, value_name = "ADDR", value_parser = address)]
+    pub(crate) sentinel: Option<SocketAddr>,
     /// The log level: error, warn, info, debug or trace
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
@@ -113,6 +117,10 @@ pub(crate) struct InitArgs {
     /// Redis port]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) resp: Option<SocketAddr>,
+    /// Answer as a Redis Sentinel at this address, such as 127.0.0.1:26380. Ports are assigned as for --resp [default: no
+    /// Sentinel]
+    #[arg(long, value_name = "ADDR", value_parser = address)]
+    pub(crate) sentinel: Option<SocketAddr>,
     /// With --node: the port for connections between the nodes [default: 8082]
     #[arg(long, value_name = "PORT", requires = "node", conflicts_with = "nodes")]
     pub(crate) peer_port: Option<u16>,

@@ -12,6 +12,7 @@ use ipnet::IpNet;
 use state::bounds::{self, defaults};
 use uuid::Uuid;
 
+mod advertised;
 mod check;
 mod environment;
 pub(crate) mod file;
@@ -82,6 +83,16 @@ settings! {
     /// Whether a Redis connection whose SELECT was refused may use no database until a SELECT succeeds. Otherwise it
     /// goes on in the database that it had, and only FLUSHDB is refused. `insid init` and `insid dev` turn it on.
     resp_strict_select: bool = false;
+    /// The host:port at which clients reach resp_address, which Sentinels tell them. Set it behind NAT, in a container,
+    /// or if resp_address is a wildcard. Empty: the same as resp_address.
+    resp_advertise: String = String::new();
+    /// The address at which the node answers as a Redis Sentinel. It needs no password, and has the TLS and the permitted
+    /// addresses of the Redis port. Empty: no Sentinel.
+    sentinel_address: Option<SocketAddr> = None;
+    /// The host:port at which clients reach sentinel_address. Empty: the same as sentinel_address.
+    sentinel_advertise: String = String::new();
+    /// The service names under which Sentinel lists the master. Use the same value on every node.
+    sentinel_names: Vec<String> = vec!["mymaster".to_owned()];
     /// PEM files of the public listener's certificate chain and key. Both empty: plain HTTP.
     public_tls_certificate: Option<PathBuf> = None;
     /// See public_tls_certificate.

@@ -138,10 +138,11 @@ impl Embedded {
         options.log_segment_bytes = config.log_segment_bytes.0;
         let node = Node::start(options).await?;
         let reloader = Arc::new(Reloader::new(&config, None, Certificates::default(), None));
-        let app = server::options::app(&config, &node, &secret, env, metrics, reloader, 0);
+        let app = server::options::app(&config, &node, &secret, env, metrics, reloader, Default::default());
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
-        let redis = Redis::new(app.service.clone(), Threads::new([Handle::current()]), config.resp_strict_select);
+        let redis =
+            Redis::new(app.service.clone(), Threads::new([Handle::current()]), server::options::redis_options(&config));
         let times = server::options::listen_options(&config, 0, None).times;
         let service = app.service.clone();
         let periodic = async move { tokio::join!(app.service.report_accesses(), app.service.signal_streams()) };
@@ -164,8 +165,11 @@ impl Embedded {
     pub async fn serve_redis(&self, stream: impl Stream) {
         // The connection borrows the node, so it ends before any shutdown.
         let (_stop, shutdown) = watch::channel(false);
-        let peer = (Ipv4Addr::LOCALHOST, 0).into();
-        self.redis.listener().serve(stream, Connection { peer, surplus: None, times: self.times, shutdown }).await;
+        let (peer, slots) = ((Ipv4Addr::LOCALHOST, 0).into(), Arc::new(tokio::sync::Semaphore::new(0)));
+        self.redis
+            .listener()
+            .serve(stream, Connection { peer, surplus: None, slots, times: self.times, shutdown })
+            .await;
     }
 
     /// The generation of the cache group that the node is a member of, if any.

@@ -44,6 +44,7 @@ pub(crate) struct Reloader {
     source: Option<Source>,
     in_force: Mutex<Config>,
     listeners: Listeners,
+    warnings: Vec<String>,
     certificates: Certificates,
     networks: Arc<ArcSwap<Networks>>,
     cors_origins: Arc<Origins>,
@@ -70,6 +71,10 @@ impl Settings for Reloader {
     fn listeners(&self) -> Listeners {
         self.listeners
     }
+
+    fn warnings(&self) -> Vec<String> {
+        self.warnings.clone()
+    }
 }
 
 impl Reloader {
@@ -89,7 +94,9 @@ impl Reloader {
                 resp: config.resp_address,
                 has_public_tls: certificates.public.is_some(),
                 has_private_tls: certificates.private.is_some(),
+                has_sentinel: config.sentinel_address.is_some(),
             },
+            warnings: config.warnings(),
             certificates,
             networks: Arc::new(ArcSwap::from_pointee(networks(config))),
             cors_origins,

@@ -4,9 +4,9 @@
 //!    Raft and of operators never queue behind those of tenants.
 //! 2. The listeners are bound before the node starts, so that a port in use is reported at once. Once the node has
 //!    started, requests get 503 until it can serve them. Then `addresses.json` is written, and the banner is printed.
-//! 3. After a signal, `/readyz` fails for `drain_ms`. Then the node transfers its leaderships, the listeners close,
-//!    requests in flight finish, and the node writes a last checkpoint. A second signal exits at once. A fault in the
-//!    node ends the process with an error that names the cause.
+//! 3. After a signal, `/readyz` fails for `drain_ms`. Then the node transfers its leaderships, its Sentinel announces
+//!    that, the listeners close, requests in flight finish, and the node writes a last checkpoint. A second signal exits at
+//!    once. A fault in the node ends the process with an error that names the cause.
 
 pub(crate) mod addresses;
 pub(crate) mod attention;
@@ -32,11 +32,13 @@ use http::{dispatch::Router, routes::Listener};
 use node::{Node, data_dir::DataDir, options::PeerSide, shutdown_reason::End};
 use peer::{Grpc, names::Names};
 use redis::Redis;
+use sentinel::Sentinel;
 use service::metrics::Metrics;
 use tokio::{
     net::TcpListener,
     runtime::{Builder, Handle, Runtime},
     sync::watch,
+    task::JoinSet,
 };
 
 pub(crate) use self::first_start::create_data_dir;
@@ -45,7 +47,7 @@ use self::{
     attention::needs_attention,
     first_start::create_joining_data_dir,
     notify::ServiceManager,
-    options::{app, listen_options, node_options, processors, public_url},
+    options::{app, listen_options, node_options, processors, public_url, redis_options},
     periodic::run_periodic_tasks,
     signals::{Signals, end_of_stdin, hangups},
 };
@@ -66,6 +68,9 @@ const GROUP_THREADS: usize = 1;
 const PEER_THREADS: usize = 2;
 /// The threads of the private listener's runtime.
 const OPERATOR_THREADS: usize = 1;
+/// One client address may have this part of the connections to the Sentinel.
+const SENTINEL_SHARE_DIVISOR: usize = 8;
+
 /// The inputs of [`run`].
 pub(crate) struct Start {
     /// The checked settings.
@@ -176,7 +181,8 @@ async fn serve(
         Some(Err(_)) if !needs_resp => None,
         resp => resp.transpose()?,
     };
-    let listeners = if resp.is_some() { 3 } else { 2 };
+    let sentinel_socket = config.sentinel_address.map(|address| bind("sentinel_address", address)).transpose()?;
+    let listeners = 2 + u64::from(resp.is_some()) + u64::from(sentinel_socket.is_some());
     let has_peers = config.peer_address.is_some();
     let connections_max =
         open_files::connections_max(open_files::raise_limit(), has_peers, listeners, config.connections_max);
@@ -195,6 +201,7 @@ async fn serve(
         public: public.local_addr()?,
         private: private.local_addr()?,
         resp: resp.as_ref().map(TcpListener::local_addr).transpose()?,
+        sentinel: sentinel_socket.as_ref().map(TcpListener::local_addr).transpose()?,
         peer: advertised.clone(),
     };
     let side = PeerSide {
@@ -209,7 +216,9 @@ async fn serve(
         node = Node::start(options) => node.map_err(attention)?,
         () = signals.next() => return stopped_while_starting(),
     };
-    let app = app(&config, &node, &secret, env.clone(), metrics, reloader, connections_max.reserve);
+    let advertised = config.advertised(addresses.resp, addresses.sentinel);
+    let app = app(&config, &node, &secret, env.clone(), metrics, reloader, (connections_max.reserve, advertised));
+    config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
 
     let (stop, stopping) = watch::channel(false);
     let public = tokio::spawn(listen::serve(
@@ -220,15 +229,24 @@ async fn serve(
         requests.clone(),
     ));
     // A node without a Redis listener still executes the commands that other nodes forward to it.
-    let redis = Redis::new(app.service.clone(), requests.clone(), config.resp_strict_select);
-    let resp = resp.map(|listener| {
-        tokio::spawn(listen::serve(listener, redis.listener(), public_options, stopping.clone(), requests))
+    let redis = Redis::new(app.service.clone(), requests.clone(), redis_options(&config));
+    let mut for_redis = JoinSet::new();
+    if let Some(socket) = resp {
+        for_redis.spawn(listen::serve(
+            socket,
+            redis.listener(),
+            public_options.clone(),
+            stopping.clone(),
+            requests.clone(),
+        ));
+    }
+    let sentinel = sentinel_socket.map(|socket| {
+        let of_address = connections_max.tenants.div_ceil(SENTINEL_SHARE_DIVISOR);
+        let sentinel = Sentinel::new(app.service.clone(), config.sentinel_names.clone(), of_address);
+        for_redis.spawn(listen::serve(socket, sentinel.listener(), public_options, stopping.clone(), requests));
+        sentinel
     });
-    let resp = async move {
-        if let Some(resp) = resp {
-            drop(resp.await);
-        }
-    };
+    let resp = for_redis.join_all();
     let private = operators.spawn(listen::serve(
         private,
         Router::new(app.clone(), Listener::Private),
@@ -236,7 +254,13 @@ async fn serve(
         stopping,
         Threads::new([operators.clone()]),
     ));
-    let housekeeping = tokio::spawn(run_periodic_tasks(app.service.clone()));
+    let mut housekeeping = JoinSet::new();
+    housekeeping.spawn(run_periodic_tasks(app.service.clone()));
+    let dismissing = redis.clone();
+    housekeeping.spawn(async move { dismissing.dismiss_connections().await });
+    if let Some(sentinel) = &sentinel {
+        housekeeping.spawn_on(sentinel.clone().run(), &operators);
+    }
     if let Some(schedule) = schedule {
         operators.spawn(schedule.run(app.backups.clone(), node.values().clone()));
     }
@@ -285,10 +309,13 @@ async fn serve(
         end = node.end() => return Err(attention(anyhow!("{end}"))),
     }
     node.hand_over().await;
+    if let Some(sentinel) = &sentinel {
+        sentinel.await_successor().await;
+    }
     app.service.end_streams();
     stop.send_replace(true);
     drop(tokio::join!(public, private, resp));
-    housekeeping.abort();
+    housekeeping.abort_all();
     // Remove the file, so that tools do not find the addresses of a stopped node.
     drop(fs::remove_file(config.data_dir.join(ADDRESSES_FILE)));
     node.shutdown().await.map_err(attention)?;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
-use state::{command::Once, ids::Keyspace};
+use state::{command::Once, ids::Keyspace, moves::Relay};
 
 use crate::{
     Error, Service,
@@ -64,6 +64,12 @@ pub trait CommandExecutor: Send + Sync {
     /// # Errors
     /// Only with an idempotency key: why the request has ended early, and should be repeated.
     fn execute(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Result<Replies, Error>>;
+
+    /// Checks that each URL of a relay leads to its cluster.
+    ///
+    /// # Errors
+    /// A sentence for the admin about the first URL that does not.
+    fn probe(self: Arc<Self>, relay: Relay) -> BoxFuture<'static, Result<(), String>>;
 }
 
 impl Service {
@@ -74,7 +80,10 @@ impl Service {
 
     /// As [`CommandExecutor::execute`]. Fails while the node starts or stops.
     pub async fn execute(&self, commands: Commands) -> Result<Replies, Error> {
-        let executor = self.executor.get().and_then(Weak::upgrade).ok_or(Error::NoLeader)?;
-        executor.execute(commands).await
+        self.command_executor()?.execute(commands).await
+    }
+
+    pub(crate) fn command_executor(&self) -> Result<Arc<dyn CommandExecutor>, Error> {
+        self.executor.get().and_then(Weak::upgrade).ok_or(Error::NoLeader)
     }
 }

@@ -43,6 +43,8 @@ pub struct InFlight {
     pub connections: Arc<Pool>,
     /// The connections beyond those limits.
     pub reserve_connections: Arc<Pool>,
+    /// Counts the connections that are relayed to another cluster.
+    pub relayed_connections: Arc<Pool>,
 }
 
 impl InFlight {

@@ -46,6 +46,7 @@ pub mod metrics;
 mod moves;
 mod read;
 mod reclaim;
+mod relays;
 mod resource;
 pub mod stats;
 mod streams;

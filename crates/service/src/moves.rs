@@ -132,7 +132,9 @@ impl Service {
     }
 
     async fn commit_move(&self, step: Move, deadline: Instant) -> Result<(), Error> {
-        self.await_level(FEATURE_LEVEL_COLLECTIONS, deadline).await?;
+        let is_of_relay = matches!(step, Move::Relay(..) | Move::Admit(..));
+        self.await_level(if is_of_relay { FEATURE_LEVEL_RECEIPTS } else { FEATURE_LEVEL_COLLECTIONS }, deadline)
+            .await?;
         self.commit_admin(Command::Move(step.into()), deadline).await.map(drop)
     }
 }

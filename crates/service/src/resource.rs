@@ -11,6 +11,8 @@ pub enum Resource {
     Scans,
     /// Authenticated connections.
     Connections,
+    /// Those of them that are relayed to another cluster.
+    RelayedConnections,
     /// Bytes that clients have sent: bodies, commands, watched keys.
     BodyBytes,
     /// Bytes that requests need while they compute.
@@ -31,7 +33,7 @@ impl Resource {
             Self::ProcessorTime => "the processor time",
             Self::Slots => "requests_in_flight_max",
             Self::Scans => "scans_max",
-            Self::Connections => "connections_max",
+            Self::Connections | Self::RelayedConnections => "connections_max",
             Self::BodyBytes => "body_bytes_in_flight_max",
             Self::WorkBytes => "work_bytes_in_flight_max",
             Self::AnswerBytes => "answer_bytes_in_flight_max",

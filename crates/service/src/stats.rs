@@ -83,6 +83,7 @@ impl Report {
             let sum = self.holdings.entry(scope).or_default();
             sum.memory_bytes += holdings.memory_bytes;
             sum.connections += holdings.connections;
+            sum.relayed_connections += holdings.relayed_connections;
         }
         for (scope, periods) in other.scopes {
             let sums = self.scopes.entry(scope).or_insert_with(|| vec![Counts::default(); periods.len()]);

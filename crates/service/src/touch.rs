@@ -62,7 +62,8 @@ impl Service {
         })
     }
 
-    fn is_in_touch(&self, store: Keyspace) -> bool {
+    /// Whether this node is in touch with a store now.
+    pub fn is_in_touch(&self, store: Keyspace) -> bool {
         let age = match store {
             Keyspace::Values => self.values.touch_age(),
             Keyspace::Cache => self.cache.load().as_ref().and_then(|cache| cache.group.touch_age()),

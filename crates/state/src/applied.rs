@@ -22,7 +22,7 @@ pub const FEATURE_LEVEL_ACCESS: u32 = 5;
 /// to the leader, published messages, collections, keys that are not UTF-8, and moves of tenants.
 pub const FEATURE_LEVEL_COLLECTIONS: u32 = 6;
 /// Adds receipts for Redis commands over HTTP, the events of changed collections, lazy flushes, limits on
-/// connections, streams, and the trees of sorted sets.
+/// connections, streams, the trees of sorted sets, and relays.
 pub const FEATURE_LEVEL_RECEIPTS: u32 = 7;
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_RECEIPTS;

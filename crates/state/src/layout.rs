@@ -39,6 +39,8 @@
 //! | `27` | scope, log index (8 bytes, big-endian), request's id (16 bytes) | the replies of a [`Receipt`](crate::command::Receipt) |
 //! | `28` | scope | [`KeptReplies`] |
 //! | `29` | entity key's id | [`ConnectionLimit`], if it has one |
+//! | `2a` | entity key's id | [`Relay`](crate::moves::Relay), at the source of a move |
+//! | `2b` | entity key's id | [`AdmittedRelay`], at the target of a move |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value`] describes the encoding of a client's value.
@@ -95,6 +97,8 @@ const TAG_TAKEOVER: u8 = 0x26;
 const TAG_REPLIES: u8 = 0x27;
 const TAG_KEPT_REPLIES: u8 = 0x28;
 const TAG_CONNECTION_LIMIT: u8 = 0x29;
+const TAG_RELAY: u8 = 0x2a;
+const TAG_ADMITTED_RELAY: u8 = 0x2b;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -379,6 +383,16 @@ pub(crate) fn cache_policy_key(id: ApiKeyId) -> IdKey {
 /// The key of an entity's [`ConnectionLimit`].
 pub(crate) fn connection_limit_key(id: ApiKeyId) -> IdKey {
     id_key(TAG_CONNECTION_LIMIT, id.0.as_bytes())
+}
+
+/// The key of an entity's [`Relay`](crate::moves::Relay).
+pub(crate) fn relay_key(id: ApiKeyId) -> IdKey {
+    id_key(TAG_RELAY, id.0.as_bytes())
+}
+
+/// The key of an entity's [`AdmittedRelay`].
+pub(crate) fn admitted_relay_key(id: ApiKeyId) -> IdKey {
+    id_key(TAG_ADMITTED_RELAY, id.0.as_bytes())
 }
 
 /// The key of an entity's or an alias's rights.

@@ -1,5 +1,5 @@
-//! Moves one tenant from a *source* cluster to a *target* cluster. The two never talk to each other: `insic keys move`
-//! carries every message, and keeps no state of its own.
+//! Moves one tenant from a *source* cluster to a *target* cluster. `insic keys move` carries every message
+//! of the move between them, and keeps no state of its own.
 //!
 //! | step | cluster | its [`Residence`] afterwards | who serves the tenant |
 //! | --- | --- | --- | --- |
@@ -66,6 +66,24 @@ pub enum Move {
     },
     /// At the source: forgets the move, and serves the tenant again.
     Stay(ApiKeyId, MoveId),
+    /// At the source: sets or removes the tenant's relay. An existing relay keeps its token. This and the next step need
+    /// feature level 7.
+    Relay(ApiKeyId, Option<Relay>),
+    /// At the target: accepts the tenant's connections from the relay whose token has this hash.
+    Admit(ApiKeyId, ApiKeyHash),
+}
+
+/// Where the source passes the Redis connections of a tenant that has moved.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relay {
+    /// The target. The relay is not used after a move to another cluster.
+    pub cluster: Uuid,
+    /// The URLs of the target's Redis ports.
+    pub urls: Vec<String>,
+    /// The certificates that are trusted at those URLs, in PEM. `None` for those of the system.
+    pub ca_pem: Option<String>,
+    /// Shows the target that a connection comes from the source, and not from a client that names a false address.
+    pub token: String,
 }
 
 /// Identifies one attempt to move a tenant.
@@ -252,6 +270,12 @@ impl Residence {
             Self::Leaving(id) | Self::Frozen(id) | Self::Moved(id, _) => Some(*id),
             Self::Arriving(_) => None,
         }
+    }
+}
+
+impl std::fmt::Debug for Relay {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Relay").field("urls", &self.urls).finish_non_exhaustive()
     }
 }
 

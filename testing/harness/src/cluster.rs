@@ -102,7 +102,12 @@ impl Cluster {
 
     /// As [`Cluster::start`], with nodes that know each other by [names](Names).
     pub fn start_named(count: usize) -> Self {
-        Self::start_at(count, "", Vec::new(), true)
+        Self::named_with(count, "")
+    }
+
+    /// As [`Cluster::start_named`], with further settings for all nodes.
+    pub fn named_with(count: usize, settings: &str) -> Self {
+        Self::start_at(count, settings, Vec::new(), true)
     }
 
     /// A node in each of these network namespaces, at [`address_in_namespace`].

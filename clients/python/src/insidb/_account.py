@@ -59,6 +59,7 @@ class Stats(TypedDict):
     minutes: list[Counts]
     memory_bytes: NotRequired[int]
     connections: NotRequired[int]
+    relayed_connections: NotRequired[int]
     seconds: int
     nodes: int
     nodes_answered: int

@@ -3,7 +3,7 @@
 //! The command keeps no state. It asks both clusters where the move stands and goes on from there, so it may be killed
 //! at any point.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use insidb_client::{
@@ -13,7 +13,7 @@ use insidb_client::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::Which;
+use super::{Which, relaying};
 use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -38,6 +38,8 @@ pub(crate) struct Command {
     /// The URLs at which the tenant's clients reach the target, if they differ from the profile's
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     to_url: Vec<String>,
+    #[command(flatten)]
+    relay: relaying::Options,
     /// Only create the API key at the target, so that clients can be given the target's URLs before the move
     #[arg(long, conflicts_with = "abort")]
     prepare: bool,
@@ -60,11 +62,13 @@ struct Report<'a> {
     keys: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pause_ms: Option<u128>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    relay_urls: &'a [String],
 }
 
 pub(super) async fn run(command: Command, source: Admin, session: &mut Session) -> Result<Exit, Failure> {
     let (key, out) = (command.which.resolve(&mut session.stdin)?, &mut session.out);
-    let here = source.step_move(key, Move::default()).await?;
+    let mut here = source.step_move(key, Move::default()).await?;
     let Some(id) = here.key_uuid.clone() else {
         return Err(stopped("API key not found", "names and UUIDs are in `insic keys list`", Exit::Negative));
     };
@@ -74,7 +78,7 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
     }
     let source = Cluster { role: "source", admin: source, id };
     let Some(profile) = command.to else { return force(&source, here, &command.confirmation, out).await };
-    let (admin, profile_urls) = connect(&profile, out.json)?;
+    let (admin, profile_urls, profile_ca) = connect(&profile, out.json)?;
     let there = admin.step_move(ApiKey::Uuid(source.id.clone()), Move::default()).await.map_err(|error| {
         let mut hint = format!("check the profile with `insic --profile {profile} cluster status`");
         if command.abort {
@@ -84,6 +88,14 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
     })?;
     let urls = public_urls(if command.to_url.is_empty() { profile_urls } else { command.to_url })?;
     check_pair(&here, &there)?;
+    if let Some(relay) = command.relay.request(&there.cluster_id, profile_ca.as_deref())? {
+        let step = if command.prepare { MoveStep::Probe } else { MoveStep::Relay };
+        let set = source.step(step, |request| *request = relay).await.map_err(|error| {
+            let hint = "check --to-redis-url and --to-redis-ca. Nothing was changed";
+            stopped(format!("the relay: {}", error.1), hint, Failure::from(error).exit())
+        })?;
+        here.relay_proof = set.relay_proof;
+    }
     let target = Cluster { role: "target", admin, id: source.id.clone() };
     let mut mover = Mover { source, target, urls, frozen_at: None };
     let ended = match (command.abort, command.prepare) {
@@ -101,14 +113,14 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
     })
 }
 
-/// The target's admin client and public URLs. Flags and environment describe the source, so only the profile counts.
-fn connect(name: &str, json: bool) -> Result<(Admin, Vec<String>), Failure> {
+/// The target's admin client, public URLs and CA. Flags and environment describe the source, so only the profile counts.
+fn connect(name: &str, json: bool) -> Result<(Admin, Vec<String>, Option<PathBuf>), Failure> {
     let mut profile = Profiles::load()?.named(name)?;
     let Some(key) = profile.key.take().filter(|_| !profile.admin_url.is_empty()) else {
         let hint = format!("save both: insic login --profile {name} --url URL --admin-url URL");
         return Err(Failure::usage(format!("the profile `{name}` lacks an admin URL or a key"), hint));
     };
-    Ok((builder(&profile, json)?.key(key).build()?.admin(), profile.url))
+    Ok((builder(&profile, json)?.key(key).build()?.admin(), profile.url, profile.ca))
 }
 
 /// Checks the URLs that the source will name. It gets them only after the takeover, when a refusal would come too late.
@@ -161,6 +173,7 @@ async fn force(source: &Cluster, here: MoveStatus, ask: &Confirmation, out: &mut
         }
         source.step(MoveStep::Stay, |step| step.move_id = Some(id)).await?;
     }
+    source.remove_relay(here.relay_proof).await?;
     source.report("aborted", "the API key is served here. Delete the target's copy if that cluster returns", out)
 }
 
@@ -218,6 +231,9 @@ impl Mover {
                     id
                 }
             };
+            if here.relay_proof.is_some() && there.key_uuid.is_some() {
+                self.target.step(MoveStep::Admit, |step| step.relay_proof = here.relay_proof.clone()).await?;
+            }
             let copied = match there.bookmark.take().filter(|_| there.move_id.as_ref() == Some(&id)) {
                 Some(bookmark) => self.copy(bookmark, &here, out.json).await?,
                 None => Copied::FellBehind,
@@ -281,15 +297,18 @@ impl Mover {
 
     async fn finish(&self, id: String, out: &mut Output) -> Result<Exit, Failure> {
         let finish = |step: &mut Move| (step.move_id, step.urls) = (Some(id), self.urls.clone());
-        let MoveStatus { keys, .. } = self.source.step(MoveStep::Finish, finish).await?;
+        let MoveStatus { keys, relay_urls, .. } = self.source.step(MoveStep::Finish, finish).await?;
         self.copy_connection_limit().await?;
         let (key_uuid, pause_ms) = (&self.source.id, self.frozen_at.map(|at| at.elapsed().as_millis()));
         if out.json {
-            out.json(&Report { status: "moved", key_uuid, keys: Some(keys), pause_ms })?;
+            out.json(&Report { status: "moved", key_uuid, keys: Some(keys), pause_ms, relay_urls: &relay_urls })?;
             return Ok(Exit::Done);
         }
         let pause = pause_ms.map(|ms| format!("; the tenant was paused for {ms} ms")).unwrap_or_default();
         out.line(&format!("{keys} keys moved to {}{pause}", self.urls.join(",")))?;
+        if !relay_urls.is_empty() {
+            out.line(&format!("Redis connections are relayed to {}", relay_urls.join(",")))?;
+        }
         out.remark(&format!(
             "Once no client has the source's URLs, run this against the source: insic keys delete --if-moved {key_uuid}"
         ))?;
@@ -323,6 +342,7 @@ impl Mover {
             }
             Some(_) | None => {}
         }
+        self.source.remove_relay(here.relay_proof).await?;
         self.source.report(
             "aborted",
             "the API key is served here. Remove the target's URLs from its clients: the target now answers 401",
@@ -345,8 +365,8 @@ impl Cluster {
     /// Performs a step, and repeats it through a failover.
     async fn step(&self, step: MoveStep, fill: impl FnOnce(&mut Move)) -> Result<MoveStatus, StepError> {
         let (mut request, until) = (Move::default(), Instant::now() + OUTAGE_MAX);
-        request.step = step;
         fill(&mut request);
+        request.step = step;
         loop {
             match self.admin.step_move(ApiKey::Uuid(self.id.clone()), request.clone()).await {
                 Err(error) if error.is_retry_safe() && Instant::now() < until => sleep(RETRY_PAUSE).await,
@@ -355,9 +375,14 @@ impl Cluster {
         }
     }
 
+    /// Removes the relay that the cluster's status has shown, if any.
+    async fn remove_relay(&self, proof: Option<String>) -> Result<(), StepError> {
+        if proof.is_some() { self.step(MoveStep::Relay, |_| ()).await.map(drop) } else { Ok(()) }
+    }
+
     fn report(&self, status: &str, text: &str, out: &mut Output) -> Result<Exit, Failure> {
         if out.json {
-            out.json(&Report { status, key_uuid: &self.id, keys: None, pause_ms: None })?;
+            out.json(&Report { status, key_uuid: &self.id, keys: None, pause_ms: None, relay_urls: &[] })?;
         } else {
             out.line(text)?;
         }

@@ -111,7 +111,11 @@ fn unknown(args: Args<'_>) -> Error {
     }
     let name = cut(args[0], REPEATED_BYTES_MAX);
     let lower = name.to_ascii_lowercase();
-    let advice = if is_left_out(args[0]) { ADVICE } else { "" };
+    let advice = match () {
+        () if lower == "sentinel" => "(this is the Redis port; Sentinel's is in the setting sentinel_address)",
+        () if is_left_out(args[0]) => ADVICE,
+        () => "",
+    };
     not_found(&lower, format!("unknown command '{name}', with args beginning with: {repeated}{advice}"))
 }
 

@@ -144,6 +144,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("config|get", -3, Nothing, "admin noscript loading stale", NONE, |a| Ok(Server(server::Op::Settings(&a[2..])))),
     row("config|set", -4, Nothing, "admin noscript loading stale", NONE, |a| server::config_set(a).map(Server)),
     row("time", 1, Nothing, "loading stale fast", NONE, |_| Ok(Server(server::Op::Time))),
+    row("role", 1, Nothing, "noscript loading stale fast", NONE, |_| Ok(Server(server::Op::Role))),
     row("dbsize", 1, Reads, "fast", NONE, |_| Ok(Keys(keys::Op::Count))),
 
     row("get", 2, Reads, "fast", ONE, |_| Ok(String(strings::Op::Get))),

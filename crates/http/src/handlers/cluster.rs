@@ -51,8 +51,13 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
         }
     }));
     let (health, listeners) = (reports::health(call.call.app), reports::listeners(call.call.app));
-    let (asked, outdated, health, listeners) =
-        tokio::join!(asked, peer_service.outdated_nodes(STATUS_WAIT_MAX), health, listeners);
+    let (asked, outdated, health, listeners, warnings) = tokio::join!(
+        asked,
+        peer_service.outdated_nodes(STATUS_WAIT_MAX),
+        health,
+        listeners,
+        reports::warnings(call.call.app)
+    );
     let told: BTreeMap<NodeId, Option<Status>> = asked.into_iter().collect();
     let cache = service.cache();
     let cache_members = cache.as_ref().map(|cache| cache.group.members());
@@ -91,6 +96,7 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
     let mut status = ClusterStatus::new(cluster, outdated, call.call.app.backup_every_ms, last_backup);
     status.attention = attention::find(&status, &health, (service.env.unix_ms() / 1_000).cast_signed());
     status.attention.extend(listeners::differences(&status, &listeners));
+    status.attention.extend(listeners::own_warnings(warnings));
     status.health = health.into_iter().map(describe_health).collect();
     Ok(json(&status))
 }
@@ -213,7 +219,8 @@ async fn change(mut call: KnownCall<'_>, change: Change) -> Result<Response, Err
             | Told::FeatureLevel(_)
             | Told::Program(_)
             | Told::Executed(_)
-            | Told::Report(_) => {
+            | Told::Report(_)
+            | Told::Presence(_) => {
                 return Err(service::Error::OutcomeUnknown.into());
             }
         }

@@ -7,7 +7,8 @@ use axum::{
     http::{HeaderValue, StatusCode, header::CONTENT_TYPE},
     response::Response,
 };
-use service::metrics::Upkeep;
+use service::{Consistency, metrics::Upkeep};
+use state::ids::Keyspace;
 use tokio::time::Instant;
 
 use crate::{App, KnownCall, error::Error, response::json::json};
@@ -24,6 +25,13 @@ pub(crate) async fn live() -> Result<Response, Error> {
 pub(crate) async fn ready(app: &App) -> Result<Response, Error> {
     app.service.both(Instant::now() + READY_TIME_MAX).await?;
     app.check_readiness()?;
+    Ok(text("ok", "text/plain; charset=utf-8"))
+}
+
+/// `GET /readyz/vs`.
+pub(crate) async fn values_ready(app: &App) -> Result<Response, Error> {
+    app.service.reader(Keyspace::Values, Consistency::Linearizable, Instant::now() + READY_TIME_MAX).await?;
+    app.check_values_readiness()?;
     Ok(text("ok", "text/plain; charset=utf-8"))
 }
 

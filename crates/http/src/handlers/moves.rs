@@ -1,15 +1,15 @@
 //! `POST /admin/api/move`: one step of a tenant's move between two clusters.
 
-use api::moves::{Move as Request, MoveState, MoveStatus, MoveStep, URLS_BYTES_MAX};
+use api::moves::{CA_BYTES_MAX, Move as Request, MoveState, MoveStatus, MoveStep, URLS_BYTES_MAX};
 use axum::response::Response;
 use base64::Engine as _;
 use consensus::env::random_bytes;
 use serde::{Serialize, de::DeserializeOwned};
-use service::{Bookmark, NoChunk, Service};
+use service::{Bookmark, NoChunk, Service, admission::callers::hash_api_key};
 use state::{
     command::KeyRef,
     ids::{ApiKeyId, ScopeId},
-    moves::{Chunk, Identity, Move, MoveId, Residence},
+    moves::{Chunk, Identity, Move, MoveId, Relay, Residence},
     outcome::Rejection,
 };
 use tokio::time::Instant;
@@ -89,6 +89,10 @@ async fn perform(
         MoveStep::Leave => Move::Leave(key, move_id()?),
         MoveStep::Finish => Move::Finish(key, move_id()?, checked_urls(&request.urls)?),
         MoveStep::Stay => Move::Stay(key, move_id()?),
+        MoveStep::Relay if request.urls.is_empty() => Move::Relay(key, None),
+        MoveStep::Relay => Move::Relay(key, Some(probed_relay(service, key, request, deadline).await?)),
+        MoveStep::Probe => return probed_relay(service, key, request, deadline).await.map(|_| false),
+        MoveStep::Admit => Move::Admit(key, decode("relay_proof", &request.relay_proof, |_| true)?),
         _ => return Err(Error::invalid("Field `step` is not known to this node")),
     };
     match service.step_move(step, deadline).await {
@@ -99,6 +103,28 @@ async fn perform(
         done => done?,
     }
     Ok(false)
+}
+
+/// The relay that the request describes, once its URLs have answered.
+async fn probed_relay(service: &Service, key: ApiKeyId, request: &Request, deadline: Instant) -> Result<Relay, Error> {
+    let cluster = request.cluster_id.as_ref().and_then(|id| id.parse().ok()).ok_or_else(|| not_issued("cluster_id"))?;
+    if !(1..=URLS_BYTES_MAX).contains(&request.urls.iter().map(String::len).sum()) {
+        return Err(Error::invalid(format!(
+            "Field `urls` must have Redis URLs of up to {URLS_BYTES_MAX} bytes together"
+        )));
+    }
+    if request.ca_pem.as_ref().is_some_and(|pem| pem.len() > CA_BYTES_MAX) {
+        return Err(Error::invalid(format!("Field `ca_pem` may have {CA_BYTES_MAX} bytes: give only the target's CA")));
+    }
+    let token = BASE64.encode(random_bytes::<32>(&*service.env));
+    let relay = Relay { cluster, urls: request.urls.clone(), ca_pem: request.ca_pem.clone(), token };
+    // A move that goes on after an interruption must not depend on all nodes of the target.
+    let stored = service.values().read(deadline).await.map_err(service::Error::from)?.relay(key)?;
+    let is_stored = stored.is_some_and(|stored| stored == Relay { token: stored.token.clone(), ..relay.clone() });
+    if request.step == MoveStep::Probe || !is_stored {
+        service.probe_relay(relay.clone()).await?.map_err(Error::invalid)?;
+    }
+    Ok(relay)
 }
 
 /// Fills in what the cluster knows of the API key.
@@ -116,6 +142,9 @@ async fn describe(
     (status.key_uuid, status.keys) = (Some(key.to_string()), reader.usage(entity.scope)?.keys);
     if step == MoveStep::Status {
         status.identity = Some(encode(&reader.identity(&entity)?));
+    }
+    if let Some(Relay { urls, token, .. }) = reader.relay(key)? {
+        (status.relay_urls, status.relay_proof) = (urls, Some(encode(&hash_api_key(&token))));
     }
     let Some(residence) = reader.residence(entity.scope)? else { return Ok(()) };
     status.state = Some(state_of(&residence));

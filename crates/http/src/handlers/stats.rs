@@ -64,8 +64,11 @@ async fn detailed(app: &App, names: Names, minutes: u32, is_shown: bool) -> Resu
 
 fn describe((id, name): (ApiKeyId, String), periods: &[Counts], holdings: Option<&Holdings>) -> TenantStats {
     let mut tenant = TenantStats::new(name, id.to_string(), Counts::sum(periods).describe(), Vec::new());
-    Holdings { memory_bytes: tenant.memory_bytes, connections: tenant.connections } =
-        holdings.copied().unwrap_or_default();
+    Holdings {
+        memory_bytes: tenant.memory_bytes,
+        connections: tenant.connections,
+        relayed_connections: tenant.relayed_connections,
+    } = holdings.copied().unwrap_or_default();
     tenant
 }
 

@@ -25,6 +25,14 @@ pub(super) fn routes() -> Vec<Route> {
                     .gives_content(Content::Text("text/plain"))
                     .fails_without_body(503, "The node does not serve"),
             ),
+        Route::new(Method::GET, path::READYZ_VS, Open, Handler::open(|app| Box::pin(monitoring::values_ready(app))))
+            .on_both_listeners()
+            .probe()
+            .doc(
+                to("Check that the node serves the Value Store")
+                    .gives_content(Content::Text("text/plain"))
+                    .fails_without_body(503, "The node does not serve the Value Store"),
+            ),
         Route::new(Method::GET, path::METRICS, Open, Handler::open(|app| Box::pin(monitoring::metrics(app))))
             .probe()
             .doc(to("Get the metrics for Prometheus").gives_content(Content::Text("application/openmetrics-text"))),

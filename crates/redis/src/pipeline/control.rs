@@ -3,7 +3,7 @@
 use commands::connection::Control;
 use executor::Error;
 
-use super::Pipeline;
+use super::{Pipeline, handshake::Login};
 
 impl Pipeline<'_> {
     pub(super) async fn control(&mut self, control: Control<'_>) -> Result<(), Error> {
@@ -26,7 +26,10 @@ impl Pipeline<'_> {
                 self.unsubscribe(kind, names).await;
                 return Ok(());
             }
-            Auth(key) => self.log_in(key?).await.map(|()| "OK")?,
+            Auth(key) => match self.log_in(key?).await? {
+                Login::Here => "OK",
+                Login::Relayed => return Ok(()),
+            },
             Track(tracking) => self.set_tracking(tracking).await.map(|()| "OK")?,
             Caching(caches) => self.set_caching(caches).map(|()| "OK")?,
             Multi => self.multi().map(|()| "OK")?,

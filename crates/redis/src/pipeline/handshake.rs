@@ -14,13 +14,23 @@ use state::moves::Absence;
 
 use super::Pipeline;
 
+/// Where a client has logged in.
+pub(super) enum Login {
+    Here,
+    /// Its tenant has moved, and the target will answer the command.
+    Relayed,
+}
+
 impl Pipeline<'_> {
     pub(super) async fn hello(&mut self, Hello { version, key, name }: Hello<'_>) -> Result<(), Error> {
         if version == Some(resp::reply::Version::Resp2) && self.session.tracking.is_some() {
             return Err(super::track::NEEDS_RESP3.into());
         }
         match key {
-            Some(key) => self.log_in(key).await?,
+            Some(key) => match self.log_in(key).await? {
+                Login::Here => {}
+                Login::Relayed => return Ok(()),
+            },
             None => self.check_caller()?,
         }
         if let Some(name) = name {
@@ -33,8 +43,13 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    pub(super) async fn log_in(&mut self, key: &[u8]) -> Result<(), Error> {
-        let caller = self.authenticate(key).await?;
+    pub(super) async fn log_in(&mut self, key: &[u8]) -> Result<Login, Error> {
+        self.redis.service.addresses.take(self.client, Class::System)?;
+        let key = std::str::from_utf8(key).map_err(|_| Error::WrongPass)?;
+        let (caller, moved) = match self.authenticate(key).await {
+            Ok(caller) => (caller, None),
+            Err(error) => self.moved(key).map(|moved| (moved.caller.clone(), Some(Box::new(moved)))).ok_or(error)?,
+        };
         if self.session.subscriptions.as_ref().is_some_and(|subscriptions| subscriptions.scope() != caller.scope()) {
             let text =
                 "this API key has another scope than the subscriptions: unsubscribe first, and turn tracking off";
@@ -47,23 +62,28 @@ impl Pipeline<'_> {
         }
         // Commands that came with the handshake wait for their share too.
         fair::work_for(&caller.meter.share).await;
+        if moved.is_some() {
+            self.moved = moved;
+            return Ok(Login::Relayed);
+        }
+        self.dismissal = Some(self.redis.dismissal(&caller.caller.entity, self.session.relayed.is_some()));
         // A view is valid only for the scope that has asked for it.
         self.views.clear();
         self.session.meter.attach(&self.redis.clients.statistics, &caller);
         self.session.caller = Some(caller);
-        Ok(())
+        Ok(Login::Here)
     }
 
     /// Finds the owner of an API key, and refuses operators' keys. Retries until the deadline while the node has no
     /// lease.
-    async fn authenticate(&mut self, key: &[u8]) -> Result<Arc<KnownCaller>, Error> {
+    async fn authenticate(&mut self, key: &str) -> Result<Arc<KnownCaller>, Error> {
         let service = &self.redis.service;
-        service.addresses.take(self.client, Class::System)?;
-        let key = std::str::from_utf8(key).map_err(|_| Error::WrongPass)?;
         let (deadline, mut retry) = (self.budget.deadline(), Retry::default());
         loop {
             match service.callers.authenticate(key) {
-                Ok(caller) if matches!(caller.kind, Kind::Operator(_)) => return Err(Error::WrongPass),
+                Ok(caller) if matches!(caller.kind, Kind::Operator(_)) || !self.may_serve(&caller) => {
+                    return Err(Error::WrongPass);
+                }
                 Ok(caller) => return Ok(caller),
                 Err(service::Error::Unauthorized) => return Err(Error::WrongPass),
                 // The tenant is about to be taken over, and its client is told the same as at the source.

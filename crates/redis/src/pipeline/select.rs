@@ -23,7 +23,7 @@ const NOT_OVER_HTTP: Error =
 impl Pipeline<'_> {
     /// Notes the result of a `SELECT`, and refuses a command that needs one to have succeeded.
     pub(super) fn check_database(&mut self, command: &Command<'_>) -> Result<(), Error> {
-        match (&command.op, self.redis.has_strict_select) {
+        match (&command.op, self.redis.options.has_strict_select) {
             (Op::Select(_), _) if matches!(self.link, Link::Collected(..)) => {
                 self.note_refusal(command);
                 return Err(NOT_OVER_HTTP);

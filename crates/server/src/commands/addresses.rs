@@ -27,17 +27,20 @@ pub(crate) struct NodeAddresses {
     /// The address for Redis clients, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) resp: Option<SocketAddr>,
+    /// The address of its Sentinel, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sentinel: Option<SocketAddr>,
 }
 
 /// Assigns addresses to `count` nodes. Public and private ports come in consecutive pairs (`8080/8081`, `8082/8083`,
-/// …), and the peer ports follow the last pair. Redis ports are consecutive. Port 0 picks free ports.
+/// …), and the peer ports follow the last pair. Redis and Sentinel ports are consecutive. Port 0 picks free ports.
 ///
 /// # Errors
 /// When a port would exceed 65535, two ports collide, or no port is free.
 pub(crate) fn one_after_another(
     public: SocketAddr,
     private: SocketAddr,
-    resp: Option<SocketAddr>,
+    [resp, sentinel]: [Option<SocketAddr>; 2],
     count: u16,
     env: &dyn Env,
 ) -> Result<Vec<NodeAddresses>, Failure> {
@@ -57,15 +60,17 @@ pub(crate) fn one_after_another(
     let nodes = (0..count).map(|n| -> Result<NodeAddresses, Failure> {
         let (public, private) = (assign(public, 2 * n)?, assign(private, 2 * n)?);
         let peer = assign(first_peer, 2 * count - 1 + n)?;
-        Ok(NodeAddresses { public, private, peer, resp: resp.map(|resp| assign(resp, n)).transpose()? })
+        let [resp, sentinel] = [resp, sentinel].map(|first| first.map(|first| assign(first, n)).transpose());
+        Ok(NodeAddresses { public, private, peer, resp: resp?, sentinel: sentinel? })
     });
     let nodes: Vec<NodeAddresses> = nodes.collect::<Result<_, Failure>>()?;
-    let of_node = |node: &NodeAddresses| [Some(node.public), Some(node.private), Some(node.peer), node.resp];
+    let of_node =
+        |node: &NodeAddresses| [Some(node.public), Some(node.private), Some(node.peer), node.resp, node.sentinel];
     let all: Vec<SocketAddr> = nodes.iter().flat_map(of_node).flatten().collect();
     if all.iter().collect::<BTreeSet<_>>().len() < all.len() {
         return Err(Failure::Usage(format!(
             "{count} nodes one after another from {public} and {private} meet on the same ports: choose ports next to each \
-             other, or further apart"
+             other, or further apart. Those of --resp and --sentinel must be {count} apart"
         )));
     }
     Ok(nodes)
@@ -93,7 +98,7 @@ mod tests {
 
     fn addresses(public: &str, private: &str, count: u16) -> Result<Vec<NodeAddresses>, Failure> {
         let resp = Some("127.0.0.1:6380".parse().unwrap());
-        one_after_another(public.parse().unwrap(), private.parse().unwrap(), resp, count, &System::new())
+        one_after_another(public.parse().unwrap(), private.parse().unwrap(), [resp, None], count, &System::new())
     }
 
     #[test]

@@ -25,6 +25,9 @@ pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environmen
         let missing = missing_secret(&arguments.file);
         drop(writeln!(std::io::stderr(), "insid: warning: `insid run` will not start, because {missing}"));
     }
+    for warning in config.warnings() {
+        drop(writeln!(std::io::stderr(), "insid: warning: {warning}"));
+    }
     let mut shown = config.to_toml();
     if environment.get(secret::VARIABLE).is_some() {
         shown += &format!("\n# {} is set: ********\n", secret::VARIABLE);

@@ -11,7 +11,7 @@ use super::{
     Failure, dev_cluster,
     init::{PRIVATE, PUBLIC},
     prepare_data_dir,
-    shell::{console_url, insic_exports, quoted},
+    shell::{console_url, insic_exports, quoted, sentinel_settings},
 };
 use crate::{
     backups::Schedule,
@@ -37,9 +37,10 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     let resp = arguments.resp.or(config.resp_address);
     let is_free = ![config.public_address, config.private_address].contains(&RESP);
     config.resp_address = resp.or(is_free.then_some(RESP));
+    config.sentinel_address = arguments.sentinel.or(config.sentinel_address);
     config.check_all(environment, &flags)?;
     if arguments.nodes > 1 {
-        return dev_cluster::run(arguments, environment);
+        return dev_cluster::run(arguments, &config, environment);
     }
     let dir = &config.data_dir;
     dev_cluster::refuse_cluster(dir)?;
@@ -62,8 +63,12 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     let key_path = dir.join(secret::ROOT_KEY_FILE);
     let key_path = std::path::absolute(&key_path).with_context(|| format!("cannot find {}", key_path.display()))?;
     let schemes = [&certificates.public, &certificates.private].map(|tls| if tls.is_some() { "https" } else { "http" });
-    let announce =
-        move |addresses: &ListenAddresses| announcement(addresses, schemes, &key_path.to_string_lossy(), &root_key);
+    let settings = config.clone();
+    let announce = move |addresses: &ListenAddresses| {
+        let for_clients = sentinel_settings(settings.advertised(None, addresses.sentinel).sentinel, &settings);
+        announcement(addresses, schemes, (&key_path.to_string_lossy(), &root_key), &for_clients)
+    };
+    let needs_resp = resp.is_some() || config.sentinel_address.is_some();
     server::run(Start {
         config,
         source: None,
@@ -73,13 +78,18 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
         certificates,
         announce: Some(Box::new(announce)),
         stops_with_stdin: false,
-        needs_resp: resp.is_some(),
+        needs_resp,
     })?;
     Ok(())
 }
 
 /// The banner: the addresses, and commands to paste. `schemes` are those of the public and the private listener.
-fn announcement(addresses: &ListenAddresses, schemes: [&str; 2], key_path: &str, root_key: &str) -> String {
+fn announcement(
+    addresses: &ListenAddresses,
+    schemes: [&str; 2],
+    (key_path, root_key): (&str, &str),
+    for_clients: &str,
+) -> String {
     let ListenAddresses { public, private, resp, .. } = addresses;
     let (public, private) = (format!("{}://{public}", schemes[0]), format!("{}://{private}", schemes[1]));
     let console = console_url(&private, root_key);
@@ -106,7 +116,7 @@ fn announcement(addresses: &ListenAddresses, schemes: [&str; 2], key_path: &str,
   Redis clients     {redis}
   root key          {key_path}
   console           {console}
-
+{for_clients}
 Try it:
 
   curl -H {key} -d '{{\"key\":\"greeting\",\"value\":\"hello\"}}' {url}

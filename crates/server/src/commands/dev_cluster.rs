@@ -36,10 +36,11 @@ use super::{
     addresses::{NodeAddresses, one_after_another},
     init::{PRIVATE, PUBLIC},
     prepare_data_dir,
+    shell::sentinel_settings,
 };
 use crate::{
     cli::DevArgs,
-    config::Environment,
+    config::{Config, Environment},
     secret::{self, InstanceSecret},
     server,
 };
@@ -56,8 +57,8 @@ struct Plan {
     nodes: Vec<NodeAddresses>,
 }
 
-/// Runs the cluster until a signal stops it.
-pub(crate) fn run(arguments: &DevArgs, environment: &Environment) -> Result<(), Failure> {
+/// Runs the cluster until a signal stops it. `config` has the settings that all nodes take from the environment.
+pub(crate) fn run(arguments: &DevArgs, config: &Config, environment: &Environment) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     if DataDir::exists(&dir) {
         return Err(Failure::Usage(format!(
@@ -75,7 +76,8 @@ pub(crate) fn run(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     };
     let root_key = secret.root_key();
     write_durably(&dir, secret::ROOT_KEY_FILE, root_key.as_bytes())?;
-    let cluster = Cluster { dir, nodes: plan.nodes, root_key, _lock: lock };
+    let for_clients = sentinel_settings(plan.nodes.iter().filter_map(|node| Some(node.sentinel?.to_string())), config);
+    let cluster = Cluster { dir, nodes: plan.nodes, root_key, for_clients, _lock: lock };
     supervise(cluster, environment, arguments.log_level.as_deref())?;
     Ok(())
 }
@@ -126,9 +128,15 @@ fn plan(dir: &Path, arguments: &DevArgs) -> Result<Plan, Failure> {
             used.display()
         )));
     }
+    if arguments.sentinel.is_some() && arguments.resp.is_none() {
+        return Err(Failure::Usage("--sentinel sends clients to the Redis ports: give --resp too".to_owned()));
+    }
     let env = System::new();
     let (public, private) = (arguments.public.unwrap_or(PUBLIC), arguments.private.unwrap_or(PRIVATE));
-    let plan = Plan { format: FORMAT, nodes: one_after_another(public, private, arguments.resp, count, &env)? };
+    let plan = Plan {
+        format: FORMAT,
+        nodes: one_after_another(public, private, [arguments.resp, arguments.sentinel], count, &env)?,
+    };
     if !DataDir::exists(&first) {
         server::create_data_dir(&first, &env)?;
     }
@@ -168,6 +176,7 @@ fn check(plan: &Plan, dir: &Path, arguments: &DevArgs) -> Result<(), Failure> {
         ("--public", arguments.public, Some(first.public)),
         ("--private", arguments.private, Some(first.private)),
         ("--resp", arguments.resp, first.resp),
+        ("--sentinel", arguments.sentinel, first.sentinel),
     ] {
         if asked.is_some_and(|asked| Some(asked) != kept && (asked.port() != 0 || kept.is_none())) {
             let kept = kept.map_or_else(|| "no address for it".to_owned(), |kept| format!("the address {kept}"));
@@ -188,7 +197,7 @@ mod tests {
     fn arguments(dir: &Path, nodes: u16, public: Option<&str>) -> DevArgs {
         let public = public.map(|address| address.parse().unwrap());
         let private = Some("127.0.0.1:0".parse().unwrap());
-        DevArgs { data_dir: dir.to_owned(), nodes, public, private, resp: None, log_level: None }
+        DevArgs { data_dir: dir.to_owned(), nodes, public, private, resp: None, sentinel: None, log_level: None }
     }
 
     fn refusal<T: std::fmt::Debug>(result: Result<T, Failure>) -> String {

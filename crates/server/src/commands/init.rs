@@ -30,7 +30,7 @@ use super::{
         Pair,
     },
     create_dir, for_owner, prepare_data_dir,
-    shell::quoted,
+    shell::{quoted, sentinel_settings},
 };
 use crate::{
     cli::InitArgs,
@@ -73,6 +73,7 @@ fn init_node(dir: &Path, arguments: &InitArgs) -> Result<String, Failure> {
         public_address: arguments.public.unwrap_or(PUBLIC),
         private_address: arguments.private.unwrap_or(PRIVATE),
         resp_address: arguments.resp,
+        sentinel_address: arguments.sentinel,
         instance_secret_file: Some(secret::SECRET_FILE.into()),
         ..Config::recommended()
     };
@@ -92,7 +93,8 @@ fn init_node(dir: &Path, arguments: &InitArgs) -> Result<String, Failure> {
     }
     write_durably(dir, CONFIG_FILE, config.to_toml().as_bytes())?;
     let shown = path.display();
-    Ok(format!("Wrote {shown}. Start the node with:\n\n  insid run --config {}\n", quoted(&path.to_string_lossy())))
+    let (path, clients) = (quoted(&path.to_string_lossy()), for_redis_clients(&[&config]));
+    Ok(format!("Wrote {shown}. Start the node with:\n\n  insid run --config {path}\n{clients}"))
 }
 
 /// The addresses of one node of the new cluster.
@@ -102,6 +104,7 @@ struct Member {
     public: SocketAddr,
     private: SocketAddr,
     resp: Option<SocketAddr>,
+    sentinel: Option<SocketAddr>,
     /// The address on which it listens for the other nodes.
     peer: SocketAddr,
     /// The address at which the other nodes connect to it, as `host:port`.
@@ -112,12 +115,13 @@ struct Member {
 fn members(arguments: &InitArgs) -> Result<Option<Vec<Member>>, Failure> {
     let local = |count| -> Result<Vec<Member>, Failure> {
         let (public, private) = (arguments.public.unwrap_or(PUBLIC), arguments.private.unwrap_or(PRIVATE));
-        let nodes = one_after_another(public, private, arguments.resp, count, &System::new())?;
+        let nodes = one_after_another(public, private, [arguments.resp, arguments.sentinel], count, &System::new())?;
         let member = |node: super::addresses::NodeAddresses| Member {
             host: None,
             public: node.public,
             private: node.private,
             resp: node.resp,
+            sentinel: node.sentinel,
             peer: node.peer,
             advertised: node.peer.to_string(),
         };
@@ -161,6 +165,7 @@ fn remote(arguments: &InitArgs, hosts: &[String]) -> Result<Vec<Member>, Failure
             public: arguments.public.unwrap_or(SocketAddr::new(listen, PUBLIC.port())),
             private: arguments.private.unwrap_or(PRIVATE),
             resp: arguments.resp,
+            sentinel: arguments.sentinel,
             peer: SocketAddr::new(listen, peer_port),
             advertised: host_and_port(host, peer_port),
         })
@@ -225,11 +230,19 @@ fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<
 fn config(member: &Member, join: &[String], peer_tls: bool) -> Config {
     let file = |name: &str| peer_tls.then(|| PathBuf::from(name));
     let url = |host: &String| format!("http://{}", host_and_port(host, member.public.port()));
+    // A wildcard is no address for clients.
+    let advertise = |address: Option<SocketAddr>| match (&member.host, address) {
+        (Some(host), Some(address)) if address.ip().is_unspecified() => host_and_port(host, address.port()),
+        _ => String::new(),
+    };
     Config {
         data_dir: DATA_DIR.into(),
         public_address: member.public,
         private_address: member.private,
         resp_address: member.resp,
+        resp_advertise: advertise(member.resp),
+        sentinel_address: member.sentinel,
+        sentinel_advertise: advertise(member.sentinel),
         public_url: member.host.as_ref().map_or_else(String::new, url),
         peer_address: Some(member.peer),
         peer_advertise: if member.host.is_some() { member.advertised.clone() } else { String::new() },
@@ -307,5 +320,12 @@ fn instructions(dir: &Path, members: &[Member], nodes: &[(PathBuf, Config)], has
         said +=
             &format!("{shown}/{PEER_CA_KEY_FILE} signs certificates for further nodes: keep it away from the nodes.\n");
     }
-    said
+    said + &for_redis_clients(&Vec::from_iter(nodes.iter().map(|(_, config)| config)))
+}
+
+/// The settings for a client of these nodes' Sentinels, and the first node's warnings.
+fn for_redis_clients(nodes: &[&Config]) -> String {
+    let sentinels = nodes.iter().filter_map(|node| node.advertised(None, node.sentinel_address).sentinel);
+    let warnings = nodes[0].warnings().into_iter().map(|warning| format!("\nWarning: {warning}.\n"));
+    sentinel_settings(sentinels, nodes[0]) + &String::from_iter(warnings)
 }

@@ -1,6 +1,8 @@
-//! Command lines to paste into a shell, and the link to the console.
+//! Command lines and settings to paste, and the link to the console.
 
 use std::io::{self, IsTerminal};
+
+use crate::config::Config;
 
 /// Quotes a path or URL as one word of a POSIX shell, unless it needs no quotes.
 pub(crate) fn quoted(word: &str) -> String {
@@ -13,6 +15,25 @@ pub(crate) fn quoted(word: &str) -> String {
 pub(crate) fn insic_exports(public_urls: &str, private_urls: &str, key_path: &str) -> String {
     let [public, private, key] = [public_urls, private_urls, key_path].map(quoted);
     format!("export INSIDB_URL={public} INSIDB_ADMIN_URL={private} INSIDB_API_KEY=$(cat {key})")
+}
+
+/// A paragraph with the settings of a Redis client that uses these Sentinels. Empty without any.
+pub(crate) fn sentinel_settings(sentinels: impl IntoIterator<Item = String>, config: &Config) -> String {
+    let (sentinels, name) = (Vec::from_iter(sentinels).join(","), &config.sentinel_names[0]);
+    let tls = if config.public_tls_certificate.is_some() { "for the Sentinels and for the master" } else { "none" };
+    if sentinels.is_empty() {
+        return sentinels;
+    }
+    format!(
+        "
+Redis clients outlast the loss of a node with these Sentinel settings:
+
+  sentinels     {sentinels}
+  service name  {name}
+  password      an API key. The Sentinels need none
+  TLS           {tls}
+"
+    )
 }
 
 /// The console's URL. On a terminal it has the root key in its fragment, which signs the browser in and is not sent to the

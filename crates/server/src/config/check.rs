@@ -23,6 +23,7 @@ impl Config {
         self.check_times()?;
         self.check_certificates()?;
         self.check_listeners()?;
+        self.check_sentinel()?;
         self.check_peers()?;
         self.check_backups()?;
         self.cors_origins
@@ -156,6 +157,35 @@ impl Config {
         Ok(())
     }
 
+    fn check_sentinel(&self) -> Result<(), Fault> {
+        for (name, address) in
+            [("resp_advertise", &self.resp_advertise), ("sentinel_advertise", &self.sentinel_advertise)]
+        {
+            if !may_advertise(address) {
+                return fault(name, "it must be host:port as clients reach it, as in \"db1.example:6380\"");
+            }
+        }
+        // Events separate their fields with spaces, and `INFO` with commas.
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b',';
+        let is_name = |name: &String| (1..=128).contains(&name.len()) && name.bytes().all(is_plain);
+        if !(1..=64).contains(&self.sentinel_names.len()) || !self.sentinel_names.iter().all(is_name) {
+            return fault(
+                "sentinel_names",
+                "it must have 1 to 64 names of up to 128 ASCII characters, without spaces or commas",
+            );
+        }
+        let others = [Some(self.public_address), Some(self.private_address), self.resp_address, self.peer_address];
+        match self.sentinel_address {
+            Some(_) if self.resp_address.is_none() => {
+                fault("sentinel_address", "a Sentinel sends clients to the Redis port: set `resp_address` too (--resp)")
+            }
+            Some(address) if address.port() != 0 && others.contains(&Some(address)) => {
+                fault("sentinel_address", "it must differ from the node's other addresses")
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     fn check_peers(&self) -> Result<(), Fault> {
         if let Some(wrong) = self.join.iter().find(|peer| !is_peer(peer)) {
             return Err((
@@ -166,8 +196,7 @@ impl Config {
         if !self.founder.is_empty() && !self.join.contains(&self.founder) {
             return fault("founder", "it must be one of the addresses in `join`");
         }
-        let is_nowhere = self.peer_advertise.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
-        if !self.peer_advertise.is_empty() && (is_nowhere || !is_peer(&self.peer_advertise)) {
+        if !may_advertise(&self.peer_advertise) {
             return fault(
                 "peer_advertise",
                 "it must be host:port as the other nodes reach it, as in \"db1.example:8082\"",
@@ -213,15 +242,15 @@ fn is_base_url(text: &str) -> bool {
     is_http && uri.host().is_some_and(|host| !host.is_empty()) && uri.query().is_none()
 }
 
-/// Whether `text` is a valid peer address: `host:port`, with a port other than 0.
+/// Whether `text` is `host:port`, with a port other than 0.
 fn is_peer(text: &str) -> bool {
-    if let Ok(address) = text.parse::<SocketAddr>() {
-        return address.port() != 0;
-    }
-    let is_of_name = |c: char| c.is_alphanumeric() || matches!(c, '-' | '.' | '_');
-    text.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty() && host.chars().all(is_of_name) && port.parse().is_ok_and(|port: u16| port != 0)
-    })
+    host::address::split(text).is_some()
+}
+
+/// Whether `text` is empty, or an address that can be advertised.
+fn may_advertise(text: &str) -> bool {
+    let is_nowhere = text.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
+    text.is_empty() || (is_peer(text) && !is_nowhere)
 }
 
 #[cfg(test)]

@@ -25,6 +25,9 @@ pub(crate) struct ListenAddresses {
     /// The address for Redis clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) resp: Option<SocketAddr>,
+    /// The address of its Sentinel.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sentinel: Option<SocketAddr>,
     /// The address at which the other nodes connect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer: Option<String>,
@@ -42,6 +45,7 @@ pub(crate) fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpList
         "public_address" => "`public_address`; `insid dev` takes --public",
         "private_address" => "`private_address`; `insid dev` takes --private",
         "resp_address" => "`resp_address`; `insid dev` takes --resp",
+        "sentinel_address" => "`sentinel_address`; `insid dev` takes --sentinel",
         setting => &format!("`{setting}`"),
     };
     let what = || format!("cannot listen on {address} ({set_by})");

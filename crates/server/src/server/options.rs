@@ -12,6 +12,7 @@ use http::{
     request::{body::BodyBounds, id::RequestIds},
 };
 use node::{Node, options::PeerSide};
+use peer::message::Advertised;
 use service::{
     Bounds, Service,
     admission::addresses::{AddressRates, AddressRules},
@@ -52,6 +53,15 @@ pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Optio
     }
 }
 
+/// Builds the options of the Redis port.
+pub(crate) fn redis_options(config: &Config) -> redis::Options {
+    redis::Options {
+        has_strict_select: config.resp_strict_select,
+        has_tls: config.public_tls_certificate.is_some(),
+        has_sentinel: config.sentinel_address.is_some(),
+    }
+}
+
 /// Builds the state that all requests share.
 pub(crate) fn app(
     config: &Config,
@@ -60,7 +70,7 @@ pub(crate) fn app(
     env: Arc<dyn Env>,
     metrics: Metrics,
     reloader: Arc<Reloader>,
-    reserve_connections: usize,
+    (reserve_connections, advertised): (usize, Advertised),
 ) -> Arc<App> {
     let rates = AddressRates {
         values: config.address_rate_values,
@@ -94,6 +104,7 @@ pub(crate) fn app(
         scans: Pool::new(Resource::Scans, config.scans_max, 1),
         connections: Pool::new(Resource::Connections, usize::MAX, 0),
         reserve_connections: Pool::new(Resource::Connections, reserve_connections, 1),
+        relayed_connections: Pool::new(Resource::RelayedConnections, usize::MAX, 0),
     };
     let options = service::Options {
         env: env.clone(),
@@ -127,6 +138,7 @@ pub(crate) fn app(
         backups,
         backup_every_ms: config.backup_every.map(|every| every.as_millis() as u64),
         settings: reloader,
+        advertised,
         is_draining: false.into(),
     });
     app.service.peer_service().report_with(Arc::<App>::downgrade(&app));

@@ -3,6 +3,7 @@
 //! `INSIDB_MOVE_KEYS` sets the size of the tenant.
 
 mod interceptor;
+mod relay;
 mod upgrade;
 
 use std::{

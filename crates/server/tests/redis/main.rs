@@ -22,6 +22,7 @@ mod scan;
 mod script_limits;
 mod scripts;
 mod select;
+mod sentinel;
 mod stores;
 mod streams;
 mod tracking;

@@ -24,6 +24,18 @@ pub enum Client {
     Unnamed,
 }
 
+impl Client {
+    /// The key by which a client is limited: its IPv4 address, or its IPv6 /64 network. An IPv6 subscriber usually
+    /// controls a whole /64.
+    #[must_use]
+    pub fn subscriber(self) -> Self {
+        match self {
+            Self::At(IpAddr::V6(address)) => Self::At(IpAddr::V6((address.to_bits() >> 64 << 64).into())),
+            Self::At(IpAddr::V4(_)) | Self::Unnamed => self,
+        }
+    }
+}
+
 /// The permitted networks and the trusted proxies, from the settings.
 pub struct Networks {
     /// Clients may connect from these networks. An empty list permits all.
@@ -146,7 +158,7 @@ impl AddressLimit {
             return Err(self.limited(Duration::ZERO));
         }
         self.limiter
-            .check_key(&subscriber(client))
+            .check_key(&client.subscriber())
             .map_err(|until| self.limited(until.wait_time_from(self.clock.now())))
     }
 
@@ -161,15 +173,6 @@ impl AddressLimit {
 
 fn contains(networks: &[IpNet], address: IpAddr) -> bool {
     networks.iter().any(|network| network.contains(&address))
-}
-
-/// The key by which a client is rate-limited: its IPv4 address, or its IPv6 /64 network. An IPv6 subscriber usually
-/// controls a whole /64.
-fn subscriber(client: Client) -> Client {
-    match client {
-        Client::At(IpAddr::V6(address)) => Client::At(IpAddr::V6((address.to_bits() >> 64 << 64).into())),
-        Client::At(IpAddr::V4(_)) | Client::Unnamed => client,
-    }
 }
 
 /// Parses one element of `X-Forwarded-For` as an IP address. Some proxies append the client's port, and then put an

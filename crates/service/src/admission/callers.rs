@@ -231,6 +231,11 @@ impl Callers {
         Ok(known)
     }
 
+    /// Finds a tenant by one of its API keys, even if that has expired or is not served here. The caller must grant nothing.
+    pub fn identify(&self, key: &str) -> Option<Arc<KnownCaller>> {
+        self.find(hash_api_key(key)).ok()
+    }
+
     /// Finds a tenant that another node has authenticated, by the hash of its API key.
     ///
     /// # Errors
@@ -354,7 +359,7 @@ impl Callers {
 
 /// Compares two hashes in constant time, as two 128-bit words. A bytewise comparison would cost about a thirtieth of a
 /// whole `get` request.
-fn is_equal(one: &ApiKeyHash, other: &ApiKeyHash) -> Choice {
+pub(crate) fn is_equal(one: &ApiKeyHash, other: &ApiKeyHash) -> Choice {
     let halves = |hash: &ApiKeyHash| {
         let (high, low) = hash.0.split_at(16);
         [high, low].map(|half| u128::from_ne_bytes(half.try_into().expect("a half has 16 bytes")))

@@ -41,9 +41,10 @@ pub(super) fn registry(service: &Service, tenants_max: usize) -> Result<Registry
                 family
             },
         );
-    let (memory, connections) = <(Family<Labels, Gauge>, Family<Labels, Gauge>)>::default();
+    let [memory, connections, relayed] = <[Family<Labels, Gauge>; 3]>::default();
     registry.register_with_unit("memory", "Reserved by connections and requests", Unit::Bytes, memory.clone());
     registry.register("connections", "Open connections", connections.clone());
+    registry.register("relayed_connections", "Connections that are relayed to another cluster", relayed.clone());
     let names = service.tenant_names()?;
     for (scope, ever, recently) in service.stats.busiest_meters(tenants_max) {
         let Some((id, name)) = names.get(&scope) else { continue };
@@ -57,6 +58,7 @@ pub(super) fn registry(service: &Service, tenants_max: usize) -> Result<Registry
         let holdings = service.stats.meter(scope).holdings();
         memory.get_or_create(&labels).set(holdings.memory_bytes.cast_signed());
         connections.get_or_create(&labels).set(holdings.connections.cast_signed());
+        relayed.get_or_create(&labels).set(holdings.relayed_connections.cast_signed());
         let with = |name, value: &str| [&labels[..], &[(name, value.to_owned())]].concat();
         // Reasons at zero are listed too, so that `increase()` sees a first refusal.
         for reason in Refusal::ALL.map(Refusal::name) {

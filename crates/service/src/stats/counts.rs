@@ -101,7 +101,11 @@ impl Meter {
 
     pub(crate) fn holdings(&self) -> Holdings {
         let held = |resource| self.in_flight.held(resource) as u64;
-        Holdings { memory_bytes: Resource::MEMORY.map(held).iter().sum(), connections: held(Resource::Connections) }
+        Holdings {
+            memory_bytes: Resource::MEMORY.map(held).iter().sum(),
+            connections: held(Resource::Connections),
+            relayed_connections: held(Resource::RelayedConnections),
+        }
     }
 
     /// Counts requests that each took `latency`, and the bytes of all of them.
@@ -161,6 +165,8 @@ pub struct Holdings {
     pub memory_bytes: u64,
     /// Its connections.
     pub connections: u64,
+    /// How many of them are relayed.
+    pub relayed_connections: u64,
 }
 
 impl Counts {

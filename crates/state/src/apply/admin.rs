@@ -184,6 +184,8 @@ pub(super) fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Re
     }
     forget_identity(rows, id)?;
     rows.discard(&layout::residence_key(entity.scope))?;
+    rows.discard(&layout::relay_key(id))?;
+    rows.discard(&layout::admitted_relay_key(id))?;
     rows.count_entity_ended(entity.scope)?;
 
     let mut opened = account_of(rows, entity.scope)?;

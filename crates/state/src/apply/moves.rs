@@ -8,9 +8,9 @@ use super::{accounts::Opened, admin, receive};
 use crate::{
     applied::Applied,
     command::KeyRef,
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    ids::{ApiKeyHash, ApiKeyId, Keyspace, ScopeId},
     layout::{self, EntityRow},
-    moves::{Arrival, Chunk, Identity, Move, MoveId, Residence},
+    moves::{Arrival, Chunk, Identity, Move, MoveId, Relay, Residence},
     outcome::{Done, Fault, Rejection},
     query::moves::residence,
     rows::{Abort, Rows},
@@ -41,6 +41,8 @@ pub(super) fn apply<T: Transaction>(
             matches!(now?, Residence::Frozen(_) | Residence::Moved(..)).then_some(Some(moved))
         }),
         Move::Stay(key, id) => depart(rows, *key, *id, |_| Some(None)),
+        Move::Relay(key, relay) => set_relay(rows, *key, relay.as_ref()),
+        Move::Admit(key, hash) => admit(rows, *key, *hash),
     };
     if applied.is_err() {
         rows.rollback(savepoint);
@@ -61,6 +63,18 @@ fn depart<T: Transaction>(
         return Err(Rejection::MoveConflict.into());
     }
     Ok(set_residence(rows, scope, change(now).ok_or(Rejection::MoveConflict)?)?)
+}
+
+fn set_relay<T: Transaction>(rows: &mut Rows<T>, key: ApiKeyId, relay: Option<&Relay>) -> Result<(), Abort> {
+    rows.load::<EntityRow>(&layout::entity_key(key))?.ok_or(Rejection::NoSuchKey)?;
+    let Some(relay) = relay else { return Ok(rows.discard(&layout::relay_key(key))?) };
+    let token = rows.load::<Relay>(&layout::relay_key(key))?.map_or_else(|| relay.token.clone(), |old| old.token);
+    Ok(rows.store(&layout::relay_key(key), &Relay { token, ..relay.clone() })?)
+}
+
+fn admit<T: Transaction>(rows: &mut Rows<T>, key: ApiKeyId, hash: ApiKeyHash) -> Result<(), Abort> {
+    rows.load::<EntityRow>(&layout::entity_key(key))?.ok_or(Rejection::NoSuchKey)?;
+    Ok(rows.store(&layout::admitted_relay_key(key), &layout::AdmittedRelay(hash))?)
 }
 
 fn expect<T: Transaction>(rows: &mut Rows<T>, identity: &Identity, scope: ScopeId, index: u64) -> Result<(), Abort> {

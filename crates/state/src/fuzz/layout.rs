@@ -41,6 +41,7 @@ fn check(input: &[u8]) {
     record::<RequestList>(input);
     record::<RequestCursor>(input);
     record::<CachePolicy>(input);
+    record::<crate::moves::Relay>(input);
 }
 
 fn keys(taker: &mut Taker<'_>) {

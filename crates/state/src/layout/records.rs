@@ -58,6 +58,10 @@ pub(crate) struct AdminRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ConnectionLimit(pub(crate) u64);
 
+/// The hash of the token of the relay that may pass an entity's connections on to this cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AdmittedRelay(pub(crate) ApiKeyHash);
+
 /// The name of an alias. It has a row of its own, so that [`AliasRow`] keeps its format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AliasName(pub(crate) String);
@@ -248,6 +252,12 @@ impl Record for CachePolicy {
 }
 impl Record for ConnectionLimit {
     const WHAT: &'static str = "an API key's limit on connections";
+}
+impl Record for crate::moves::Relay {
+    const WHAT: &'static str = "the relay of a tenant";
+}
+impl Record for AdmittedRelay {
+    const WHAT: &'static str = "the relay that a tenant may come through";
 }
 impl Record for CacheStart {
     const WHAT: &'static str = "the start of the Cache's generation";

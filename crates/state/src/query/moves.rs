@@ -5,9 +5,9 @@ use storage::{Read, View};
 use super::Reader;
 use crate::{
     api_keys::Entity,
-    ids::{ApiKeyId, ScopeId},
+    ids::{ApiKeyHash, ApiKeyId, ScopeId},
     layout::{self, AliasRow, EntityRow, FormerSecret},
-    moves::{Alias, Identity, Residence},
+    moves::{Alias, Identity, Relay, Residence},
     outcome::Fault,
 };
 
@@ -15,6 +15,16 @@ impl<V: View> Reader<V> {
     /// The scope's part in a move, if it has one.
     pub fn residence(&self, scope: ScopeId) -> Result<Option<Residence>, Fault> {
         residence(self.view(), scope)
+    }
+
+    /// The relay that was set for an entity key, whether or not it is in use.
+    pub fn relay(&self, id: ApiKeyId) -> Result<Option<Relay>, Fault> {
+        layout::load(self.view(), &layout::relay_key(id))
+    }
+
+    /// The hash of the token with which a relay may pass the connections of an entity key on to this cluster.
+    pub fn admitted_relay(&self, id: ApiKeyId) -> Result<Option<ApiKeyHash>, Fault> {
+        Ok(layout::load(self.view(), &layout::admitted_relay_key(id))?.map(|layout::AdmittedRelay(hash)| hash))
     }
 
     /// The identity of an entity key of this view.

@@ -13,7 +13,7 @@ use crate::settings::Listeners;
 /// and for lacking it, and the setting that decides it.
 type Property = (fn(&Listeners) -> Option<bool>, [&'static str; 3]);
 
-const PROPERTIES: [Property; 5] = [
+const PROPERTIES: [Property; 6] = [
     (
         |it| Some(it.has_public_tls),
         ["has TLS on its public listener", "has no TLS on its public listener", "public_tls_certificate"],
@@ -23,6 +23,7 @@ const PROPERTIES: [Property; 5] = [
         ["has TLS on its private listener", "has no TLS on its private listener", "private_tls_certificate"],
     ),
     (|it| Some(it.resp.is_some()), ["has a Redis listener", "has no Redis listener", "resp_address"]),
+    (|it| Some(it.has_sentinel), ["answers as a Sentinel", "does not answer as a Sentinel", "sentinel_address"]),
     (
         |it| Some(!it.public.ip().is_loopback()),
         ["accepts HTTP clients from other machines", "accepts HTTP clients only on loopback", "public_address"],
@@ -56,6 +57,15 @@ pub(super) fn differences(status: &ClusterStatus, reports: &[(NodeId, Listeners)
     found
 }
 
+/// The warnings that the nodes have about their own settings.
+pub(super) fn own_warnings(reports: Vec<(NodeId, Vec<String>)>) -> impl Iterator<Item = Attention> {
+    reports.into_iter().flat_map(|(node, warnings)| {
+        let of_node =
+            move |text| Attention::new(Level::Warning, format!("Node {node}: {text}."), Some(node.to_string()));
+        warnings.into_iter().map(of_node)
+    })
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -81,9 +91,16 @@ mod tests {
             resp: Some(at("0.0.0.0:6380")),
             has_public_tls: true,
             has_private_tls: false,
+            has_sentinel: false,
         };
         assert_eq!(warnings(&[usual, usual, Listeners { public: at("10.0.0.3:80"), ..usual }]), [""; 0]);
-        let odd = Listeners { public: at("127.0.0.1:8080"), resp: None, has_public_tls: false, has_private_tls: true };
+        let odd = Listeners {
+            public: at("127.0.0.1:8080"),
+            resp: None,
+            has_public_tls: false,
+            has_private_tls: true,
+            ..usual
+        };
         assert_eq!(
             warnings(&[usual, odd, usual]),
             [

@@ -15,6 +15,8 @@ pub(super) struct Cluster {
     pub(super) dir: PathBuf,
     pub(super) nodes: Vec<NodeAddresses>,
     pub(super) root_key: String,
+    /// The settings for Redis clients, as the banner has them.
+    pub(super) for_clients: String,
     pub(super) _lock: File,
 }
 
@@ -36,11 +38,11 @@ impl Cluster {
             public_address: node.public,
             private_address: node.private,
             resp_address: node.resp,
-            resp_strict_select: true,
+            sentinel_address: node.sentinel,
             peer_address: Some(node.peer),
             join: self.nodes.iter().map(|node| node.peer.to_string()).collect(),
             instance_secret_file: Some(Path::new("..").join(secret::SECRET_FILE)),
-            ..Config::default()
+            ..Config::recommended()
         };
         create_private_dir(&dir)?;
         write_durably(&dir, CONFIG_FILE, config.to_toml().as_bytes())

@@ -18,11 +18,14 @@ use crate::config::{ENVIRONMENT_PREFIX, Environment};
 
 /// Settings that the nodes do not inherit from the environment, because they differ between nodes or do not apply to a
 /// development cluster.
-const PER_NODE_SETTINGS: [&str; 17] = [
+const PER_NODE_SETTINGS: [&str; 20] = [
     "data_dir",
     "public_address",
     "private_address",
     "resp_address",
+    "resp_advertise",
+    "sentinel_address",
+    "sentinel_advertise",
     "public_url",
     "peer_address",
     "peer_advertise",

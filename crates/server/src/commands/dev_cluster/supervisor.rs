@@ -167,7 +167,7 @@ impl<'a> Supervisor<'a> {
 
     /// The banner: the addresses, and commands to paste.
     fn announcement(&self) -> String {
-        let Cluster { dir, nodes, root_key, .. } = &self.cluster;
+        let Cluster { dir, nodes, root_key, for_clients, .. } = &self.cluster;
         let mut said = format!("InsiDB is ready, with {} nodes.\n\n", nodes.len());
         for (node, addresses) in self.nodes.iter().zip(nodes) {
             let pid = node.process.as_ref().map_or(0, Process::pid);
@@ -190,7 +190,7 @@ impl<'a> Supervisor<'a> {
         said += &format!(
             "  root key  {shown}
   console   {console}
-
+{for_clients}
 Try it. Any node serves any request, and insic switches to another node when one is down:
 
   curl -H \"Authorization: Bearer $(cat {key})\" -d '{{\"key\":\"greeting\",\"value\":\"hello\"}}' http://{first}{path}

@@ -142,11 +142,25 @@ fn with_addresses(
         if model.peer_advertise.is_empty() { model_peer.to_string() } else { model.peer_advertise.clone() };
     let advertised_port = model_advertised.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
     let advertised = host_and_port(host, arguments.peer_port.or(advertised_port).unwrap_or(model_peer.port()));
+    let resp = arguments.resp.or(model.resp_address.map(moved));
+    let sentinel = arguments.sentinel.or(model.sentinel_address.map(moved));
+    // Behind NAT the model advertises another port than it listens on.
+    let advertise = |address: Option<SocketAddr>, model_address, model_advertise| {
+        let Some(address) = address else { return String::new() };
+        match host::address::split(model_advertise).filter(|_| model_address == Some(address.port())) {
+            Some((_, port)) => host_and_port(host, port),
+            None if address.ip().is_unspecified() => host_and_port(host, address.port()),
+            None => String::new(),
+        }
+    };
     let mut config = Config {
         data_dir: DATA_DIR.into(),
         public_address: arguments.public.unwrap_or(moved(model.public_address)),
         private_address: arguments.private.unwrap_or(moved(model.private_address)),
-        resp_address: arguments.resp.or(model.resp_address.map(moved)),
+        resp_address: resp,
+        resp_advertise: advertise(resp, model.resp_address.map(|it| it.port()), &model.resp_advertise),
+        sentinel_address: sentinel,
+        sentinel_advertise: advertise(sentinel, model.sentinel_address.map(|it| it.port()), &model.sentinel_advertise),
         peer_address: Some(SocketAddr::new(listen, arguments.peer_port.unwrap_or(model_peer.port()))),
         peer_advertise: advertised.clone(),
         founder: String::new(),
@@ -176,9 +190,11 @@ fn with_addresses(
 
 /// Refuses an address that the model uses on the same machine.
 fn refuse_shared_ports(model: &Config, config: &Config) -> Result<(), Failure> {
-    let addresses = |it: &Config| [Some(it.public_address), Some(it.private_address), it.resp_address, it.peer_address];
+    let addresses = |it: &Config| {
+        [Some(it.public_address), Some(it.private_address), it.resp_address, it.sentinel_address, it.peer_address]
+    };
     let is_taken = |own: &Option<SocketAddr>| own.is_some_and(|it| it.port() != 0) && addresses(model).contains(own);
-    let flags = ["--public", "--private", "--resp", "--peer-port"].into_iter().zip(addresses(config));
+    let flags = ["--public", "--private", "--resp", "--sentinel", "--peer-port"].into_iter().zip(addresses(config));
     let needed: Vec<&str> = flags.filter(|(_, own)| is_taken(own)).map(|(flag, _)| flag).collect();
     if needed.is_empty() {
         return Ok(());

@@ -1,0 +1,43 @@
+//! Turns a connection whose tenant has moved into a [relayed](crate::relay) one.
+
+use std::{io, mem, sync::Arc};
+
+use executor::Error;
+use resp::reply::Writer;
+use service::ledger::{Reservation, Resource};
+use tokio::sync::Semaphore;
+
+use super::Serving;
+use crate::{link::Link, relay::Moved};
+
+impl Serving<'_> {
+    /// Relays the connection until it ends. `slots` are the listener's.
+    pub(super) async fn relay(&mut self, moved: &Moved, slots: Arc<Semaphore>) -> io::Result<()> {
+        let (in_flight, tenant) = (&self.redis.service.in_flight, moved.caller.scope_in_flight());
+        // The socket to the target needs a file descriptor too.
+        let slot = slots.try_acquire_owned().ok();
+        let mut reserved = Reservation::new(&in_flight.reserve_connections, tenant.cloned());
+        let mut counted = Reservation::new(&in_flight.relayed_connections, tenant.cloned());
+        if (slot.is_none() && reserved.add(1).is_err()) || counted.add(1).is_err() {
+            self.pipeline.refuse(&Error::Service(service::Error::Exhausted(Resource::Connections)));
+            return self.pipeline.send().await;
+        }
+        let session = &self.pipeline.session;
+        let client = (session.peer, session.relayed.map_or(0, |relayed| relayed.hops));
+        let target = match moved.connect(self.redis, client, session.id).await {
+            Ok(target) => target,
+            Err(cause) => {
+                let text =
+                    format!("the API key has moved, and its new cluster cannot be reached; nothing was done. {cause}");
+                Writer::new(&mut self.pipeline.out, self.pipeline.session.version).error("MASTERDOWN", text);
+                moved.caller.count_refusal(service::stats::Refusal::Unavailable);
+                return self.pipeline.send().await;
+            }
+        };
+        let Link::Socket { stream, write_stall_max } = &mut self.pipeline.link else {
+            unreachable!("a client has a socket")
+        };
+        let streams = [mem::replace(stream, Box::new(tokio::io::empty())), target];
+        moved.pass(self.redis, streams, mem::take(&mut self.input), (*write_stall_max, self.shutdown.clone())).await
+    }
+}

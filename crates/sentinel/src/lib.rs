@@ -1,0 +1,72 @@
+//! Answers as a Redis Sentinel, so that Redis clients find another node when theirs is lost. It runs no election.
+//!
+//! 1. `roster` asks the other nodes where and whether they serve Redis clients, and derives the *master* from Raft's leader.
+//! 2. `events` announces each change of the master to the subscribers.
+//! 3. `connection` serves a client. `session` has the commands on its own state, and `replies` those on the cluster.
+//!
+//! A Sentinel needs no password and tells only addresses. Every node serves every command, so a client that is told an outdated
+//! master still gets correct replies.
+
+use std::{sync::Arc, time::Duration};
+
+use host::listen::{Connection, Protocol, Stream};
+use service::Service;
+use tokio::time::timeout;
+
+use self::{connection::Addresses, events::Events, roster::Roster};
+
+mod connection;
+mod events;
+mod replies;
+mod roster;
+mod session;
+
+/// How long a stopping node waits to announce the next master.
+const ANNOUNCEMENT_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The Sentinel of one node.
+pub struct Sentinel {
+    service: Arc<Service>,
+    /// The service names, which all stand for the same master.
+    names: Vec<String>,
+    roster: Roster,
+    events: Events,
+    addresses: Addresses,
+}
+
+impl Sentinel {
+    /// A Sentinel that lets one client address have `connections_max` connections.
+    pub fn new(service: Arc<Service>, names: Vec<String>, connections_max: usize) -> Arc<Self> {
+        let (roster, addresses) = (Roster::new(service.clone()), Addresses::new(connections_max));
+        Arc::new(Self { service, names, roster, events: Events::default(), addresses })
+    }
+
+    /// Follows the cluster, and announces its changes. Never returns.
+    pub async fn run(self: Arc<Self>) {
+        tokio::join!(self.roster.poll_others(), self.events.announce(&self.roster, &self.names));
+    }
+
+    /// Waits briefly until the master that was last announced is another node, if the cluster has one.
+    pub async fn await_successor(&self) {
+        let own = self.service.values().member().node;
+        if self.service.values().members().voters.len() > 1 {
+            // Without a successor there is nothing to announce.
+            drop(timeout(ANNOUNCEMENT_WAIT_MAX, self.events.await_master_other_than(own)).await);
+        }
+    }
+
+    /// The protocol of the Sentinel's listener.
+    pub fn listener(self: &Arc<Self>) -> impl Protocol + use<> {
+        Listener(self.clone())
+    }
+}
+
+struct Listener(Arc<Sentinel>);
+
+impl Protocol for Listener {
+    async fn serve(&self, stream: impl Stream, connection: Connection) {
+        if let Err(error) = connection::serve(&self.0, Box::new(stream), connection).await {
+            tracing::debug!(%error, "sentinel connection ended");
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! What the two clusters of a move know about the relay of a tenant's Redis connections.
+
+use state::{
+    ids::{ApiKeyId, ScopeId},
+    moves::{Absence, Relay},
+};
+
+use super::{Error, Service};
+use crate::admission::callers::{hash_api_key, is_equal};
+
+impl Service {
+    /// At the source: the relay of a tenant that is frozen or has moved, and which of the two it is. This node's state may be
+    /// stale, which is harmless, because the target decides who may do what.
+    pub fn relay_of(&self, (key, scope): (ApiKeyId, ScopeId)) -> Option<(Relay, Absence)> {
+        // A state that cannot be read stops the node when it next applies an entry.
+        let state = self.values.local();
+        let (residence, relay) = (state.residence(scope).ok()??, state.relay(key).ok()??);
+        let is_its_target = residence.departure()?.cluster == relay.cluster;
+        Some((relay, residence.absence().filter(|_| is_its_target)?))
+    }
+
+    /// At the source: as [`CommandExecutor::probe`](crate::CommandExecutor::probe). Fails while the node starts or stops.
+    pub async fn probe_relay(&self, relay: Relay) -> Result<Result<(), String>, Error> {
+        Ok(self.command_executor()?.probe(relay).await)
+    }
+
+    /// At the target: whether this is the token of the relay that was admitted for the API key.
+    pub fn admits_relay(&self, key: ApiKeyId, token: &str) -> Result<bool, Error> {
+        let admitted = self.values.local().admitted_relay(key)?;
+        Ok(admitted.is_some_and(|hash| is_equal(&hash, &hash_api_key(token)).into()))
+    }
+}
