@@ -205,8 +205,10 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             let entity = client.admin().account(key).await?;
             print_one(&entity, out)?;
             if entity.move_state == Some(MoveState::Moved) && !out.json {
-                let count = relaying::connections(&client.admin(), &entity.key_uuid).await?;
-                out.line(&format!("relayed  {count} Redis connections"))?;
+                match relaying::connections(&client.admin(), &entity.key_uuid).await {
+                    Ok(count) => out.line(&format!("relayed  {count} Redis connections"))?,
+                    Err(_) => out.notice("cannot count its relayed Redis connections; `insic top` shows the cause")?,
+                }
             }
         }
     }

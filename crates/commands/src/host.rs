@@ -122,6 +122,8 @@ pub struct Waiter {
 /// What `INFO` reports about one scope on one node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Figures {
+    /// Changes when the node restarts. StackExchange.Redis then sends its scripts again.
+    pub run_id: u64,
     /// How long the node has run.
     pub uptime: Duration,
     /// The open connections.

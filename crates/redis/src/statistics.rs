@@ -6,7 +6,7 @@
 use std::{
     collections::HashMap,
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -63,11 +63,14 @@ struct Totals {
 
 /// The totals of all scopes.
 #[derive(Default)]
-pub(super) struct Statistics(Mutex<HashMap<ScopeId, Arc<Mutex<Totals>>>>);
+pub(super) struct Statistics {
+    scopes: Mutex<HashMap<ScopeId, Arc<Mutex<Totals>>>>,
+    run_id: OnceLock<u64>,
+}
 
 impl Statistics {
     fn of(&self, scope: ScopeId) -> Arc<Mutex<Totals>> {
-        let mut scopes = lock(&self.0);
+        let mut scopes = lock(&self.scopes);
         // Prune only when the map would have to grow, so that the cost is amortized.
         if scopes.len() >= scopes.capacity().max(SCOPES_KEPT) {
             scopes.retain(|_, totals| Arc::strong_count(totals) > 1);
@@ -78,8 +81,8 @@ impl Statistics {
     /// As [`commands::Host::figures`].
     pub(super) fn figures(&self, service: &Service, scope: ScopeId, counts_expiring: bool) -> Result<Figures, Error> {
         let Totals { connected, blocked, connections, traffic, .. } = *lock(&self.of(scope));
-        let uptime = service.env.monotonic();
-        let mut figures = Figures { uptime, connected, blocked, connections, traffic, ..Figures::default() };
+        let (uptime, run_id) = (service.env.monotonic(), *self.run_id.get_or_init(|| service.env.random_u64()));
+        let mut figures = Figures { run_id, uptime, connected, blocked, connections, traffic, ..Figures::default() };
         for (store, database) in [Keyspace::Values, Keyspace::Cache].into_iter().zip(&mut figures.databases) {
             let Some(reader) = service.local_reader(store) else { continue };
             Usage { bytes: database.bytes, keys: database.keys, .. } = reader.usage(scope)?;

@@ -12,6 +12,7 @@ use resp::{
     REDIS_VERSION,
     reply::{Version, Writer},
 };
+use state::ids::Keyspace;
 use tokio::sync::broadcast;
 
 use crate::{Sentinel, events::Messages};
@@ -65,6 +66,8 @@ impl Session {
             Op::Ping(None) => self.reply().simple("PONG"),
             Op::Info(sections) => sentinel.write_info(sections, &mut self.reply()),
             Op::Server(_) => sentinel.write_role(&mut self.reply()),
+            // Lettuce tries another Sentinel only after a failed handshake, and redis-py only after a connection error.
+            Op::Control(Control::Hello(_)) if !sentinel.service.is_in_touch(Keyspace::Values) => self.is_over = true,
             Op::Control(Control::Hello(hello)) => self.hello(hello?),
             Op::Control(Control::Subscribe(kind, names)) => self.subscribe(sentinel, kind, names)?,
             Op::Control(Control::Unsubscribe(kind, names)) => self.unsubscribe(kind, names),

@@ -122,11 +122,14 @@ fn a_shown_key_has_the_state_of_its_move() {
         let entity = entity("shop", &format!(r#"{LIMITS},"move_state":"{state}""#));
         let server = Server::start(vec![Reply::json(200, &format!(r#"{{"entity":{entity}}}"#)); 3]);
         let insic = Insic::of(&server);
-        for arguments in [&["keys", "show", "shop"][..], &["keys", "show", "--alias", "a1"]] {
-            let shown = insic.run(arguments).stdout;
-            assert!(shown.lines().any(|line| line.starts_with("move ") && line.contains(state)), "{shown}");
-        }
         insic.run(&["--json", "keys", "show", "shop"]).is(0, &format!("{entity}\n"));
+        for arguments in [&["keys", "show", "--alias", "a1"][..], &["keys", "show", "shop"]] {
+            let run = insic.run(arguments);
+            assert!(run.stdout.lines().any(|line| line.starts_with("move ") && line.contains(state)), "{run:?}");
+            // This server has no statistics.
+            let warns = run.stderr.contains("cannot count its relayed");
+            assert_eq!((run.exit, warns), (0, state == "moved" && arguments.len() == 3), "{run:?}");
+        }
     }
 }
 

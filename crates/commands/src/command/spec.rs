@@ -113,7 +113,7 @@ impl Spec {
             _ => None,
         };
         // The keys of a script, and the sources of a command that stores its result in the first key, are checked when they are used.
-        let checks_reads = self.keys.movable.is_none() && self.keys.written != (1, 1);
+        let checks_reads = !self.flags.contains("no_mandatory_keys") && self.keys.written != (1, 1);
         unnamed
             .map(|key| (key, true))
             .into_iter()

@@ -30,7 +30,7 @@ pub(crate) fn run(names: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) -
 }
 
 fn sections(figures: Figures, quotas: Quotas, may_count: bool, level: u32) -> [(&'static str, String); 8] {
-    let Figures { uptime, connected, blocked, connections, traffic, evicted_keys, databases } = figures;
+    let Figures { run_id, uptime, connected, blocked, connections, traffic, evicted_keys, databases } = figures;
     let Traffic { commands, errors, hits, misses, input_bytes, output_bytes } = traffic;
     let Quotas { memory_bytes, disk_bytes, policy } = quotas;
     let of_scope = |figures: &[(&str, u64)]| -> String {
@@ -39,7 +39,7 @@ fn sections(figures: Figures, quotas: Quotas, may_count: bool, level: u32) -> [(
     // Redisson takes a server without `os` for Windows, and then decodes `struct.pack('L')` as four bytes.
     let server = format!(
         "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nos:{} {}\r\narch_bits:{}\r\ninsidb_version:{}\r\n\
-         insidb_feature_level:{level}\r\nuptime_in_seconds:{}\r\n",
+         insidb_feature_level:{level}\r\nrun_id:{run_id:040x}\r\nuptime_in_seconds:{}\r\n",
         if cfg!(target_os = "linux") { "Linux" } else { std::env::consts::OS },
         std::env::consts::ARCH,
         usize::BITS,

@@ -54,7 +54,8 @@ fn refusals_over_both_protocols_are_counted_and_logged_once() {
     }
     assert_eq!(
         *first,
-        json!({"key_name": name, "key_uuid": uuid, "total": total, "memory_bytes": 0, "connections": 2})
+        json!({"key_name": name, "key_uuid": uuid, "total": total,
+            "memory_bytes": 0, "connections": 2, "relayed_connections": 0})
     );
     assert_eq!(all["tenants"][1]["key_name"], "quiet");
     for query in ["minutes=0", "minutes=61", "limit=0", "key_uuid=quiet"] {

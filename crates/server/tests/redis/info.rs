@@ -67,6 +67,16 @@ fn info_counts_the_data_and_the_traffic_of_one_tenant() {
 }
 
 #[test]
+fn the_run_id_changes_only_with_a_restart() {
+    let dir = tempdir().unwrap();
+    let [before, after] = [(); 2].map(|()| {
+        let server = Server::start(dir.path());
+        [(); 2].map(|()| info(&mut Redis::login(&server, &server.root_key))["run_id"].clone())
+    });
+    assert!(before[0] == before[1] && before[0] != after[0] && before[0].len() == 40, "{before:?} {after:?}");
+}
+
+#[test]
 fn the_expiring_keys_of_a_large_database_are_counted() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());

@@ -48,22 +48,22 @@ fn a_client_that_tracks_more_than_its_share_gets_a_flush() {
     assert!((0..40).any(|n| client.ask(&["GET", &"k".repeat(1_000_000 + n)]) == "[invalidate nil]"));
 }
 
-/// One delete of so many keys overflows the tenant's history of changes.
+/// Costly patterns slow the tenant's relay, until it falls behind the history of changes.
 #[test]
 fn a_client_gets_a_flush_after_a_gap_and_goes_on_tracking() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
     let key = server.create_key("tenant");
-    let (mut writer, names) = (Redis::login(&server, &key), Vec::from_iter((0..50_000).map(|n| format!("{n:0300}"))));
+    let [mut writer, mut subscriber, client] = [(); 3].map(|()| Redis::login(&server, &key));
+    let mut client = tracking(client, "");
+    subscriber.pipeline(&Vec::from_iter((0..100).map(|n| format!("PSUBSCRIBE __keyspace@1__:*0x{n}"))));
     writer.ask(&["SELECT", "1"]);
-    for names in names.chunks(1_000) {
-        let command = format!("MSET {} 1", names.join(" 1 "));
-        wait_for("MSET", || (writer.pipeline(&[&command]) == ["OK"]).then_some(()));
-    }
-    let mut client = tracking(Redis::login(&server, &key), "");
-    client.ask(&["GET", "a"]);
-    wait_for("FLUSHDB", || (writer.ask(&["FLUSHDB"]) == "OK").then_some(()));
-    assert_eq!(client.read().unwrap(), "[invalidate nil]");
+    let command = format!("MSET{}", String::from_iter((0..500).map(|n| format!(" {n:05000} 1"))));
+    wait_for("a flush", || {
+        writer.pipeline(&[&command]);
+        (client.ask(&["PING"]) == "[invalidate nil]").then_some(())
+    });
+    assert_eq!(client.read().unwrap(), "PONG");
     client.ask(&["GET", "a"]);
     writer.ask(&["SET", "a", "1"]);
     assert_eq!(client.read().unwrap(), "[invalidate [a]]");

@@ -107,7 +107,7 @@ fn a_wrong_url_or_certificate_is_refused_before_the_move_begins() {
         (url(&pair.clusters[SOURCE]), &certificate, "the source itself"),
         (url(&third), &certificate, "belongs to the cluster"),
         (format!("redis://{closed}"), &certificate, "Connection refused"),
-        (format!("redis://{}", target.private), &certificate, "does not answer as a Redis port"),
+        (format!("redis://{}", target.private), &certificate, "this is an HTTP port"),
         (format!("redis://{}", target.resp), &certificate, "requires TLS"),
         (format!("{right},redis://{}", target.resp), &certificate, "has no TLS"),
         (format!("rediss://{}", target.resp), &certificate, "valid for that host"),
