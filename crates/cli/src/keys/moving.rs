@@ -318,13 +318,9 @@ impl Mover {
     /// The chunks of a move do not carry this limit, because earlier releases must be able to read them.
     async fn copy_connection_limit(&self) -> Result<(), StepError> {
         let key = || ApiKey::Uuid(self.source.id.clone());
-        let limits = self.source.admin.all_limits(key()).await.map_err(|error| StepError(self.source.role, error))?;
+        let limits = self.source.repeat(|| self.source.admin.all_limits(key())).await?;
         let Some(max) = limits.max_limits.connections else { return Ok(()) };
-        self.target
-            .admin
-            .set_connections(key(), max.cast_signed())
-            .await
-            .map_err(|error| StepError(self.target.role, error))
+        self.target.repeat(|| self.target.admin.set_connections(key(), max.cast_signed())).await
     }
 
     async fn abort(&self, here: MoveStatus, there: MoveStatus, out: &mut Output) -> Result<Exit, Failure> {
@@ -364,12 +360,19 @@ struct StepError(&'static str, Error);
 impl Cluster {
     /// Performs a step, and repeats it through a failover.
     async fn step(&self, step: MoveStep, fill: impl FnOnce(&mut Move)) -> Result<MoveStatus, StepError> {
-        let (mut request, until) = (Move::default(), Instant::now() + OUTAGE_MAX);
+        let mut request = Move::default();
         fill(&mut request);
         request.step = step;
+        self.repeat(|| self.admin.step_move(ApiKey::Uuid(self.id.clone()), request.clone())).await
+    }
+
+    /// Repeats an idempotent request through a failover.
+    async fn repeat<T, F: Future<Output = Result<T, Error>>>(&self, send: impl Fn() -> F) -> Result<T, StepError> {
+        let until = Instant::now() + OUTAGE_MAX;
+        let is_outage = |error: &Error| error.is_retry_safe() || matches!(error, Error::OutcomeUnknown { .. });
         loop {
-            match self.admin.step_move(ApiKey::Uuid(self.id.clone()), request.clone()).await {
-                Err(error) if error.is_retry_safe() && Instant::now() < until => sleep(RETRY_PAUSE).await,
+            match send().await {
+                Err(error) if is_outage(&error) && Instant::now() < until => sleep(RETRY_PAUSE).await,
                 result => return result.map_err(|error| StepError(self.role, error)),
             }
         }
