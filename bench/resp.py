@@ -12,8 +12,9 @@ import random
 import re
 import select
 import socket
+import ssl
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -71,11 +72,16 @@ class Target:
     addresses: Sequence[str]
     processes: Sequence[Any]
     api_key: str = ""
+    tls: ssl.SSLContext | None = None
 
     def connect(self, address: str, database: int) -> Redis:
         client = Redis(address)
         client.socket.settimeout(REPLY_TIMEOUT_S)
         client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self.tls:
+            client.answers.close()
+            client.socket = self.tls.wrap_socket(client.socket, server_hostname=address.rsplit(":", 1)[0])
+            client.answers = client.socket.makefile("rb")
         if self.api_key:
             client.ask("AUTH", self.api_key)
         client.ask("SELECT", str(database))
@@ -105,13 +111,20 @@ class Connections:
         self.poll, self.lines, self.requests = poll, load.lines(), itertools.cycle(load.requests())
         self.partial = dict.fromkeys(descriptors, b"")
         self.completed = dict.fromkeys(descriptors, 0)
+        self.read: Callable[[int, int], bytes] = os.read
+        self.write: Callable[[int, bytes], object] = os.write
         for descriptor in descriptors:
             os.set_blocking(descriptor, True)
             poll.register(descriptor, select.EPOLLIN)
 
+    def use_tls(self, sockets: dict[int, socket.socket]) -> None:
+        """One read takes a whole TLS record, so no decrypted bytes wait where epoll cannot see them."""
+        self.read = lambda descriptor, count: sockets[descriptor].recv(count)
+        self.write = lambda descriptor, data: sockets[descriptor].sendall(data)
+
     def receive(self, descriptor: int) -> bool:
         """Reads once, and returns whether the reply is complete."""
-        if not (data := os.read(descriptor, READ_BYTES)):
+        if not (data := self.read(descriptor, READ_BYTES)):
             raise Failed("the server closed a connection")
         reply = self.partial[descriptor] + data
         if MINUS in reply and (error := ERROR.search(reply)):
@@ -124,12 +137,12 @@ class Connections:
 
     def drive(self, until: float) -> None:
         for descriptor in self.completed:
-            os.write(descriptor, next(self.requests))
+            self.write(descriptor, next(self.requests))
         while (left := until - time.monotonic()) > 0:
             for descriptor, _ in self.poll.poll(left):
                 if self.receive(descriptor):
                     self.completed[descriptor] += 1
-                    os.write(descriptor, next(self.requests))
+                    self.write(descriptor, next(self.requests))
 
     def drain(self) -> None:
         """Awaits the requests in flight, which do not count. A stalled connection fails the run instead of lowering its rate."""
@@ -144,12 +157,14 @@ def drive(target: Target, load: Load, connections: int, seconds: float) -> Run:
     """Runs the load with the connections divided equally among the target's addresses."""
     with contextlib.ExitStack() as stack:
         # Addresses alternate, so that none gets a head start.
-        descriptors = []
+        sockets = {}
         for address in list(target.addresses) * (connections // len(target.addresses)):
             client = target.connect(address, load.database)
             stack.enter_context(client.answers)
-            descriptors.append(stack.enter_context(client.socket).fileno())
-        clients = (load.driver or Connections)(descriptors, stack.enter_context(select.epoll()), load)
+            sockets[client.socket.fileno()] = stack.enter_context(client.socket)
+        clients = (load.driver or Connections)(list(sockets), stack.enter_context(select.epoll()), load)
+        if target.tls:
+            clients.use_tls(sockets)
         cpu, own_cpu, start = target.cpu_seconds(), time.process_time(), time.monotonic()
         clients.drive(start + seconds)
         elapsed, own_cpu, cpu = time.monotonic() - start, time.process_time() - own_cpu, target.cpu_seconds() - cpu

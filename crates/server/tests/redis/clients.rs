@@ -2,6 +2,7 @@
 //! Python and JavaScript check.
 
 use std::{
+    fs::File,
     io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -13,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use insidb_oracle::History;
 use redis_rs::Commands;
 use tempfile::tempdir;
 
@@ -223,4 +225,19 @@ fn job_queues_and_a_client_side_cache_lose_nothing_when_leaders_die() {
     }
     assert!(child.wait().unwrap().success());
     assert_eq!(leaders.next(), None);
+}
+
+#[test]
+fn clients_keep_their_address_while_their_tenant_moves_and_nodes_die() {
+    let Some(mut program) = programs("../moving/relayed").into_iter().next() else { return };
+    if Command::new("sidekiq").arg("--version").output().is_err() {
+        return crate::harness::skip("sidekiq is not installed; .ci/run lists the packages");
+    }
+    let dir = tempdir().unwrap();
+    let history = dir.path().join("history");
+    program.args(["--insid", env!("CARGO_BIN_EXE_insid"), "--history"]).arg(&history);
+    assert!(program.status().unwrap().success());
+    let history = History::read(BufReader::new(File::open(history).unwrap())).unwrap();
+    assert!(history.operations().len() > 12, "only the last reads and writes were recorded");
+    history.check().unwrap();
 }
