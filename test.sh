@@ -93,7 +93,8 @@ lint() {
         tools=$(realpath "$target/redis-clients/python/bin")
         # The other programs in Python are older than these checks.
         typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/replicated.py bench/resp.py bench/backup.py bench/large.py)
-        typed+=(bench/isolation.py bench/members.py bench/moving.py bench/ranks.py bench/readers.py bench/streams.py bench/tenants.py bench/watch.py)
+        typed+=(bench/isolation.py bench/members.py bench/moving.py bench/ranks.py bench/readers.py bench/relay.py)
+        typed+=(bench/streams.py bench/tenants.py bench/watch.py)
         typed+=(crates/commands/tests/differential/*.py crates/server/tests/commands/compat/{record*,peer_tap}.py)
         "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
         "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"
@@ -103,10 +104,16 @@ lint() {
         testing/skip.sh lint::python-and-javascript "the linters could not be installed"
     fi
     if type php ruby >/dev/null 2>&1; then
-        php -l $clients/php/rounds.php
-        ruby -wc $clients/ruby/rounds.rb
+        for file in "$clients"/php/*.php; do php -l "$file"; done
+        for file in "$clients"/ruby/*.rb; do ruby -wc "$file"; done
     else
         testing/skip.sh lint::php-and-ruby "php or ruby is not installed"
+    fi
+    if type go >/dev/null 2>&1 && [ -d /usr/share/gocode/src/gopkg.in/redis.v5 ]; then
+        gofmt -d $clients/go | diff /dev/null -
+        GO111MODULE=off GOPATH=/usr/share/gocode go vet $clients/go/outlast.go
+    else
+        testing/skip.sh lint::go "Debian's golang-go or golang-gopkg-redis.v5-dev is not installed"
     fi
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --examples \
         --bin insic --bin insid --bin insidb-overload --bin insidb-sim

@@ -1,0 +1,91 @@
+import argparse
+import signal
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+import sentinel
+from sentinel import haproxy
+from sentinel.clusters import Cluster, InsiDB, Valkey, call
+from sentinel.faults import FAULTS, await_work
+from sentinel.libraries import KINDS, Library
+from sentinel.links import Links
+
+LOG_LINES = 8
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser("sentinel", None, sentinel.__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    servers, add = parser.add_mutually_exclusive_group(required=True), parser.add_argument
+    servers.add_argument("--insid", type=Path, metavar="PROGRAM")
+    servers.add_argument("--valkey", metavar="PROGRAM", help="measure this valkey-server, which may lose writes")
+    add("faults", nargs="+", choices=FAULTS, help="kill -9, SIGSTOP, a cut from the other nodes, a rolling restart")
+    add("--haproxy", action="store_true", help="give the clients a plain URL instead of Sentinels")
+    add("--timeouts", action="store_true", help="give the clients the settings for a silent master")
+    add("--library", action="append", choices=KINDS, help="only these libraries")
+    add("--node", type=Path, default=Path(sys.prefix).parent / "node", help="the installed copy of the folder `node`")
+    arguments = parser.parse_args()
+    if arguments.valkey and arguments.haproxy:
+        parser.error("--haproxy needs --insid")
+    return arguments
+
+
+def report(cluster: Cluster, library: Library, fault: str, start: float, end: float) -> bool:
+    """Prints what the library has seen of a fault, and returns whether that is permitted."""
+    written = [f"{library.name}:{line.text}" for line in library.lines["wrote"] if start <= line.arrival < end]
+    found = call(cluster.master().resp, cluster.password, "EXISTS", *written)
+    lost = len(written) - found
+    errors = [line.text for line in library.lines["error"] if start <= line.arrival < end]
+    pauses = ", ".join(f"{event} {library.pause(event, start, end):.1f} s" for event in library.kind.events)
+    example = f", such as: {errors[0]:.100}" if errors else ""
+    print(f"{fault} {library.name}: pauses {pauses}; {lost} of {len(written)} lost; {len(errors)} errors{example}")
+    return not lost and not (errors and fault == "restart" and library.kind.retries)
+
+
+def run(stack: ExitStack, arguments: argparse.Namespace, directory: Path) -> bool:
+    links = Links() if "cut" in arguments.faults else None
+    cluster: Cluster
+    if arguments.valkey:
+        cluster = Valkey(stack, arguments.valkey, directory, links)
+    else:
+        cluster = InsiDB(arguments.insid, directory, links, haproxy.DRAIN_MS if arguments.haproxy else 0)
+    cluster.start(stack)
+    master = cluster.master()
+    # The worst case: clients first ask the Sentinel that fails with the master.
+    nodes = sorted(cluster.nodes, key=lambda node: node is not master)
+    settings = {"REDIS_PASSWORD": cluster.password, "REDIS_TIMEOUTS": "1" if arguments.timeouts else ""}
+    if arguments.haproxy:
+        port = haproxy.start(stack, cluster, directory)
+        settings |= {"REDIS_SENTINELS": "", "REDIS_URL": f"redis://:{cluster.password}@127.0.0.1:{port}/0"}
+    else:
+        settings |= {"REDIS_SENTINELS": ",".join(f"127.0.0.1:{node.sentinel}" for node in nodes), "REDIS_URL": ""}
+    libraries = [Library(stack, name, settings, arguments.node, directory) for name in arguments.library or KINDS]
+    await_work(libraries)
+    times = [time.time()]
+    for fault in arguments.faults:
+        await_work(libraries)
+        FAULTS[fault](cluster, libraries)
+        cluster.master()
+        await_work(libraries)
+        times.append(time.time())
+    periods = zip(arguments.faults, times, times[1:], strict=False)
+    results = [report(cluster, library, *period) for period in periods for library in libraries]
+    return all(results) or bool(arguments.valkey)
+
+
+def main() -> int:
+    arguments, has_passed = parse(), False
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
+    with tempfile.TemporaryDirectory() as directory:
+        try:
+            with ExitStack() as stack:
+                has_passed = run(stack, arguments, Path(directory))
+        finally:
+            for log in [] if has_passed else sorted(Path(directory).glob("*.log")):
+                print(f"--- {log.name}", *log.read_text().splitlines()[-LOG_LINES:], sep="\n", file=sys.stderr)
+    return 0 if has_passed else 1
+
+
+sys.exit(main())
