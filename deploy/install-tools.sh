@@ -11,8 +11,8 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 # One source that is down need not matter. If it does, the next command fails.
 apt-get update -qq || true
 DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends --no-upgrade \
-    aardvark-dns binutils buildah ca-certificates crun curl debootstrap dpkg-dev iproute2 iptables jq minisign netavark podman \
-    shellcheck systemd-container >/dev/null
+    aardvark-dns binutils buildah ca-certificates crun curl debootstrap dpkg-dev haproxy iproute2 iptables jq minisign netavark \
+    podman redis-tools shellcheck systemd-container >/dev/null
 
 python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check -r deploy/checks/requirements.txt

@@ -43,6 +43,9 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
             - name: INSIDB_INSTANCE_SECRET
               valueFrom:
                 secretKeyRef: {name: insidb, key: instance-secret}
@@ -54,12 +57,23 @@ spec:
               value: insidb-0.insidb-peers:8082,insidb-1.insidb-peers:8082,insidb-2.insidb-peers:8082
             - name: INSIDB_FOUNDER
               value: insidb-0.insidb-peers:8082
+            - name: INSIDB_RESP_ADDRESS
+              value: 0.0.0.0:6380
+            - name: INSIDB_SENTINEL_ADDRESS
+              value: 0.0.0.0:26380
+            # Sentinels tell clients these names, which resolve in every namespace.
+            - name: INSIDB_RESP_ADVERTISE
+              value: $(POD_NAME).insidb-peers.$(POD_NAMESPACE).svc:6380
+            - name: INSIDB_SENTINEL_ADVERTISE
+              value: $(POD_NAME).insidb-peers.$(POD_NAMESPACE).svc:26380
             - name: INSIDB_DRAIN_MS
               value: "5000"
           ports:
             - {name: public, containerPort: 8080}
             - {name: private, containerPort: 8081}
             - {name: peer, containerPort: 8082}
+            - {name: redis, containerPort: 6380}
+            - {name: sentinel, containerPort: 26380}
           # A node has an hour to re-apply its log or to join. The public probes ignore permitted_ips.
           startupProbe:
             httpGet: {path: /livez, port: public}
@@ -100,8 +114,9 @@ spec:
   selector: {app.kubernetes.io/name: insidb}
   ports:
     - {name: public, port: 8080, targetPort: public}
+    - {name: redis, port: 6380, targetPort: redis}
 ---
-# For the nodes, which must find one another to become ready, and for monitors.
+# For the nodes, which must find one another to become ready, for monitors, and for Sentinel clients.
 apiVersion: v1
 kind: Service
 metadata:
@@ -114,6 +129,8 @@ spec:
   ports:
     - {name: private, port: 8081, targetPort: private}
     - {name: peer, port: 8082, targetPort: peer}
+    - {name: redis, port: 6380, targetPort: redis}
+    - {name: sentinel, port: 26380, targetPort: sentinel}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -133,7 +150,7 @@ spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: insidb}
   ingress:
-    - ports: [{port: 8080}, {port: 8081}]
+    - ports: [{port: 8080}, {port: 8081}, {port: 6380}, {port: 26380}]
     - ports: [{port: 8082}]
       from:
         - podSelector:

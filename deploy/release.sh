@@ -38,7 +38,7 @@ if [[ $(readelf --dynamic "$work/$name"/*) = *NEEDED* ]]; then
 fi
 
 mkdir -p "$out"
-cp -r README.md CHANGELOG.md LICENSE openapi.json config docs deploy/restore-drill.sh "$work/$name"
+cp -r README.md CHANGELOG.md LICENSE openapi.json config docs deploy/{restore-drill.sh,haproxy.cfg} "$work/$name"
 deploy/components.py licenses >"$work/$name/THIRD-PARTY-LICENSES"
 tar -C "$work" --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
 deploy/debian/build.sh "$programs" "$out/" >/dev/null

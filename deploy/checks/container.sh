@@ -31,6 +31,11 @@ eventually has_three_voters insidb-node1-1
 eventually insic --url http://127.0.0.1:8082 set greeting hello
 eventually prints hello insic --url http://127.0.0.1:8084 get greeting
 
+echo "Redis clients reach the nodes by one name, through Sentinel, and from the host."
+eventually prints hello redis insidb-node1-1 insidb 6380 get greeting
+eventually sentinel_leads_to_master insidb-node1-1 node2
+prints hello env REDISCLI_AUTH="$INSIDB_API_KEY" redis-cli -p 6382 get greeting
+
 echo "The founder loses its volume, and joins again."
 docker-compose rm --stop --force node1
 podman volume rm insidb_node1

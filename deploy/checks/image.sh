@@ -52,6 +52,22 @@ has_three_voters() {
         jq -e '[.nodes[] | [.values.role, .cache.role]] | transpose | map(sort) | unique == [["leader", "voter", "voter"]]'
 }
 
+# redis CONTAINER HOST PORT ARGUMENTS…: a Redis command from this container's network, with its name server.
+redis() {
+    local pid resolver
+    read -r pid resolver < <(podman inspect --format '{{.State.Pid}} {{.ResolvConfPath}}' "$1")
+    # shellcheck disable=SC2016 # the inner shell expands them
+    REDISCLI_AUTH=$INSIDB_API_KEY nsenter --net --target "$pid" unshare --mount \
+        sh -c 'mount --bind "$0" /etc/resolv.conf && exec "$@"' "$resolver" redis-cli -h "$2" -p "${@:3}"
+}
+
+# sentinel_leads_to_master CONTAINER HOST: the Sentinel on this host names a master, at which a write succeeds.
+sentinel_leads_to_master() {
+    local master
+    mapfile -t master < <(redis "$1" "$2" 26380 sentinel get-master-addr-by-name mymaster)
+    [[ ${master[0]} = [a-z]* ]] && prints OK redis "$1" "${master[@]}" set found yes
+}
+
 # Makes the first network's bridge, with a fixed MAC address. That of Podman's own bridge changes as containers come and go,
 # which cuts the others off from the name server for half a minute.
 make_bridge() {

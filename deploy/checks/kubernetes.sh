@@ -18,12 +18,13 @@ container() { jq -r ".template.spec.containers[0] | $1" <<<"$spec"; }
 podman network create pods
 make_bridge
 for pod in insidb-{0,1,2}; do
-    container '.env[] | select(.value) | "\(.name)=\(.value)"' | sed "s/\$(POD_NAME)/$pod/" >"$WORK/env"
-    podman run --detach --name "$pod" --network pods --network-alias "$pod.$service" --read-only --read-only-tmpfs=false \
-        --cap-drop all --env-file "$WORK/env" -e INSIDB_INSTANCE_SECRET insidb
+    container '.env[] | select(.value) | "\(.name)=\(.value)"' | sed "s/\$(POD_NAME)/$pod/; s/\$(POD_NAMESPACE)/test/" >"$WORK/env"
+    podman run --detach --name "$pod" --network pods --network-alias "$pod.$service" --network-alias "$pod.$service.test.svc" \
+        --read-only --read-only-tmpfs=false --cap-drop all --env-file "$WORK/env" -e INSIDB_INSTANCE_SECRET insidb
 done
 prints 'nameserver 10.89.0.1' grep ^nameserver "$(podman inspect --format '{{.ResolvConfPath}}' insidb-2)"
 eventually has_three_voters insidb-2
+eventually sentinel_leads_to_master insidb-2 "insidb-0.$service"
 
 address=$(podman inspect --format '{{.NetworkSettings.Networks.pods.IPAddress}}' insidb-2)
 for probe in {startup,liveness,readiness}Probe; do

@@ -1,4 +1,4 @@
-# The scripts of this directory and of CI.
+# The scripts of this directory and of CI, and the configuration of HAProxy.
 . deploy/checks/assert.sh
 
 shellcheck .ci/run .ci/*.sh testing/*.sh deploy/*.sh deploy/{container,debian}/*.sh deploy/debian/{postinst,prerm,postrm}
@@ -6,3 +6,4 @@ shellcheck console/test.sh clients/*/*.sh crates/server/tests/openapi/test.sh
 shellcheck --shell bash deploy/checks/*.sh
 ruff check --no-cache --config crates/server/tests/redis/clients/pyproject.toml deploy
 mypy --strict --cache-dir /dev/null deploy
+/usr/sbin/haproxy -c -dW -f deploy/haproxy.cfg
