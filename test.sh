@@ -140,11 +140,28 @@ web() {
         testing/skip.sh web "npm, python3 or chromium-headless-shell is not installed"
         return
     fi
-    cargo build --workspace --bins --examples --locked
     for part in console clients/typescript clients/python crates/server/tests/openapi; do
         "$part/test.sh"
         echo "$part has passed after $SECONDS s."
     done
+}
+
+build_programs() {
+    cargo build --workspace --bins --examples --locked
+}
+
+# Both stages spend much of their time waiting, so they run side by side.
+long_and_web() {
+    local log=$target/web.log long web failed=0
+    build_programs
+    web >"$log" 2>&1 &
+    web=$!
+    if has_nextest; then run_tests "$long_runs"; fi &
+    long=$!
+    wait "$long" || failed=$?
+    wait "$web" || failed=$?
+    cat "$log"
+    return "$failed"
 }
 
 case ${1:-all} in
@@ -155,11 +172,13 @@ long)
     install_tools
     run_tests "$long_runs"
     ;;
-web) web ;;
+web)
+    build_programs
+    web
+    ;;
 all)
     gate
-    if has_nextest; then run_tests "$long_runs"; fi
-    web
+    long_and_web
     ;;
 *) echo "usage: ./test.sh [quick [CRATE...] | gate | long | web]" >&2; exit 2 ;;
 esac
