@@ -7,7 +7,7 @@
 //! 3. An authenticated connection has no idle timeout. It releases its buffers while it is idle.
 //! 4. A subscriber is sent its messages while the connection waits for commands.
 //! 5. At a shutdown a connection is served once more, since the client may be sending a command. It is closed after
-//!    those replies, or after a short silence.
+//!    those replies and the end of an open transaction, or after a short silence.
 
 mod other_protocol;
 mod relaying;
@@ -164,7 +164,7 @@ impl Serving<'_> {
                 Box::pin(self.pipeline.deliver()).await?;
             }
             self.pipeline.send().await?;
-            if self.pipeline.is_over || *self.shutdown.borrow() {
+            if self.pipeline.is_over || (*self.shutdown.borrow() && !self.pipeline.is_in_transaction()) {
                 return Ok(());
             }
             self.reserve_input(missing_bytes).await?;

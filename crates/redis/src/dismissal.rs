@@ -53,10 +53,14 @@ impl Dismissals {
 }
 
 impl Redis {
+    /// Whether the client of a connection can find another node.
+    pub(super) fn can_fail_over(&self, is_from_relay: bool) -> bool {
+        self.options.has_sentinel || is_from_relay
+    }
+
     /// A signal that becomes true when a connection of this tenant is dismissed.
     pub(super) fn dismissal(&self, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
-        let group =
-            Group { tenant: (entity.id, entity.scope), can_fail_over: self.options.has_sentinel || is_from_relay };
+        let group = Group { tenant: (entity.id, entity.scope), can_fail_over: self.can_fail_over(is_from_relay) };
         let mut groups = self.dismissals.lock();
         if groups.len() == groups.capacity() {
             groups.retain(|_, signal| signal.receiver_count() > 0);

@@ -151,13 +151,18 @@ impl<'a> Pipeline<'a> {
             self.budget.skip_rest();
         }
         if self.ends_for_relay(error) {
-            (self.cut_at, self.is_over) = (self.cut_at.or(Some(self.out.len())), true);
+            self.hang_up();
         }
         let is_slowed = matches!(error, Error::Service(service::Error::Overloaded))
             && self.caller().is_ok_and(|caller| caller.meter.share.was_slowed());
         let error =
             if is_slowed { &service::Error::Exhausted(service::ledger::Resource::ProcessorTime).into() } else { error };
         error.write_for(is_watching, &mut self.reply());
+    }
+
+    /// Ends the connection after the replies so far. Later ones are not sent.
+    fn hang_up(&mut self) {
+        (self.cut_at, self.is_over) = (self.cut_at.or(Some(self.out.len())), true);
     }
 
     fn count_command(&mut self) {

@@ -139,7 +139,7 @@ impl Pipeline<'_> {
         } else if reads == steps.len() {
             Box::pin(self.settle_reads(&steps, &mut order)).await
         } else if self.outlasts(&steps, load) {
-            Box::pin(self.settle_outlasting(steps.into(), &mut order)).await
+            Box::pin(self.settle_outlasting(steps.into(), load, &mut order)).await
         } else {
             Box::pin(self.settle_steps(steps.into(), load, None, &mut order)).await
         };

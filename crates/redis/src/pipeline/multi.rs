@@ -71,6 +71,10 @@ impl Pipeline<'_> {
         Ok(())
     }
 
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.queue.is_some()
+    }
+
     pub(super) fn multi(&mut self) -> Result<(), commands::Error> {
         if self.queue.is_some() {
             return Err(commands::Error::text("MULTI calls can not be nested"));

@@ -52,7 +52,7 @@ impl Pipeline<'_> {
         let mut blocked = Blocked::new(&self.redis.executor, self.session.database, self.caller()?.scope(), pop)?;
         match self.pop_until_answered(&mut blocked, &Arguments::new(args)).await {
             Ok(()) => Ok(()),
-            Err(Ended::Failed(error)) => Err(error),
+            Err(Ended::Failed(error)) => Err(self.hang_up_if_leaving(error).await),
             Err(Ended::Gone(error)) => {
                 self.settle().await;
                 self.lose_link(error);
@@ -140,9 +140,11 @@ impl Pipeline<'_> {
                 self.begin_waiting().await?;
             }
             let since = *outage_since.get_or_insert_with(Instant::now);
-            // An element that may have been taken matters more than the client's timeout.
-            let until = if in_doubt.is_some() { since + OUTAGE_TIME_MAX } else { blocked.outage_end(since) };
-            retry.after(error, until).await?;
+            // An element that may have been taken matters more than the client's timeout. So does a Celery worker, which exits at
+            // an error.
+            let is_patient = in_doubt.is_some() || self.is_redis_py();
+            let until = if is_patient { since + OUTAGE_TIME_MAX } else { blocked.outage_end(since) };
+            retry.after(error, self.unless_leaving(until)).await?;
             self.end_waiting();
         }
     }

@@ -1,6 +1,7 @@
 //! The Sentinel port: its replies beside those of Redis Sentinel, and what it tells clients when nodes fail.
 
 use std::{
+    io::Write,
     net::{SocketAddr, TcpListener},
     path::Path,
     process::{Child, Command, Stdio},
@@ -160,6 +161,41 @@ fn a_master_that_stops_announces_its_successor_first() {
         let switch = format!("+switch-master mymaster {}", words(&cluster, 0));
         heard.iter().any(|event| event.contains(&switch)).then_some(()).ok_or(format!("{heard:?}"))
     });
+}
+
+/// Celery's worker exits at an error reply, and redis-rb repeats no transaction of which it has read a reply.
+#[test]
+fn a_node_that_stops_finishes_an_open_transaction_and_gives_a_blocked_client_no_error() {
+    let mut cluster = Cluster::start_with(3, SETTINGS);
+    undisturbed(|| {
+        let [mut worker, mut writer] = [(); 2].map(|()| cluster.redis(0, &cluster.root_key, 0));
+        worker.send(b"BLPOP jobs 0\r\n");
+        wait_for("the blocked client", || ask(&mut writer, "INFO clients").contains("blocked_clients:1").then_some(()));
+        assert_eq!(ask(&mut writer, "MULTI"), "OK");
+        cluster.signal(0, "TERM");
+        assert_eq!(worker.read(), None);
+        // A connection that is silent for a second is closed.
+        let replies = ["SET a 1\r\n", "EXEC\r\n"].map(|command| {
+            writer.stream.write_all(command.as_bytes()).ok().and_then(|()| writer.stream.peek(&mut [0]).ok())?;
+            writer.read()
+        });
+        drop((worker, writer));
+        assert_eq!(cluster.await_end(0), Some(0));
+        cluster.restart(0);
+        if replies[1].as_deref() == Some("[OK]") { Ok(()) } else { Err(format!("{replies:?}")) }
+    });
+}
+
+#[test]
+fn a_master_without_a_majority_closes_connections_in_place_of_errors_that_end_a_worker() {
+    let mut cluster = Cluster::start_with(3, SETTINGS);
+    elect(&cluster, 0);
+    let [mut worker, mut writer] = [(); 2].map(|()| cluster.redis(0, &cluster.root_key, 0));
+    assert_eq!(writer.pipeline(&["CLIENT SETINFO LIB-NAME redis-py", "MULTI", "INCR n"]), ["OK", "OK", "QUEUED"]);
+    worker.send(b"BLPOP jobs 0\r\n");
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    writer.send(b"EXEC\r\n");
+    assert_eq!([writer.read(), worker.read()], [None, None]);
 }
 
 /// With one node paused and one restarted, the Cache has no majority until it is reset.

@@ -4,7 +4,10 @@ use std::io::Read;
 
 use serde_json::json;
 
-use crate::{client::meanwhile, harness::wait_for};
+use crate::{
+    client::{Redis, meanwhile},
+    harness::wait_for,
+};
 
 use super::{ENDLESS, FOLLOWER, INCREMENT, LEADER, ask, elect, pipelines::check, start_led, tenant, undisturbed};
 
@@ -112,18 +115,28 @@ fn replies_have_the_protocol_version_of_their_connection() {
     }
 }
 
-/// A paused leader has the forwarded scripts, and does not reply.
 #[test]
 fn scripts_of_ioredis_outlast_failovers_and_run_once() {
+    increments_outlast_failovers("ioredis", |redis| {
+        [&[INCREMENT][..], &[INCREMENT; 3]].map(|it| redis.pipeline(it)).concat()
+    });
+}
+
+#[test]
+fn transactions_of_redis_py_outlast_failovers_and_run_once() {
+    increments_outlast_failovers("redis-py", |redis| {
+        vec![redis.pipeline(&["MULTI", "INCR n", "EXEC"])[2].trim_matches(['[', ']']).to_owned()]
+    });
+}
+
+/// A paused leader has the forwarded commands, and does not reply.
+fn increments_outlast_failovers(library: &str, increment: fn(&mut Redis) -> Vec<String>) {
     let mut cluster = start_led();
     undisturbed(|| {
         let (mut redis, mut replies) = (cluster.redis(FOLLOWER, &tenant(&cluster), 0), Vec::new());
         let mut observer = cluster.redis(FOLLOWER, &cluster.root_key, 0);
-        redis.pipeline(&["CLIENT SETINFO LIB-NAME ioredis"]);
-        let count = || {
-            replies.extend(redis.pipeline(&[INCREMENT]));
-            replies.extend(redis.pipeline(&[INCREMENT; 3]));
-        };
+        redis.pipeline(&[format!("CLIENT SETINFO LIB-NAME {library}")]);
+        let count = || replies.extend(increment(&mut redis));
         meanwhile(count, || {
             for signal in ["STOP", "KILL"] {
                 cluster.signal(LEADER, signal);

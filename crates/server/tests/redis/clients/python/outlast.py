@@ -84,5 +84,5 @@ else:
     task = app.task(took, name="took", ignore_result=True)
     if __name__ == "__main__":
         worker = [sys.executable, "-m", "celery", "--quiet", "--app", "outlast", "worker", "--concurrency", "1"]
-        subprocess.Popen(worker, cwd=os.path.dirname(__file__))
-        write(lambda: app.backend.client, task.delay)
+        Thread(target=write, args=[lambda: app.backend.client, task.delay], daemon=True).start()
+        sys.exit(subprocess.call(worker, cwd=os.path.dirname(__file__)))

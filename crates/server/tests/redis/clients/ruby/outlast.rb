@@ -1,16 +1,19 @@
 # frozen_string_literal: true
 
 # Writes, subscribes and works off a queue with redis-rb or Sidekiq, until it is killed. See README.md.
+require 'redis'
 require 'sidekiq'
 
 SENTINELS = ENV.fetch('REDIS_SENTINELS').split(',').map { |address| %i[host port].zip(address.split(':')).to_h }
 TIMEOUTS = ENV.fetch('REDIS_TIMEOUTS').empty? ? {} : { timeout: 1 }
-ADDRESS = { url: 'redis://mymaster', sentinels: SENTINELS, role: :master, password: ENV.fetch('REDIS_PASSWORD') }.freeze
+# From version 5 on, redis-rb is built on redis-client, as is Sidekiq from version 7 on.
+MASTER = Redis::VERSION.start_with?('4') ? { url: 'redis://mymaster' } : { name: 'mymaster' }
+ADDRESS = { **MASTER, sentinels: SENTINELS, role: :master, password: ENV.fetch('REDIS_PASSWORD') }.freeze
 OPTIONS = SENTINELS.empty? ? { url: ENV.fetch('REDIS_URL') } : ADDRESS.merge(TIMEOUTS)
 $stdout.sync = true
 Redis.silence_deprecations = true
-Sidekiq.logger = Logger.new($stderr, level: :warn)
-Sidekiq.redis = OPTIONS.dup
+%i[configure_client configure_server].each { |side| Sidekiq.public_send(side) { |config| config.redis = OPTIONS.dup } }
+Sidekiq.logger.level = :warn
 
 # Prints its argument.
 class Take
@@ -40,7 +43,7 @@ def write(redis)
 end
 
 def redis_rb(name)
-  writer, subscriber, worker = Array.new(3) { Redis.new(OPTIONS) }
+  writer, subscriber, worker = Array.new(3) { Redis.new(OPTIONS.dup) }
   subscribe = TIMEOUTS.empty? ? [:subscribe] : [:subscribe_with_timeout, 2]
   listen = proc { |on| on.message { |_, number| $stdout.write("heard #{number}\n") } }
   Thread.new { repeat { subscriber.public_send(*subscribe, name, &listen) } }
@@ -51,5 +54,5 @@ end
 if $PROGRAM_NAME == __FILE__
   redis_rb(ARGV[0]) if ARGV[0] == 'redis-rb'
   spawn('sidekiq', '--require', File.expand_path(__FILE__))
-  write(Redis.new(OPTIONS)) { |number| Take.perform_async(number) }
+  write(Redis.new(OPTIONS.dup)) { |number| Take.perform_async(number) }
 end

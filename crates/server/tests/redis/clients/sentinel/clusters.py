@@ -162,5 +162,7 @@ class Valkey(Cluster):
         is_replicating = role and (len(role[2]) == 2 if role[0] == b"master" else role[3] == b"connected")
         others = [call(node.sentinel, None, "SENTINEL", kind, NAME) or [] for kind in ("REPLICAS", "SENTINELS")]
         flags = [entry[entry.index(b"flags") + 1] for entries in others for entry in entries]
+        # A Sentinel keeps this flag of another long after the failover.
+        flags = [each.removesuffix(b",master_down") for each in flags]
         is_in_tilt = b"sentinel_tilt:0" not in (call(node.sentinel, None, "INFO") or b"")
         return bool(is_replicating) and flags == [b"slave"] * 2 + [b"sentinel"] * 2 and not is_in_tilt
