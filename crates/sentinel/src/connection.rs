@@ -78,7 +78,10 @@ pub(crate) async fn serve(sentinel: &Sentinel, mut stream: Box<dyn Stream>, conn
             async { if let Some(events) = &mut session.events { events.recv().await } else { pending().await } };
         tokio::select! {
             biased;
-            messages = event => session.deliver(&messages.map_err(io::Error::other)?),
+            messages = event => match &*messages.map_err(io::Error::other)? {
+                [] => session.is_over = true,
+                messages => session.deliver(messages),
+            },
             count = stream.read_buf(&mut input) => session.is_over = count? == 0,
             () = told_to_stop(&mut shutdown) => session.is_over = true,
         }

@@ -1,8 +1,11 @@
 //! Announces changes of the master, and new Sentinels, in the words of Redis Sentinel.
+//!
+//! A node that is out of touch hears of no change. It disconnects its subscribers, because node-redis listens to only one Sentinel.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
-use state::ids::NodeId;
+use service::Service;
+use state::ids::{Keyspace, NodeId};
 use tokio::{
     sync::{broadcast, watch},
     time::sleep,
@@ -17,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// A subscriber that is further behind, in changes, is disconnected.
 const BACKLOG_MAX: usize = 16;
 
-/// The channel and the text of each message about one change.
+/// The channel and the text of each message about one change. Without any, the subscribers are disconnected.
 pub(crate) type Messages = Arc<[(&'static str, String)]>;
 
 pub(crate) struct Events {
@@ -43,10 +46,14 @@ impl Events {
     }
 
     /// Never returns.
-    pub(crate) async fn announce(&self, roster: &Roster, names: &[String]) {
+    pub(crate) async fn announce(&self, service: &Service, roster: &Roster, names: &[String]) {
         let (mut last, mut sentinels) = (None::<Node>, BTreeSet::new());
+        let mut was_in_touch = false;
         loop {
             sleep(CHECK_INTERVAL).await;
+            if mem::replace(&mut was_in_touch, service.is_in_touch(Keyspace::Values)) && !was_in_touch {
+                drop(self.messages.send(Messages::default()));
+            }
             let view = roster.view();
             let Some(master) = &view.master else { continue };
             let new = split(&master.presence.advertised.resp);

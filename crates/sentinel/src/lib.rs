@@ -43,7 +43,7 @@ impl Sentinel {
 
     /// Follows the cluster, and announces its changes. Never returns.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.roster.poll_others(), self.events.announce(&self.roster, &self.names));
+        tokio::join!(self.roster.poll_others(), self.events.announce(&self.service, &self.roster, &self.names));
     }
 
     /// Waits briefly until the master that was last announced is another node, if the cluster has one.

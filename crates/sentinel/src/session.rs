@@ -134,7 +134,7 @@ impl Session {
     }
 
     /// Writes the messages that the client has subscribed to.
-    pub(crate) fn deliver(&mut self, messages: &Messages) {
+    pub(crate) fn deliver(&mut self, messages: &[(&str, String)]) {
         let [channels, patterns] = self.subscriptions.clone();
         for (channel, text) in messages.iter().map(|(channel, text)| (channel.as_bytes(), text.as_bytes())) {
             if channels.contains(channel) {

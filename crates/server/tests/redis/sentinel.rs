@@ -141,6 +141,7 @@ fn clients_hear_of_each_master_and_are_sent_away_from_a_node_without_a_majority(
 
     cluster.kill(1);
     assert_eq!(client.read(), None);
+    while events.read().is_some() {}
     wait_for("no master", || ask(&mut asking, ASK).starts_with("-IDONTKNOW").then_some(()));
     assert_eq!(ask(&mut asking, "SENTINEL MASTERS"), "[]");
     assert!(ask(&mut asking, "SENTINEL CKQUORUM jobs").starts_with("-NOQUORUM"));
