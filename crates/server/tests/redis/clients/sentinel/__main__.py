@@ -7,11 +7,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import sentinel
-from sentinel import haproxy
+from sentinel import haproxy, links
 from sentinel.clusters import Cluster, InsiDB, Valkey, call
 from sentinel.faults import FAULTS, await_work
 from sentinel.libraries import KINDS, Library
-from sentinel.links import Links
 
 LOG_LINES = 8
 
@@ -45,12 +44,15 @@ def report(cluster: Cluster, library: Library, fault: str, start: float, end: fl
 
 
 def run(stack: ExitStack, arguments: argparse.Namespace, directory: Path) -> bool:
-    links = Links() if "cut" in arguments.faults else None
+    if "cut" in arguments.faults:
+        links.enter_namespace()
     cluster: Cluster
     if arguments.valkey:
-        cluster = Valkey(stack, arguments.valkey, directory, links)
+        cluster = Valkey(stack, arguments.valkey, directory)
     else:
-        cluster = InsiDB(arguments.insid, directory, links, haproxy.DRAIN_MS if arguments.haproxy else 0)
+        cluster = InsiDB(arguments.insid, directory, haproxy.DRAIN_MS if arguments.haproxy else 0)
+    if "cut" in arguments.faults:
+        links.mark(cluster.nodes)
     cluster.start(stack)
     master = cluster.master()
     # The worst case: clients first ask the Sentinel that fails with the master.

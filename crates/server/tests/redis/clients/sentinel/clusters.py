@@ -17,7 +17,6 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from kill_queues import wait_for
-from sentinel.links import Links
 
 NAME = "mymaster"
 
@@ -41,18 +40,20 @@ def call(port: int, password: str | None, *command: str) -> Any:
 
 @dataclass(eq=False)
 class Node:
-    """The processes of one machine, which fail together. The ports are those that clients use."""
+    """The processes of one machine, which fail together."""
 
     commands: list[list[str | Path]]
     log: Path
     resp: int = 0
     sentinel: int = 0
     public: int = 0
+    peer: int = 0
+    group: int | None = None
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
 
     def start(self) -> None:
         with self.log.open("a") as log:
-            self.processes = [subprocess.Popen(command, stdout=log, stderr=log) for command in self.commands]
+            self.processes = [subprocess.Popen(it, stdout=log, stderr=log, group=self.group) for it in self.commands]
 
     def send(self, number: signal.Signals) -> None:
         for process in self.processes:
@@ -66,7 +67,6 @@ class Node:
 class Cluster(ABC):
     nodes: list[Node]
     password: str
-    links: Links | None
 
     @abstractmethod
     def is_ready(self, node: Node) -> bool:
@@ -91,25 +91,19 @@ class Cluster(ABC):
 
 
 class InsiDB(Cluster):
-    def __init__(self, insid: Path, directory: Path, links: Links | None, drain_ms: int) -> None:
-        self.nodes, self.links = [], links
+    def __init__(self, insid: Path, directory: Path, drain_ms: int) -> None:
+        self.nodes = []
         ports = [f"--{listener}=127.0.0.1:0" for listener in ("public", "private", "resp", "sentinel")]
         subprocess.check_output([insid, "init", "--nodes=3", "--data-dir", directory, *ports])
         files = sorted(directory.glob("node*/insid.toml"))
         self.password = subprocess.check_output([insid, "root-key", "--config", files[0]], text=True).strip()
-        detours = {}
         for file in files:
-            settings = tomllib.loads(file.read_text())
-            listeners = ("resp", "sentinel", "public", "peer")
-            resp, sentinel, public, peer = (int(settings[f"{name}_address"].split(":")[1]) for name in listeners)
-            node = Node([[insid, "run", "--config", file]], file.parent.with_suffix(".log"), resp, sentinel, public)
+            text = re.sub(r"(?m)^drain_ms =.*", "", file.read_text())
+            file.write_text(f"drain_ms = {drain_ms}\n{text}")
+            node = Node([[insid, "run", "--config", file]], file.parent.with_suffix(".log"))
+            addresses = (tomllib.loads(text)[f"{name}_address"] for name in ("resp", "sentinel", "public", "peer"))
+            node.resp, node.sentinel, node.public, node.peer = (int(address.split(":")[1]) for address in addresses)
             self.nodes.append(node)
-            detours[peer] = links.add(node, peer) if links else peer
-        for file, own in zip(files, detours.values(), strict=True):
-            text = re.sub(r"(?m)^(drain_ms|peer_advertise) =.*", "", file.read_text())
-            for peer, detour in detours.items():
-                text = re.sub(rf'(?<!peer_address = )"127.0.0.1:{peer}"', f'"127.0.0.1:{detour}"', text)
-            file.write_text(f'drain_ms = {drain_ms}\npeer_advertise = "127.0.0.1:{own}"\n{text}')
 
     def is_ready(self, node: Node) -> bool:
         with suppress(OSError), urlopen(f"http://127.0.0.1:{node.public}/readyz", timeout=5):
@@ -123,21 +117,19 @@ class Valkey(Cluster):
     # A Sentinel pings once a second, so a shorter time would leave no allowance for a late reply.
     DOWN_AFTER_MS, FAILOVER_TIMEOUT_MS = 1000, 3000
 
-    def __init__(self, stack: ExitStack, program: str, directory: Path, links: Links | None) -> None:
-        self.nodes, self.links, self.password = [], links, "x"
+    def __init__(self, stack: ExitStack, program: str, directory: Path) -> None:
+        self.nodes, self.password = [], "x"
         for number in (1, 2, 3):
             home = directory / f"node{number}"
             home.mkdir()
             server, sentinel = home / "valkey.conf", home / "sentinel.conf"
             node = Node([[program, server], [program, sentinel, "--sentinel"]], home.with_suffix(".log"))
             self.nodes.append(node)
-            ports = free_port(stack), free_port(stack)
-            node.resp, node.sentinel = (links.add(node, port) if links else port for port in ports)
+            node.resp, node.sentinel = free_port(stack), free_port(stack)
             primary = f"127.0.0.1 {self.nodes[0].resp}"
             server.write_text(f"""
                 bind 127.0.0.1
-                port {ports[0]}
-                replica-announce-port {node.resp}
+                port {node.resp}
                 dir {home}
                 requirepass {self.password}
                 masterauth {self.password}
@@ -148,9 +140,8 @@ class Valkey(Cluster):
             """)
             sentinel.write_text(f"""
                 bind 127.0.0.1
-                port {ports[1]}
+                port {node.sentinel}
                 dir {home}
-                sentinel announce-port {node.sentinel}
                 sentinel monitor {NAME} {primary} 2
                 sentinel auth-pass {NAME} {self.password}
                 sentinel down-after-milliseconds {NAME} {self.DOWN_AFTER_MS}

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 
 from kill_queues import wait_for
+from sentinel import links
 from sentinel.clusters import Cluster
 from sentinel.libraries import Library
 
@@ -37,11 +38,10 @@ def silence(cluster: Cluster, libraries: list[Library]) -> None:
 
 def cut(cluster: Cluster, libraries: list[Library]) -> None:
     """Clients still reach the master, but the other nodes do not."""
-    assert cluster.links
-    cluster.links.cut_off = cluster.master()
+    links.cut_off(cluster.master(), cluster.nodes)
     time.sleep(CUT_SECONDS_MIN)
     await_work(libraries)
-    cluster.links.cut_off = None
+    links.heal()
 
 
 def restart(cluster: Cluster, libraries: list[Library]) -> None:
