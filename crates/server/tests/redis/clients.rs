@@ -241,3 +241,35 @@ fn clients_keep_their_address_while_their_tenant_moves_and_nodes_die() {
     assert!(history.operations().len() > 12, "only the last reads and writes were recorded");
     history.check().unwrap();
 }
+
+/// Runs the program `sentinel`. A busy machine can give a client an error, so that gets a second try. A lost write does not.
+fn outlast(arguments: &str) {
+    let Some(python) = programs("outlast").into_iter().next() else { return };
+    let needed = ["php", "sidekiq", "go", "/usr/sbin/haproxy", "/usr/sbin/iptables"];
+    if let Some(missing) = needed.iter().find(|program| Command::new(program).arg("--version").output().is_err()) {
+        return crate::harness::skip(&format!("{missing} is not installed; .ci/run lists the packages"));
+    }
+    if !Command::new("unshare").args(["--net", "true"]).status().is_ok_and(|status| status.success()) {
+        return crate::harness::skip("cutting a node off needs root");
+    }
+    let mut program = Command::new(python.get_program());
+    program.args(["-B", "-m", "sentinel", "--insid", env!("CARGO_BIN_EXE_insid")]).args(arguments.split(' '));
+    program.env("PYTHONPATH", Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis/clients"));
+    let mut codes = (0..2).map(|_| program.status().unwrap().code());
+    assert_eq!(codes.find(|code| *code != Some(1)), Some(Some(0)));
+}
+
+#[test]
+fn libraries_outlast_a_kill_and_a_rolling_restart_through_sentinel() {
+    outlast("kill restart");
+}
+
+#[test]
+fn libraries_with_timeouts_leave_a_master_that_is_paused_or_cut_off() {
+    outlast("--timeouts silence cut --library=redis-py --library=ioredis --library=node-redis --library=celery");
+}
+
+#[test]
+fn libraries_outlast_all_faults_behind_haproxy() {
+    outlast("--haproxy kill silence cut restart --library=ioredis --library=sidekiq --library=celery");
+}

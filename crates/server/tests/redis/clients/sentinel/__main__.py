@@ -13,6 +13,8 @@ from sentinel.faults import FAULTS, await_work
 from sentinel.libraries import KINDS, Library
 
 LOG_LINES = 8
+# The exit codes. A busy machine can cause the second.
+PASSED, DISTURBED, LOST = 0, 1, 3
 
 
 def parse() -> argparse.Namespace:
@@ -31,8 +33,8 @@ def parse() -> argparse.Namespace:
     return arguments
 
 
-def report(cluster: Cluster, library: Library, fault: str, start: float, end: float) -> bool:
-    """Prints what the library has seen of a fault, and returns whether that is permitted."""
+def report(cluster: Cluster, library: Library, fault: str, start: float, end: float) -> int:
+    """Prints what the library has seen of a fault, and returns the exit code for that."""
     written = [f"{library.name}:{line.text}" for line in library.lines["wrote"] if start <= line.arrival < end]
     found = call(cluster.master().resp, cluster.password, "EXISTS", *written)
     lost = len(written) - found
@@ -40,10 +42,10 @@ def report(cluster: Cluster, library: Library, fault: str, start: float, end: fl
     pauses = ", ".join(f"{event} {library.pause(event, start, end):.1f} s" for event in library.kind.events)
     example = f", such as: {errors[0]:.100}" if errors else ""
     print(f"{fault} {library.name}: pauses {pauses}; {lost} of {len(written)} lost; {len(errors)} errors{example}")
-    return not lost and not (errors and fault == "restart" and library.kind.retries)
+    return LOST if lost else DISTURBED if errors and fault == "restart" and library.kind.retries else PASSED
 
 
-def run(stack: ExitStack, arguments: argparse.Namespace, directory: Path) -> bool:
+def run(stack: ExitStack, arguments: argparse.Namespace, directory: Path) -> int:
     if "cut" in arguments.faults:
         links.enter_namespace()
     cluster: Cluster
@@ -74,20 +76,20 @@ def run(stack: ExitStack, arguments: argparse.Namespace, directory: Path) -> boo
         times.append(time.time())
     periods = zip(arguments.faults, times, times[1:], strict=False)
     results = [report(cluster, library, *period) for period in periods for library in libraries]
-    return all(results) or bool(arguments.valkey)
+    return PASSED if arguments.valkey else max(results)
 
 
 def main() -> int:
-    arguments, has_passed = parse(), False
+    arguments, code = parse(), DISTURBED
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
     with tempfile.TemporaryDirectory() as directory:
         try:
             with ExitStack() as stack:
-                has_passed = run(stack, arguments, Path(directory))
+                code = run(stack, arguments, Path(directory))
         finally:
-            for log in [] if has_passed else sorted(Path(directory).glob("*.log")):
+            for log in [] if code == PASSED else sorted(Path(directory).glob("*.log")):
                 print(f"--- {log.name}", *log.read_text().splitlines()[-LOG_LINES:], sep="\n", file=sys.stderr)
-    return 0 if has_passed else 1
+    return code
 
 
 sys.exit(main())
