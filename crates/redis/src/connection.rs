@@ -7,7 +7,7 @@
 //! 3. An authenticated connection has no idle timeout. It releases its buffers while it is idle.
 //! 4. A subscriber is sent its messages while the connection waits for commands.
 //! 5. At a shutdown a connection is served once more, since the client may be sending a command. It is closed after
-//!    those replies and the end of an open transaction, or after a short silence.
+//!    the replies to that pipeline or transaction, or after a short silence. Clients do not repeat what is half answered.
 
 mod other_protocol;
 mod relaying;
@@ -112,7 +112,7 @@ struct Serving<'a> {
 
 impl Serving<'_> {
     async fn run(&mut self) -> io::Result<()> {
-        let mut has_read_ahead = false;
+        let (mut has_read_ahead, mut farewell) = (false, None);
         loop {
             if let Some(known) = &self.pipeline.session.caller {
                 fair::work_for(&known.meter.share).await;
@@ -157,15 +157,22 @@ impl Serving<'_> {
                 self.input.extend(std::mem::take(&mut self.pipeline.early_input));
             } else {
                 self.pipeline.early_reserved = None;
-                has_read_ahead = self.pipeline.budget.skips_rest() && Box::pin(self.read_ahead()).await?;
+                let is_last = self.pipeline.budget.skips_rest() || *self.shutdown.borrow();
+                has_read_ahead = is_last && Box::pin(self.read_ahead()).await?;
             }
             if self.pipeline.session.tracking.is_some() {
                 // A client learns of its own writes together with their replies.
                 Box::pin(self.pipeline.deliver()).await?;
             }
             self.pipeline.send().await?;
-            if self.pipeline.is_over || (*self.shutdown.borrow() && !self.pipeline.is_in_transaction()) {
+            if self.pipeline.is_over {
                 return Ok(());
+            }
+            if *self.shutdown.borrow() {
+                let is_unfinished = has_read_ahead || self.pipeline.is_in_transaction();
+                if !is_unfinished || farewell.get_or_insert(now).elapsed() > FAREWELL_TIME_MAX {
+                    return Ok(());
+                }
             }
             self.reserve_input(missing_bytes).await?;
             if self.pipeline.is_over {
@@ -174,10 +181,10 @@ impl Serving<'_> {
         }
     }
 
-    /// Waits briefly for more commands of a failed pipeline, and returns whether any input arrived.
+    /// Waits briefly for more commands of a pipeline that has failed or is the last, and returns whether any input arrived.
     ///
-    /// This happens before the error is sent. Afterwards, the rest of the pipeline would look like the next command of a client
-    /// that has read the error.
+    /// This happens before the replies are sent. Afterwards, the rest of the pipeline would look like the next command of a client
+    /// that has read them.
     async fn read_ahead(&mut self) -> io::Result<bool> {
         if !self.input.is_empty() {
             return Ok(false);

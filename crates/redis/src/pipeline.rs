@@ -160,9 +160,10 @@ impl<'a> Pipeline<'a> {
         error.write_for(is_watching, &mut self.reply());
     }
 
-    /// Ends the connection after the replies so far. Later ones are not sent.
+    /// Ends the connection after the replies so far. Later commands are skipped, and get no reply.
     fn hang_up(&mut self) {
         (self.cut_at, self.is_over) = (self.cut_at.or(Some(self.out.len())), true);
+        self.budget.skip_rest();
     }
 
     fn count_command(&mut self) {

@@ -20,10 +20,11 @@ use tokio::{
     time::timeout,
 };
 
-use self::dial::Dialer;
+use self::dial::{Dialer, Target};
 use crate::Redis;
 
 mod dial;
+pub(super) mod silence;
 
 /// The name of the command between the clusters. It is not in the table of commands, because clients cannot use it.
 pub(super) const COMMAND: &str = "RELAY";
@@ -57,19 +58,19 @@ impl Moved {
         redis: &Redis,
         (client, hops): (SocketAddr, u8),
         turn: u64,
-    ) -> Result<Box<dyn Stream>, String> {
+    ) -> Result<Target, String> {
         let [tenant, client, hops] =
             [self.caller.caller.entity.id.to_string(), client.to_string(), (hops + 1).to_string()];
         let command = [COMMAND, "FROM", &tenant, &self.relay.token, &client, &hops];
         Dialer::new(&self.relay, redis.options.has_tls)?.ask_any(&command, turn).await
     }
 
-    /// Sends `input` to the target, and passes bytes until the target closes its connection. A client may go without reading for
-    /// `stall_max`.
+    /// Sends `input` to the target, and passes bytes until the target closes its connection or goes silent. A client may go without
+    /// reading for `stall_max`.
     pub(super) async fn pass(
         &self,
         redis: &Redis,
-        [client, target]: [Box<dyn Stream>; 2],
+        (client, Target { url, stream: target }): (Box<dyn Stream>, Target),
         input: Vec<u8>,
         (stall_max, mut shutdown): (Duration, watch::Receiver<bool>),
     ) -> io::Result<()> {
@@ -89,6 +90,7 @@ impl Moved {
         tokio::select! {
             replies = copy(&mut from_target, &mut to_client, stall_max) => replies?,
             () = commands => {}
+            () = redis.relay_checks.await_silence(&self.relay, &url) => {}
         }
         // Errors while closing do not matter.
         drop(timeout(LINGER_TIME_MAX, close(from_client.unsplit(to_client))).await);

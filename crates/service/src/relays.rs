@@ -19,6 +19,11 @@ impl Service {
         Some((relay, residence.absence().filter(|_| is_its_target)?))
     }
 
+    /// At the source: whether an API key has a relay, which it gets before its move begins.
+    pub fn has_relay(&self, key: ApiKeyId) -> bool {
+        matches!(self.values.local().relay(key), Ok(Some(_)))
+    }
+
     /// At the source: as [`CommandExecutor::probe`](crate::CommandExecutor::probe). Fails while the node starts or stops.
     pub async fn probe_relay(&self, relay: Relay) -> Result<Result<(), String>, Error> {
         Ok(self.command_executor()?.probe(relay).await)

@@ -308,6 +308,7 @@ impl Mover {
         out.line(&format!("{keys} keys moved to {}{pause}", self.urls.join(",")))?;
         if !relay_urls.is_empty() {
             out.line(&format!("Redis connections are relayed to {}", relay_urls.join(",")))?;
+            out.remark("If an earlier cluster relays to the source, its clients depend on the source too")?;
         }
         out.remark(&format!(
             "Once no client has the source's URLs, run this against the source: insic keys delete --if-moved {key_uuid}"

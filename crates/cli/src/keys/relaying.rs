@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use insidb_client::{Admin, moves::Move};
 
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::settings::read_ca;
 
 #[derive(Args)]
@@ -35,7 +35,14 @@ impl Options {
     }
 }
 
-/// The number of the tenant's connections that the cluster relays now.
+/// The number of the tenant's connections that the cluster relays now. It fails unless all nodes have counted theirs.
 pub(super) async fn connections(admin: &Admin, key_uuid: &str) -> Result<u64, Failure> {
-    Ok(admin.stats_of(key_uuid, 1).await?.tenants.iter().map(|tenant| tenant.relayed_connections).sum())
+    let stats = admin.stats_of(key_uuid, 1).await?;
+    let (nodes, answered) = (stats.coverage.nodes, stats.coverage.nodes_answered);
+    if answered < nodes {
+        let message = format!("only {answered} of {nodes} nodes have counted their relayed Redis connections");
+        let hint = "try again when `insic cluster status` shows all nodes, or leave --if-moved out";
+        return Err(Failure::Unserved { message, hint: Some(hint.to_owned()), exit: Exit::Negative });
+    }
+    Ok(stats.tenants.iter().map(|tenant| tenant.relayed_connections).sum())
 }

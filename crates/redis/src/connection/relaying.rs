@@ -37,7 +37,7 @@ impl Serving<'_> {
         let Link::Socket { stream, write_stall_max } = &mut self.pipeline.link else {
             unreachable!("a client has a socket")
         };
-        let streams = [mem::replace(stream, Box::new(tokio::io::empty())), target];
+        let streams = (mem::replace(stream, Box::new(tokio::io::empty())), target);
         moved.pass(self.redis, streams, mem::take(&mut self.input), (*write_stall_max, self.shutdown.clone())).await
     }
 }

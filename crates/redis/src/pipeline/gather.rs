@@ -296,6 +296,7 @@ impl Pipeline<'_> {
         let mut start = 0;
         for end in &response.ends {
             let reply = &response.replies[mem::replace(&mut start, *end)..*end];
+            self.hang_up_for_relay(reply, &response);
             order.pop_waits = matches!(steps[order.answered], Step::Single(Part::Pop(..))) && is_empty_reply(reply);
             if let ([], Step::Single(Part::Command(args))) = (reply, &steps[order.answered]) {
                 Box::pin(self.trim(args)).await;

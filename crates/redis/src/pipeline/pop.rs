@@ -129,6 +129,7 @@ impl Pipeline<'_> {
                     Response { failure: Some(failure), .. } => failure.into(),
                     response if is_empty_reply(&response.replies) => return Ok(false),
                     response => {
+                        self.hang_up_for_relay(&response.replies, &response);
                         self.out.extend_from_slice(&response.replies);
                         self.count_response(response);
                         return Ok(true);

@@ -3,10 +3,11 @@
 use std::{net::SocketAddr, str::FromStr};
 
 use commands::Args;
-use executor::Error;
+use executor::{Error, Response};
 use service::{
     Class,
     admission::{addresses::Client, callers::KnownCaller},
+    stats::Refusal,
 };
 use state::{
     applied::FEATURE_LEVEL_RECEIPTS,
@@ -33,9 +34,20 @@ impl Pipeline<'_> {
 
     /// At the source: whether the connection ends without this error, because the client's next one will be relayed.
     pub(super) fn ends_for_relay(&self, error: &Error) -> bool {
-        let has_relay = |it: &KnownCaller| self.redis.service.relay_of((it.caller.entity.id, it.scope())).is_some();
-        matches!((error, &self.link), (Error::Service(service::Error::Absent(_)), Link::Socket { .. }))
-            && self.session.caller.as_deref().is_some_and(has_relay)
+        matches!(error, Error::Service(service::Error::Absent(_))) && self.has_relay()
+    }
+
+    /// At the source: the same for a reply of the executor, which has turned that error into text.
+    pub(super) fn hang_up_for_relay(&mut self, reply: &[u8], response: &Response) {
+        if reply.starts_with(b"-") && response.errors.contains(&Some(Refusal::Unavailable)) && self.has_relay() {
+            self.hang_up();
+        }
+    }
+
+    /// This does not ask whether the tenant is frozen, because the leader knows that before this node.
+    fn has_relay(&self) -> bool {
+        let has_relay = |it: &KnownCaller| self.redis.service.has_relay(it.caller.entity.id);
+        matches!(self.link, Link::Socket { .. }) && self.session.caller.as_deref().is_some_and(has_relay)
     }
 
     /// At the target: a connection from a relay serves one tenant.

@@ -20,6 +20,12 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const REPLY_BYTES_MAX: u64 = 512;
 
+/// A connection to a node of the target.
+pub(crate) struct Target {
+    pub(super) url: String,
+    pub(super) stream: Box<dyn Stream>,
+}
+
 /// The URLs of a relay, which all use TLS or all do not.
 pub(super) struct Dialer<'a> {
     urls: &'a [String],
@@ -43,18 +49,26 @@ impl<'a> Dialer<'a> {
     }
 
     /// The first connection on which a node accepts the command. `turn` selects the node that is tried first.
-    pub(super) async fn ask_any(&self, command: &[&str], turn: u64) -> Result<Box<dyn Stream>, String> {
+    pub(super) async fn ask_any(&self, command: &[&str], turn: u64) -> Result<Target, String> {
         let urls = self.urls.iter().cycle().skip(turn as usize % self.urls.len()).take(self.urls.len());
         let attempts = (0..).zip(urls).map(|(earlier, url)| {
             Box::pin(async move {
                 if earlier > 0 {
                     sleep(ATTEMPT_DELAY * earlier).await;
                 }
-                self.ask(url, command).await
+                self.ask(url, command).await.map(|(stream, _)| Target { url: url.clone(), stream })
             })
         });
         let attempts: Vec<_> = attempts.collect();
-        select_ok(attempts).await.map(|((stream, _), _)| stream)
+        select_ok(attempts).await.map(|(target, _)| target)
+    }
+
+    /// Whether a node gives no sign of life. A refusal is one, and a node that refuses connections closes those that it has.
+    pub(super) async fn is_silent(&self, url: &str) -> bool {
+        let Ok((_, host, port)) = parse(url) else { return false };
+        let answer = timeout(ANSWER_TIME_MAX, self.exchange((host, port), &[super::COMMAND, "CLUSTER"])).await;
+        let is_unreachable = |error: io::Error| error.kind() == io::ErrorKind::HostUnreachable;
+        answer.map_or(true, |answer| answer.is_err_and(is_unreachable))
     }
 
     /// Connects, and sends a command whose reply is a status. Returns the connection and that status.

@@ -20,13 +20,18 @@ pub(crate) fn insic_exports(public_urls: &str, private_urls: &str, key_path: &st
 /// A paragraph with the settings of a Redis client that uses these Sentinels. Empty without any.
 pub(crate) fn sentinel_settings(sentinels: impl IntoIterator<Item = String>, config: &Config) -> String {
     let (sentinels, name) = (Vec::from_iter(sentinels).join(","), &config.sentinel_names[0]);
-    let tls = if config.public_tls_certificate.is_some() { "for the Sentinels and for the master" } else { "none" };
+    let tls = config.public_tls_certificate.as_ref().map_or("none".to_owned(), |file| {
+        format!(
+            "for the Sentinels and the master. Trust the issuer of {}, which must be valid for these hosts",
+            file.display()
+        )
+    });
     if sentinels.is_empty() {
         return sentinels;
     }
     format!(
         "
-Redis clients outlast the loss of a node with these Sentinel settings:
+Redis clients find the master with these Sentinel settings:
 
   sentinels     {sentinels}
   service name  {name}

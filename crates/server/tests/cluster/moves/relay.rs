@@ -1,6 +1,9 @@
 //! The source relays the Redis connections of a tenant that has moved. `redis/clients/moving` does that with real clients.
 
-use std::net::{SocketAddr, TcpListener};
+use std::{
+    io::Write,
+    net::{SocketAddr, TcpListener},
+};
 
 use serde_json::json;
 use socket2::{Domain, Socket, Type};
@@ -91,6 +94,39 @@ fn the_target_checks_the_clients_address_and_the_relay_tries_its_nodes_in_turn()
         refusal.starts_with("-MASTERDOWN the API key has moved") && refusal.contains("cannot connect"),
         "{refusal}"
     );
+}
+
+#[test]
+fn a_busy_client_gets_no_error_at_the_handover() {
+    let mut pair = Pair::of([Cluster::start(3), Cluster::start(1)]);
+    let key = pair.clusters[SOURCE].create_key(0, "shop").0;
+    let clients = [0, 1, 2].map(|node| pair.clusters[SOURCE].redis(node, &key, 0)).map(|mut redis| {
+        std::thread::spawn(move || {
+            let mut replies = std::iter::from_fn(|| {
+                redis.stream.write_all(b"RPUSH jobs 1\r\n").ok()?;
+                redis.stream.peek(&mut [0]).ok().and_then(|_| redis.read())
+            });
+            replies.find(|reply| reply.contains("the API key is moving") || reply.contains("the API key has moved"))
+        })
+    });
+    pair.succeed("shop", &["--to-redis-url", &url(&pair.clusters[TARGET])]);
+    assert_eq!(clients.map(|client| client.join().unwrap()), [None, None, None]);
+}
+
+#[test]
+fn silent_nodes_end_a_relayed_connection_and_prevent_a_careful_delete() {
+    let mut pair = Pair::of([Cluster::start(3), Cluster::start(1)]);
+    let key = pair.clusters[SOURCE].create_key(0, "shop").0;
+    pair.succeed("shop", &["--to-redis-url", &url(&pair.clusters[TARGET])]);
+    let mut redis = pair.clusters[SOURCE].redis(0, &key, 0);
+    pair.clusters[TARGET].signal(0, "STOP");
+    assert_eq!(redis.read(), None);
+    pair.clusters[SOURCE].kill(2);
+    wait_for("the refusal", || {
+        let (exit, printed) = pair.run(&["--profile", "source", "keys", "delete", "--if-moved", "shop"], None);
+        assert_ne!(exit, Some(0));
+        printed.contains("of 3 nodes have counted").then_some(())
+    });
 }
 
 #[test]
