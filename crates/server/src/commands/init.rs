@@ -269,6 +269,7 @@ fn listener_certificate(config: &mut Config, names: &[String]) -> Result<Option<
         return Ok(None);
     }
     check_certificate_names(names)?;
+    check_sentinel_hosts(config, names)?;
     let (certificate, key) = (Some(PathBuf::from(CERTIFICATE_FILE)), Some(PathBuf::from(KEY_FILE)));
     (config.public_tls_certificate, config.public_tls_key) = (certificate.clone(), key.clone());
     (config.private_tls_certificate, config.private_tls_key) = (certificate, key);
@@ -276,6 +277,19 @@ fn listener_certificate(config: &mut Config, names: &[String]) -> Result<Option<
         config.public_url = format!("https://{rest}");
     }
     Ok(Some(Pair::self_signed(names)?))
+}
+
+/// Clients check the certificate against the hosts that Sentinel tells them. A wildcard address gets a warning elsewhere.
+fn check_sentinel_hosts(config: &Config, names: &[String]) -> Result<(), Failure> {
+    let told = config.advertised(config.sentinel_address.and(config.resp_address), config.sentinel_address);
+    for (host, _) in [&told.resp, &told.sentinel].into_iter().flatten().filter_map(|it| host::address::split(it)) {
+        let pattern = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+        let is_named = names.iter().any(|name| name.eq_ignore_ascii_case(host) || Some(name) == pattern.as_ref());
+        if !is_named && !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+            return Err(Failure::Usage(format!("Sentinel sends clients to {host}: add that to --certificate-for")));
+        }
+    }
+    Ok(())
 }
 
 fn check_certificate_names(names: &[String]) -> Result<(), Failure> {

@@ -251,6 +251,12 @@ fn wrong_settings_are_named() {
         ("init --data-dir a --sentinel 127.0.0.1:1", 2, "set `resp_address` too"),
         ("init --data-dir a --nodes 3 --resp 127.0.0.1:7000 --sentinel 127.0.0.1:7001", 2, "must be 3 apart"),
         (&format!("dev --data-dir d {free} --sentinel {}", taken.local_addr().unwrap()), 1, "`sentinel_address`"),
+        ("init --data-dir e --resp 127.0.0.1:1 --sentinel 127.0.0.1:2 --certificate-for db1", 2, "to 127.0.0.1: add"),
+        (
+            "init --data-dir f --node a.db,b.db --resp 0.0.0.0:1 --sentinel 0.0.0.0:2 --certificate-for *.db",
+            0,
+            "tls.crt",
+        ),
         ("init --data-dir b --node db1,db2 --resp 0.0.0.0:1 --sentinel 0.0.0.0:2", 0, "sentinels     db1:2,db2:2\n"),
         ("init --data-dir b3 --from b/node1/insid.toml --node db3", 0, "db3"),
         ("check-config b3/insid.toml", 0, "resp_advertise = \"db3:1\""),
