@@ -22,7 +22,7 @@ use crate::link::Link;
 impl Pipeline<'_> {
     /// Whether these gathered steps outlast a failover. A blocking pop has its own rule.
     pub(super) fn outlasts(&self, steps: &[Step], load: Load) -> bool {
-        if self.is_redis_py() {
+        if self.is_patient_redis_py() {
             return matches!(steps, [Step::Exec { watched, .. }] if watched.is_empty());
         }
         load == Load::Script
@@ -30,8 +30,9 @@ impl Pipeline<'_> {
             && !steps.iter().any(|step| matches!(step, Step::Single(Part::Pop(..))))
     }
 
-    pub(super) fn is_redis_py(&self) -> bool {
-        self.session.library.name.starts_with("redis-py")
+    /// Without Sentinel, redis-py keeps its reply within a second, because a program may resend after a short timeout.
+    pub(super) fn is_patient_redis_py(&self) -> bool {
+        self.session.library.name.starts_with("redis-py") && self.can_fail_over()
     }
 
     pub(super) async fn settle_outlasting(

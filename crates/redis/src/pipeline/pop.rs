@@ -143,7 +143,7 @@ impl Pipeline<'_> {
             let since = *outage_since.get_or_insert_with(Instant::now);
             // An element that may have been taken matters more than the client's timeout. So does a Celery worker, which exits at
             // an error.
-            let is_patient = in_doubt.is_some() || self.is_redis_py();
+            let is_patient = in_doubt.is_some() || self.is_patient_redis_py();
             let until = if is_patient { since + OUTAGE_TIME_MAX } else { blocked.outage_end(since) };
             retry.after(error, self.unless_leaving(until)).await?;
             self.end_waiting();

@@ -55,7 +55,11 @@ pub(crate) fn ask(redis: &mut Redis, commands: &[impl AsRef<str>]) -> Round<Vec<
 
 /// Starts three nodes, and waits until followers forward to the leader.
 pub(crate) fn start() -> Cluster {
-    let cluster = Cluster::start(3);
+    start_with("")
+}
+
+fn start_with(settings: &str) -> Cluster {
+    let cluster = Cluster::start_with(3, settings);
     for node in 0..3 {
         let level = || cluster.root(node).get("/ping").json()["feature_level"].clone();
         wait_for("the feature level", || (level() == FEATURE_LEVEL).then_some(()));

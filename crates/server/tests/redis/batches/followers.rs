@@ -6,10 +6,12 @@ use serde_json::json;
 
 use crate::{
     client::{Redis, meanwhile},
-    harness::wait_for,
+    harness::{cluster::Cluster, wait_for},
 };
 
-use super::{ENDLESS, FOLLOWER, INCREMENT, LEADER, ask, elect, pipelines::check, start_led, tenant, undisturbed};
+use super::{
+    ENDLESS, FOLLOWER, INCREMENT, LEADER, ask, elect, pipelines::check, start_led, start_with, tenant, undisturbed,
+};
 
 #[test]
 fn a_script_deletes_thousands_of_keys_between_other_commands() {
@@ -117,21 +119,22 @@ fn replies_have_the_protocol_version_of_their_connection() {
 
 #[test]
 fn scripts_of_ioredis_outlast_failovers_and_run_once() {
-    increments_outlast_failovers("ioredis", |redis| {
+    increments_outlast_failovers(start_led(), "ioredis", |redis| {
         [&[INCREMENT][..], &[INCREMENT; 3]].map(|it| redis.pipeline(it)).concat()
     });
 }
 
 #[test]
 fn transactions_of_redis_py_outlast_failovers_and_run_once() {
-    increments_outlast_failovers("redis-py", |redis| {
+    let cluster = start_with("sentinel_address = \"127.0.0.1:0\"");
+    elect(&cluster, LEADER);
+    increments_outlast_failovers(cluster, "redis-py", |redis| {
         vec![redis.pipeline(&["MULTI", "INCR n", "EXEC"])[2].trim_matches(['[', ']']).to_owned()]
     });
 }
 
 /// A paused leader has the forwarded commands, and does not reply.
-fn increments_outlast_failovers(library: &str, increment: fn(&mut Redis) -> Vec<String>) {
-    let mut cluster = start_led();
+fn increments_outlast_failovers(mut cluster: Cluster, library: &str, increment: fn(&mut Redis) -> Vec<String>) {
     undisturbed(|| {
         let (mut redis, mut replies) = (cluster.redis(FOLLOWER, &tenant(&cluster), 0), Vec::new());
         let mut observer = cluster.redis(FOLLOWER, &cluster.root_key, 0);
