@@ -22,7 +22,7 @@ const REDIRECTS_MAX: usize = 3;
 /// The longest that a stream may take.
 const STREAM_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-/// The URLs of one kind of listener, and the node that answered last.
+/// The URLs of one kind of listener, and the node to try first.
 pub(crate) struct Nodes {
     urls: Vec<Url>,
     preferred: AtomicUsize,
@@ -46,7 +46,7 @@ impl Nodes {
         node(&self.urls[index])
     }
 
-    /// The index of the node that answered last.
+    /// The index of the node that answered last, or of the one after a node that has left a write unanswered.
     pub(crate) fn preferred(&self) -> usize {
         self.preferred.load(Ordering::Relaxed)
     }
@@ -119,6 +119,11 @@ impl Transport {
                     let again = Error::Interrupted { node: node.clone(), reason: reason.clone() };
                     unknown.get_or_insert(Error::OutcomeUnknown { node, reason, refusal });
                     again.into()
+                }
+                Err(failure @ Failure { error: Error::OutcomeUnknown { .. }, .. }) => {
+                    // This write cannot try another node, so the next call must.
+                    nodes.preferred.store((index + 1) % nodes.urls.len(), Ordering::Relaxed);
+                    failure
                 }
                 Err(failure) => failure,
             };

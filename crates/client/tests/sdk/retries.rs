@@ -174,6 +174,16 @@ async fn a_write_that_a_silent_node_took_is_nobody_elses() {
     assert_eq!((silent.requests().len(), healthy.requests().len()), (1, 0));
 }
 
+/// A proxy in front of a dead node accepts connections, and hangs up.
+#[tokio::test]
+async fn the_write_after_an_unknown_outcome_goes_to_the_next_node() {
+    let (proxy, healthy) = (Server::start([Reply::HangUp]), Server::start([Reply::json(200, r#"{"data":"1"}"#)]));
+    let client = client(&[proxy.url(), healthy.url()]);
+    assert!(matches!(client.values().bump("k", 1).await, Err(Error::OutcomeUnknown { .. })));
+    client.values().bump("k", 1).await.unwrap();
+    assert_eq!((proxy.requests().len(), healthy.requests().len()), (1, 1));
+}
+
 #[tokio::test]
 async fn a_node_without_a_leader_is_passed_over_without_the_pause_that_it_asks_for() {
     for code in ["no_leader", "no_quorum"] {
