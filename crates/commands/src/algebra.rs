@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use resp::reply::Sink;
-use state::collection::{Kind, Member, Score};
+use state::collection::{Kind, Member, Score, cursor};
 
 use crate::{
     arguments::{Args, bounded, choice, double, integer, is},
@@ -170,12 +170,14 @@ impl Op<'_> {
                 reply.count(found.take(limit as usize).try_fold(0_u64, |count, it| it.map(|_| count + 1))?)
             }
             Output::Store(key, event) => {
-                let result = merge(found, aggregate, tx)?;
+                // Replicas store many members faster in the order of their rows.
+                let is_large = inputs.iter().any(|input| input.collection.len() > 1_000);
+                let result = merge(found, aggregate, if is_large { cursor } else { |_| 0 }, tx)?;
                 reply.count(store(tx, (key, event), self.kind, result)?);
             }
             Output::Reply(shape) => {
                 let mut result =
-                    Vec::from_iter(merge(found, aggregate, tx)?.into_iter().inspect(|_| tx.context.work.tick()));
+                    Vec::from_iter(merge(found, aggregate, |_| 0, tx)?.into_iter().inspect(|_| tx.context.work.tick()));
                 if self.kind == Kind::SortedSet {
                     result.sort_by_key(|(_, score)| {
                         tx.context.work.tick();
@@ -186,7 +188,7 @@ impl Op<'_> {
                 let members = result
                     .into_iter()
                     .inspect(|_| tx.context.work.tick())
-                    .map(|(name, score)| Ok(Member { name: name.into(), value: value(score).into() }));
+                    .map(|((_, name), score)| Ok(Member { name: name.into(), value: value(score).into() }));
                 reply_members(self.kind, members, shape, tx, reply)?;
             }
         }
@@ -218,18 +220,22 @@ fn candidates<'i>(
     })
 }
 
+/// The score of each member, ordered by a number that follows from its name, and then by the name.
+type Merged = BTreeMap<(u64, Vec<u8>), f64>;
+
 fn merge(
     found: impl Iterator<Item = Result<(Vec<u8>, f64), Abort>>,
     aggregate: Aggregate,
+    order: fn(&[u8]) -> u64,
     tx: &Transaction<'_>,
-) -> Result<BTreeMap<Vec<u8>, f64>, Abort> {
+) -> Result<Merged, Abort> {
     let (mut result, mut bytes) = (BTreeMap::new(), 0);
     for member in found {
         let (name, score) = member?;
-        match result.entry(name) {
+        match result.entry((order(&name), name)) {
             Entry::Occupied(mut found) => *found.get_mut() = aggregate(*found.get(), score),
             Entry::Vacant(entry) => {
-                bytes += MEMBER_OVERHEAD_BYTES + entry.key().len();
+                bytes += MEMBER_OVERHEAD_BYTES + entry.key().1.len();
                 entry.insert(score);
             }
         }
@@ -246,11 +252,11 @@ fn store(
     tx: &mut Transaction<'_>,
     (key, event): (&[u8], &'static str),
     kind: Kind,
-    result: BTreeMap<Vec<u8>, f64>,
+    result: Merged,
 ) -> Result<usize, Abort> {
     let (key, length, mut stored) = (tx.key(key)?, result.len(), tx.new_collection(kind)?);
     stored.work.expect_changes(length as u64)?;
-    for (name, score) in result {
+    for ((_, name), score) in result {
         let score = Score::new(score).value();
         stored.set(&name, if kind == Kind::Set { &[] } else { &score })?;
     }

@@ -13,7 +13,7 @@ use std::{borrow::Cow, fmt, iter};
 use storage::{Bytes, KeyRange, Overlay, Row, View};
 
 use self::draft::{DRAFT_ID, Draft, LazyOrder};
-pub use crate::member::{Edit, Gap, Kind, Member, Order, Score, Summary, position, stream};
+pub use crate::member::{Edit, Gap, Kind, Member, Order, Score, Summary, cursor, position, stream};
 use crate::{
     ids::ScopeId,
     layout::{

@@ -164,6 +164,6 @@ pub fn position(position: i64) -> [u8; 8] {
 }
 
 /// The hash that orders the members. It fits a double, in which some clients keep cursors.
-pub(crate) fn cursor(name: &[u8]) -> u64 {
+pub fn cursor(name: &[u8]) -> u64 {
     xxh3_64(name) >> (u64::BITS as usize - 8 * CURSOR_BYTES)
 }

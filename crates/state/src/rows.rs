@@ -160,6 +160,14 @@ impl<T: Transaction> Rows<T> {
         self.transaction.delete(key);
     }
 
+    /// Adds empty rows at the ascending `keys`, which must have none.
+    pub(crate) fn insert_empty_sorted(&mut self, keys: &[Vec<u8>]) {
+        keys.iter().for_each(|key| self.count_inserted(key, &[]));
+        if !keys.is_empty() {
+            self.transaction.put_empty_sorted(keys);
+        }
+    }
+
     /// Removes the rows at the ascending `keys`. `old` must yield their current values.
     pub(crate) fn remove_sorted<'a, K: AsRef<[u8]>>(&mut self, keys: &[K], old: impl Iterator<Item = &'a [u8]>) {
         keys.iter().zip(old).for_each(|(key, old)| self.count_removed(key.as_ref(), old));

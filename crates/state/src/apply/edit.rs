@@ -1,6 +1,6 @@
 //! Applies the writes to collections: changes of members, and the move to another key.
 
-use std::mem;
+use std::{iter::Peekable, mem};
 
 use storage::{Bytes, Transaction};
 
@@ -19,13 +19,15 @@ use crate::{
         members::{Collection, MemberCounts, MemberRows, ReadRows, unreaped_key},
         ranks,
     },
-    member::Edit,
+    member::{Edit, Kind},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows, Savepoint},
 };
 
 /// The most changes of a sorted set's order in one descent. Changing it requires a new feature level.
 const REORDERS_MAX: usize = 4_096;
+/// The bytes of the keys that are appended to a set together: about one leaf of the engines' tree.
+const APPENDED_BYTES_MAX: usize = 6 * 1024;
 
 /// The state's rows, with a savepoint before the first change. Edits of inline collections so need none.
 pub(super) struct Guarded<'a, T: Transaction> {
@@ -44,8 +46,12 @@ impl<'a, T: Transaction> Guarded<'a, T> {
     pub(super) fn apply(&mut self, head: &mut Head, (scope, new_id): (ScopeId, u64), edit: &Edit) -> Result<(), Fault> {
         let (mut is_empty, mut reorders, mut changes) =
             (head.row_members() == 0, Vec::new(), edit.changes().peekable());
+        let mut may_append = edit.kind == Kind::Set && head.id.is_none();
         while let Some((name, value)) = changes.next() {
             head.change((self, &mut reorders), (scope, new_id), name, value)?;
+            if let Some(id) = head.id.filter(|_| mem::take(&mut may_append)) {
+                self.append(head, Collection { scope, id, kind: Kind::Set }, &mut changes)?;
+            }
             let is_due = reorders.len() >= REORDERS_MAX || (changes.peek().is_none() && !reorders.is_empty());
             if let Some(id) = head.id.filter(|_| is_due) {
                 let plants = mem::replace(&mut is_empty, head.row_members() == 0) && self.rows.plants_trees;
@@ -53,6 +59,35 @@ impl<'a, T: Transaction> Guarded<'a, T> {
             }
         }
         head.first = edit.first;
+        Ok(())
+    }
+
+    /// Adds members to a set that has just outgrown its head, as long as each sorts after all its rows. They need no lookup, and
+    /// fill whole leaves.
+    fn append<'e>(
+        &mut self,
+        head: &mut Head,
+        set: Collection,
+        changes: &mut Peekable<impl Iterator<Item = (&'e [u8], Option<&'e [u8]>)>>,
+    ) -> Result<(), Fault> {
+        let Some((last, _)) = self.rows.scan(set.named_from(&[])).last().transpose()? else { return Ok(()) };
+        // The first key has its row already.
+        let (mut keys, mut bytes) = (vec![last.to_vec()], 0);
+        while let Some(&(name, Some([]))) = changes.peek()
+            && let key = set.key(name)
+            && keys.last() < Some(&key)
+        {
+            changes.next();
+            head.summary.length += 1;
+            head.summary.bytes += Kind::Set.member_bytes(name, &[]);
+            bytes += keys.push_mut(key).len();
+            if bytes >= APPENDED_BYTES_MAX {
+                self.rows.insert_empty_sorted(&keys[1..]);
+                keys.drain(..keys.len() - 1);
+                bytes = 0;
+            }
+        }
+        self.rows.insert_empty_sorted(&keys[1..]);
         Ok(())
     }
 }

@@ -323,6 +323,24 @@ fn a_sorted_set_of_level_6_gets_its_tree_and_keeps_its_hash_in_backups() {
 }
 
 #[test]
+fn a_set_that_comes_in_the_order_of_its_rows_has_the_same_state() {
+    let names = Vec::from_iter((0..3_000).map(|number| format!("m{number}").into_bytes()));
+    let mut sorted = names.clone();
+    sorted.sort_by_key(|name| state::collection::cursor(name));
+    let state = |names: &[Vec<u8>]| {
+        let host = DiskHost::new();
+        let mut model = Model { store: Store::new(host.open(Keyspace::Values)), keys: BTreeMap::new() };
+        let mut edit = Edit::new(Kind::Set, true);
+        names.iter().for_each(|name| edit.push(name, Some(&[])));
+        edit.push(&sorted[2_000], None);
+        model.write(Write::Edit { key: key('a'), edit: edit.into(), condition: Condition::Always, expiry: None });
+        Vec::from_iter(host.engine().view().scan(KeyRange::prefix(&[])).map(Result::unwrap))
+    };
+    assert!(state(&sorted) == state(&names));
+    assert!(state(&[&sorted[..1_500], &sorted[1_499..]].concat()) == state(&names), "a member comes twice");
+}
+
+#[test]
 fn a_short_member_rewrites_no_long_name_of_its_sorted_set() {
     let host = MemoryHost::new();
     let mut model = Model { store: Store::new(host.open(Keyspace::Cache)), keys: BTreeMap::new() };
