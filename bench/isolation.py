@@ -46,7 +46,8 @@ class InitCluster(Cluster):
             node.private, node.peer, node.resp = (self.settings[f"{name}_address"] for name in ("private", "peer", "resp"))
 
     def spawn(self, node: Any) -> None:
-        node.process = Process(node.name, [program("insid"), "run", "--config", node.config], node.config.with_suffix(".log"))
+        node.process = Process(node.name, [program("insid"), "run", "--config", node.config], node.config.with_suffix(".log"),
+                               ENVIRONMENT | {"INSIDB_METRICS_TENANTS_MAX": str(2 * QUIET_TENANTS)})
 
     def ask(self, path: str, body: Row | None = None, is_complete: Callable[[Row], bool] = bool) -> Row:
         """Repeats an admin request, because a node under load may answer too late to be included."""
@@ -63,9 +64,14 @@ class InitCluster(Cluster):
         nodes = self.ask("cluster/status")["nodes"]
         return sum(max((node.get(group) or {}).get("term") or 0 for node in nodes) for group in ("values", "cache"))
 
-    def statistics(self) -> dict[str, Row]:
+    def statistics(self, leader: Any) -> dict[str, Row]:
+        """Each node shares its own processors, so the times are the leader's. Sums would count a write once for each replica."""
         answer = self.ask("insight/stats?limit=1000", is_complete=lambda answer: answer["nodes_answered"] == NODES)
-        return {tenant["key_name"]: tenant | tenant["total"] for tenant in answer["tenants"]}
+        tenants = {tenant["key_name"]: tenant for tenant in answer["tenants"]}
+        for name, seconds in admin.metrics(leader.private).items():
+            if found := re.fullmatch(r'insidb_tenant_(processor|waiting)_seconds_total{.*key_name="(.*)"}', name):
+                tenants.setdefault(found[2], {})[f"{found[1]}_us"] = seconds * 1e6
+        return tenants
 
 
 class Measurement:
@@ -117,13 +123,13 @@ class Measurement:
         cluster.await_whole()
         if not self.phase("InsiDB, alone", quiet, cluster.processes(), min(self.seconds, ALONE_S_MAX), fail):
             return
-        terms, before = cluster.terms(), cluster.statistics()
+        terms, before = cluster.terms(), cluster.statistics(leader)
         with sending(careless):
             is_alive = self.phase("InsiDB, beside careless tenants", quiet, cluster.processes(), self.seconds, fail)
             self.careless = [each.row() for each in careless]
             if not is_alive:
                 return
-            self.shares(before, cluster.statistics())
+            self.shares(before, cluster.statistics(leader))
         self.quiet[-1]["elections"] = elections = cluster.terms() - terms
         if elections:
             fail(f"elections raised the Raft terms by {elections}")

@@ -2,8 +2,9 @@
 //!
 //! 1. After each transaction of applied entries, their size and the engine's memory use are reported. Past a threshold,
 //!    a checkpoint is due.
-//! 2. Before the engine exceeds its memory limit, proposals are made to wait. None is dropped. Capacity is checked for
-//!    each log entry, so scopes still take turns (`propose/fair_queue.rs`).
+//! 2. Before the engine exceeds its memory limit, proposals are made to wait. None is dropped. The last part of the
+//!    memory is a reserve, of which each scope gets a ration (`propose/fair_queue.rs`). So the tenant that has filled the engine
+//!    waits, and the others go on.
 //! 3. Proposals resume gradually as the checkpoint progresses (`policy`).
 //! 4. On a full disk no checkpoint can finish, so waiting does not help. Waiting proposals then get
 //!    [`EngineCapacity::DiskFull`]: vital commands (`disk_space.rs`) proceed, and all others are refused.
@@ -33,14 +34,22 @@ pub(crate) enum EngineCapacity {
     DiskFull,
 }
 
+/// How much memory the engine has for more writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Memory {
+    Ample,
+    /// Only the reserve is left.
+    Scarce,
+    Exhausted,
+}
+
 /// Tracks the applied data that is not yet checkpointed, and delays proposals when there is too much.
 pub(crate) struct Backpressure {
     /// The size of the commands that were applied but are not yet in a checkpoint.
     applied_bytes: AtomicU64,
     policy: CheckpointPolicy,
     due: Notify,
-    /// Whether the checkpoint policy lets the engine take more writes.
-    open: watch::Sender<bool>,
+    memory: watch::Sender<Memory>,
     disk_space: DiskSpace,
 }
 
@@ -50,7 +59,7 @@ impl Backpressure {
             applied_bytes: AtomicU64::new(0),
             policy,
             due: Notify::new(),
-            open: watch::Sender::new(true),
+            memory: watch::Sender::new(Memory::Ample),
             disk_space: DiskSpace::new(log_disk_full),
         }
     }
@@ -75,29 +84,34 @@ impl Backpressure {
         log: &dyn LocalLog,
         attempt: impl FnMut() -> F,
     ) -> Result<T, E> {
-        self.disk_space.retry_while_full(what, log, || self.open.send_modify(|_| ()), attempt).await
+        self.disk_space.retry_while_full(what, log, || self.memory.send_modify(|_| ()), attempt).await
     }
 
     /// Waits until the engine may take more writes. Returns early if the store's disk is full.
     pub(crate) async fn await_capacity(&self) -> EngineCapacity {
-        let free = self.until(|open| open || self.disk_space.is_store_full()).await;
-        if free { EngineCapacity::Free } else { EngineCapacity::DiskFull }
+        let memory = self.until(|memory| memory != Memory::Exhausted || self.disk_space.is_store_full()).await;
+        if memory == Memory::Exhausted { EngineCapacity::DiskFull } else { EngineCapacity::Free }
     }
 
-    /// Waits until the engine may take no more writes.
-    pub(crate) async fn closed(&self) {
-        self.until(|open| !open).await;
+    /// Whether each scope gets only its ration. On a full disk, waiting for more would not help.
+    pub(crate) fn is_rationed(&self) -> bool {
+        *self.memory.borrow() != Memory::Ample && !self.disk_space.is_store_full()
     }
 
-    /// Waits until `is_wanted` accepts the value of `open`, and returns that value.
-    async fn until(&self, is_wanted: impl Fn(bool) -> bool) -> bool {
-        let open = *self.open.borrow();
-        if is_wanted(open) {
-            return open;
+    /// Waits until some proposals may have to wait.
+    pub(crate) async fn await_scarcity(&self) {
+        self.until(|memory| memory != Memory::Ample).await;
+    }
+
+    /// Waits until `is_wanted` accepts the state of the memory, and returns that state.
+    async fn until(&self, is_wanted: impl Fn(Memory) -> bool) -> Memory {
+        let memory = *self.memory.borrow();
+        if is_wanted(memory) {
+            return memory;
         }
-        let mut changes = self.open.subscribe();
+        let mut changes = self.memory.subscribe();
         // The sender lives in `self`: the channel cannot be closed.
-        changes.wait_for(|open| is_wanted(*open)).await.map_or(open, |open| *open)
+        changes.wait_for(|memory| is_wanted(*memory)).await.map_or(memory, |memory| *memory)
     }
 
     /// Records that `bytes` of commands were applied, and the engine's resulting backlog.
@@ -145,8 +159,12 @@ impl Backpressure {
 
     /// Blocks or unblocks proposals according to the engine's memory use.
     pub(crate) fn update_capacity(&self, backlog: &Backlog) {
-        let open = self.policy.has_capacity(backlog);
-        self.open.send_if_modified(|current| std::mem::replace(current, open) != open);
+        let memory = match () {
+            () if !self.policy.has_capacity(backlog) => Memory::Exhausted,
+            () if self.policy.is_scarce(backlog) => Memory::Scarce,
+            () => Memory::Ample,
+        };
+        self.memory.send_if_modified(|current| std::mem::replace(current, memory) != memory);
     }
 }
 

@@ -260,7 +260,7 @@ impl<E: Engine> Group<E> {
         self.inner.installs.load(Ordering::Relaxed)
     }
 
-    /// Reports to `charge` the processor time that applying takes for each tenant. Only the first call has an effect.
+    /// Reports to `charge` the processor time that the group takes for each tenant. Only the first call has an effect.
     pub fn charge_with(&self, charge: impl Fn(ScopeId, Duration) + Send + Sync + 'static) {
         self.inner.charge.get_or_init(|| Box::new(charge));
     }

@@ -33,8 +33,9 @@ const MS_NS: u64 = 1_000_000;
 const LOOK: Duration = Duration::from_millis(5);
 /// The instance secret of all nodes.
 pub(crate) const SECRET: &str = "a simulated cluster's secret, of no use anywhere else";
-/// Small thresholds, so that checkpoints, snapshots and log segment rotation all happen within a run.
+/// Small thresholds, so that checkpoints, backpressure, snapshots and log segment rotation all happen within a run.
 const SETTINGS: &str = "log_level = \"off\"\ncheckpoint_bytes = 65536\ncheckpoint_interval_ms = 1500\n\
+    values_dirty_bytes_max = 1048576\n\
     log_segment_bytes = 1048576\nlog_tail_bytes = 16384\nmax_value_size = 16384\nbody_bytes_in_flight_max = 4194304\n\
     request_timeout_ms = 3000\n";
 

@@ -51,7 +51,11 @@ pub(super) const PREFETCH_BYTES_MAX: usize = 8 << 20;
 /// must not delay heartbeats, which are due every 50 ms.
 const SLOW: Duration = Duration::from_millis(5);
 
-/// Is told the processor time that applying has taken for a tenant.
+/// The processor time for each byte that a member logs, sends or receives. The threads that do so work for all tenants at once, so
+/// their time is estimated.
+const TRANSFER_NS_PER_BYTE: usize = 1;
+
+/// Is told the processor time that logging, replicating and applying have taken for a tenant.
 pub(crate) type Charge = Box<dyn Fn(ScopeId, Duration) + Send + Sync>;
 
 /// The state machine, as openraft sees it.
@@ -67,6 +71,8 @@ pub(crate) struct Machine<E: Engine> {
     feed: Arc<Feed>,
     /// Whether the last transaction was slow.
     is_slow: bool,
+    /// The size of the applied membership.
+    members: usize,
     pub(crate) charge: Arc<OnceLock<Charge>>,
     pub(crate) long_entry: LongEntry,
     pub(crate) stall: Stall,
@@ -91,6 +97,7 @@ impl<E: Engine> Machine<E> {
             recent_hashes: Arc::default(),
             installs: Arc::default(),
             is_slow: false,
+            members: 1,
             charge: Arc::default(),
             long_entry: LongEntry::default(),
             stall: Stall::default(),
@@ -149,16 +156,20 @@ impl<E: Engine> Machine<E> {
     fn apply_beside_others(&mut self, chunk: Vec<EntryResponder<TypeConfig>>) -> Result<(), Fault> {
         let batches = chunk.iter().filter_map(|(entry, _)| batch(entry));
         let runs = batches.flat_map(|batch| batch.commands.chunk_by(|one, next| one.scope() == next.scope()));
-        let costs: Vec<(_, usize)> =
-            runs.map(|run| (run[0].scope(), run.iter().map(Command::cost_bytes).sum())).collect();
-        let (began, cost_bytes) = (self.env.monotonic(), costs.iter().map(|(_, bytes)| bytes).sum::<usize>());
+        let sum = |run: &[Command], bytes: fn(&Command) -> usize| run.iter().map(bytes).sum::<usize>();
+        let costs: Vec<_> =
+            runs.map(|run| (run[0].scope(), sum(run, Command::cost_bytes), sum(run, Command::weight_bytes))).collect();
+        // A leader logs an entry and sends it to each follower, which receives and logs it.
+        let transfers = if chunk.iter().any(|(_, proposer)| proposer.is_some()) { self.members } else { 2 };
+        let (began, cost_bytes) = (self.env.monotonic(), costs.iter().map(|(_, bytes, _)| bytes).sum::<usize>());
         let may_be_slow = self.is_slow || cost_bytes >= LONG_COST_BYTES;
         let apply = || self.apply_chunk(chunk, None);
         let (applied, time) = fair::measure(|| if may_be_slow { fair::apart(apply) } else { apply() });
         self.is_slow = self.env.monotonic().saturating_sub(began) > SLOW;
-        for (scope, bytes) in costs {
+        for (scope, bytes, weight_bytes) in costs {
             if let (Some(charge), Some(scope)) = (self.charge.get(), scope) {
-                charge(scope, time.mul_f64(bytes as f64 / cost_bytes as f64));
+                let transfer_time = Duration::from_nanos((TRANSFER_NS_PER_BYTE * transfers * weight_bytes) as u64);
+                charge(scope, transfer_time + time.mul_f64(bytes as f64 / cost_bytes as f64));
             }
         }
         applied
@@ -188,6 +199,9 @@ impl<E: Engine> Machine<E> {
         for (entry, responder) in chunk {
             bytes += entry_bytes(&entry) as u64;
             stamped_term = batch(&entry).map(|_| entry.log_id.leader_id.term).or(stamped_term);
+            if let EntryPayload::Membership(membership) = &entry.payload {
+                self.members = membership.nodes().count();
+            }
             let outcomes = apply_entry(&mut transaction, &entry)?;
             applied.push((entry.log_id.index, transaction.state_hash()));
             answers.extend(responder.map(|responder| (responder, Reply(outcomes))));
@@ -257,7 +271,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
     type SnapshotBuilder = SnapshotBuilder<E>;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        decode_applied(self.inner.applied())
+        decode_applied(self.inner.applied()).inspect(|(_, stored)| self.members = stored.nodes().count())
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
@@ -321,6 +335,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
             .await
             .map_err(io::Error::other)?;
         self.inner.adopt(installed);
+        self.members = meta.last_membership.nodes().count();
         self.note_time();
         let state = self.inner.reader();
         let revision = |scope| Ok(state.usage(scope)?.revision);
@@ -386,6 +401,19 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn openraft_accepts_the_state_machine() {
         Suite::test_all(Memory).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_is_charged_for_the_bytes_that_it_has_replicated() {
+        use state::command::{Mode, Write, Writes};
+        let (mut machine, (charge, charged)) = (machine(MemoryEngine::new()), std::sync::mpsc::channel());
+        machine.charge.get_or_init(|| Box::new(move |scope, time| charge.send((scope, time.as_millis())).unwrap()));
+        let write = Write::bump(state::kv::Key::new(vec![1; 1 << 20], 1 << 20).unwrap(), 1);
+        let batch = Batch { time_unix_ms: 0, commands: vec![Command::Writes(Writes::of_root([write], Mode::Plain))] };
+        let payload = EntryPayload::Normal(crate::types::Proposal(Arc::new(batch)));
+        let entry = Entry { log_id: log_id(Position { term: 1, index: 0 }), payload };
+        machine.apply(stream::iter([Ok((entry, None))])).await.unwrap();
+        assert_eq!(charged.try_recv(), Ok((ScopeId::ROOT, 2)));
     }
 
     /// An engine that calls a hook at the start of each transaction.

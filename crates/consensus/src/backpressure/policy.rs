@@ -36,6 +36,13 @@ impl CheckpointPolicy {
         u128::from(active_bytes) < u128::from(left_bytes / 4) + accepted_bytes
     }
 
+    /// Whether only the *reserve* is left of the engine's memory for more writes, and a checkpoint will free more.
+    pub(crate) fn is_scarce(&self, backlog: &Backlog) -> bool {
+        let active_bytes = backlog.active_bytes.saturating_add(self.dirty_bytes_max / 16);
+        (backlog.frozen_bytes > 0 || backlog.active_bytes >= self.applied_bytes)
+            && !self.has_capacity(&Backlog { active_bytes, ..*backlog })
+    }
+
     /// Whether a checkpoint may be throttled, given that `new_bytes` were applied since it began.
     ///
     /// It should finish by the time `new_bytes` reaches half of [`CheckpointPolicy::applied_bytes`], and may be

@@ -97,7 +97,7 @@ impl<E: Engine> Checkpointer<E> {
     /// backpressure on just after a checkpoint released it, and nothing else would release it then.
     async fn pace(&self) -> ! {
         loop {
-            self.backpressure.closed().await;
+            self.backpressure.await_scarcity().await;
             tokio::time::sleep(PACE).await;
             self.backpressure.update_capacity(&self.source.engine.backlog());
         }

@@ -51,6 +51,7 @@ impl<E: Engine> Batcher<E> {
             let permit = self.in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
             let capacity = self.backpressure.await_capacity().await;
             let term = self.stamping_term().await;
+            self.queue.ration(self.backpressure.is_rationed());
             let (mut entry, heavy) = self.queue.take();
             if capacity == EngineCapacity::DiskFull {
                 entry = refuse_unless_vital(entry);
@@ -80,7 +81,8 @@ impl<E: Engine> Batcher<E> {
         permit: OwnedSemaphorePermit,
         heavy: Option<OwnedSemaphorePermit>,
     ) {
-        let resting = heavy.map(|heavy| rest_after(heavy, entry.iter().map(|pending| pending.bytes).sum()));
+        let resting =
+            heavy.map(|heavy| rest_after(heavy, entry.iter().map(|pending| pending.command.weight_bytes()).sum()));
         let mut commands = Vec::with_capacity(entry.len());
         let mut answers = Vec::with_capacity(entry.len());
         for pending in entry {
@@ -115,9 +117,9 @@ impl<E: Engine> Batcher<E> {
 }
 
 /// Keeps the next heavy command waiting until the result is dropped, and then for up to twice as long again. The disk needs
-/// that time for the log's next segment and for checkpoints, without which all tenants would wait.
+/// that time for the log's next segment, without which all tenants would wait.
 fn rest_after(heavy: OwnedSemaphorePermit, bytes: usize) -> oneshot::Sender<()> {
-    const REST_MAX: Duration = Duration::from_millis(50);
+    const REST_MAX: Duration = Duration::from_millis(20);
     let ((ending, ended), began) = (oneshot::channel(), Instant::now());
     let factor = 2.0 * bytes.min(BATCH_BYTES_MAX) as f64 / BATCH_BYTES_MAX as f64;
     tokio::spawn(async move {

@@ -8,6 +8,8 @@
 //!
 //! A command also waits for the entries that are in flight before it. So while several tenants write, a scope gets only
 //! [`HEAVY_BYTES`] of an entry. A command of that cost is *heavy*. It gets an entry to itself, and only one is in flight.
+//!
+//! While the disk is behind (`backpressure.rs`), a tenant that has sent [`RATION_BYTES`] waits until it has caught up.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -21,7 +23,7 @@ use state::{
 };
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    time::Instant,
+    time::{Instant, sleep},
 };
 
 use super::pending_command::PendingCommand;
@@ -37,6 +39,10 @@ const SORTED_COMMANDS_MAX: usize = 16_384;
 const HEAVY_BYTES: usize = 128 * 1024;
 /// A heavy command with less time left is refused, because its outcome would probably be unknown.
 const HEAVY_TIME_MIN: Duration = Duration::from_millis(50);
+/// The cost of one large value, or of two thousand small writes.
+const RATION_BYTES: usize = 1 << 20;
+/// How often a tenant that has used its ration checks whether it may go on.
+const RATION_POLL: Duration = Duration::from_millis(2);
 /// A tenant is alone once no other has written for this long.
 const ALONE_AFTER: Duration = Duration::from_secs(10);
 
@@ -78,15 +84,38 @@ pub(crate) struct FairQueue {
     /// Until when several tenants count as writing.
     shared_until: Option<Instant>,
     heavy: Arc<Semaphore>,
+    rations: Rations,
+}
+
+/// The cost that each tenant has sent since rationing began. `None` without rationing.
+#[derive(Default)]
+struct Rations(Option<HashMap<ScopeId, usize>>);
+
+impl Rations {
+    fn is_used_up(&self, scope: Option<ScopeId>) -> bool {
+        self.0.as_ref().and_then(|sent| sent.get(&scope?)).is_some_and(|bytes| *bytes >= RATION_BYTES)
+    }
+
+    fn count(&mut self, scope: Option<ScopeId>, bytes: usize) {
+        if let (Some(sent), Some(scope)) = (&mut self.0, scope) {
+            *sent.entry(scope).or_default() += bytes;
+        }
+    }
 }
 
 impl FairQueue {
     pub(crate) fn new(arriving: mpsc::Receiver<PendingCommand>) -> Self {
-        let (scopes, round, sorted, spare, last, shared_until) = Default::default();
-        Self { arriving, scopes, round, sorted, spare, last, shared_until, heavy: Arc::new(Semaphore::new(1)) }
+        let (scopes, round, sorted, spare, last, shared_until, rations) = Default::default();
+        Self { arriving, scopes, round, sorted, spare, last, shared_until, heavy: Arc::new(Semaphore::new(1)), rations }
     }
 
-    /// Waits for a command that may be taken. Returns false if none is queued and all senders have been dropped.
+    /// Begins or ends rationing.
+    pub(crate) fn ration(&mut self, is_rationed: bool) {
+        self.rations.0 = is_rationed.then(|| self.rations.0.take().unwrap_or_default());
+    }
+
+    /// Waits for a command that may be taken, or until rationing may have ended. Returns false if none is queued and all senders
+    /// have been dropped.
     pub(crate) async fn wait(&mut self) -> bool {
         while !self.has_next(false) {
             let arrived = if self.sorted == 0 {
@@ -94,12 +123,16 @@ impl FairQueue {
             } else {
                 tokio::select! {
                     biased;
-                    _ = self.heavy.acquire() => break,
+                    _ = self.heavy.acquire(), if self.has_next(true) => break,
+                    () = sleep(RATION_POLL), if self.rations.0.is_some() => break,
                     Some(pending) = self.arriving.recv() => Some(pending),
                 }
             };
             let Some(pending) = arrived else { return false };
             self.sort(pending, Instant::now());
+            if self.rations.0.is_some() {
+                break;
+            }
         }
         true
     }
@@ -128,7 +161,8 @@ impl FairQueue {
 
     /// Whether the next command of any scope is heavy, or is light.
     fn has_next(&self, heavy: bool) -> bool {
-        self.scopes.values().any(|queue| queue.is_heavy(self.shared_until.is_some()) == heavy)
+        let is_shared = self.shared_until.is_some();
+        self.scopes.iter().any(|(scope, queue)| queue.is_heavy(is_shared) == heavy && !self.rations.is_used_up(*scope))
     }
 
     /// Takes only heavy or only light commands, in the order of the round robin.
@@ -136,16 +170,21 @@ impl FairQueue {
         let (mut together, mut bytes, mut skipped) = (Vec::with_capacity(self.sorted.min(count)), 0, Vec::new());
         let is_shared = self.shared_until.is_some();
         while together.len() < count
-            && let Some(queue) = self.round.front().and_then(|scope| self.scopes.get_mut(scope))
+            && let Some(&scope) = self.round.front()
+            && let Some(queue) = self.scopes.get_mut(&scope)
         {
             let next_bytes = queue.commands[0].bytes;
-            if queue.is_heavy(is_shared) != heavy || (is_shared && queue.taken_bytes >= HEAVY_BYTES) {
+            if queue.is_heavy(is_shared) != heavy
+                || (is_shared && queue.taken_bytes >= HEAVY_BYTES)
+                || self.rations.is_used_up(scope)
+            {
                 skipped.extend(self.round.pop_front());
             } else if next_bytes > queue.credit_bytes {
                 queue.credit_bytes += QUANTUM_BYTES;
                 self.round.rotate_left(1);
             } else if together.is_empty() || bytes + next_bytes <= BATCH_BYTES_MAX {
                 (bytes, queue.taken_bytes) = (bytes + next_bytes, queue.taken_bytes + next_bytes);
+                self.rations.count(scope, next_bytes);
                 together.extend(self.pop());
             } else {
                 break;
@@ -235,7 +274,21 @@ mod tests {
     }
 
     #[test]
-    fn small_commands_do_not_wait_behind_anothers_large_ones() {
+    fn only_the_tenant_that_has_used_its_ration_waits() {
+        for bytes in [RATION_BYTES, RATION_BYTES / 64] {
+            let (queue, mut fair) = queue_of((0..100).map(|_| pending(1, bytes)));
+            fair.ration(true);
+            assert_eq!((0..100).map(|_| take(&mut fair).len()).sum::<usize>(), RATION_BYTES / bytes);
+            queue.try_send(pending(2, bytes)).unwrap_or_else(|_| panic!("the queue is full"));
+            fair.ration(true);
+            assert_eq!(take(&mut fair), [(2, bytes)]);
+            fair.ration(false);
+            assert_eq!(take(&mut fair)[0], (1, bytes));
+        }
+    }
+
+    #[tokio::test]
+    async fn small_commands_do_not_wait_behind_anothers_large_ones() {
         let large = (0..50).map(|_| pending(1, 1 << 20));
         let (_queue, mut fair) = queue_of(large.chain((0..300).map(|_| pending(2, 300))));
         let (first, in_flight) = fair.take();

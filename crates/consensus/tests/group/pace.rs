@@ -13,7 +13,7 @@ use consensus::{
 use state::{
     apply::StateMachine,
     command::{Command, Mode, Registry, Write, Writes},
-    ids::{Keyspace, NodeId},
+    ids::{Keyspace, NodeId, ScopeId},
     kv::Key,
 };
 use storage::{Backlog, Engine, MemoryEngine, Pause, Row};
@@ -170,5 +170,22 @@ async fn on_a_full_disk_waiting_writes_are_refused_and_vital_commands_go_on() {
         done = timeout(Duration::from_secs(10), group.submit(bump(), soon())).await.expect("there is room");
     }
     done.unwrap();
+    group.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_reserve_of_memory_is_kept_for_those_who_write_little() {
+    let (group, backlog, go_on) = start_filled().await;
+    backlog.lock().unwrap().written_bytes = 410_000;
+    let large = || {
+        let writes = vec![Write::bump(Key::new(vec![b'k'; 1 << 20], 1 << 20).unwrap(), 1)];
+        Command::Writes(Writes { scope: ScopeId(uuid::Uuid::max()), ..Writes::of_root(writes, Mode::Plain) })
+    };
+    group.submit(large(), soon()).await.unwrap();
+    let mut waits = Box::pin(group.submit(large(), soon()));
+    assert!(timeout(Duration::from_millis(100), &mut waits).await.is_err(), "its ration is used up");
+    group.submit(bump(), soon()).await.unwrap();
+    go_on.send(End::Written).unwrap();
+    waits.await.unwrap();
     group.shutdown().await;
 }
